@@ -137,7 +137,7 @@ impl Room<'_> {
     }
 
     pub(super) fn save_affiliation(&mut self, before: &AffiliationRow, after: &AffiliationRow) -> Result {
-        let tie = tie_key(self.shard, &after.jid, Tie::Affiliation, self.address.as_str());
+        let tie = tie_key(self.slot, &after.jid, Tie::Affiliation, self.address.as_str());
         if before.is_stored() {
             self.row.affiliations = self.row.affiliations.saturating_sub(1);
             self.rows

@@ -97,7 +97,7 @@ impl Room<'_> {
 
     pub(super) fn save_hats(&mut self, user: &str, hats: Vec<u64>) {
         let key = self.key(Table::RoomHats, user.as_bytes());
-        let tie = tie_key(self.shard, user, Tie::Hats, self.address.as_str());
+        let tie = tie_key(self.slot, user, Tie::Hats, self.address.as_str());
         if hats.is_empty() {
             self.rows.delete(key);
             self.rows.delete(tie);

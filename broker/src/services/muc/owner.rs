@@ -43,7 +43,7 @@ impl Room<'_> {
             ..RoomRow::default()
         };
         self.rows.put(
-            tie_key(self.shard, sender.user(), Tie::Creator, self.address.as_str()),
+            tie_key(self.slot, sender.user(), Tie::Creator, self.address.as_str()),
             &(),
         );
         self.count("created");
@@ -62,7 +62,7 @@ impl Room<'_> {
         let max = self.limits.rooms_per_creator_max;
         if self
             .rows
-            .first::<()>(&tie_key(self.shard, creator.bare_str(), Tie::Creator, ""), max)?
+            .first::<()>(&tie_key(self.slot, creator.bare_str(), Tie::Creator, ""), max)?
             .len()
             >= max
         {
@@ -172,7 +172,7 @@ impl Room<'_> {
         );
         if let Some(creator) = row.creator {
             self.rows
-                .delete(tie_key(self.shard, &creator, Tie::Creator, self.address.as_str()));
+                .delete(tie_key(self.slot, &creator, Tie::Creator, self.address.as_str()));
         }
         self.rows.delete(self.key(Table::RoomVcard, &[]));
         self.state = StateRow::default();

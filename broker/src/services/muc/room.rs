@@ -10,7 +10,7 @@ use crate::engine::{Config, Event};
 use crate::link::ShardId;
 use crate::link::rooms::{Action, Audience, Broadcast, Client, Dispatch, Step};
 use crate::rows::EvaluationRows;
-use crate::tables::{Table, account_key};
+use crate::tables::{OwnSlot, Table, account_key};
 use heronry_rows::{Key, Rows, Timestamp, Write};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::random::Random;
@@ -25,7 +25,8 @@ const BATCH_BYTES_MAX: usize = 896 << 10;
 /// A room, which need not exist.
 pub(super) struct Room<'a> {
     pub(super) address: &'a BareJid,
-    pub(super) shard: ShardId,
+    /// Of the own rows of its shard.
+    pub(super) slot: OwnSlot,
     pub(super) broker: &'a Config,
     pub(super) limits: &'a Limits,
     pub(super) now: Timestamp,
@@ -67,7 +68,7 @@ impl<'a> Room<'a> {
         let state: StateRow = rows.read(&key(Table::RoomState))?.unwrap_or_default();
         Ok(Self {
             address,
-            shard: broker.shard_of(address.as_str()),
+            slot: broker.map.own_slot(broker.shard_of(address.as_str())),
             broker,
             limits: &broker.limits.muc,
             now,
@@ -91,8 +92,8 @@ impl<'a> Room<'a> {
             self.sweep()?;
         }
         match (row.is_listed(), self.row.is_listed()) {
-            (false, true) => self.rows.put(directory_key(self.shard, self.address), &()),
-            (true, false) => self.rows.delete(directory_key(self.shard, self.address)),
+            (false, true) => self.rows.put(directory_key(self.slot, self.address), &()),
+            (true, false) => self.rows.delete(directory_key(self.slot, self.address)),
             _ => {}
         }
         let keys = (self.key(Table::Room, &[]), self.key(Table::RoomState, &[]));

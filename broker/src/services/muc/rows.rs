@@ -6,9 +6,8 @@ use bytes::Bytes;
 
 use super::config::RoomConfig;
 use super::hats::Hat;
-use crate::link::ShardId;
 use crate::link::rooms::Client;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::muc::{Affiliation, Role};
@@ -147,24 +146,24 @@ pub(super) enum Tie {
 }
 
 /// The key in [`Table::RoomOfUser`]; with an empty `room`, the prefix of all ties of that kind.
-pub(super) fn tie_key(shard: ShardId, user: &str, tie: Tie, room: &str) -> Key {
-    [&ties_prefix(shard, user)[..], &[tie as u8], room.as_bytes()]
+pub(super) fn tie_key(slot: OwnSlot, user: &str, tie: Tie, room: &str) -> Key {
+    [&ties_prefix(slot, user)[..], &[tie as u8], room.as_bytes()]
         .concat()
         .into()
 }
 
-pub(super) fn ties_prefix(shard: ShardId, user: &str) -> Key {
-    shard_key(Table::RoomOfUser, shard.0, &[user.as_bytes(), &[0]].concat())
+pub(super) fn ties_prefix(slot: OwnSlot, user: &str) -> Key {
+    shard_key(Table::RoomOfUser, slot, &[user.as_bytes(), &[0]].concat())
 }
 
-pub(super) fn directory_key(shard: ShardId, room: &BareJid) -> Key {
-    [&directory_prefix(shard, room.domain())[..], room.as_str().as_bytes()]
+pub(super) fn directory_key(slot: OwnSlot, room: &BareJid) -> Key {
+    [&directory_prefix(slot, room.domain())[..], room.as_str().as_bytes()]
         .concat()
         .into()
 }
 
-pub(super) fn directory_prefix(shard: ShardId, service: &str) -> Key {
-    shard_key(Table::RoomDirectory, shard.0, &[service.as_bytes(), &[0]].concat())
+pub(super) fn directory_prefix(slot: OwnSlot, service: &str) -> Key {
+    shard_key(Table::RoomDirectory, slot, &[service.as_bytes(), &[0]].concat())
 }
 
 /// The bare JID that is the rest of a key.

@@ -72,7 +72,7 @@ impl Room<'_> {
             let rows = self.rows.page::<()>(&self.key(table, &[]), &[], SLICE_ROWS)?;
             for (deleted, (rest, ())) in (1..).zip(rows) {
                 if let Some((user, tie)) = tie_of(table, &rest) {
-                    self.rows.delete(tie_key(self.shard, user, tie, self.address.as_str()));
+                    self.rows.delete(tie_key(self.slot, user, tie, self.address.as_str()));
                 }
                 let key = self.key(table, &rest);
                 bytes += key.len();

@@ -145,7 +145,7 @@ impl Evaluation<'_> {
                 if from == Affiliation::None {
                     node.state.affiliations += 1;
                 }
-                let entity = entity_key(self.shard(), self.address, node.incarnation(), jid);
+                let entity = entity_key(self.own_slot(), self.address, node.incarnation(), jid);
                 self.rows.put_bytes(entity, bytes::Bytes::new());
             }
         }

@@ -126,8 +126,8 @@ impl Evaluation<'_> {
     /// # Errors
     /// `resource-constraint` when there are too many nodes, and no topic makes room.
     pub(crate) fn new_node_of(&mut self, creator: &BareJid, config: Config) -> Result<Node, StanzaError> {
-        let (shard, service) = (self.shard(), &self.address.service);
-        let count_key = node_count_key(shard, service);
+        let (slot, service) = (self.own_slot(), &self.address.service);
+        let count_key = node_count_key(slot, service);
         let nodes = self.rows.read::<NodeCountRow>(&count_key)?.unwrap_or_default().nodes;
         let (max, key) = if self.address.is_of_account() {
             (self.limits().nodes_per_account_max, "nodes_per_account_max")
@@ -149,7 +149,7 @@ impl Evaluation<'_> {
         self.rows
             .put(affiliation_key(self.address, incarnation, creator), &owner);
         self.rows.put_bytes(
-            entity_key(shard, self.address, incarnation, creator),
+            entity_key(slot, self.address, incarnation, creator),
             bytes::Bytes::new(),
         );
         let mut node = Node {
@@ -183,26 +183,26 @@ impl Evaluation<'_> {
     pub(crate) fn list(&mut self, node: &Node) -> Result<(), StanzaError> {
         let row = NodeOfShardRow::of(&node.row, &node.config);
         self.put_terms(&row.terms)?;
-        self.rows.put(node_of_shard_key(self.shard(), self.address), &row);
+        self.rows.put(node_of_shard_key(self.own_slot(), self.address), &row);
         Ok(())
     }
 
     /// Removes the node from the list of nodes and from the search index.
     pub(crate) fn unlist(&mut self) -> Result<(), StanzaError> {
         self.put_terms(&[])?;
-        self.rows.delete(node_of_shard_key(self.shard(), self.address));
+        self.rows.delete(node_of_shard_key(self.own_slot(), self.address));
         Ok(())
     }
 
     /// Replaces the node's search terms.
     fn put_terms(&mut self, terms: &[String]) -> Result<(), StanzaError> {
-        let (shard, address) = (self.shard(), self.address);
-        let former: NodeOfShardRow = self.rows.read(&node_of_shard_key(shard, address))?.unwrap_or_default();
+        let (slot, address) = (self.own_slot(), self.address);
+        let former: NodeOfShardRow = self.rows.read(&node_of_shard_key(slot, address))?.unwrap_or_default();
         for lost in former.terms.iter().filter(|term| !terms.contains(term)) {
-            self.rows.delete(term_key(shard, address, lost));
+            self.rows.delete(term_key(slot, address, lost));
         }
         for new in terms.iter().filter(|term| !former.terms.contains(term)) {
-            self.rows.put_bytes(term_key(shard, address, new), bytes::Bytes::new());
+            self.rows.put_bytes(term_key(slot, address, new), bytes::Bytes::new());
         }
         Ok(())
     }

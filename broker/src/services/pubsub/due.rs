@@ -19,7 +19,7 @@ const ENDING_MAX: usize = 64;
 impl Evaluation<'_> {
     /// Handles the node's deadline `due`: ends the items, leases and windows that have expired, or the whole topic.
     pub(crate) fn due(&mut self, due: u64) -> Result<(), StanzaError> {
-        self.rows.delete(deadline_key(self.shard(), due, self.address));
+        self.rows.delete(deadline_key(self.own_slot(), due, self.address));
         let Ok(mut node) = self.node() else { return Ok(()) };
         if node.state.next_deadline != due {
             // An earlier deadline has replaced this one.
@@ -101,12 +101,12 @@ impl Evaluation<'_> {
         }
         if node.state.next_deadline > 0 {
             self.rows
-                .delete(deadline_key(self.shard(), node.state.next_deadline, self.address));
+                .delete(deadline_key(self.own_slot(), node.state.next_deadline, self.address));
         }
         if next > 0 {
             self.deadline = self.deadline.min(next);
             self.rows
-                .put_bytes(deadline_key(self.shard(), next, self.address), bytes::Bytes::new());
+                .put_bytes(deadline_key(self.own_slot(), next, self.address), bytes::Bytes::new());
         }
         node.state.next_deadline = next;
         Ok(())

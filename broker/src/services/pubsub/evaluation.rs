@@ -21,6 +21,7 @@ use crate::pubsub::order_by::{InOrder, OrderReading};
 use crate::pubsub::topic::usage::AsUsed;
 use crate::pubsub::topic::{AsTopic, states};
 use crate::rows::EvaluationRows;
+use crate::tables::OwnSlot;
 use heronry_rows::{Rows, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -256,9 +257,9 @@ impl<'a> Evaluation<'a> {
         &self.config.limits.pubsub
     }
 
-    /// The shard that evaluates.
-    pub(crate) fn shard(&self) -> ShardId {
-        self.config.map.shard_of(self.address.slot())
+    /// The slot of the own rows of the shard that evaluates.
+    pub(crate) fn own_slot(&self) -> OwnSlot {
+        self.config.map.own_slot(self.config.map.shard_of(self.address.slot()))
     }
 
     /// The node.

@@ -6,10 +6,9 @@ use bytes::Bytes;
 use super::address::{NodeAddress, NodeId};
 use super::config::Config;
 use super::rows::NodeRow;
-use crate::link::ShardId;
 use crate::pubsub::node_search;
 use crate::rows::Deadlines;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
 
@@ -88,71 +87,71 @@ impl LeftoverRow {
     }
 }
 
-fn of_service(table: Table, shard: ShardId, service: &BareJid, rest: &[&[u8]]) -> Key {
+fn of_service(table: Table, slot: OwnSlot, service: &BareJid, rest: &[&[u8]]) -> Key {
     let mut key = service.as_str().as_bytes().to_vec();
     key.push(0);
     for part in rest {
         key.extend_from_slice(part);
     }
-    shard_key(table, shard.0, &key)
+    shard_key(table, slot, &key)
 }
 
 /// The key prefix of a service's nodes.
-pub(crate) fn nodes_prefix(shard: ShardId, service: &BareJid) -> Key {
-    of_service(Table::PubsubNodeOfShard, shard, service, &[])
+pub(crate) fn nodes_prefix(slot: OwnSlot, service: &BareJid) -> Key {
+    of_service(Table::PubsubNodeOfShard, slot, service, &[])
 }
 
 /// The key of [`NodeOfShardRow`].
-pub(crate) fn node_of_shard_key(shard: ShardId, address: &NodeAddress) -> Key {
+pub(crate) fn node_of_shard_key(slot: OwnSlot, address: &NodeAddress) -> Key {
     let node = address.node.as_str().as_bytes();
-    of_service(Table::PubsubNodeOfShard, shard, &address.service, &[node])
+    of_service(Table::PubsubNodeOfShard, slot, &address.service, &[node])
 }
 
 /// The key prefix of the nodes with a search term.
-pub(crate) fn term_prefix(shard: ShardId, service: &BareJid, term: &str) -> Key {
-    of_service(Table::PubsubTerm, shard, service, &[term.as_bytes(), &[0]])
+pub(crate) fn term_prefix(slot: OwnSlot, service: &BareJid, term: &str) -> Key {
+    of_service(Table::PubsubTerm, slot, service, &[term.as_bytes(), &[0]])
 }
 
 /// The key prefix of the nodes with a search term that begins with `beginning`.
-pub(crate) fn terms_prefix(shard: ShardId, service: &BareJid, beginning: &str) -> Key {
-    of_service(Table::PubsubTerm, shard, service, &[beginning.as_bytes()])
+pub(crate) fn terms_prefix(slot: OwnSlot, service: &BareJid, beginning: &str) -> Key {
+    of_service(Table::PubsubTerm, slot, service, &[beginning.as_bytes()])
 }
 
 /// The key of a node under a search term.
-pub(crate) fn term_key(shard: ShardId, address: &NodeAddress, term: &str) -> Key {
+pub(crate) fn term_key(slot: OwnSlot, address: &NodeAddress, term: &str) -> Key {
     let node = address.node.as_str().as_bytes();
     of_service(
         Table::PubsubTerm,
-        shard,
+        slot,
         &address.service,
         &[term.as_bytes(), &[0], node],
     )
 }
 
 /// The key of [`NodeCountRow`].
-pub(crate) fn node_count_key(shard: ShardId, service: &BareJid) -> Key {
-    of_service(Table::PubsubNodeCount, shard, service, &[])
+pub(crate) fn node_count_key(slot: OwnSlot, service: &BareJid) -> Key {
+    of_service(Table::PubsubNodeCount, slot, service, &[])
 }
 
 /// The key prefix of a queue of spare topics. A time and a node's id follow it.
-pub(crate) fn spare_prefix(shard: ShardId, service: &BareJid, has_acknowledged: bool) -> Key {
-    of_service(Table::PubsubSpare, shard, service, &[&[u8::from(has_acknowledged)]])
+pub(crate) fn spare_prefix(slot: OwnSlot, service: &BareJid, has_acknowledged: bool) -> Key {
+    of_service(Table::PubsubSpare, slot, service, &[&[u8::from(has_acknowledged)]])
 }
 
 /// The key of the last review of a service's nodes.
-pub(crate) fn review_key(shard: ShardId, service: &BareJid) -> Key {
-    of_service(Table::PubsubReview, shard, service, &[])
+pub(crate) fn review_key(slot: OwnSlot, service: &BareJid) -> Key {
+    of_service(Table::PubsubReview, slot, service, &[])
 }
 
 /// The key prefix of a service's nodes at which an entity has an affiliation or a subscription.
-pub(crate) fn entity_prefix(shard: ShardId, service: &BareJid, entity: &BareJid) -> Key {
+pub(crate) fn entity_prefix(slot: OwnSlot, service: &BareJid, entity: &BareJid) -> Key {
     if service.local().is_some() {
-        let prefix = entity_at_accounts_prefix(shard, entity);
+        let prefix = entity_at_accounts_prefix(slot, entity);
         return [&prefix[..], service.as_str().as_bytes(), b"/"].concat().into();
     }
     of_service(
         Table::PubsubNodeOfEntity,
-        shard,
+        slot,
         service,
         &[entity.as_str().as_bytes(), &[0]],
     )
@@ -160,10 +159,10 @@ pub(crate) fn entity_prefix(shard: ShardId, service: &BareJid, entity: &BareJid)
 
 /// Like [`entity_prefix`], for the nodes of all accounts together: no list names the accounts at whose nodes an entity
 /// is known.
-pub(crate) fn entity_at_accounts_prefix(shard: ShardId, entity: &BareJid) -> Key {
+pub(crate) fn entity_at_accounts_prefix(slot: OwnSlot, entity: &BareJid) -> Key {
     shard_key(
         Table::PubsubNodeOfEntity,
-        shard.0,
+        slot,
         &[ACCOUNTS, &[0], entity.as_str().as_bytes(), &[0]].concat(),
     )
 }
@@ -172,8 +171,8 @@ pub(crate) fn entity_at_accounts_prefix(shard: ShardId, entity: &BareJid) -> Key
 const ACCOUNTS: &[u8] = b"@";
 
 /// The key of a node under [`entity_prefix`].
-pub(crate) fn entity_key(shard: ShardId, address: &NodeAddress, incarnation: u64, entity: &BareJid) -> Key {
-    let prefix = entity_prefix(shard, &address.service, entity);
+pub(crate) fn entity_key(slot: OwnSlot, address: &NodeAddress, incarnation: u64, entity: &BareJid) -> Key {
+    let prefix = entity_prefix(slot, &address.service, entity);
     let (node, incarnation) = (address.node.as_str().as_bytes(), incarnation.to_be_bytes());
     [&prefix[..], node, &[0], &incarnation].concat().into()
 }
@@ -194,52 +193,52 @@ pub(crate) fn node_of_account_of_entity(rest: &[u8]) -> Option<(NodeAddress, u64
 }
 
 /// The key of a node's deadline.
-pub(crate) fn deadline_key(shard: ShardId, due: u64, address: &NodeAddress) -> Key {
-    Deadlines::key(Table::PubsubDeadline, shard.0, due, address.entity().as_bytes())
+pub(crate) fn deadline_key(slot: OwnSlot, due: u64, address: &NodeAddress) -> Key {
+    Deadlines::key(Table::PubsubDeadline, slot, due, address.entity().as_bytes())
 }
 
 /// The key prefix of leftovers.
-pub(crate) fn leftovers_prefix(shard: ShardId) -> Key {
-    shard_key(Table::PubsubLeftover, shard.0, &[])
+pub(crate) fn leftovers_prefix(slot: OwnSlot) -> Key {
+    shard_key(Table::PubsubLeftover, slot, &[])
 }
 
 /// The key of a leftover.
-pub(crate) fn leftover_key(shard: ShardId, stamp: u64) -> Key {
-    shard_key(Table::PubsubLeftover, shard.0, &stamp.to_be_bytes())
+pub(crate) fn leftover_key(slot: OwnSlot, stamp: u64) -> Key {
+    shard_key(Table::PubsubLeftover, slot, &stamp.to_be_bytes())
 }
 
 /// The key prefix of a node's subscribers in this shard.
-pub(crate) fn subscribers_prefix(shard: ShardId, address: &NodeAddress, incarnation: u64) -> Key {
+pub(crate) fn subscribers_prefix(slot: OwnSlot, address: &NodeAddress, incarnation: u64) -> Key {
     let rest = [address.entity().as_bytes(), &[0], &incarnation.to_be_bytes()].concat();
-    shard_key(Table::PubsubSubscriber, shard.0, &rest)
+    shard_key(Table::PubsubSubscriber, slot, &rest)
 }
 
 /// The key of a subscriber. After the prefix it equals the subscription's key.
-pub(crate) fn subscriber_key(shard: ShardId, address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {
-    let prefix = subscribers_prefix(shard, address, incarnation);
+pub(crate) fn subscriber_key(slot: OwnSlot, address: &NodeAddress, incarnation: u64, jid: &Jid, subid: &str) -> Key {
+    let prefix = subscribers_prefix(slot, address, incarnation);
     [&prefix[..], jid.as_str().as_bytes(), &[0], subid.as_bytes()]
         .concat()
         .into()
 }
 
 /// The key prefix of the notifications that are being delivered.
-pub(crate) fn notifyings_prefix(shard: ShardId) -> Key {
-    shard_key(Table::PubsubNotifying, shard.0, &[])
+pub(crate) fn notifyings_prefix(slot: OwnSlot) -> Key {
+    shard_key(Table::PubsubNotifying, slot, &[])
 }
 
 /// The key of a notification that is being delivered.
-pub(crate) fn notifying_key(shard: ShardId, stamp: u64) -> Key {
-    shard_key(Table::PubsubNotifying, shard.0, &stamp.to_be_bytes())
+pub(crate) fn notifying_key(slot: OwnSlot, stamp: u64) -> Key {
+    shard_key(Table::PubsubNotifying, slot, &stamp.to_be_bytes())
 }
 
 /// The key prefix of the messages that the outbox refers to.
-pub(crate) fn events_prefix(shard: ShardId) -> Key {
-    shard_key(Table::PubsubEvent, shard.0, &[])
+pub(crate) fn events_prefix(slot: OwnSlot) -> Key {
+    shard_key(Table::PubsubEvent, slot, &[])
 }
 
 /// The key of a message that the outbox refers to.
-pub(crate) fn event_key(shard: ShardId, stamp: u64) -> Key {
-    shard_key(Table::PubsubEvent, shard.0, &stamp.to_be_bytes())
+pub(crate) fn event_key(slot: OwnSlot, stamp: u64) -> Key {
+    shard_key(Table::PubsubEvent, slot, &stamp.to_be_bytes())
 }
 
 #[cfg(test)]
@@ -250,21 +249,21 @@ mod tests {
     fn keys_are_read_back() {
         let address = NodeAddress::of_entity("pubsub.example.org/a/b").expect("an address");
         let entity = BareJid::parse("juliet@example.org").expect("an address");
-        let (shard, incarnation) = (ShardId(3), 0x0102_0304_0500_0708);
-        let prefix = entity_prefix(shard, &address.service, &entity);
-        let key = entity_key(shard, &address, incarnation, &entity);
+        let (slot, incarnation) = (OwnSlot::lasting(crate::link::ShardId(3)), 0x0102_0304_0500_0708);
+        let prefix = entity_prefix(slot, &address.service, &entity);
+        let key = entity_key(slot, &address, incarnation, &entity);
         assert_eq!(
             node_of_entity(&key[prefix.len()..]),
             Some((address.node.clone(), incarnation))
         );
         let of_account = NodeAddress::of_entity("romeo@example.org/a/b").expect("an address");
-        let key = entity_key(shard, &of_account, incarnation, &entity);
-        let prefix = entity_prefix(shard, &of_account.service, &entity);
+        let key = entity_key(slot, &of_account, incarnation, &entity);
+        let prefix = entity_prefix(slot, &of_account.service, &entity);
         assert_eq!(
             node_of_entity(&key[prefix.len()..]),
             Some((of_account.node.clone(), incarnation))
         );
-        let prefix = entity_at_accounts_prefix(shard, &entity);
+        let prefix = entity_at_accounts_prefix(slot, &entity);
         assert_eq!(
             node_of_account_of_entity(&key[prefix.len()..]),
             Some((of_account, incarnation))

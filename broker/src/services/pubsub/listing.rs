@@ -17,11 +17,11 @@ use super::subscribe::subscription_element;
 use crate::engine::Config;
 use crate::engine::account::disco;
 use crate::identity::SessionIdentity;
-use crate::link::ShardId;
 use crate::pubsub::node_search::area::{Area, GeoPoint};
 use crate::pubsub::node_search::{self, Search};
 use crate::pubsub::types::Types;
 use crate::rows::{decode, read_row, unreadable};
+use crate::tables::OwnSlot;
 use heronry_rows::{Key, Rows, Timestamp, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -53,7 +53,7 @@ struct Request {
     question: Question,
     origin: Jid,
     service: BareJid,
-    shard: ShardId,
+    slot: OwnSlot,
     now: Timestamp,
     config: Arc<Config>,
     /// `None` unless access rules apply to the requester.
@@ -66,23 +66,23 @@ impl Listing {
         question: Question,
         origin: Jid,
         service: BareJid,
-        shard: ShardId,
+        slot: OwnSlot,
         now: Timestamp,
         config: Arc<Config>,
     ) -> Self {
         let (prefixes, in_order) = match &question {
-            Question::Nodes(..) => (vec![nodes_prefix(shard, &service)], true),
+            Question::Nodes(..) => (vec![nodes_prefix(slot, &service)], true),
             Question::Search(search, _) => match (search.terms.first(), &search.area) {
-                (Some(term), _) => (vec![term_prefix(shard, &service, term)], true),
+                (Some(term), _) => (vec![term_prefix(slot, &service, term)], true),
                 (None, Some(area)) => {
                     let cells = area.cells().into_iter();
-                    let prefixes = cells.map(|cell| terms_prefix(shard, &service, &format!("g{cell}")));
+                    let prefixes = cells.map(|cell| terms_prefix(slot, &service, &format!("g{cell}")));
                     (prefixes.collect(), false)
                 }
-                (None, None) => (vec![nodes_prefix(shard, &service)], true),
+                (None, None) => (vec![nodes_prefix(slot, &service)], true),
             },
             Question::Subscriptions(_) | Question::Affiliations(_) | Question::Pending => {
-                (vec![entity_prefix(shard, &service, &origin.to_bare())], true)
+                (vec![entity_prefix(slot, &service, &origin.to_bare())], true)
             }
         };
         Self {
@@ -90,7 +90,7 @@ impl Listing {
                 question,
                 origin,
                 service,
-                shard,
+                slot,
                 now,
                 config,
                 governed: None,
@@ -190,7 +190,7 @@ impl Reading<'_> {
         if !matches!(&self.request.question, Question::Nodes(Types::All, _)) {
             return Ok(found.len());
         }
-        let key = node_count_key(self.request.shard, &self.request.service);
+        let key = node_count_key(self.request.slot, &self.request.service);
         let row: NodeCountRow = read_row(self.rows, &key)?.unwrap_or_default();
         Ok(usize::try_from(row.nodes).unwrap_or(usize::MAX))
     }
@@ -305,7 +305,7 @@ impl Reading<'_> {
     /// The search result for a node, if it matches and the requester may see it.
     fn found(&self, search: &Search, node: &str) -> Result<Option<Element>, StanzaError> {
         let Some(id) = NodeId::new(node) else { return Ok(None) };
-        let key = node_of_shard_key(self.request.shard, &NodeAddress::new(self.request.service.clone(), id));
+        let key = node_of_shard_key(self.request.slot, &NodeAddress::new(self.request.service.clone(), id));
         let row: NodeOfShardRow = read_row(self.rows, &key)?.unwrap_or_default();
         let is_there = |area: &Area| GeoPoint::parse(&row.location).is_some_and(|point| area.contains(point));
         let is_it =
@@ -338,11 +338,7 @@ impl Reading<'_> {
 
     /// Whether the requester is affiliated with a node, or subscribed to it.
     fn is_connected(&self, node: &str) -> Result<bool, StanzaError> {
-        let prefix = entity_prefix(
-            self.request.shard,
-            &self.request.service,
-            &self.request.origin.to_bare(),
-        );
+        let prefix = entity_prefix(self.request.slot, &self.request.service, &self.request.origin.to_bare());
         let prefix = [&prefix[..], node.as_bytes(), &[0]].concat();
         Ok(!self.rows.scan(&prefix, &prefix, 1).map_err(unreadable)?.is_empty())
     }

@@ -113,7 +113,7 @@ impl Evaluation<'_> {
 
     /// Records work on the node that is done later, in slices. One evaluation has one leftover row.
     pub(crate) fn leave_over(&mut self, node: &Node, add: impl FnOnce(&mut LeftoverRow)) -> Result<(), StanzaError> {
-        let key = leftover_key(self.shard(), self.now.0);
+        let key = leftover_key(self.own_slot(), self.now.0);
         let mut leftover = self.rows.read::<LeftoverRow>(&key)?.unwrap_or_else(|| LeftoverRow {
             entity: self.address.entity().to_owned(),
             incarnation: node.incarnation(),
@@ -172,11 +172,11 @@ impl Evaluation<'_> {
         self.tracker().forget_usage(node)?;
         if node.state.next_deadline > 0 {
             self.rows
-                .delete(deadline_key(self.shard(), node.state.next_deadline, self.address));
+                .delete(deadline_key(self.own_slot(), node.state.next_deadline, self.address));
         }
         self.rows.delete(state_key(self.address));
         self.unlist()?;
-        let count_key = node_count_key(self.shard(), &self.address.service);
+        let count_key = node_count_key(self.own_slot(), &self.address.service);
         let mut count: NodeCountRow = self.rows.read(&count_key)?.unwrap_or_default();
         count.nodes = count.nodes.saturating_sub(1);
         count.states = count.states.saturating_sub(node.row.is_state.into());

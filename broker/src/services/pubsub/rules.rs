@@ -108,7 +108,7 @@ impl Evaluation<'_> {
     /// so no kind of request gets past it.
     pub(super) fn unless_retained(&mut self, answer: Answer) -> Answer {
         if self.governed.is_some() && answer.is_ok() {
-            let key = retained_key(self.shard(), self.address.entity());
+            let key = retained_key(self.own_slot(), self.address.entity());
             let changes =
                 |write: &Write| matches!(write, Write::Put(..)) || !matches!(self.rows.before.row(&key), Ok(None));
             if self

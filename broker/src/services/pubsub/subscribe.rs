@@ -86,7 +86,7 @@ impl Evaluation<'_> {
             self.make_room_for_resource(&mut node, &jid.to_bare())?;
         }
         self.rows.put_bytes(
-            entity_key(self.shard(), self.address, node.incarnation(), &jid.to_bare()),
+            entity_key(self.own_slot(), self.address, node.incarnation(), &jid.to_bare()),
             bytes::Bytes::new(),
         );
         if pending {
@@ -258,7 +258,7 @@ impl Evaluation<'_> {
         let connected = self.affiliation(node, &entity)? != Affiliation::None || self.has_subscriptions(node, jid)?;
         if !connected {
             self.rows
-                .delete(entity_key(self.shard(), self.address, node.incarnation(), &entity));
+                .delete(entity_key(self.own_slot(), self.address, node.incarnation(), &entity));
         }
         Ok(())
     }

@@ -202,7 +202,7 @@ impl Evaluation<'_> {
             },
         };
         self.rows.put_bytes(
-            super::index::entity_key(self.shard(), self.address, node.incarnation(), &jid.to_bare()),
+            super::index::entity_key(self.own_slot(), self.address, node.incarnation(), &jid.to_bare()),
             bytes::Bytes::new(),
         );
         self.begin_subscription(node, &found)?;

@@ -18,7 +18,7 @@ use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::{EffectBody, Publish, Reply, Returned, account_of};
 use crate::pubsub::topic::recording;
 use crate::rows::for_each_row;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, RowsError};
 
 /// How much later than a client the shard may learn that its connection has ended, in microseconds.
@@ -69,8 +69,8 @@ impl Wills {
     }
 }
 
-fn will_key(shard: ShardId, client: &str) -> Key {
-    shard_key(Table::MqttWill, shard.0, client.as_bytes())
+fn will_key(slot: OwnSlot, client: &str) -> Key {
+    shard_key(Table::MqttWill, slot, client.as_bytes())
 }
 
 pub(super) fn digest(client: &str, will: &Message) -> u64 {
@@ -156,7 +156,7 @@ impl MqttService<'_> {
                         shard: to.0.into(),
                         number,
                     };
-                    transaction.put(will_key(self.engine.id(), name), &row);
+                    transaction.put(will_key(self.engine.own_slot(), name), &row);
                     wills.returning.entry(name.into()).or_default().0 = row;
                 } else if wills.under_way.insert(name.into(), (to, number)).is_none() {
                     wills.to_look_at.push_back(name.into());
@@ -223,7 +223,7 @@ impl MqttService<'_> {
         }
         self.topics().send_routed(transaction, will, routing, io);
         if self.mqtt.sessions.wills.is_last(&name, row) {
-            transaction.delete(will_key(self.engine.id(), &name));
+            transaction.delete(will_key(self.engine.own_slot(), &name));
         }
         transaction.cause(Task::WillReturned(name, row));
     }
@@ -242,7 +242,7 @@ impl MqttService<'_> {
 
     /// Reads the wills that have not returned, at the start of a term.
     pub(in crate::services::mqtt) fn load_wills(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
-        let prefix = will_key(self.engine.id(), "");
+        let prefix = will_key(self.engine.own_slot(), "");
         for_each_row(io.rows, &prefix, |key, value| {
             let (name, row) = (
                 std::str::from_utf8(key.get(prefix.len()..)?).ok()?,

@@ -13,9 +13,8 @@ use super::Result;
 use super::admin::PAGE_BYTES;
 use super::config::RoomConfig;
 use super::rows::{RoomRow, StateRow, directory_prefix, jid_in};
-use crate::link::ShardId;
 use crate::rows::{EvaluationRows, unreadable};
-use crate::tables::{Table, account_key};
+use crate::tables::{OwnSlot, Table, account_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::disco::NS_ITEMS;
@@ -106,11 +105,11 @@ impl Results {
 }
 
 impl Listing {
-    pub(super) fn new(query: Query, shard: ShardId, service: &str) -> Self {
+    pub(super) fn new(query: Query, slot: OwnSlot, service: &str) -> Self {
         let after = Key::copy_from_slice(query.address_before_page().unwrap_or_default().as_bytes());
         Self {
             results: Results::new(query),
-            prefix: directory_prefix(shard, service),
+            prefix: directory_prefix(slot, service),
             after,
         }
     }

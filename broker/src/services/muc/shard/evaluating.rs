@@ -10,7 +10,7 @@ use crate::link::{Forward, ShardId};
 use crate::muc::Result;
 use crate::muc::room::Room;
 use crate::muc::routing::refusal;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
@@ -135,16 +135,16 @@ impl RoomService<'_> {
         transaction.writes.extend(outcome.writes);
         self.send_dispatch(transaction, &outcome.dispatch, &outcome.shards, io);
         if outcome.sweeps && self.rooms.sweeping.insert(address.clone()) {
-            transaction.put(sweep_key(self.engine.id(), address.as_str()), &());
+            transaction.put(sweep_key(self.engine.own_slot(), address.as_str()), &());
             transaction.cause(RoomTask::Sweep(address.clone()));
         } else if !outcome.sweeps && self.rooms.sweeping.remove(address) {
-            transaction.delete(sweep_key(self.engine.id(), address.as_str()));
+            transaction.delete(sweep_key(self.engine.own_slot(), address.as_str()));
         }
         Ok(result)
     }
 }
 
 /// The key of the row that marks a room with an unfinished sweep.
-pub(super) fn sweep_key(shard: ShardId, room: &str) -> Key {
-    shard_key(Table::RoomProgress, shard.0, &[b"sweep\0", room.as_bytes()].concat())
+pub(super) fn sweep_key(slot: OwnSlot, room: &str) -> Key {
+    shard_key(Table::RoomProgress, slot, &[b"sweep\0", room.as_bytes()].concat())
 }

@@ -39,10 +39,13 @@ impl RoomService<'_> {
         if table == Table::Room {
             let row = RoomRow::decode(value.clone()).ok()?;
             if row.is_listed() {
-                transaction.put(directory_key(self.engine.id(), &room), &());
+                transaction.put(directory_key(self.engine.own_slot(), &room), &());
             }
             if let Some(creator) = &row.creator {
-                transaction.put(tie_key(self.engine.id(), creator, Tie::Creator, room.as_str()), &());
+                transaction.put(
+                    tie_key(self.engine.own_slot(), creator, Tie::Creator, room.as_str()),
+                    &(),
+                );
             }
         } else if self
             .engine
@@ -53,7 +56,7 @@ impl RoomService<'_> {
             return Some(());
         }
         if let Some((user, tie)) = tie_of(table, rest) {
-            transaction.put(tie_key(self.engine.id(), user, tie, room.as_str()), &());
+            transaction.put(tie_key(self.engine.own_slot(), user, tie, room.as_str()), &());
         }
         transaction.put_bytes(key.clone(), value.clone());
         Some(())
@@ -93,7 +96,7 @@ impl RoomService<'_> {
         max: usize,
         io: &mut Io<'_>,
     ) -> Result<usize, RowsError> {
-        let prefix = ties_prefix(self.engine.id(), account.as_str());
+        let prefix = ties_prefix(self.engine.own_slot(), account.as_str());
         let ties = self.engine.rows(io).scan(&prefix, &prefix, max)?;
         for (key, _) in &ties {
             let room = key.get(prefix.len() + 1..).and_then(jid_in);

@@ -122,7 +122,7 @@ impl RoomService<'_> {
         for_each(&rows, &table(Table::RoomOutgoing), |_, row: OutgoingRow| {
             self.rooms.outgoing.push_back(row.kept);
         })?;
-        for_each(&rows, &sweep_key(self.engine.id(), ""), |room, ()| {
+        for_each(&rows, &sweep_key(self.engine.own_slot(), ""), |room, ()| {
             self.rooms.sweeping.extend(jid_in(room));
         })?;
         let routed = rows

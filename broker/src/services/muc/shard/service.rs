@@ -97,7 +97,7 @@ impl RoomService<'_> {
         let query = forward.stanza.payload_element().map_err(|_| StanzaError::bad_request());
         match query.and_then(|query| Query::parse(&query, &self.engine.config().limits.muc)) {
             Ok(query) => {
-                let listing = Listing::new(query, self.engine.id(), service.domain());
+                let listing = Listing::new(query, self.engine.own_slot(), service.domain());
                 self.engine.scan(receipt, forward, Box::new(listing), io);
             }
             Err(error) => self.engine.reply(receipt, forward.stanza.error(&error), io),

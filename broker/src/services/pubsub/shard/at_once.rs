@@ -36,7 +36,7 @@ impl PubsubService<'_> {
         if !is_repeatable || self.engine.feature_level() < levels::UNNOTED_ENDS || !is_plain || !self.is_next(notify) {
             return None;
         }
-        let prefix = subscribers_prefix(self.engine.id(), &notify.address, notify.incarnation);
+        let prefix = subscribers_prefix(self.engine.own_slot(), &notify.address, notify.incarnation);
         let few = self.few_subscribers(&prefix, io)?;
         let subscribers = Subscriber::read_all(few, prefix.len());
         let one_each = subscribers

@@ -23,9 +23,9 @@ impl PubsubService<'_> {
         }
         let has_localpart = address.local().is_some();
         let prefix = if has_localpart {
-            entity_prefix(self.engine.id(), account, &address.to_bare())
+            entity_prefix(self.engine.own_slot(), account, &address.to_bare())
         } else {
-            nodes_prefix(self.engine.id(), account)
+            nodes_prefix(self.engine.own_slot(), account)
         };
         let Ok(found) = self.engine.rows(io).scan(&prefix, &prefix, NODES) else {
             return tracing::error!("the nodes of an account cannot be read");

@@ -131,7 +131,7 @@ impl PubsubService<'_> {
 
     /// Resumes the closing of nodes at the start of a term.
     pub(super) fn load_closing(&mut self, io: &mut Io<'_>) {
-        let prefix = leftovers_prefix(self.engine.id());
+        let prefix = leftovers_prefix(self.engine.own_slot());
         let read = for_each_row(io.rows, &prefix, |key, row| {
             let leftover = LeftoverRow::decode(&row[..]).ok();
             let closes = leftover.filter(|leftover| leftover.recheck.is_some());

@@ -106,7 +106,7 @@ impl PubsubService<'_> {
     fn has_subscription(&self, notify: &Notify, full: &Jid, io: &Io<'_>) -> bool {
         let rows = self.engine.rows(io);
         [full.clone(), Jid::from(full.to_bare())].iter().any(|jid| {
-            let prefix = subscriber_key(self.engine.id(), &notify.address, notify.incarnation, jid, "");
+            let prefix = subscriber_key(self.engine.own_slot(), &notify.address, notify.incarnation, jid, "");
             rows.scan(&prefix, &prefix, 1).is_ok_and(|found| !found.is_empty())
         })
     }
@@ -137,7 +137,10 @@ impl PubsubService<'_> {
 
     /// Whether an account has nodes. Most accounts have published nothing.
     pub(super) fn has_published(&self, account: &BareJid, io: &Io<'_>) -> bool {
-        let nodes = self.engine.rows(io).row(&node_count_key(self.engine.id(), account));
+        let nodes = self
+            .engine
+            .rows(io)
+            .row(&node_count_key(self.engine.own_slot(), account));
         matches!(nodes, Ok(Some(_)))
     }
 

@@ -19,14 +19,14 @@ impl PubsubService<'_> {
         let rows = self.engine.rows(io);
         let services = self.engine.config().pubsub_services();
         for service in services.filter_map(|service| BareJid::parse(&service).ok()) {
-            let prefix = entity_prefix(self.engine.id(), &service, account);
+            let prefix = entity_prefix(self.engine.own_slot(), &service, account);
             for (key, _) in rows.scan(&prefix, &prefix, max - found.len())? {
                 let node = key.get(prefix.len()..).and_then(node_of_entity);
                 let node = node.map(|(node, incarnation)| (NodeAddress::new(service.clone(), node), incarnation));
                 found.push((key, node));
             }
         }
-        let prefix = entity_at_accounts_prefix(self.engine.id(), account);
+        let prefix = entity_at_accounts_prefix(self.engine.own_slot(), account);
         for (key, _) in rows.scan(&prefix, &prefix, max - found.len())? {
             let node = key.get(prefix.len()..).and_then(node_of_account_of_entity);
             found.push((key, node));

@@ -53,7 +53,8 @@ impl PubsubService<'_> {
             return;
         };
         let (now, config) = (self.engine.stamp(io), Arc::clone(self.engine.config()));
-        let listing = Listing::new(question, origin, service, self.engine.id(), now, config).by(&request.identity);
+        let listing =
+            Listing::new(question, origin, service, self.engine.own_slot(), now, config).by(&request.identity);
         self.engine.scan(receipt, request, Box::new(listing), io);
     }
 
@@ -254,7 +255,7 @@ impl PubsubService<'_> {
         transaction.writes.extend(rows.into_writes());
         self.pubsub.deadlines.note(evaluation.deadline);
         if evaluation.is_closing {
-            self.begin_closing(transaction, address, leftover_key(self.engine.id(), now.0));
+            self.begin_closing(transaction, address, leftover_key(self.engine.own_slot(), now.0));
         }
         for effect in effects {
             self.carry_out_for_node(transaction, effect, io);
@@ -294,7 +295,7 @@ impl PubsubService<'_> {
     /// Writes the message of a notification to one row for all outboxes, and returns its stamp.
     pub(super) fn put_event(&mut self, transaction: &mut Transaction, notify: &Notify, io: &Io<'_>) -> u64 {
         let stamp = self.engine.stamp(io).0;
-        transaction.put_bytes(event_key(self.engine.id(), stamp), notify.stanza.encode());
+        transaction.put_bytes(event_key(self.engine.own_slot(), stamp), notify.stanza.encode());
         stamp
     }
 
@@ -323,7 +324,7 @@ impl PubsubService<'_> {
         }
         let effect = Durable::pubsub_in(row)?;
         let rows = self.engine.rows(io);
-        let event = |stamp| rows.row(&event_key(self.engine.id(), stamp)).ok().flatten();
+        let event = |stamp| rows.row(&event_key(self.engine.own_slot(), stamp)).ok().flatten();
         let effect = PubsubEffect::decode_with_event(effect, event)?;
         Some(Durable::Pubsub(Arc::new(effect)))
     }
@@ -348,7 +349,7 @@ impl PubsubService<'_> {
                 row,
             } => {
                 if !row.options.unwrap_or_default().digest {
-                    let subscriber = subscriber_key(self.engine.id(), address, *incarnation, jid, subid);
+                    let subscriber = subscriber_key(self.engine.own_slot(), address, *incarnation, jid, subid);
                     self.end_digest(&subscriber, io);
                 }
                 self.put_subscriber(transaction, address, *incarnation, jid, subid, row);
@@ -359,7 +360,7 @@ impl PubsubService<'_> {
                 jid,
                 subid,
             } => {
-                let subscriber = subscriber_key(self.engine.id(), address, *incarnation, jid, subid);
+                let subscriber = subscriber_key(self.engine.own_slot(), address, *incarnation, jid, subid);
                 self.forget_digest(transaction, &subscriber, io);
                 self.delete_subscriber(transaction, address, *incarnation, jid, subid);
             }

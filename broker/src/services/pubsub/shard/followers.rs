@@ -28,7 +28,10 @@ impl PubsubService<'_> {
         subid: &str,
         row: &SubscriberRow,
     ) {
-        transaction.put(subscriber_key(self.engine.id(), address, incarnation, jid, subid), row);
+        transaction.put(
+            subscriber_key(self.engine.own_slot(), address, incarnation, jid, subid),
+            row,
+        );
         let followed = self.followed_key(address, incarnation, jid, subid);
         if row.last_on_presence || row.options.unwrap_or_default().temporary {
             transaction.put(followed, row);
@@ -46,7 +49,7 @@ impl PubsubService<'_> {
         jid: &Jid,
         subid: &str,
     ) {
-        transaction.delete(subscriber_key(self.engine.id(), address, incarnation, jid, subid));
+        transaction.delete(subscriber_key(self.engine.own_slot(), address, incarnation, jid, subid));
         transaction.delete(self.followed_key(address, incarnation, jid, subid));
     }
 
@@ -54,7 +57,7 @@ impl PubsubService<'_> {
     pub(super) fn is_notified_elsewhere(&self, notify: &Notify, jid: &Jid, io: &Io<'_>) -> bool {
         notify.way.told.iter().any(|notified| {
             let address = NodeAddress::new(notify.address.service.clone(), notified.node.node.clone());
-            let key = subscriber_key(self.engine.id(), &address, notified.node.incarnation, jid, "");
+            let key = subscriber_key(self.engine.own_slot(), &address, notified.node.incarnation, jid, "");
             let rows = self.engine.rows(io).scan(&key, &key, SUBSCRIPTIONS_MAX);
             let way = Way {
                 depth: notified.depth,

@@ -101,7 +101,7 @@ impl PubsubService<'_> {
         if !gains || self.engine.feature_level() < crate::levels::PEP {
             return;
         }
-        let prefix = nodes_prefix(self.engine.id(), account);
+        let prefix = nodes_prefix(self.engine.own_slot(), account);
         let Ok(rows) = self.engine.rows(io).scan(&prefix, &prefix, NODES) else {
             return tracing::error!("the nodes of an account cannot be read");
         };
@@ -123,7 +123,10 @@ impl PubsubService<'_> {
 
     /// The shards whose nodes may have admitted a contact by its relation in an account's roster.
     fn shards_that_queried(&self, account: &BareJid, contact: &BareJid, io: &Io<'_>) -> Vec<ShardId> {
-        let nodes = self.engine.rows(io).row(&node_count_key(self.engine.id(), account));
+        let nodes = self
+            .engine
+            .rows(io)
+            .row(&node_count_key(self.engine.own_slot(), account));
         let may_have_nodes = !matches!(nodes, Ok(None));
         self.engine.shards_that_queried(account, contact, may_have_nodes, io)
     }

@@ -75,7 +75,7 @@ impl PubsubService<'_> {
     }
 
     fn remove_leftovers(&mut self, io: &mut Io<'_>) {
-        let prefix = leftovers_prefix(self.engine.id());
+        let prefix = leftovers_prefix(self.engine.own_slot());
         let Ok(rows) = self.engine.rows(io).scan(&prefix, &prefix, SLICES) else {
             return;
         };
@@ -115,7 +115,12 @@ impl PubsubService<'_> {
                     self.enqueue_for_node(&mut transaction, PubsubEffect::CollectionNotice(notice), io);
                 }
                 if let Some(entity) = entity_of(&row, prefix.len()) {
-                    transaction.delete(entity_key(self.engine.id(), &address, leftover.incarnation, &entity));
+                    transaction.delete(entity_key(
+                        self.engine.own_slot(),
+                        &address,
+                        leftover.incarnation,
+                        &entity,
+                    ));
                 }
                 transaction.delete(row);
             }
@@ -137,7 +142,7 @@ impl PubsubService<'_> {
 
     /// Removes messages that no outbox refers to any more.
     fn forget_events(&mut self, transaction: &mut Transaction, io: &Io<'_>) {
-        let prefix = events_prefix(self.engine.id());
+        let prefix = events_prefix(self.engine.own_slot());
         let from = &self.pubsub.last_removed_event;
         let Ok(events) = self.engine.rows(io).scan(&prefix, from, EVENTS) else {
             return;
@@ -159,7 +164,7 @@ impl PubsubService<'_> {
                 None => {}
             }
         }
-        let needed = event_key(self.engine.id(), needed);
+        let needed = event_key(self.engine.own_slot(), needed);
         for (key, _) in events.into_iter().take_while(|(key, _)| *key < needed) {
             self.pubsub.last_removed_event = key.clone();
             transaction.delete(key);

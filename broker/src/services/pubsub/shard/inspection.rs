@@ -21,7 +21,7 @@ impl PubsubService<'_> {
         let Some(service) = service.and_then(|service| BareJid::parse(&service).ok()) else {
             return Vec::new();
         };
-        let index = entity_prefix(self.engine.id(), &service, account);
+        let index = entity_prefix(self.engine.own_slot(), &service, account);
         let nodes = self.engine.scan_or_log(&index, &index, NODES_MAX, io).into_iter();
         let mut found = Vec::new();
         for (node, incarnation) in nodes.filter_map(|(key, _)| node_of_entity(key.get(index.len()..)?)) {

@@ -98,7 +98,7 @@ impl PubsubService<'_> {
         let stamp = self.stamp_of_notification(io);
         let committing = &mut self.pubsub.notifying.committing;
         committing.insert(notification.address().clone(), stamp);
-        transaction.put_bytes(notifying_key(self.engine.id(), stamp), notification.encode());
+        transaction.put_bytes(notifying_key(self.engine.own_slot(), stamp), notification.encode());
         stamp
     }
 
@@ -110,7 +110,7 @@ impl PubsubService<'_> {
         notification: &PubsubEffect,
         io: &Io<'_>,
     ) {
-        transaction.put_bytes(notifying_key(self.engine.id(), stamp), notification.encode());
+        transaction.put_bytes(notifying_key(self.engine.own_slot(), stamp), notification.encode());
         let notifying = &mut self.pubsub.notifying;
         notifying.note_delivered(stamp, notification.serial(), io.elapsed);
     }
@@ -128,7 +128,7 @@ impl PubsubService<'_> {
         for part in earlier.chunks(REMOVED) {
             let mut transaction = Transaction::of_shard();
             for (_, stamp) in part {
-                transaction.delete(notifying_key(self.engine.id(), *stamp));
+                transaction.delete(notifying_key(self.engine.own_slot(), *stamp));
             }
             self.engine.finish(transaction, io);
         }
@@ -154,7 +154,7 @@ impl PubsubService<'_> {
         self.load_closing(io);
         self.load_rooted(io);
         self.load_directed_presence(io);
-        let prefix = notifyings_prefix(self.engine.id());
+        let prefix = notifyings_prefix(self.engine.own_slot());
         let Notifying { turns, inherited, .. } = &mut self.pubsub.notifying;
         let read = for_each_row(io.rows, &prefix, |key, row| {
             let stamp = key.last_chunk::<8>().map_or(0, |stamp| u64::from_be_bytes(*stamp));
@@ -208,7 +208,7 @@ impl PubsubService<'_> {
                     continue;
                 }
             };
-            let prefix = subscribers_prefix(self.engine.id(), &notify.address, notify.incarnation);
+            let prefix = subscribers_prefix(self.engine.own_slot(), &notify.address, notify.incarnation);
             if turn.from.is_none()
                 && at_once < AT_ONCE_MAX
                 && self.may_burst()
@@ -256,7 +256,7 @@ impl PubsubService<'_> {
         {
             return Some(Arc::clone(notification));
         }
-        let row = self.engine.rows(io).row(&notifying_key(self.engine.id(), stamp));
+        let row = self.engine.rows(io).row(&notifying_key(self.engine.own_slot(), stamp));
         let row = row.ok().flatten()?;
         let notification = Arc::new(PubsubEffect::decode(row)?);
         self.pubsub.notifying.current = Some((stamp, Arc::clone(&notification)));
@@ -311,7 +311,7 @@ impl PubsubService<'_> {
         let Notifying { done, by_series, .. } = &mut self.pubsub.notifying;
         for Delivered { stamp, series, .. } in std::iter::from_fn(|| done.pop_front_if(over)).take(REMOVED) {
             if series.is_none_or(|series| by_series.remove(&(series, stamp))) {
-                transaction.delete(notifying_key(self.engine.id(), stamp));
+                transaction.delete(notifying_key(self.engine.own_slot(), stamp));
             }
         }
     }

@@ -92,7 +92,7 @@ impl PubsubService<'_> {
             let now = self.engine.stamp(io).0;
             // The node is checked soon, and then at its next real deadline.
             self.pubsub.deadlines.note(now);
-            transaction.put_bytes(deadline_key(self.engine.id(), now, &address), Bytes::new());
+            transaction.put_bytes(deadline_key(self.engine.own_slot(), now, &address), Bytes::new());
             let state = StateRow {
                 subscriptions: known.subscriptions,
                 followers: known.followers,
@@ -168,7 +168,7 @@ impl PubsubService<'_> {
 
     /// Restores a leftover row of a node in this shard.
     pub(crate) fn restore_leftover(&mut self, transaction: &mut Transaction, value: &Value, io: &Io<'_>) {
-        let key = leftover_key(self.engine.id(), self.engine.stamp(io).0);
+        let key = leftover_key(self.engine.own_slot(), self.engine.stamp(io).0);
         transaction.put_bytes(key, value.clone());
     }
 
@@ -190,11 +190,11 @@ impl PubsubService<'_> {
             let config = row.config.clone().unwrap_or_default();
             let listed = NodeOfShardRow::of(&row, &config);
             for term in &listed.terms {
-                transaction.put_bytes(term_key(self.engine.id(), address, term), Bytes::new());
+                transaction.put_bytes(term_key(self.engine.own_slot(), address, term), Bytes::new());
             }
-            transaction.put(node_of_shard_key(self.engine.id(), address), &listed);
+            transaction.put(node_of_shard_key(self.engine.own_slot(), address), &listed);
             if !known {
-                let key = node_count_key(self.engine.id(), &address.service);
+                let key = node_count_key(self.engine.own_slot(), &address.service);
                 let mut count = match restored.counts.remove(&address.service) {
                     Some((_, count)) => count,
                     None => self.decoded(&key, io)?.unwrap_or_default(),
@@ -209,7 +209,7 @@ impl PubsubService<'_> {
     }
 
     fn find_by_entity(&self, transaction: &mut Transaction, address: &NodeAddress, incarnation: u64, entity: &BareJid) {
-        let key = entity_key(self.engine.id(), address, incarnation, entity);
+        let key = entity_key(self.engine.own_slot(), address, incarnation, entity);
         transaction.put_bytes(key, Bytes::new());
     }
 

@@ -190,13 +190,13 @@ impl Evaluation<'_> {
 
     /// Those of these accounts that have clients in all shards.
     fn fleets_among<'a>(&self, accounts: impl Iterator<Item = &'a str>) -> Result<BTreeSet<&'a str>, StanzaError> {
-        let (shard, mut accounts) = (self.config.map.shard_of(self.address.slot()), accounts.peekable());
-        let (all, mut fleets) = (shard_key(Table::MqttFleet, shard.0, &[]), BTreeSet::new());
+        let (slot, mut accounts) = (self.own_slot(), accounts.peekable());
+        let (all, mut fleets) = (shard_key(Table::MqttFleet, slot, &[]), BTreeSet::new());
         if accounts.peek().is_none() || self.rows.scan(&all, &all, 1)?.is_empty() {
             return Ok(fleets);
         }
         for account in accounts {
-            if self.rows.read::<FleetRow>(&fleet_key(shard, account))?.is_some() {
+            if self.rows.read::<FleetRow>(&fleet_key(slot, account))?.is_some() {
                 fleets.insert(account);
             }
         }

@@ -115,9 +115,9 @@ impl PubsubService<'_> {
             topics,
             ..Browsed::default()
         };
-        let shard = self.engine.id();
+        let slot = self.engine.own_slot();
         browsing::scan(self.engine, ticket, found, io, move |rows, found| {
-            let nodes = nodes_prefix(shard, &BareJid::parse(&level.service).map_err(unreadable)?);
+            let nodes = nodes_prefix(slot, &BareJid::parse(&level.service).map_err(unreadable)?);
             let key = |name: &str| [&nodes[..], name.as_bytes()].concat();
             let stored = level::entries(&level, |from| {
                 let first = rows.scan(&key(&level.prefix), &key(from), 1).map_err(unreadable)?;

@@ -215,7 +215,8 @@ impl Evaluation<'_> {
         if is_native {
             row.item.payload.clear();
         }
-        self.rows.put(retained_key(self.shard(), self.address.entity()), &row);
+        self.rows
+            .put(retained_key(self.own_slot(), self.address.entity()), &row);
     }
 
     /// Sets or deletes the retained value for a message with QoS 2, whose item follows later.
@@ -242,13 +243,13 @@ impl Evaluation<'_> {
 
     pub(crate) fn drop_retained(&mut self) {
         if self.can_be_topic() {
-            self.rows.delete(retained_key(self.shard(), self.address.entity()));
+            self.rows.delete(retained_key(self.own_slot(), self.address.entity()));
         }
     }
 
     pub(super) fn retained_row(&self) -> Result<Option<RetainedRow>, StanzaError> {
         match self.can_be_topic() {
-            true => self.rows.read(&retained_key(self.shard(), self.address.entity())),
+            true => self.rows.read(&retained_key(self.own_slot(), self.address.entity())),
             false => Ok(None),
         }
     }

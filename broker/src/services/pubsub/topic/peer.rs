@@ -455,7 +455,11 @@ impl PubsubService<'_> {
         if let Some(EffectBody::Deliver(deliver)) = &mut effect.body
             && let Some(stamp) = deliver.event.take()
         {
-            let row = self.engine.rows(io).row(&event_key(self.engine.id(), stamp)).ok()??;
+            let row = self
+                .engine
+                .rows(io)
+                .row(&event_key(self.engine.own_slot(), stamp))
+                .ok()??;
             deliver.publication = Publication::decode(row).ok()?;
         }
         Some(Durable::Mqtt(Box::new(effect)))

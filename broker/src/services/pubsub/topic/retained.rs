@@ -46,7 +46,7 @@ impl PubsubService<'_> {
         } else if is_wild(&read.filter) {
             reply.next = self.search_retained(read, &mut reply, io);
         } else {
-            let key = retained_key(self.engine.id(), &read.filter);
+            let key = retained_key(self.engine.own_slot(), &read.filter);
             if let Some(row) = self.engine.row_or_log(&key, io) {
                 self.add_retained(&mut reply, &read.account, &read.filter, row, io);
             }
@@ -60,12 +60,12 @@ impl PubsubService<'_> {
     /// Fills a page, and returns where the next one begins.
     fn search_retained(&self, read: &Read, page: &mut Reply, io: &Io<'_>) -> Option<String> {
         let literal = literal_prefix(&read.filter);
-        let prefix = retained_key(self.engine.id(), literal);
+        let prefix = retained_key(self.engine.own_slot(), literal);
         let (mut from, mut bytes) = (literal.max(&read.from).to_owned(), 0);
         for _ in 0..SEEKS {
             let rows = self
                 .engine
-                .scan_or_log(&prefix, &retained_key(self.engine.id(), &from), ROWS, io);
+                .scan_or_log(&prefix, &retained_key(self.engine.own_slot(), &from), ROWS, io);
             for (key, value) in &rows {
                 let name = topic_of_retained(key)?;
                 if bytes >= PAGE_BYTES {
@@ -116,7 +116,7 @@ impl PubsubService<'_> {
 
     /// Restores a retained value to the shard that has its topic now.
     pub(crate) fn restore_retained(&self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
-        let key = retained_key(self.engine.id(), topic_of_retained(key)?);
+        let key = retained_key(self.engine.own_slot(), topic_of_retained(key)?);
         transaction.put_bytes(key, value.clone());
         Some(())
     }

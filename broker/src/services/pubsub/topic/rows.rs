@@ -1,9 +1,8 @@
 //! Rows of topics: routes and retained values.
 
-use crate::link::ShardId;
 use crate::link::mqtt::{Message, Options};
 use crate::pubsub::ItemRow;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::Key;
 
 /// A shard has subscribers to a filter, or a client is in a shared subscription.
@@ -48,8 +47,8 @@ pub(crate) struct Sequencer {
     pub(crate) client: String,
 }
 
-pub(crate) fn retained_key(shard: ShardId, topic: &str) -> Key {
-    shard_key(Table::MqttRetained, shard.0, topic.as_bytes())
+pub(crate) fn retained_key(slot: OwnSlot, topic: &str) -> Key {
+    shard_key(Table::MqttRetained, slot, topic.as_bytes())
 }
 
 /// The qualified topic in the key of a retained value.
@@ -58,6 +57,6 @@ pub(crate) fn topic_of_retained(key: &[u8]) -> Option<&str> {
 }
 
 /// The key of a shard's row for an account whose MQTT sessions are spread over all shards.
-pub(crate) fn fleet_key(shard: ShardId, account: &str) -> Key {
-    shard_key(Table::MqttFleet, shard.0, &[account.as_bytes(), &[0]].concat())
+pub(crate) fn fleet_key(slot: OwnSlot, account: &str) -> Key {
+    shard_key(Table::MqttFleet, slot, &[account.as_bytes(), &[0]].concat())
 }

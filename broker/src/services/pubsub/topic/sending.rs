@@ -48,7 +48,7 @@ impl PubsubService<'_> {
         let is_large = is_durable && copies > 1 && copies * publication.encoded_len() > COPIES_BYTES_MAX;
         let event = is_large.then(|| self.engine.stamp(io).0);
         if let Some(stamp) = event {
-            transaction.put(event_key(self.engine.id(), stamp), &publication);
+            transaction.put(event_key(self.engine.own_slot(), stamp), &publication);
         }
         for (audience, publication) in audiences.into_iter().zip(std::iter::repeat_n(publication, copies)) {
             let to = audience.shard();

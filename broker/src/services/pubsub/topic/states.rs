@@ -81,7 +81,7 @@ impl PubsubService<'_> {
         let Some(service) = self.engine.config().pubsub_service_of(&domain) else {
             return;
         };
-        let prefix = retained_key(self.engine.id(), &format!("{service}/{EVENTS}"));
+        let prefix = retained_key(self.engine.own_slot(), &format!("{service}/{EVENTS}"));
         let rows = self.engine.scan_or_log(&prefix, (&from).max(&prefix), SWEPT, io);
         if let Some((last, _)) = rows.get(SWEPT - 1) {
             let next = [&last[..], &[0]].concat().into();
@@ -229,7 +229,7 @@ fn node_of_state(cx: &mut Evaluation<'_>) -> Result<Node, StanzaError> {
     (node.config, node.row.is_unowned, node.row.is_state) = (config(cx), false, true);
     cx.tracker().uncount_for_creator(&mut node);
     cx.put_node(&node);
-    let key = node_count_key(cx.shard(), &cx.address.service);
+    let key = node_count_key(cx.own_slot(), &cx.address.service);
     let mut count: NodeCountRow = cx.rows.read(&key)?.unwrap_or_default();
     count.states += 1;
     cx.rows.put(key, &count);

@@ -131,7 +131,7 @@ impl MqttService<'_> {
     /// Stores this shard's row of a fleet, or deletes it.
     fn set_fleet(&mut self, transaction: &mut Transaction, account: &str, row: Option<FleetRow>) {
         let (key, known) = (
-            fleet_key(self.engine.id(), account),
+            fleet_key(self.engine.own_slot(), account),
             &mut self.mqtt.sessions.fleets.known,
         );
         let Some(row) = row else {

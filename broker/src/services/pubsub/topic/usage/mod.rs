@@ -255,7 +255,7 @@ impl Tracker<'_, '_> {
             true => self
                 .cx
                 .rows
-                .read(&node_count_key(self.cx.shard(), &self.cx.address.service))?,
+                .read(&node_count_key(self.cx.own_slot(), &self.cx.address.service))?,
             false => None,
         };
         let removed = std::mem::take(&mut self.cx.usage.removed);

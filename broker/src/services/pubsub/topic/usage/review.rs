@@ -96,9 +96,9 @@ impl PubsubService<'_> {
 
     /// Reviews up to `max` nodes. Returns their number if they were the last.
     fn review_slice(&mut self, service: &BareJid, max: usize, io: &mut Io<'_>) -> Result<Option<usize>, StanzaError> {
-        let (shard, config) = (self.engine.id(), Arc::clone(self.engine.config()));
+        let (slot, config) = (self.engine.own_slot(), Arc::clone(self.engine.config()));
         let rows = self.engine.rows(io);
-        let count = read_row(&rows, &node_count_key(shard, service))?.unwrap_or_default();
+        let count = read_row(&rows, &node_count_key(slot, service))?.unwrap_or_default();
         self.pubsub.topics.usage.set_count(service, count);
         let policy = config
             .domain_of(service.domain())
@@ -109,13 +109,13 @@ impl PubsubService<'_> {
             has_quota: config.limits.pubsub.topics_per_account_max > 0,
             next: None,
         };
-        let from = match read_row::<ReviewRow>(&rows, &review_key(shard, service))? {
+        let from = match read_row::<ReviewRow>(&rows, &review_key(slot, service))? {
             Some(last) if (last.policy, last.has_quota) == (review.policy, review.has_quota) => last.next,
             None if count.nodes == 0 => None,
             _ => Some(Vec::new()),
         };
         let Some(from) = from else { return Ok(Some(0)) };
-        let prefix = nodes_prefix(shard, service);
+        let prefix = nodes_prefix(slot, service);
         let nodes = rows.scan(&prefix, &[&prefix[..], &from].concat(), max + 1);
         let nodes = nodes.map_err(unreadable)?;
         let mut ids = nodes.iter().map(|(key, _)| key.get(prefix.len()..).unwrap_or_default());
@@ -126,7 +126,7 @@ impl PubsubService<'_> {
         }
         review.next = ids.next().map(<[u8]>::to_vec);
         let mut transaction = Transaction::of_shard();
-        transaction.put(review_key(shard, service), &review);
+        transaction.put(review_key(slot, service), &review);
         self.engine.finish(transaction, io);
         Ok(review.next.is_none().then_some(nodes.len()))
     }

@@ -106,7 +106,7 @@ impl Tracker<'_, '_> {
                 self.cx.rows.delete(affiliation_key(address, incarnation, &owner));
                 self.cx
                     .rows
-                    .delete(entity_key(self.cx.shard(), address, incarnation, &owner));
+                    .delete(entity_key(self.cx.own_slot(), address, incarnation, &owner));
             }
             (node.state.items, node.state.affiliations) = (0, 0);
         }
@@ -128,8 +128,8 @@ impl Tracker<'_, '_> {
         let Some(usage) = node.state.usage.as_mut().filter(|usage| usage.entry != entry) else {
             return Ok(());
         };
-        let (shard, address) = (self.cx.shard(), self.cx.address);
-        let prefix = |entry: Entry| spare_prefix(shard, &address.service, entry.has_acknowledged);
+        let (slot, address) = (self.cx.own_slot(), self.cx.address);
+        let prefix = |entry: Entry| spare_prefix(slot, &address.service, entry.has_acknowledged);
         let name = address.node.as_str().as_bytes();
         let key = |entry: Entry| Key::from([&prefix(entry)[..], &entry.at.to_be_bytes(), name].concat());
         let former = std::mem::replace(&mut usage.entry, entry);
@@ -145,7 +145,7 @@ impl Tracker<'_, '_> {
             }
         }
         if former.is_some() != entry.is_some() {
-            let key = node_count_key(shard, &address.service);
+            let key = node_count_key(slot, &address.service);
             let mut count: NodeCountRow = self.cx.rows.read(&key)?.unwrap_or_default();
             count.spare = count.spare.saturating_add_signed(if entry.is_some() { 1 } else { -1 });
             self.cx.rows.put(key, &count);
@@ -179,7 +179,7 @@ impl Tracker<'_, '_> {
         let Some(topics) = self.cx.usage.topics else {
             return Vec::new();
         };
-        let prefix = spare_prefix(self.cx.shard(), &self.cx.address.service, has_acknowledged);
+        let prefix = spare_prefix(self.cx.own_slot(), &self.cx.address.service, has_acknowledged);
         let mut heads = topics.usage.heads.borrow_mut();
         let head = heads.entry(prefix.clone()).or_default();
         // Every entry is due; the greatest time stands for an empty queue.
