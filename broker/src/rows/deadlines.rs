@@ -3,7 +3,7 @@
 //! Times are the shard's microseconds, as eight big-endian bytes.
 
 use super::unreadable;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, Rows, Value};
 
 /// The sweeper of one index. It reads no row before the earliest deadline, so its holder has to [note](Self::note)
@@ -25,8 +25,8 @@ pub(crate) struct Due {
 
 impl Deadlines {
     /// The key of a deadline in an index that is a whole table of a shard.
-    pub(crate) fn key(table: Table, shard: u16, at: u64, name: &[u8]) -> Key {
-        shard_key(table, shard, &[&at.to_be_bytes(), name].concat())
+    pub(crate) fn key(table: Table, slot: OwnSlot, at: u64, name: &[u8]) -> Key {
+        shard_key(table, slot, &[&at.to_be_bytes(), name].concat())
     }
 
     /// Notes a deadline that is written before the next sweep.
@@ -76,8 +76,9 @@ mod tests {
     #[test]
     fn deadlines_are_due_in_order_until_deleted_and_not_read_before() {
         let (disk, mut deadlines) = (Disk::default(), Deadlines::default());
-        let (prefix, key) = (shard_key(Table::Deadline, 0, &[]), |at| {
-            Deadlines::key(Table::Deadline, 0, at, b"n")
+        let slot = OwnSlot::lasting(crate::link::ShardId(0));
+        let (prefix, key) = (shard_key(Table::Deadline, slot, &[]), |at| {
+            Deadlines::key(Table::Deadline, slot, at, b"n")
         });
         // The times that are due, two at most, and whether any row was read.
         let sweep = |deadlines: &mut Deadlines, rows: &EvaluationRows<'_>, now| {

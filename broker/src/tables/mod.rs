@@ -2,6 +2,7 @@
 
 mod lifecycle;
 pub(crate) mod place;
+pub(crate) mod split;
 
 pub use lifecycle::{Afterwards, LeftOut, OnRemoval, OnRestore, not_restored};
 

@@ -98,6 +98,11 @@ impl ArchiveService<'_> {
     }
 }
 
+/// The account or room that a key of the table names after its prefix.
+pub(crate) fn owner_of_expiry(rest: &[u8]) -> Option<BareJid> {
+    Oldest::of(rest, 0).map(|oldest| oldest.owner)
+}
+
 impl<'a> Oldest<'a> {
     fn of(key: &'a [u8], prefix_bytes: usize) -> Option<Self> {
         let (class, rest) = key.get(prefix_bytes..)?.split_first()?;

@@ -24,7 +24,7 @@ mod writing;
 pub use crate::levels::ARCHIVES as FEATURE_LEVEL;
 pub use accounts::AccountArchive;
 pub(crate) use accounts::AccountArchives;
-pub(crate) use expiry::Expiry;
+pub(crate) use expiry::{Expiry, owner_of_expiry};
 pub use policy::{Accounts, Class, Limits, Policies, Policy};
 pub use requests::{FEATURES, is_request};
 pub use rows::ArchiveId;

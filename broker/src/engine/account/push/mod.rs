@@ -17,6 +17,7 @@ use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::rows::account_of_pending;
 use self::rows::{RegistrationRow, RegistrationsRow, registrations_key};
 use crate::engine::{Config, Engine};
 use crate::feature::{Consequence, Context, Feature, Payload, Target};

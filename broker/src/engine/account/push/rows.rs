@@ -7,7 +7,7 @@ use super::Pushes;
 use crate::engine::{Io, Transaction};
 use crate::rows::Deadlines;
 use crate::tables::{Table, account_key, shard_key};
-use heronry_rows::{Key, Write};
+use heronry_rows::{Key, Value, Write};
 use heronry_xmpp::jid::BareJid;
 
 /// The row of [`Table::PushRegistrations`].
@@ -81,6 +81,11 @@ pub(super) fn registrations_key(account: &BareJid) -> Key {
     account_key(Table::PushRegistrations, account.as_str(), &[])
 }
 
+/// The account that a row of [`Table::PushPending`] is for.
+pub(crate) fn account_of_pending(row: &Value) -> Option<String> {
+    PendingRow::decode(&row[..]).ok().map(|row| row.account)
+}
+
 impl Pushes<'_> {
     /// Lets `change` work on the registrations of an account, and writes them if it has changed any.
     pub(super) fn change_registrations(
@@ -115,6 +120,6 @@ impl Pushes<'_> {
     }
 
     pub(super) fn push_deadline_key(&self, deadline: u64, id: &str) -> Key {
-        Deadlines::key(Table::PushDeadline, self.engine.id.0, deadline, id.as_bytes())
+        Deadlines::key(Table::PushDeadline, self.engine.own_slot(), deadline, id.as_bytes())
     }
 }
