@@ -64,6 +64,11 @@ impl ShardMap {
         self.founded
     }
 
+    /// The number of shards as messages and rows carry it: 0 before the first split.
+    pub fn after_split(&self) -> u16 {
+        if self.doublings == 0 { 0 } else { self.shards() }
+    }
+
     /// The slot of a shard's own rows under this map.
     pub fn own_slot(&self, shard: ShardId) -> OwnSlot {
         OwnSlot::new(shard, self.doublings)
@@ -123,7 +128,9 @@ mod tests {
     #[test]
     fn only_doublings_up_to_a_shard_for_each_slot_are_maps() {
         let map = ShardMap::even(16);
-        let reached: Vec<_> = (0..=u16::MAX).filter(|shards| map.with_shards(*shards).is_some()).collect();
+        let reached: Vec<_> = (0..=u16::MAX)
+            .filter(|shards| map.with_shards(*shards).is_some())
+            .collect();
         assert_eq!(reached, [16, 32, 64, 128, 256, 512, 1024, 2048, 4096]);
     }
 }

@@ -7,6 +7,8 @@
 //! An edge owns nothing durable, but it keeps what no shard replicates: the frames that are not accepted yet, the
 //! deliveries that are not released yet, the device's presence. When a shard gets a new leader the edge attaches with
 //! them ([`Connection::attach`]) and, once told [`ToEdge::Leading`], sends again what is unanswered.
+//!
+//! A connection knows the slot of its address and no shard. So a [split](crate::split) is a new leader of that slot.
 
 pub mod bosh;
 mod bound;
@@ -23,6 +25,7 @@ mod pending;
 mod redemption;
 mod silence;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,7 +35,7 @@ pub use outside::{Judged, Verdict, Verified, Verify};
 use crate::devices::{Cause, Incident, IncidentKind};
 use crate::link::{Attachment, Conn, Finding, ShardId, Term, ToEdge, ToShard};
 use bound::Bound;
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::jid::{self, BareJid};
 use heronry_xmpp::random::Random;
 use heronry_xmpp::sasl::{ChannelBindings, Condition, Mechanism, PasswordDone, PasswordJob, Relayed, ScramKeys};
 use heronry_xmpp::stanza::StanzaError;
@@ -42,15 +45,12 @@ use negotiating::Negotiating;
 
 /// What is known of the shards.
 pub trait Shards {
-    /// The shard an address belongs to.
-    fn shard_of(&self, bare: &str) -> ShardId;
-
-    /// The term of a shard that has said it leads; `None` while it has not.
-    fn leading(&self, shard: ShardId) -> Option<Term>;
+    /// The shard that has a slot and its term, once it has said that it leads; `None` while none has.
+    fn leading(&self, slot: u16) -> Option<(ShardId, Term)>;
 
     /// Whether that shard is evaluated on another node: then a delivery is confirmed as soon as it is here, for its
     /// sender waits until two nodes have it (docs/design.md §4.2). A shard on this node commits it before it sends it.
-    fn is_elsewhere(&self, shard: ShardId) -> bool;
+    fn is_elsewhere(&self, slot: u16) -> bool;
 }
 
 /// What a step of a connection may use, and where its outputs go.
@@ -80,9 +80,9 @@ impl Io<'_> {
         self.out.push(Output::Incident(Box::new(incident)));
     }
 
-    /// Sends a message to the leader of a shard, if it has one.
-    fn send(&mut self, to: ShardId, message: ToShard) {
-        if let Some(term) = self.shards.leading(to) {
+    /// Sends a message to the leader of a slot's shard, if it has one.
+    fn send(&mut self, slot: u16, message: ToShard) {
+        if let Some((to, term)) = self.shards.leading(slot) {
             self.out.push(Output::Shard { to, term, message });
         }
     }
@@ -276,12 +276,12 @@ impl Connection {
         }
     }
 
-    /// The shard of the account it serves or is about to serve.
-    pub fn shard(&self) -> Option<ShardId> {
+    /// The slot of its session, or of the address that it asks about.
+    pub fn slot(&self) -> Option<u16> {
         match &self.state {
-            State::Negotiating(negotiating) | State::Leaving(negotiating) => negotiating.shard(),
-            State::Bound(bound) | State::Detaching { bound, .. } => Some(bound.shard()),
-            State::Mqtt(client) => client.shard(),
+            State::Negotiating(negotiating) | State::Leaving(negotiating) => negotiating.slot(),
+            State::Bound(bound) | State::Detaching { bound, .. } => Some(bound.slot()),
+            State::Mqtt(client) => client.slot(),
             State::Over => None,
         }
     }
@@ -510,31 +510,42 @@ impl Connection {
         }
     }
 
-    /// A shard has a new leader: what this connection holds of it.
-    pub fn attach(&mut self, shard: ShardId) -> Attach {
+    /// Whether the shard with these slots is the one that it has to do with.
+    pub fn is_in(&self, slots: &Range<u16>) -> bool {
+        self.slot().is_some_and(|slot| slots.contains(&slot))
+    }
+
+    /// The shard with these slots has a new leader: what this connection holds of it.
+    pub fn attach(&mut self, slots: &Range<u16>) -> Attach {
+        if !self.is_in(slots) {
+            return Attach::Nothing;
+        }
         match &mut self.state {
-            State::Negotiating(negotiating) | State::Leaving(negotiating) if negotiating.is_asking(shard) => {
+            State::Negotiating(negotiating) | State::Leaving(negotiating) if negotiating.asks_for_a_session() => {
                 Attach::Asking(self.conn)
             }
-            State::Bound(bound) | State::Detaching { bound, .. } if bound.shard() == shard => {
+            State::Bound(bound) | State::Detaching { bound, .. } => {
                 Attach::Session(Box::new(bound.attachment(self.conn)))
             }
-            State::Mqtt(client) => client.attach(shard),
+            State::Mqtt(client) => client.attach(),
             _ => Attach::Nothing,
         }
     }
 
-    /// The shard's new leader has caught up: what is unanswered is sent again.
-    pub fn leading(&mut self, shard: ShardId, io: &mut Io<'_>) {
+    /// The new leader of the shard with these slots has caught up: what is unanswered is sent again.
+    pub fn leading(&mut self, slots: &Range<u16>, io: &mut Io<'_>) {
+        if !self.is_in(slots) {
+            return;
+        }
         match &mut self.state {
-            State::Negotiating(negotiating) | State::Leaving(negotiating) => negotiating.ask_again(shard, io),
-            State::Bound(bound) if bound.shard() == shard => bound.submit_again(self.conn, io),
-            State::Mqtt(client) if client.shard() == Some(shard) => client.leading(io),
-            State::Detaching { bound, clean } if bound.shard() == shard => {
+            State::Negotiating(negotiating) | State::Leaving(negotiating) => negotiating.ask_again(io),
+            State::Bound(bound) => bound.submit_again(self.conn, io),
+            State::Mqtt(client) => client.leading(io),
+            State::Detaching { bound, clean } => {
                 bound.submit_again(self.conn, io);
                 bound.say_detached(self.conn, *clean, io);
             }
-            _ => {}
+            State::Over => {}
         }
     }
 
@@ -648,8 +659,8 @@ fn say_end(error: Option<&StreamError>, io: &mut Io<'_>) {
 
 /// Gives an account keys that it lacks, if its shard has a leader: otherwise it still lacks them at the next login.
 fn add_keys(account: BareJid, version: u64, keys: Box<[ScramKeys]>, io: &mut Io<'_>) {
-    let shard = io.shards.shard_of(account.as_str());
-    io.send(shard, ToShard::AddKeys { account, version, keys });
+    let slot = jid::slot(account.as_str());
+    io.send(slot, ToShard::AddKeys { account, version, keys });
 }
 
 /// How a bound stream ends on its own.

@@ -7,7 +7,7 @@ use super::bound::{Bound, enabled};
 use super::outside::{self, Expiry, Outside, Verdict};
 use super::redemption::Redemption;
 use super::{Config, Connection, EdgeLimits, Io, Output, Patience, Random, State, add_keys};
-use crate::link::{Binding, Conn, ResumeRefused, ShardId, ToEdge, ToShard};
+use crate::link::{Binding, Conn, ResumeRefused, ToEdge, ToShard};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{Condition, Credentials, DeriveKeys, MissingKeys, PasswordJob, ScramKeys};
 use heronry_xmpp::stanza::StanzaError;
@@ -39,7 +39,7 @@ pub(super) struct Negotiating {
 
 /// A request to a shard that is not answered.
 struct Asked {
-    shard: ShardId,
+    slot: u16,
     since: Duration,
     request: ToShard,
 }
@@ -68,13 +68,8 @@ impl Negotiating {
         !self.responder.is_waiting()
     }
 
-    pub(super) fn shard(&self) -> Option<ShardId> {
-        self.asked.as_ref().map(|asked| asked.shard)
-    }
-
-    /// Whether a bind or resume may have been carried out without our having heard of it.
-    pub(super) fn is_asking(&self, shard: ShardId) -> bool {
-        self.shard() == Some(shard) && self.asks_for_a_session()
+    pub(super) fn slot(&self) -> Option<u16> {
+        self.asked.as_ref().map(|asked| asked.slot)
     }
 
     pub(super) fn frame(&mut self, frame: Frame, io: &mut Io<'_>) -> Vec<stream::Output> {
@@ -82,20 +77,19 @@ impl Negotiating {
     }
 
     /// Asks again what is not answered.
-    pub(super) fn ask_again(&mut self, shard: ShardId, io: &mut Io<'_>) {
-        if let Some(asked) = self.asked.as_ref().filter(|asked| asked.shard == shard) {
-            io.send(shard, asked.request.clone());
+    pub(super) fn ask_again(&mut self, io: &mut Io<'_>) {
+        if let Some(asked) = &self.asked {
+            io.send(asked.slot, asked.request.clone());
         }
     }
 
     pub(super) fn ask(&mut self, account: &str, request: ToShard, io: &mut Io<'_>) {
-        let shard = io.shards.shard_of(account);
         self.asked = Some(Asked {
-            shard,
+            slot: heronry_xmpp::jid::slot(account),
             since: io.elapsed,
             request,
         });
-        self.ask_again(shard, io);
+        self.ask_again(io);
     }
 
     fn claims(&mut self, account: &BareJid, io: &mut Io<'_>) {
@@ -166,7 +160,7 @@ impl Negotiating {
         self.responder.error(error, io.random)
     }
 
-    fn asks_for_a_session(&self) -> bool {
+    pub(super) fn asks_for_a_session(&self) -> bool {
         self.asked
             .as_ref()
             .is_some_and(|asked| matches!(asked.request, ToShard::Bind { .. } | ToShard::Resume { .. }))
@@ -385,7 +379,7 @@ impl Connection {
         let State::Leaving(negotiating) = &self.state else {
             return;
         };
-        let Some(shard) = negotiating.shard() else { return };
+        let Some(slot) = negotiating.slot() else { return };
         // Of a new session the device has not heard: there is nothing it could resume.
         let is_new = matches!(message, ToEdge::Bound { .. });
         match message {
@@ -395,7 +389,7 @@ impl Connection {
             | ToEdge::Resumed {
                 result: Ok(binding), ..
             } => {
-                let bound = Bound::new(*binding, shard, StreamPrefixes::default(), None, io);
+                let bound = Bound::new(*binding, slot, StreamPrefixes::default(), None, io);
                 self.detach(Box::new(bound), is_new, io);
             }
             ToEdge::Bound { .. } | ToEdge::Resumed { .. } => self.forget(io),
@@ -433,11 +427,11 @@ impl Connection {
                 self.respond(|responder, random| responder.registered(result, random), io);
             }
             (ToShard::Bind { .. }, ToEdge::Bound { result, .. }) => match result {
-                Ok(binding) => self.begin(*binding, asked.shard, false, io),
+                Ok(binding) => self.begin(*binding, asked.slot, false, io),
                 Err(error) => self.respond(|responder, random| responder.bind_refused(&error, random), io),
             },
             (ToShard::Resume { .. }, ToEdge::Resumed { result, .. }) => match result {
-                Ok(binding) => self.begin(*binding, asked.shard, true, io),
+                Ok(binding) => self.begin(*binding, asked.slot, true, io),
                 Err(refused) => self.respond(
                     |responder, random| responder.resume_refused(failed(&refused), random),
                     io,
@@ -449,7 +443,7 @@ impl Connection {
     }
 
     /// A session begins, or goes on.
-    fn begin(&mut self, binding: Binding, shard: ShardId, resumed: bool, io: &mut Io<'_>) {
+    fn begin(&mut self, binding: Binding, slot: u16, resumed: bool, io: &mut Io<'_>) {
         let State::Negotiating(negotiating) = std::mem::replace(&mut self.state, State::Over) else {
             return;
         };
@@ -471,7 +465,7 @@ impl Connection {
             inactive,
         } = established;
         io.bytes.extend_from_slice(&send);
-        let mut bound = Bound::new(binding, shard, prefixes, lang, io);
+        let mut bound = Bound::new(binding, slot, prefixes, lang, io);
         bound.expiry = negotiating.outside.map_or(Expiry::NEVER, |outside| outside.expiry);
         if inactive {
             bound.indicated(self.conn, ClientState::Inactive, io);

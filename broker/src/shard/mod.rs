@@ -67,6 +67,11 @@ impl Shard {
         self.engine.id()
     }
 
+    /// The map by which it evaluates, or has evaluated last; before its first term that of the founding.
+    pub fn map(&self) -> &ShardMap {
+        &self.engine.config().map
+    }
+
     /// The shard's current term or, while it follows, its last one.
     pub fn term(&self) -> Term {
         self.engine.term()

@@ -12,6 +12,7 @@ use crate::edge::{self, Attach, Connection, Shards, mqtt};
 use crate::federation::{Pair, Report};
 use crate::link::{Conn, EdgeId, ShardId, Term, ToEdge, ToShard};
 use crate::shard::{self, Account, Administer, BatchNo, Config, Event, Output, Scan, Shard};
+use crate::tables::SHARD_SLOTS;
 use heronry_rows::{Batch, Key, Timestamp};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{ChannelBindings, Condition, Mechanism, PasswordJob, UnknownUsers};
@@ -76,15 +77,11 @@ struct LoggedIn {
 }
 
 impl Shards for LoggedIn {
-    fn shard_of(&self, _: &str) -> ShardId {
-        ShardId(0)
+    fn leading(&self, _: u16) -> Option<(ShardId, Term)> {
+        self.leads.then_some((ShardId(0), self.term))
     }
 
-    fn leading(&self, _: ShardId) -> Option<Term> {
-        self.leads.then_some(self.term)
-    }
-
-    fn is_elsewhere(&self, _: ShardId) -> bool {
+    fn is_elsewhere(&self, _: u16) -> bool {
         false
     }
 }
@@ -494,11 +491,11 @@ impl Lone {
 
     fn from_shard(&mut self, term: Term, message: ToEdge) {
         match &message {
-            ToEdge::Lead => {
+            ToEdge::Lead { .. } => {
                 self.roster_relation = LoggedIn { term, leads: false };
                 let (mut sessions, mut asking) = (Vec::new(), Vec::new());
                 for stranger in self.strangers.values_mut() {
-                    match stranger.connection.attach(ShardId(0)) {
+                    match stranger.connection.attach(&(0..SHARD_SLOTS)) {
                         Attach::Session(attachment) => sessions.push(*attachment),
                         Attach::Asking(conn) => asking.push(conn),
                         Attach::Nothing => {}
@@ -511,7 +508,7 @@ impl Lone {
             ToEdge::Leading => {
                 self.roster_relation = LoggedIn { term, leads: true };
                 for conn in self.strangers.keys().copied().collect::<Vec<_>>() {
-                    self.with_connection(conn, |connection, io| connection.leading(ShardId(0), io));
+                    self.with_connection(conn, |connection, io| connection.leading(&(0..SHARD_SLOTS), io));
                     self.feed(conn);
                 }
                 return;
@@ -555,7 +552,7 @@ impl Lone {
             | ToEdge::Detached { conn }
             | ToEdge::Declined { conn }
             | ToEdge::Close { conn, .. } => *conn,
-            ToEdge::Lead | ToEdge::Leading | ToEdge::Dial(_) => return,
+            ToEdge::Lead { .. } | ToEdge::Leading | ToEdge::Dial(_) => return,
         };
         if !self.strangers.contains_key(&conn) {
             return self.to_servers.push(message);

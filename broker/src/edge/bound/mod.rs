@@ -20,7 +20,7 @@ use crate::devices::Cause;
 use crate::engine::session::{GIVEN_MAX, Repeats};
 use crate::lazy_box::LazyBox;
 use crate::link::{
-    Addressee, Attachment, Binding, Conn, Delivery, Finding, Origin, SessionFlags, SessionId, ShardId, ToEdge, ToShard,
+    Addressee, Attachment, Binding, Conn, Delivery, Finding, Origin, SessionFlags, SessionId, ToEdge, ToShard,
 };
 use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::sasl::{self, PasswordJob};
@@ -34,7 +34,7 @@ use heronry_xmpp::xml::{Frame, StreamPrefixes};
 pub(super) struct Bound {
     session: SessionId,
     full: FullJid,
-    shard: ShardId,
+    slot: u16,
     prefixes: StreamPrefixes,
     lang: Option<Box<str>>,
     /// Frames up to here are accepted.
@@ -60,7 +60,7 @@ pub(super) struct Bound {
 impl Bound {
     pub(super) fn new(
         binding: Binding,
-        shard: ShardId,
+        slot: u16,
         prefixes: StreamPrefixes,
         lang: Option<Box<str>>,
         io: &Io<'_>,
@@ -72,7 +72,7 @@ impl Bound {
         Self {
             session: binding.session,
             full: binding.full,
-            shard,
+            slot,
             prefixes,
             lang,
             accepted: binding.accepted,
@@ -89,8 +89,8 @@ impl Bound {
         }
     }
 
-    pub(super) fn shard(&self) -> ShardId {
-        self.shard
+    pub(super) fn slot(&self) -> u16 {
+        self.slot
     }
 
     pub(super) fn account(&self) -> &str {
@@ -246,7 +246,7 @@ impl Bound {
 
     fn send(&self, message: ToShard, io: &mut Io<'_>) {
         // Without a leader it stays here: `submit_again` sends what is unanswered.
-        io.send(self.shard, message);
+        io.send(self.slot, message);
     }
 
     pub(super) fn from_shard(
@@ -380,14 +380,14 @@ impl Bound {
             self.write_nonza(&Nonza::Request, io);
         }
         let tell =
-            self.outgoing.has_received_news() && (self.outgoing.is_awaited() || io.shards.is_elsewhere(self.shard));
+            self.outgoing.has_received_news() && (self.outgoing.is_awaited() || io.shards.is_elsewhere(self.slot));
         if tell || self.outgoing.untold_bytes() >= config.limits.progress_bytes {
             self.tell(conn, io);
         }
     }
 
     fn tell(&mut self, conn: Conn, io: &mut Io<'_>) {
-        if io.shards.leading(self.shard).is_none() {
+        if io.shards.leading(self.slot).is_none() {
             return;
         }
         let Progress {
@@ -409,7 +409,7 @@ impl Bound {
     /// The socket is gone.
     pub(super) fn say_detached(&mut self, conn: Conn, clean: bool, io: &mut Io<'_>) {
         self.pending.make_mut().waits_since.get_or_insert(io.elapsed);
-        if io.shards.leading(self.shard).is_some() {
+        if io.shards.leading(self.slot).is_some() {
             let Progress { released, voided, .. } = self.outgoing.tell();
             let detach = ToShard::Detach {
                 conn,

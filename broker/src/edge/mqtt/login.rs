@@ -20,7 +20,7 @@ use super::{Context, Listener, UNREACHABLE, session::Session, translate::Terms};
 use crate::edge::outside::{self, Expiry, Outside, Verdict};
 use crate::edge::{EdgeLimits, Io, Output, Patience};
 use crate::link::admission::Admitted;
-use crate::link::{Conn, ShardId, ToShard};
+use crate::link::{Conn, ToShard};
 
 const WRONG_CREDENTIALS: Error = Error::new(Reason::BAD_USER_NAME_OR_PASSWORD, "wrong user name or password");
 const NO_CREDENTIALS: Error = Error::new(
@@ -35,8 +35,8 @@ pub(super) struct Login {
     since: Duration,
     /// From CONNECT on.
     attempt: Option<(ServerExchange, Terms)>,
-    /// The request that a shard has not answered.
-    asked: Option<(ToShard, ShardId)>,
+    /// The request that a shard has not answered, and the slot that it is about.
+    asked: Option<(ToShard, u16)>,
     /// The outside login that is being judged.
     outside: Option<Box<Outside>>,
     pub(super) listener: Listener,
@@ -65,8 +65,8 @@ impl Login {
         self.attempt.is_none()
     }
 
-    pub(super) fn shard(&self) -> Option<ShardId> {
-        self.asked.as_ref().map(|(_, shard)| *shard)
+    pub(super) fn slot(&self) -> Option<u16> {
+        self.asked.as_ref().map(|(_, slot)| *slot)
     }
 
     pub(super) fn connect(&mut self, frame: Frame, cx: &mut Context<'_, '_>) -> Result<Option<Session>, Error> {
@@ -164,14 +164,14 @@ impl Login {
     }
 
     fn ask(&mut self, account: &str, request: ToShard, cx: &mut Context<'_, '_>) {
-        self.asked = Some((request, cx.io.shards.shard_of(account)));
+        self.asked = Some((request, heronry_xmpp::jid::slot(account)));
         self.since = cx.io.elapsed;
         self.ask_again(cx);
     }
 
     pub(super) fn ask_again(&self, cx: &mut Context<'_, '_>) {
-        if let Some((request, shard)) = self.asked.clone() {
-            cx.send(shard, request);
+        if let Some((request, slot)) = self.asked.clone() {
+            cx.send(slot, request);
         }
     }
 
@@ -185,7 +185,7 @@ impl Login {
         if let Some(connect) = self.undecided.take() {
             return self.decide_anonymous(&connect, answer, cx);
         }
-        let is_answered = |(request, _): &mut (ToShard, ShardId)| match request {
+        let is_answered = |(request, _): &mut (ToShard, u16)| match request {
             ToShard::Admit { admission, .. } => admission.account == answer.account,
             _ => false,
         };
@@ -217,7 +217,7 @@ impl Login {
         credentials: Credentials,
         cx: &mut Context<'_, '_>,
     ) -> Result<Option<Session>, Error> {
-        let is_answered = |(request, _): &mut (ToShard, ShardId)| matches!(request, ToShard::Credentials { .. });
+        let is_answered = |(request, _): &mut (ToShard, u16)| matches!(request, ToShard::Credentials { .. });
         let (Some(_), Some((exchange, _))) = (self.asked.take_if(is_answered), &mut self.attempt) else {
             return Ok(None);
         };

@@ -29,7 +29,7 @@ use self::writer::Writer;
 use super::{Attach, Connection, Io, Output, State, Verdict};
 use crate::devices::Cause;
 use crate::link::mqtt::Notice;
-use crate::link::{Conn, ShardId, ToEdge, ToShard};
+use crate::link::{Conn, ToEdge, ToShard};
 use crate::sizes;
 use heronry_mqtt::{Error, Frame, Framer, Packet, QoS, Reason};
 use heronry_xmpp::sasl::{ChannelBindings, PasswordVerdict};
@@ -134,8 +134,8 @@ impl Context<'_, '_> {
     }
 
     /// Without a leader nothing is sent: what matters is repeated when there is one.
-    fn send(&mut self, to: ShardId, message: ToShard) {
-        self.io.send(to, message);
+    fn send(&mut self, slot: u16, message: ToShard) {
+        self.io.send(slot, message);
     }
 }
 
@@ -240,10 +240,10 @@ impl Client {
         matches!(self.phase, Phase::Over)
     }
 
-    pub(super) fn shard(&self) -> Option<ShardId> {
+    pub(super) fn slot(&self) -> Option<u16> {
         match &self.phase {
-            Phase::Login(login) => login.shard(),
-            _ => self.session().map(Session::shard),
+            Phase::Login(login) => login.slot(),
+            _ => self.session().map(Session::slot),
         }
     }
 
@@ -369,11 +369,8 @@ impl Client {
         }
     }
 
-    pub(super) fn attach(&self, shard: ShardId) -> Attach {
-        match self.session() {
-            Some(session) if session.shard() == shard => Attach::Asking(self.conn),
-            _ => Attach::Nothing,
-        }
+    pub(super) fn attach(&self) -> Attach {
+        self.session().map_or(Attach::Nothing, |_| Attach::Asking(self.conn))
     }
 
     pub(super) fn leading(&mut self, io: &mut Io<'_>) {

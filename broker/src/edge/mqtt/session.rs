@@ -15,9 +15,9 @@ use crate::devices::{Cause, Incident, IncidentKind};
 use crate::edge::{EdgeLimits, outside};
 use crate::link::mqtt::queue::{self, Receipt};
 use crate::link::mqtt::{Acknowledged, Action, Connected, Delivery, Disconnect, Done, Filters, Notice, Request};
-use crate::link::{ShardId, ToShard, mqtt as link};
+use crate::link::{ToShard, mqtt as link};
 use heronry_mqtt::{Ack, Error, Outcome, Packet, Publish, QoS, Reason, Version};
-use heronry_xmpp::jid::{BareJid, FullJid};
+use heronry_xmpp::jid::{self, BareJid, FullJid};
 
 /// Bytes above the backlog limit and the room for retained messages, for packets that cannot be dropped. More: the
 /// connection ends.
@@ -41,7 +41,8 @@ const TENTH: Duration = Duration::from_millis(100);
 pub(super) struct Session {
     /// The account, with the client identifier as its resource.
     client: FullJid,
-    shard: ShardId,
+    /// The account's slot, or that of the full JID for a client that was referred to a fleet's host.
+    slot: u16,
     /// Seconds; 0 for none.
     keep_alive: u16,
     /// When the client last sent something.
@@ -85,7 +86,7 @@ impl Session {
         let connect = terms.action(true, cx.io.elapsed);
         let session = Self {
             client,
-            shard: cx.io.shards.shard_of(account.as_str()),
+            slot: jid::slot(account.as_str()),
             keep_alive: terms.keep_alive,
             heard: 0,
             held: 0,
@@ -117,8 +118,8 @@ impl Session {
         self.client.as_str()
     }
 
-    pub(super) fn shard(&self) -> ShardId {
-        self.shard
+    pub(super) fn slot(&self) -> u16 {
+        self.slot
     }
 
     pub(super) fn has_room(&self) -> bool {
@@ -272,7 +273,7 @@ impl Session {
                 let terms = self.transition.as_mut().and_then(|it| it.connect.as_mut());
                 terms.into_iter().for_each(|terms| terms.request.not_before = stamp);
             }
-            Notice::Elsewhere(shard) => self.move_to(shard, cx),
+            Notice::Elsewhere(_) => self.move_to_host(cx),
             _ if !cx.writer.is_connected() => {}
             Notice::Deliver(delivery) => self.deliver(delivery, cx),
             Notice::Records(batch) => self.deliver_records(batch, cx),
@@ -284,12 +285,12 @@ impl Session {
         Ok(())
     }
 
-    /// Asks another shard for the session. A connection that has ended stays with the shard that is to confirm that.
-    fn move_to(&mut self, shard: u32, cx: &mut Context<'_, '_>) {
-        if let (Ok(shard), Some(terms), None) = (shard.try_into(), self.unconfirmed_terms(), self.pending_disconnect())
-        {
+    /// Asks the shard of the full JID for the session. A connection that has ended stays with the shard that is to
+    /// confirm that.
+    fn move_to_host(&mut self, cx: &mut Context<'_, '_>) {
+        if let (Some(terms), None) = (self.unconfirmed_terms(), self.pending_disconnect()) {
             let connect = terms.action(true, cx.io.elapsed);
-            self.shard = ShardId(shard);
+            self.slot = jid::slot(self.client.as_str());
             self.tell(connect, cx);
         }
     }
@@ -548,7 +549,7 @@ impl Session {
     }
 
     fn request(&mut self, action: Action, reply: Reply, cx: &mut Context<'_, '_>) {
-        let has_leader = cx.io.shards.leading(self.shard).is_some();
+        let has_leader = cx.io.shards.leading(self.slot).is_some();
         let frame = self.requests.add(&action, reply, has_leader, cx.io.elapsed);
         self.send(frame, false, action, cx);
     }
@@ -588,7 +589,7 @@ impl Session {
             repeat,
             action: Some(action),
         });
-        cx.send(self.shard, ToShard::Mqtt { conn: cx.conn, request });
+        cx.send(self.slot, ToShard::Mqtt { conn: cx.conn, request });
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::edge::{self, EdgeLimits, Shards};
-use crate::link::Term;
 use crate::link::mqtt::{Action, Connected, Delivery, Done, FRAMES_MAX, Message};
+use crate::link::{ShardId, Term};
 use heronry_mqtt::{Ack, Connect, Outcome, Property, Publish, Version};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::random::testing::Seeded;
@@ -11,20 +11,16 @@ use heronry_xmpp::sasl::{CertifiedName, Credentials, Password, ScramHash, ScramK
 use heronry_xmpp::stream::ResponderConfig;
 
 const CONN: Conn = Conn(0);
-const SHARD: ShardId = ShardId(0);
+const SLOTS: std::ops::Range<u16> = 0..crate::tables::SHARD_SLOTS;
 
 struct Leader(Option<Term>);
 
 impl Shards for Leader {
-    fn shard_of(&self, _: &str) -> ShardId {
-        SHARD
+    fn leading(&self, _: u16) -> Option<(ShardId, Term)> {
+        self.0.map(|term| (ShardId(0), term))
     }
 
-    fn leading(&self, _: ShardId) -> Option<Term> {
-        self.0
-    }
-
-    fn is_elsewhere(&self, _: ShardId) -> bool {
+    fn is_elsewhere(&self, _: u16) -> bool {
         true
     }
 }
@@ -164,9 +160,9 @@ impl Rig {
 
     fn new_leader(&mut self) -> Vec<String> {
         self.out.clear();
-        assert!(matches!(self.connection.attach(SHARD), Attach::Asking(CONN)));
+        assert!(matches!(self.connection.attach(&SLOTS), Attach::Asking(CONN)));
         self.leader = Leader(Some(Term::default()));
-        self.step(|connection, io| connection.leading(SHARD, io));
+        self.step(|connection, io| connection.leading(&SLOTS, io));
         self.shard_gets()
     }
 

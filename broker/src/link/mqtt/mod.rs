@@ -387,7 +387,8 @@ pub struct Delivery {
 /// A durable effect for a client's shard. The client gets those of one shard in the order of their numbers.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Origin {
-    /// The shard in whose outbox it is.
+    /// The shard in whose outbox it is, in the lower 16 bits. The upper ones have the number of shards after a split,
+    /// since outboxes begin anew then.
     #[prost(uint32, tag = "1")]
     pub shard: u32,
     /// Its number there.

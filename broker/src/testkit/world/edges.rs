@@ -38,19 +38,25 @@ pub(super) struct Socket {
 }
 
 impl Shards for EdgeHost {
-    fn shard_of(&self, bare: &str) -> ShardId {
-        self.map.shard_of(heronry_xmpp::jid::slot(bare))
+    fn leading(&self, slot: u16) -> Option<(ShardId, Term)> {
+        let shard = self.map.shard_of(slot);
+        let (term, leads) = self.terms.get(&shard)?;
+        leads.then_some((shard, *term))
     }
 
-    fn leading(&self, shard: ShardId) -> Option<Term> {
-        self.terms
-            .get(&shard)
-            .filter(|(_, leading)| *leading)
-            .map(|(term, _)| *term)
+    fn is_elsewhere(&self, slot: u16) -> bool {
+        self.elsewhere.contains(&self.map.shard_of(slot))
     }
+}
 
-    fn is_elsewhere(&self, shard: ShardId) -> bool {
-        self.elsewhere.contains(&shard)
+impl EdgeHost {
+    /// Takes the map of a `Lead` if it has more shards; none of them has a leader then. Says whether it is the edge's.
+    fn follows(&mut self, shards: u16) -> bool {
+        if shards > self.map.shards() {
+            self.map = self.map.with_shards(shards).expect("a map of this cluster");
+            self.terms = (0..shards).map(|shard| (ShardId(shard), Default::default())).collect();
+        }
+        shards.max(self.map.founded()) == self.map.shards()
     }
 }
 
@@ -61,9 +67,12 @@ impl World {
             node: NodeId(place as u64),
             start: self.lives,
         };
+        let maps = self.hosts.iter().map(|host| host.shard.map());
+        let map = maps.max_by_key(|map| map.shards()).unwrap_or(&self.shard_config.map);
         let terms = self
             .hosts
             .iter()
+            .filter(|host| host.shard.map().shards() == map.shards())
             .map(|host| (host.shard.id(), (host.shard.term(), host.shard.is_leading())));
         let elsewhere = self.hosts.iter().filter(|host| host.node != place);
         let elsewhere = elsewhere.map(|host| host.shard.id()).collect();
@@ -75,7 +84,7 @@ impl World {
             conns: 0,
             terms: terms.collect(),
             leaderless: BTreeMap::new(),
-            map: self.shard_config.map.clone(),
+            map: map.clone(),
         });
     }
 
@@ -91,13 +100,13 @@ impl World {
                 let before = *leaderless;
                 *leaderless = if *leads { Duration::ZERO } else { before + passed };
                 if rounds(*leaderless) > rounds(before) {
-                    orphans.push((*shard, *leaderless));
+                    orphans.push((edge.map.slots_of(*shard), *leaderless));
                 }
             }
-            for (shard, time) in orphans {
+            for (slots, time) in orphans {
                 for conn in self.conns(place) {
                     self.with_connection(place, conn, |connection, io| {
-                        if connection.shard() == Some(shard) {
+                        if connection.is_in(&slots) {
                             connection.orphaned(time, io);
                         }
                     });
@@ -235,12 +244,15 @@ impl World {
 
     pub(super) fn from_shard(&mut self, place: usize, shard: ShardId, term: Term, message: ToEdge) {
         let Some(edge) = &mut self.edges[place] else { return };
+        if matches!(message, ToEdge::Lead { shards } if !edge.follows(shards)) {
+            return;
+        }
         let known = edge.terms.entry(shard).or_default();
         if term < known.0 {
             return;
         }
         match &message {
-            ToEdge::Lead => {
+            ToEdge::Lead { .. } => {
                 *known = (term, false);
                 let host = &self.hosts[usize::from(shard.0)];
                 // Should it have gone on already, its next term is about to be heard of.
@@ -250,15 +262,18 @@ impl World {
                     edge.elsewhere.insert(shard);
                 }
             }
+            // A shard of a former map is not heard.
+            _ if known.0 == Term::default() && edge.map.after_split() > 0 => return,
             ToEdge::Leading => *known = (term, true),
             _ if term > known.0 => return,
             _ => {}
         }
         match message {
-            ToEdge::Lead => self.attach(place, shard, term),
+            ToEdge::Lead { .. } => self.attach(place, shard, term),
             ToEdge::Leading => {
+                let slots = edge.map.slots_of(shard);
                 for conn in self.conns(place) {
-                    self.with_connection(place, conn, |connection, io| connection.leading(shard, io));
+                    self.with_connection(place, conn, |connection, io| connection.leading(&slots, io));
                     self.feed(place, conn);
                 }
             }
@@ -305,8 +320,9 @@ impl World {
     fn attach(&mut self, place: usize, shard: ShardId, term: Term) {
         let Some(edge) = &mut self.edges[place] else { return };
         let (mut sessions, mut asking) = (Vec::new(), Vec::new());
+        let slots = edge.map.slots_of(shard);
         for socket in edge.connections.values_mut() {
-            match socket.connection.attach(shard) {
+            match socket.connection.attach(&slots) {
                 Attach::Session(attachment) => sessions.push(*attachment),
                 Attach::Asking(conn) => asking.push(conn),
                 Attach::Nothing => {}

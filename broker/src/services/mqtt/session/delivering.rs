@@ -109,7 +109,7 @@ impl Client {
 
 /// The origin of the deliveries of a durable effect; `None` below feature level 11.
 pub(super) fn origin_of(engine: &Engine, (from, number): (ShardId, u64)) -> Option<Origin> {
-    let shard = from.0.into();
+    let shard = u32::from(engine.config().map.after_split()) << 16 | u32::from(from.0);
     (engine.feature_level() >= crate::levels::SEQUENCER).then_some(Origin { shard, number })
 }
 
