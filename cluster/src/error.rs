@@ -10,8 +10,11 @@ pub enum StartError {
     /// The store cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The store was founded with another number of shards. It cannot be changed: an address belongs to a shard by it.
-    #[error("the store has {found} shards, but {configured} are configured")]
+    /// The store was founded with another number of shards. Only a split changes which shard an address belongs to.
+    #[error(
+        "the store was founded with {found} shards, but {configured} are configured: set limits.group.shards to \
+         {found}, also after `heronry cluster split`, which makes more"
+    )]
     Shards {
         /// What the store was founded with.
         found: u16,

@@ -5,8 +5,7 @@ use std::time::Duration;
 /// Options of [`Groups`](crate::Groups).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How many shards there are. Fixed when a store is founded: an address belongs to a shard by this number. Default
-    /// 16.
+    /// How many shards a cluster is founded with; a split leaves this number as it is. Default 16.
     pub shards: u16,
     /// The largest entry, bytes of keys and values ([`Batch::size`](crate::Batch::size)); a larger one is refused. It
     /// must be greater than any frame, so that what one of them causes always fits. Default 1 MiB.

@@ -10,6 +10,7 @@
 //! * A node that drains gives away leaderships, then replicas, and has left when it has nothing.
 //! * When a cluster grows from one node to three, everything is replicated at once, over all nodes there are; later
 //!   nodes get replicas when something must move or balance is asked for (`rebalance`).
+//! * Nothing is moved, handed over or dropped from the first attempt of a split until its shards are cut.
 //!
 //! # What carries it out must see to this
 //!
@@ -153,8 +154,12 @@ impl Controller {
 
     /// What to do now. To be asked whenever the view has changed, and every second.
     pub fn next(&mut self, view: &View<'_>, now: Instant) -> Vec<Action> {
-        let problem = problem(view, now);
         let mut commands = reported(view);
+        if view.map.holds_placement() {
+            commands.extend(leaving(view, now));
+            return commands.into_iter().map(Action::Propose).collect();
+        }
+        let problem = problem(view, now);
         // Who has not been heard yet may be well.
         if now >= self.began + view.map.settings().settle_after {
             if !self.holds_first_placement(view, &problem, now) {

@@ -7,7 +7,7 @@ use prost::Message;
 
 use super::{
     ClusterMap, Command, MEMBERS_MAX, MapError, Member, MemberState, Newcomer, Placement, REPLICAS_MAX, Roles,
-    SERVICES_MAX, Services, TEXT_BYTES_MAX, settings::SETTINGS_MAX,
+    SERVICES_MAX, SHARDS_MAX, Services, Split, SplitCommand, Stage, TEXT_BYTES_MAX, settings::SETTINGS_MAX,
 };
 use crate::identity::ClusterId;
 
@@ -21,6 +21,7 @@ impl ClusterMap {
             shards: self.shards.iter().map(|(number, of)| shard(*number, of)).collect(),
             settings: self.settings.iter().map(|(name, of)| setting(name, of)).collect(),
             bans: self.bans,
+            split: self.last_split.as_ref().map(split),
         };
         map.encode_to_vec().into()
     }
@@ -47,6 +48,7 @@ impl ClusterMap {
             shards: map.shards.into_iter().map(read_shard).collect::<Result<_, _>>()?,
             settings: map.settings.into_iter().map(read_setting).collect::<Result<_, _>>()?,
             bans: map.bans,
+            last_split: map.split.map(read_split).transpose()?,
         })
     }
 }
@@ -79,6 +81,17 @@ impl Command {
             }),
             Self::SetSetting { name, value } => What::SetSetting(proto::SetSetting { name, value }),
             Self::RaiseFeatureLevel(level) => What::RaiseFeatureLevel(level),
+            Self::Split(SplitCommand::Begin(shards)) => What::BeginSplit(shards),
+            Self::Split(SplitCommand::Cancel) => What::CancelSplit(true),
+            Self::Split(SplitCommand::Hold(attempt)) => What::HoldPlacement(attempt),
+            Self::Split(SplitCommand::GiveUp(attempt)) => What::GiveUpAttempt(attempt),
+            Self::Split(SplitCommand::Decide(attempt)) => What::DecideSplit(attempt),
+            Self::Split(SplitCommand::Finish(attempt)) => What::FinishSplit(attempt),
+            Self::Split(SplitCommand::Note(attempt, waits_for)) => What::NoteSplit(proto::Split {
+                attempt,
+                waits_for,
+                ..proto::Split::default()
+            }),
         };
         proto::Command { what: Some(what) }.encode_to_vec().into()
     }
@@ -125,6 +138,13 @@ impl Command {
                     value: set.value.map(text).transpose()?,
                 },
                 What::RaiseFeatureLevel(level) => Self::RaiseFeatureLevel(level),
+                What::BeginSplit(shards) => Self::Split(SplitCommand::Begin(shards)),
+                What::CancelSplit(_) => Self::Split(SplitCommand::Cancel),
+                What::HoldPlacement(attempt) => Self::Split(SplitCommand::Hold(attempt)),
+                What::GiveUpAttempt(attempt) => Self::Split(SplitCommand::GiveUp(attempt)),
+                What::DecideSplit(attempt) => Self::Split(SplitCommand::Decide(attempt)),
+                What::FinishSplit(attempt) => Self::Split(SplitCommand::Finish(attempt)),
+                What::NoteSplit(note) => Self::Split(SplitCommand::Note(note.attempt, text(note.waits_for)?)),
             },
         )
     }
@@ -213,6 +233,50 @@ pub(super) fn setting(name: &str, value: &str) -> proto::Setting {
 
 pub(super) fn read_setting(setting: proto::Setting) -> Result<(String, String), MapError> {
     Ok((text(setting.name)?, text(setting.value)?))
+}
+
+pub(super) fn split(split: &Split) -> proto::Split {
+    let stage = match split.stage {
+        Stage::Copying => proto::SplitStage::Copying,
+        Stage::Trying => proto::SplitStage::Trying,
+        Stage::Decided => proto::SplitStage::Decided,
+        Stage::Cancelling => proto::SplitStage::Cancelling,
+        Stage::Ended => proto::SplitStage::Ended,
+    };
+    proto::Split {
+        founded: split.founded.into(),
+        from: split.from.into(),
+        to: split.to.into(),
+        stage: stage.into(),
+        attempt: split.attempt,
+        given_up: split.given_up,
+        waits_for: split.waits_for.clone(),
+    }
+}
+
+pub(super) fn read_split(split: proto::Split) -> Result<Split, MapError> {
+    let shards = |number: u32| {
+        let shards = u16::try_from(number).ok();
+        let shards = shards.filter(|shards| (1..=SHARDS_MAX).contains(shards));
+        shards.ok_or_else(|| MapError::Malformed(format!("a split with {number} shards")))
+    };
+    let stage = match split.stage() {
+        proto::SplitStage::Copying => Stage::Copying,
+        proto::SplitStage::Trying => Stage::Trying,
+        proto::SplitStage::Decided => Stage::Decided,
+        proto::SplitStage::Cancelling => Stage::Cancelling,
+        proto::SplitStage::Ended => Stage::Ended,
+        proto::SplitStage::Unspecified => return Err(malformed("a split has no stage")),
+    };
+    Ok(Split {
+        founded: shards(split.founded)?,
+        from: shards(split.from)?,
+        to: shards(split.to)?,
+        stage,
+        attempt: split.attempt,
+        given_up: split.given_up,
+        waits_for: text(split.waits_for)?,
+    })
 }
 
 fn numbers(nodes: impl IntoIterator<Item = NodeId>) -> Vec<u64> {

@@ -6,7 +6,7 @@ use heronry_storage::{NodeId, ShardId, Write};
 
 use super::{
     ClusterMap, MEMBERS_MAX, METADATA, Member, MemberState, Placement, REPLICAS_MAX, Roles, SERVICES_MAX, Services,
-    TEXT_BYTES_MAX, rows,
+    SplitCommand, TEXT_BYTES_MAX, rows,
     settings::{self, SETTINGS_KEPT, SETTINGS_MAX},
 };
 
@@ -54,6 +54,8 @@ pub enum Command {
     },
     /// All members may write what programs of this level know.
     RaiseFeatureLevel(u32),
+    /// A split begins, goes on or ends.
+    Split(SplitCommand),
 }
 
 /// A node as it describes itself.
@@ -142,6 +144,9 @@ pub enum Refused {
     /// Bans that cannot be.
     #[error("{0}")]
     Bans(String),
+    /// A split that cannot be begun or cancelled.
+    #[error("{0}")]
+    Split(String),
     /// The level only grows.
     #[error("the cluster is at feature level {now} and cannot go back to {asked}")]
     LevelFalls {
@@ -200,6 +205,7 @@ impl Command {
             } => set_replicas(map, *shard, voters, learners),
             Self::SetSetting { name, value } => set_setting(map, name, value.as_deref()),
             Self::RaiseFeatureLevel(level) => raise_feature_level(map, *level),
+            Self::Split(command) => command.evaluate(map),
         }
     }
 }

@@ -11,6 +11,7 @@ mod codec;
 mod command;
 mod rows;
 mod settings;
+mod split;
 
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ pub use command::{Command, Newcomer, Refused, shards_in_words};
 pub use rows::SLOT;
 pub(crate) use rows::delete_setting;
 pub use settings::{BANNED, DOMAINS, Rebalance, SECRET, SETTINGS, Setting, Settings, is_secret};
+pub use split::{SHARDS_MAX, SPLIT_LEVEL, Split, SplitCommand, Stage};
 
 /// The metadata group, as if it were a shard. Its rows' keys begin with the slot of the same number.
 pub const METADATA: ShardId = ShardId(u16::MAX);
@@ -61,6 +63,8 @@ pub struct ClusterMap {
     pub settings: BTreeMap<String, String>,
     /// The number of the last change of [bans](crate::bans), which are not in the map themselves.
     pub bans: u64,
+    /// The latest split, which may have ended; see [`split`](Self::split).
+    pub last_split: Option<Split>,
 }
 
 /// A node of the cluster.
@@ -165,6 +169,7 @@ impl ClusterMap {
             shards: all.map(|shard| (shard, alone.clone())).collect(),
             settings: BTreeMap::new(),
             bans: 0,
+            last_split: None,
         }
     }
 

@@ -6,6 +6,7 @@
 //! | `n`, node u64 | `Member` |
 //! | `s`, shard u16 | `Shard` |
 //! | `k`, name | `Setting` |
+//! | `p` | `Split` |
 //! | `b` | bans (`bans/rows.rs`): not a part of the map |
 //!
 //! Numbers are big endian; values are messages of `proto/heronry/v1/map.proto`. Letters are on disk: they are never
@@ -15,7 +16,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use heronry_storage::{Key, NodeId, Rows, ShardId, Value, Write};
 use prost::Message;
 
-use super::{ClusterMap, MapError, Member, Placement, codec};
+use super::{ClusterMap, MapError, Member, Placement, Split, codec};
 use crate::bans;
 
 /// The slot that the metadata group's rows are in; no address has it.
@@ -28,6 +29,7 @@ const CLUSTER: u8 = b'c';
 const NODE: u8 = b'n';
 const SHARD: u8 = b's';
 const SETTING: u8 = b'k';
+const SPLIT: u8 = b'p';
 
 impl ClusterMap {
     /// The map that rows of the metadata group make. `version` is the index of the last entry applied to them; whoever
@@ -51,6 +53,7 @@ impl ClusterMap {
             shards: Default::default(),
             settings: Default::default(),
             bans: bans::last_change(rows)?,
+            last_split: None,
         };
         let prefix = SLOT.to_be_bytes();
         // Behind the bans, of which there may be a million.
@@ -82,6 +85,7 @@ impl ClusterMap {
             .chain(nodes)
             .chain(shards)
             .chain(settings)
+            .chain(self.last_split.iter().map(put_split))
             .collect()
     }
 }
@@ -118,6 +122,10 @@ pub(super) fn put_setting(name: &str, of: &str) -> Write {
     Write::Put(key(SETTING, name.as_bytes()), value(&codec::setting(name, of)))
 }
 
+pub(super) fn put_split(split: &Split) -> Write {
+    Write::Put(key(SPLIT, &[]), value(&codec::split(split)))
+}
+
 pub(crate) fn delete_setting(name: &str) -> Write {
     Write::Delete(key(SETTING, name.as_bytes()))
 }
@@ -143,6 +151,7 @@ fn put(map: &mut ClusterMap, key: &[u8], value: Value) -> Result<(), MapError> {
             same(number == name.as_bytes())?;
             map.settings.insert(name, value);
         }
+        (SPLIT, []) => map.last_split = Some(codec::read_split(Message::decode(value).map_err(codec::malformed)?)?),
         _ => {}
     }
     Ok(())

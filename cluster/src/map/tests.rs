@@ -17,20 +17,20 @@ fn newcomer(node: u64) -> Newcomer {
     }
 }
 
-fn founded() -> ClusterMap {
+pub(super) fn founded() -> ClusterMap {
     ClusterMap::founded(ClusterId(7), "colony", &newcomer(1), 4)
 }
 
 impl ClusterMap {
     /// The map after a command that is not refused.
     #[track_caller]
-    fn after(&self, command: &Command) -> Self {
+    pub(super) fn after(&self, command: &Command) -> Self {
         let writes = command.evaluate(self).unwrap();
         self.with(&writes, self.version + 1).unwrap()
     }
 }
 
-fn admit(node: u64) -> Command {
+pub(super) fn admit(node: u64) -> Command {
     Command::Admit(newcomer(node))
 }
 
@@ -41,14 +41,14 @@ fn set_state(node: u64, state: MemberState) -> Command {
     }
 }
 
-fn set_shard(shard: u16, target: &[u64]) -> Command {
+pub(super) fn set_shard(shard: u16, target: &[u64]) -> Command {
     Command::SetShard {
         shard: ShardId(shard),
         target: target.iter().copied().map(NodeId).collect(),
     }
 }
 
-fn refusal(map: &ClusterMap, command: &Command) -> String {
+pub(super) fn refusal(map: &ClusterMap, command: &Command) -> String {
     command.evaluate(map).unwrap_err().to_string()
 }
 

@@ -153,12 +153,13 @@ impl Node {
         // It fails only when the node is stopped.
         let configured = self.config.limits.group_options().shards;
         let shards = match map.wait_for(Option::is_some).await {
-            Ok(map) => map.as_ref().map_or(0, |map| map.shards_count()),
+            Ok(map) => map.as_ref().map_or(0, |map| map.shards_founded()),
             Err(_) => return Err(stopped()),
         };
-        if shards != usize::from(configured) {
+        if shards != configured {
             return Err(StartError::Failed(format!(
-                "the cluster has {shards} shards, but {configured} are configured: set limits.group.shards to {shards}"
+                "the cluster was founded with {shards} shards, but {configured} are configured: set \
+                 limits.group.shards to {shards}, also after `heronry cluster split`, which makes more"
             )));
         }
         let is_member = !self.config.peer.seeds.is_empty();

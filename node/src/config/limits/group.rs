@@ -12,7 +12,7 @@ use super::Limits;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Group {
-    /// How many shards a cluster is founded with. Fixed from then on, and the same at every node.
+    /// How many shards a cluster is founded with. The same at every node, and unchanged by `heronry cluster split`.
     pub shards: u16,
     /// What one shard may have proposed and not yet applied; beyond it stanzas that write get an error of type `wait`.
     #[serde(with = "units::Bytes")]
