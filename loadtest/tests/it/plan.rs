@@ -4,8 +4,12 @@ use crate::loadtest;
 
 /// A plan from round figures, which can be checked by hand.
 fn plan(arguments: &str) -> Value {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/plan.json");
-    let mut command = vec!["plan", "--json", "--measurements", file];
+    plan_by("plan.json", arguments)
+}
+
+fn plan_by(file: &str, arguments: &str) -> Value {
+    let file = format!("{}/tests/it/{file}", env!("CARGO_MANIFEST_DIR"));
+    let mut command = vec!["plan", "--json", "--measurements", &file];
     command.extend(arguments.split(' '));
     serde_json::from_slice(&loadtest(&command).stdout).expect("JSON")
 }
@@ -33,6 +37,48 @@ fn the_smallest_plan_survives_the_loss_of_a_node() {
     let small = plan("--devices 1");
     assert_eq!(tier(&small, "cores"), Some((3, "replicas")));
     assert_eq!(small["edges"]["nodes"], 2);
+}
+
+#[test]
+fn a_missing_measurement_is_named() {
+    let arguments = "--devices 1000 --mqtt 50 --publish-every 5m --stream-retention 7d";
+    let gaps = plan(arguments)["not_measured"].to_string();
+    assert!(gaps.contains("MQTT") && gaps.contains("a record"), "{gaps}");
+    assert_eq!(
+        plan_by("plan-all.json", arguments)["not_measured"],
+        serde_json::json!([])
+    );
+}
+
+#[test]
+fn a_message_costs_less_the_more_a_core_carries() {
+    let core_us = |devices: u32| {
+        let arguments = format!("--devices {devices} --mqtt 100 --keep 0 --publish-every 1s --reconnect-every 100y");
+        let all = plan_by("plan-all.json", &arguments)["per_second"]["core_us"].as_f64();
+        all.map(|all| (all / f64::from(devices)).round())
+    };
+    assert_eq!([300, 600, 30_000].map(core_us), [Some(800.0), Some(400.0), Some(100.0)]);
+}
+
+#[test]
+fn a_stream_fills_disks_by_its_retention() {
+    // Each device has 1 000 bytes and 10 000 records of 200, in three replicas, and as much again: 12 TB.
+    let arguments = "--devices 1000000 --publish-every 100s --stream-retention 1000000s --node-disk-gib 1000";
+    let plan = plan_by("plan-all.json", arguments);
+    assert_eq!(tier(&plan, "cores"), Some((13, "disk")));
+}
+
+#[test]
+fn the_limit_that_is_reached_first_comes_first() {
+    // A shard attaches 10 000 sessions a second and may take 15 s, so 4 096 shards hold 614 million.
+    let plan = plan_by("plan-all.json", "--devices 100000000");
+    assert_eq!(
+        (&plan["shards"], &plan["shards_for"]),
+        (&1024.into(), &"failovers".into())
+    );
+    let first = &plan["limits"][0];
+    assert!(first["what"].to_string().contains("orphan_timeout"), "{plan}");
+    assert_eq!(first["devices"].as_f64().map(f64::round), Some(614_400_000.0));
 }
 
 #[test]
