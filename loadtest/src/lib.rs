@@ -11,6 +11,7 @@
 //! - [`bikes`]: a bike rental, built with the SDK's things; [`demo`]: a small fleet to look at in the console;
 //! - [`history`]: what devices saw, and whether the server kept its promises;
 //! - [`steady`]: devices that come back when their connection is lost, and write down what they saw;
+//! - [`run`]: a load test from a scenario in TOML, for any broker;
 //! - [`scenario`]: one file for each thing that is measured;
 //! - [`report`], [`progress`], [`options`]: what people and programs see of it.
 //!
@@ -33,6 +34,7 @@ pub mod progress;
 pub mod pubsub;
 pub mod relay;
 pub mod report;
+pub mod run;
 pub mod scenario;
 pub mod steady;
 pub mod traffic;

@@ -14,7 +14,7 @@ const MICROSECONDS_MAX: u64 = 600_000_000;
 pub struct Latencies(Histogram<u64>);
 
 /// A summary of recorded latencies, in microseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "percentiles, and what their names say")]
 pub struct Summary {
     pub count: u64,
