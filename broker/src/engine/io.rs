@@ -50,6 +50,14 @@ pub enum Output {
     /// Commit this as the shard's next entry, if it is still in this term. Whether that succeeds or not, call
     /// [`Shard::failed`](crate::shard::Shard::failed): the next round reads from the rows which slots are left.
     Cut(Box<crate::split::Cut>),
+    /// Tell all edges that the shard leads no longer, so that they keep what they read until its next
+    /// [`ToEdge::Leading`]. They still take its messages of this term, and other shards and operators still reach it.
+    Pause {
+        /// The shard's term.
+        term: Term,
+    },
+    /// Call [`Shard::failed`](crate::shard::Shard::failed), as if a proposal had failed.
+    StartOver,
     /// Send this to an edge.
     Edge {
         /// The recipient.
