@@ -27,6 +27,7 @@ mod settings;
 #[cfg(test)]
 mod simulation;
 mod sinks;
+mod split;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -50,6 +51,7 @@ pub(crate) use self::edge_part::files_max;
 pub(crate) use self::membership::check_certificates;
 pub(crate) use self::metrics::METRICS;
 pub use self::peering::Peering;
+pub(crate) use self::split::METRICS as SPLIT_METRICS;
 use self::{
     edge_part::{Addresses, EdgePart},
     platform::Platform,

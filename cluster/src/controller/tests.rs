@@ -576,6 +576,33 @@ fn balance_is_made_once_when_it_is_asked_for() {
 }
 
 #[test]
+fn nothing_moves_during_the_attempts_of_a_split_and_the_successors_are_spread_after_it() {
+    use crate::map::{SPLIT_LEVEL, SplitCommand};
+    let mut colony = Colony::new(3, 4);
+    colony.settle();
+    colony.join(newcomer(4, true));
+    colony.map.feature_level = SPLIT_LEVEL;
+    colony.command(&Command::Split(SplitCommand::Begin(16)));
+    colony.command(&Command::Split(SplitCommand::Hold(1)));
+    colony.orders.clear();
+    colony.set("rebalance", "always");
+    colony.settle();
+    colony.command(&Command::Split(SplitCommand::Decide(1)));
+    colony.settle();
+    assert_eq!(colony.orders, []);
+    for shard in 4..16 {
+        let parent = colony.groups[&ShardId(shard % 4)].clone();
+        colony.groups.insert(ShardId(shard), parent);
+    }
+    colony.set("rebalance", "off");
+    colony.command(&Command::Split(SplitCommand::Finish(1)));
+    colony.settle().is_as_planned();
+    let leads = [1, 2, 3, 4].map(|node| colony.leads(node));
+    assert!(leads.iter().all(|count| (4..=5).contains(count)), "{leads:?}");
+    assert_eq!(colony.map.settings().rebalance, Rebalance::Off);
+}
+
+#[test]
 fn a_dead_edge_is_forgotten_after_an_hour() {
     let mut colony = Colony::new(1, 2);
     colony.join(newcomer(2, false));

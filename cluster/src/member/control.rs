@@ -206,6 +206,11 @@ pub enum OperatorError {
 }
 
 impl Member {
+    /// The term in which this node leads the metadata group, with its lease.
+    pub fn metadata_term(&self) -> Option<Term> {
+        led(&self.0.inner)
+    }
+
     /// Has a node give away what it has, and leave. What that costs, in a sentence.
     ///
     /// # Errors

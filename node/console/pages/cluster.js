@@ -23,7 +23,7 @@ export function cluster({ signal }) {
     head(
       "Cluster",
       "Nodes, shards and leaders, as this node sees them.",
-      may("administrator") && button("Rebalance", rebalance),
+      may("administrator") && [button("Split shards", split), button("Rebalance", rebalance)],
     ),
     shown.element,
   ];
@@ -38,7 +38,7 @@ function parts(status) {
   const names = new Map(nodes.map((member) => [member.node, nameOf(member)]));
   const named = (/** @type {string} */ id) => names.get(id) ?? id;
   return [
-    h("div", { role: "status" }, health(status, members)),
+    h("div", { role: "status" }, health(status, members), status.sharding && splitting(status.sharding)),
     card(
       {
         title: status.name || "Nodes and shards",
@@ -108,6 +108,19 @@ function health({ problems, without_leader: stopped = [], to_do: toDo }, members
   return notice("good", "Every node answers, and every shard has a leader", details);
 }
 
+/** A split that is under way, or advised. @param {Schema<"ShardCount">} sharding */
+function splitting({ split, advice }) {
+  if (!split) return advice && notice("info", "More shards would spread the load", sentence(advice));
+  return notice(
+    "info",
+    `Split of ${counted(split.from, "shard")} into ${split.to}: ${split.stage}`,
+    split.waits_for && h("p", {}, `It waits for ${split.waits_for}.`),
+    split.attempts_given_up > 0 &&
+      h("p", { class: "muted" }, `${counted(split.attempts_given_up, "attempt")} given up.`),
+    may("administrator") && ["preparing", "attempting"].includes(split.stage) && button("Give up", cancelSplit),
+  );
+}
+
 /**
  * @param {Member} member
  * @returns {Content}
@@ -150,6 +163,32 @@ function actions(member) {
     state === "draining" ? button("Keep", keep, { of: name }) : alive && button("Drain", drain, { of: name }),
     button("Evict", evict, { kind: "danger", of: name }),
   ];
+}
+
+function split() {
+  ask({
+    title: "Split the shards?",
+    about: "More shards let more cores lead. Devices stay connected, and wait for a moment. There is no way back.",
+    fields: field("Shards", "shards", {
+      type: "number",
+      required: true,
+      hint: "The present number, doubled once or several times.",
+    }),
+    verb: "Split",
+    run: ({ shards }) =>
+      call("PUT /cluster/split", { body: { shards: Number(shards) } }).then((sharding) =>
+        sharding.split ? "The split has begun." : `The cluster has ${counted(sharding.shards, "shard")} already.`,
+      ),
+  });
+}
+
+function cancelSplit() {
+  ask({
+    title: "Give the split up?",
+    about: "The shards stay as they are.",
+    verb: "Give up",
+    run: () => call("DELETE /cluster/split").then(() => "The split is being cancelled."),
+  });
 }
 
 function rebalance() {

@@ -13,7 +13,7 @@ use heronry_cluster::bans::{Change as BanChange, Network};
 use heronry_proto::admin::{
     BackupReply, ClusterDrainReply, ClusterEvictReply, ClusterInitReply, ClusterSetting, ClusterStatusReply,
     ClusterUpgradeReply, Fanout, Resources, RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase,
-    RestoreRowsRequest, ShardStatus, Totals,
+    RestoreRowsRequest, ShardStatus, Sharding, Totals,
 };
 use heronry_proto::administer::{Connection, IncidentQuery};
 use heronry_proto::federation::{StatusReply, TestReply};
@@ -257,6 +257,11 @@ pub trait Broker: Send + Sync + 'static {
         force: bool,
     ) -> impl Future<Output = Result<ClusterEvictReply, BrokerError>> + Send;
 
+    /// Begins a split into so many shards; without a number, cancels the one that is under way.
+    fn cluster_split(&self, _shards: Option<u32>) -> impl Future<Output = Result<Sharding, BrokerError>> + Send {
+        async { Err(not_here()) }
+    }
+
     /// Has replicas moved until they are balanced.
     fn cluster_rebalance(&self) -> impl Future<Output = Result<(), BrokerError>> + Send;
 
@@ -356,6 +361,8 @@ pub struct BrokerStatus {
     pub resources: Resources,
     /// What is wrong, a sentence each; empty when all is well.
     pub problems: Vec<String>,
+    /// The shards of its cluster; `None` while it belongs to none.
+    pub sharding: Option<Sharding>,
 }
 
 /// Why the broker did not do what it was asked.

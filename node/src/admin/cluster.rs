@@ -1,7 +1,7 @@
 //! Changes of the cluster in the Admin service: each is audited here, and then asked of the broker.
 
 use heronry_proto::admin::{
-    ClusterDrainReply, ClusterEvictReply, ClusterInitReply, ClusterSetting, ClusterUpgradeReply,
+    ClusterDrainReply, ClusterEvictReply, ClusterInitReply, ClusterSetting, ClusterUpgradeReply, Sharding,
 };
 use tonic::Status;
 
@@ -36,6 +36,16 @@ impl<B: Broker> AdminService<B> {
     pub(super) async fn rebalance_cluster(&self) -> Result<(), Status> {
         self.audit("cluster", "rebalance");
         Ok(self.broker().cluster_rebalance().await?)
+    }
+
+    pub(super) async fn split_shards(&self, shards: u32) -> Result<Sharding, Status> {
+        self.audit("cluster", &format!("split into {shards} shards"));
+        Ok(self.broker().cluster_split(Some(shards)).await?)
+    }
+
+    pub(super) async fn cancel_split(&self) -> Result<Sharding, Status> {
+        self.audit("cluster", "cancel split");
+        Ok(self.broker().cluster_split(None).await?)
     }
 
     /// All settings, after the change of one if there is a change. Without a value, a setting has its default again.

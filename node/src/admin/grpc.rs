@@ -6,18 +6,19 @@ use heronry_proto::admin::{
     ApiKeyAddReply, ApiKeyAddRequest, ApiKeyListReply, ApiKeyListRequest, ApiKeyRemoveReply, ApiKeyRemoveRequest,
     AuditListReply, AuditListRequest, BackupReply, BackupRequest, BackupSettleReply, BackupSettleRequest,
     BackupShardReply, BackupShardRequest, BanChangeManyReply, BanChangeManyRequest, BanChangeReply, BanChangeRequest,
-    BanExportReply, BanListReply, BanListRequest, BannedNetwork, ClusterDrainReply, ClusterDrainRequest,
-    ClusterEvictReply, ClusterEvictRequest, ClusterInitReply, ClusterInitRequest, ClusterRebalanceReply,
-    ClusterRebalanceRequest, ClusterSettingsReply, ClusterSettingsRequest, ClusterStatusReply, ClusterStatusRequest,
-    ClusterUpgradeReply, ClusterUpgradeRequest, ConfigurationReply, ConfigurationRequest, ConsoleLinkReply,
-    ConsoleLinkRequest, Device, DeviceSearchReply, DeviceSearchRequest, DeviceShowRequest, Domain, DomainChangeRequest,
-    DomainListReply, DomainListRequest, DomainRemoveReply, DomainRemoveRequest, ListedUser, LogFilterReply,
-    LogFilterRequest, PolicyApplyReply, PolicyApplyRequest, PolicyDryRunReply, PolicyDryRunRequest, PolicyExplainReply,
-    PolicyExplainRequest, PolicyShowReply, PolicyShowRequest, PubsubListReply, PubsubListRequest, PubsubQueryReply,
-    PubsubQueryRequest, PubsubSubscribersReply, PubsubSubscribersRequest, RestoreAdvanceReply, RestoreAdvanceRequest,
-    RestoreBeginReply, RestoreBeginRequest, RestoreRowsReply, RestoreRowsRequest, RetainedImportReply,
-    RetainedImportRequest, SendMessageReply, SendMessageRequest, SessionEndReply, SessionEndRequest, SessionListReply,
-    SessionListRequest, StatusReply, StatusRequest, StopReply, StopRequest, TraceReply, TraceRequest, UserAddReply,
+    BanExportReply, BanListReply, BanListRequest, BannedNetwork, ClusterCancelSplitRequest, ClusterDrainReply,
+    ClusterDrainRequest, ClusterEvictReply, ClusterEvictRequest, ClusterInitReply, ClusterInitRequest,
+    ClusterRebalanceReply, ClusterRebalanceRequest, ClusterSettingsReply, ClusterSettingsRequest, ClusterSplitRequest,
+    ClusterStatusReply, ClusterStatusRequest, ClusterUpgradeReply, ClusterUpgradeRequest, ConfigurationReply,
+    ConfigurationRequest, ConsoleLinkReply, ConsoleLinkRequest, Device, DeviceSearchReply, DeviceSearchRequest,
+    DeviceShowRequest, Domain, DomainChangeRequest, DomainListReply, DomainListRequest, DomainRemoveReply,
+    DomainRemoveRequest, ListedUser, LogFilterReply, LogFilterRequest, PolicyApplyReply, PolicyApplyRequest,
+    PolicyDryRunReply, PolicyDryRunRequest, PolicyExplainReply, PolicyExplainRequest, PolicyShowReply,
+    PolicyShowRequest, PubsubListReply, PubsubListRequest, PubsubQueryReply, PubsubQueryRequest,
+    PubsubSubscribersReply, PubsubSubscribersRequest, RestoreAdvanceReply, RestoreAdvanceRequest, RestoreBeginReply,
+    RestoreBeginRequest, RestoreRowsReply, RestoreRowsRequest, RetainedImportReply, RetainedImportRequest,
+    SendMessageReply, SendMessageRequest, SessionEndReply, SessionEndRequest, SessionListReply, SessionListRequest,
+    Sharding, StatusReply, StatusRequest, StopReply, StopRequest, TraceReply, TraceRequest, UserAddReply,
     UserAddRequest, UserCountReply, UserDeleteReply, UserDeleteRequest, UserDisableReply, UserDisableRequest,
     UserExportReply, UserImportReply, UserImportRequest, UserListReply, UserListRequest, UserMessagesReply,
     UserMessagesRequest, UserPasswdReply, UserPasswdRequest, UserRevokeRequest, UserSetReply, UserSetRequest,
@@ -445,6 +446,14 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
         let change = (!name.is_empty()).then_some((name, value));
         let settings = self.settings_after(change).await?;
         Ok(Response::new(ClusterSettingsReply { settings }))
+    }
+
+    async fn cluster_split(&self, request: Request<ClusterSplitRequest>) -> Answer<Sharding> {
+        Ok(Response::new(self.split_shards(request.into_inner().shards).await?))
+    }
+
+    async fn cluster_cancel_split(&self, _: Request<ClusterCancelSplitRequest>) -> Answer<Sharding> {
+        Ok(Response::new(self.cancel_split().await?))
     }
 
     async fn cluster_rebalance(&self, _: Request<ClusterRebalanceRequest>) -> Answer<ClusterRebalanceReply> {

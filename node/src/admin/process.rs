@@ -35,6 +35,7 @@ impl<B: Broker> AdminService<B> {
             totals: Some(status.totals),
             fanout: Some(status.fanout),
             resources: Some(status.resources),
+            sharding: status.sharding,
         }
     }
 

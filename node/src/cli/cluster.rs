@@ -1,4 +1,4 @@
-//! `heronry cluster init|status|check|shards|drain|evict|rebalance|settings|set|upgrade`.
+//! `heronry cluster init|status|check|shards|drain|evict|rebalance|split|settings|set|upgrade`.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -15,6 +15,7 @@ use super::{
     Failure,
     client::{self, Client},
     failure, progress, quorum, say,
+    split::{self, SplitArgs},
     status::health,
 };
 use crate::{
@@ -75,6 +76,8 @@ pub(super) enum ClusterCommand {
     },
     /// Move replicas until every node has its share
     Rebalance,
+    /// Make more shards while the cluster runs, so that more cores can lead; there is no way back
+    Split(SplitArgs),
     /// Print what is set for the whole cluster
     Settings(FormArgs),
     /// Change a setting of the whole cluster, for example: heronry cluster set replace_after 30m
@@ -138,6 +141,7 @@ pub(super) fn run(command: ClusterCommand, config: &Config) -> Result<(), Failur
             });
             Ok(())
         }
+        ClusterCommand::Split(args) => split::run(&args, config),
         ClusterCommand::Rebalance => {
             client::call(config, Client::cluster_rebalance, ClusterRebalanceRequest {})?;
             say("replicas are moved until they are balanced: `heronry cluster status` says what is to do");
@@ -296,6 +300,9 @@ pub(super) fn as_text(status: &ClusterStatusReply) -> String {
         &format!("version {}, {}", status.map_version, feature_level(status)),
     );
     row("to do", &to_do(status.progress.unwrap_or_default()));
+    for (name, value) in split::rows(status.sharding.as_ref()) {
+        row(name, &value);
+    }
     let stopped = without_leader(status);
     if !stopped.is_empty() {
         row("stopped", &format!("without a leader: {}", stopped.join(", ")));

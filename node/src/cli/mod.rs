@@ -36,6 +36,7 @@ mod restore;
 mod run;
 mod self_test;
 mod sink_run;
+mod split;
 mod status;
 mod streams;
 mod thing;

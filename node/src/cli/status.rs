@@ -120,6 +120,9 @@ fn as_text(status: &StatusReply) -> String {
         .iter()
         .filter(|shard| shard.role() == ShardRole::Leader)
         .count();
+    for (name, value) in super::split::rows(status.sharding.as_ref()) {
+        row(name, &value);
+    }
     row("shards", &format_args!("{} here, {led} led", status.shards.len()));
     // Only shards worth a look: the JSON form has all.
     for shard in status
@@ -211,6 +214,7 @@ mod tests {
                     notifications: 12,
                 }],
             }),
+            sharding: None,
         }
     }
 

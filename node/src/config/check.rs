@@ -191,7 +191,7 @@ fn counts(limits: &Limits) -> Result<(), Problem> {
     let (before_auth, problem) = (&limits.before_auth, "must be at least 1");
     require(limits.backup_shards_max > 0, "limits.backup_shards_max", problem)?;
     require(limits.import_batches_max > 0, "limits.import_batches_max", problem)?;
-    let (shards, shards_max) = (limits.group.shards, 1024);
+    let (shards, shards_max) = (limits.group.shards, heronry_cluster::map::SHARDS_MAX);
     if !(1..=shards_max).contains(&shards) {
         let problem = format!("must be 1 to {shards_max}, not {shards}");
         return Err(("limits.group.shards", problem));

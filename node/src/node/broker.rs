@@ -23,7 +23,7 @@ use heronry_cluster::{
 use heronry_proto::admin::{
     BackupReply, ClusterDrainReply, ClusterEvictReply, ClusterInitReply, ClusterSetting, ClusterStatusReply,
     ClusterUpgradeReply, Fanout, Health, Resources, RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase,
-    RestoreRowsRequest, ShardRole, ShardStatus, SlowSubscriber, Totals,
+    RestoreRowsRequest, ShardRole, ShardStatus, Sharding, SlowSubscriber, Totals,
 };
 use heronry_proto::federation::{StatusReply, TestReply};
 use heronry_xmpp::{
@@ -279,6 +279,7 @@ impl Broker for LocalBroker {
         let sums = self.statuses.sums();
         let committed = self.statuses.committed();
         let resources = self.resources();
+        let map = self.member.upgrade().and_then(|member| member.map().borrow().clone());
         BrokerStatus {
             node_id: self.node.0,
             shards,
@@ -298,6 +299,7 @@ impl Broker for LocalBroker {
             },
             resources,
             problems: self.verdict().sentences(),
+            sharding: map.as_deref().map(super::split::sharding),
         }
     }
 
@@ -577,6 +579,10 @@ impl Broker for LocalBroker {
         change: Option<(String, Option<String>)>,
     ) -> Result<Vec<ClusterSetting>, BrokerError> {
         cluster::settings(&self.member()?, change).await
+    }
+
+    async fn cluster_split(&self, shards: Option<u32>) -> Result<Sharding, BrokerError> {
+        super::split::change(&self.accounts, shards).await
     }
 
     async fn cluster_rebalance(&self) -> Result<(), BrokerError> {

@@ -6,7 +6,7 @@ use heronry_cluster::{
     NodeId, ShardId,
     bans::{Change, Until, Wanted},
     joining::NoInit,
-    map::{ClusterMap, Command, METADATA, MemberState, Placement, SETTINGS, Setting},
+    map::{ClusterMap, Command, METADATA, MemberState, Placement, Rebalance, SETTINGS, Setting},
     member::{CommandError, Member, OperatorError, Overview},
 };
 use heronry_proto::admin::{
@@ -103,8 +103,12 @@ pub(super) async fn evict(member: &Member, node: &str, force: bool) -> Result<Cl
 
 /// Has replicas moved until they are balanced.
 pub(super) async fn rebalance(member: &Member) -> Result<(), BrokerError> {
-    if member.map().borrow().is_none() {
+    let Some(map) = member.map().borrow().clone() else {
         return Err(no_member(&member.waits_for()));
+    };
+    // `once` ends as `off`, and cores that come later would get nothing.
+    if map.settings().rebalance == Rebalance::Always {
+        return Ok(());
     }
     let command = Command::SetSetting {
         name: "rebalance".to_owned(),
@@ -196,7 +200,7 @@ pub(super) async fn upgrade(member: &Member) -> Result<ClusterUpgradeReply, Brok
     })
 }
 
-fn refused(error: OperatorError) -> BrokerError {
+pub(super) fn refused(error: OperatorError) -> BrokerError {
     match error {
         // What the map forbids is refused here already, so another member only says that it cannot do it now.
         OperatorError::Command(CommandError::Unavailable(sentence) | CommandError::Elsewhere(sentence)) => {
@@ -207,7 +211,7 @@ fn refused(error: OperatorError) -> BrokerError {
     }
 }
 
-fn no_member(waits_for: &str) -> BrokerError {
+pub(super) fn no_member(waits_for: &str) -> BrokerError {
     BrokerError::Refused(format!("this node belongs to no cluster yet: {waits_for}"))
 }
 
@@ -312,6 +316,7 @@ fn reply(me: NodeId, overview: &Overview) -> ClusterStatusReply {
             leaders_to_change: count(progress.leaders_to_change),
             nodes_to_join: count(overview.to_join),
         }),
+        sharding: Some(super::split::sharding(map)),
         // The judgement is the node's, see `health`.
         ..ClusterStatusReply::default()
     }

@@ -9,6 +9,7 @@ use heronry_broker::{
     shard::{Administer, Administered, Phase, Restore, place_of},
     tables::SHARD_SLOTS,
 };
+use heronry_cluster::map::{ClusterMap, Stage};
 use heronry_proto::admin::{RestoreBeginRequest, RestorePhase};
 use heronry_rows::{Key, Timestamp, Value};
 use tokio::time::Instant;
@@ -128,6 +129,13 @@ impl Accounts {
                 member.waits_for()
             )));
         };
+        // A shard takes no step of a split during a restore, so a cancellation may be waiting for this one.
+        let splits = |map: &ClusterMap| map.split().is_some_and(|split| split.stage != Stage::Cancelling);
+        if member.map().borrow().as_deref().is_some_and(splits) {
+            return Err(BrokerError::Refused(
+                "the cluster's shards are being split: restore the backup when that has ended".to_owned(),
+            ));
+        }
         if request.feature_level > level {
             return Err(BrokerError::Refused(format!(
                 "the backup needs feature level {}, but this cluster is at {level}, and this program knows {}: upgrade it first",

@@ -85,6 +85,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
     );
     super::settings::apply(&member.downgrade(), &config.peer.settings);
     domains::follow(&member, &accounts);
+    super::split::follow(&member, &accounts);
     super::incidents::tell_removals(&accounts);
     bans::follow(member.downgrade(), Arc::clone(&edge_part.edge), config.edge.banned());
     let broker = Arc::new(LocalBroker {

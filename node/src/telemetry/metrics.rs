@@ -43,7 +43,7 @@ const METRICS: &[Metric] = &[
 ];
 
 /// Every area of metrics, with what it is about.
-pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 24] {
+pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 25] {
     use crate::{admin, edge, gateways, health, links, node, shard, tls, upload};
     [
         (
@@ -109,6 +109,11 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 24] {
             "sinks",
             "The [sinks](sinks.md) that this process runs.",
             crate::sinks::metrics::METRICS,
+        ),
+        (
+            "split",
+            "[Splits](cluster.md#splitting-shards) of shards.",
+            node::SPLIT_METRICS,
         ),
         ("raft", "Agreement of a shard's replicas.", heronry_cluster::METRICS),
         (

@@ -420,9 +420,9 @@ fn a_cluster_that_cannot_take_a_backup_is_left_as_it_is() {
             "the backup is of a broker that serves capulet.example, and this one does not: add it to `domains` at every node, or nobody there could log in",
         ),
         (
-            "\"feature_level\": 14",
+            "\"feature_level\": 15",
             "\"feature_level\": 77",
-            "the backup needs feature level 77, but this cluster is at 14, and this program knows 14: upgrade it first",
+            "the backup needs feature level 77, but this cluster is at 15, and this program knows 15: upgrade it first",
         ),
     ] {
         copy(&whole, &changed);
@@ -496,6 +496,11 @@ async fn a_restore_that_broke_off_goes_on_and_nobody_is_let_in_before() {
         )
     );
     assert!(!path(&new, "half").exists());
+    assert_eq!(
+        new.run(&["cluster", "split", "--shards=32"])
+            .sentence(new.directory.path()),
+        "a backup is being restored: split the shards when `heronry restore` has finished"
+    );
     let refused = command(&new, "restore", &other);
     assert_eq!(
         (refused.code, refused.sentence(&other)),

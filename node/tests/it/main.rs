@@ -62,6 +62,7 @@ mod seen;
 mod sessions;
 mod sinks;
 mod slow;
+mod splitting;
 mod stop_order;
 mod things;
 mod traces;

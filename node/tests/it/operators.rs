@@ -68,6 +68,18 @@ fn a_node_alone_is_a_cluster_whose_status_is_told() {
 }
 
 #[test]
+fn a_rebalance_leaves_the_setting_that_keeps_a_cluster_balanced() {
+    let place = Place::new();
+    let _broker = place.start();
+    place.run(&["cluster", "set", "rebalance", "always"]).ok();
+    place.run(&["cluster", "rebalance"]).ok();
+    assert_eq!(
+        json(place.run(&["cluster", "settings", "--json"]))["rebalance"],
+        "always"
+    );
+}
+
+#[test]
 fn what_would_stop_the_cluster_is_12_with_what_would_come_of_it() {
     let place = Place::new();
     let _broker = place.start();

@@ -9,7 +9,7 @@ use super::{Accepted, Json, NodeName, Operation, Page, Paging, Path, Problem, no
 use crate::admin::{
     Broker,
     Role::{Administrator, Reader},
-    reports::cluster::{ClusterStatus, QuorumCheck, ShardPlacement},
+    reports::cluster::{ClusterStatus, QuorumCheck, ShardCount, ShardPlacement},
     service::AdminService,
 };
 
@@ -28,6 +28,10 @@ pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
             .details("It may never come back, and others get its replicas."),
         Operation::new("POST /cluster/rebalance", "rebalance_cluster", Administrator, rebalance, "Begin to rebalance")
             .details("Replicas are moved until every node has its share. `to_do` of `GET /cluster` tells what is left."),
+        Operation::new("PUT /cluster/split", "split_shards", Administrator, split, "Begin to split the shards")
+            .details("Devices stay connected. There is no way back to fewer. `sharding` of `GET /cluster` tells how far it is."),
+        Operation::new("DELETE /cluster/split", "cancel_split", Administrator, cancel_split, "Cancel a split")
+            .details("This is refused once the split is decided."),
         Operation::new("POST /cluster/upgrade", "upgrade_cluster", Administrator, upgrade, "Raise the feature level")
             .details("All members may then write what their new programs know. There is no way back."),
         Operation::new("GET /cluster/settings", "list_settings", Reader, settings, "List the settings of the cluster"),
@@ -63,6 +67,14 @@ struct Forcing {
     /// Whether it is done even if there may be another cluster, or if shards stop for it or are lost.
     #[serde(default)]
     force: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct WantedShards {
+    /// The present number of shards, doubled once or several times.
+    #[schemars(example = 64)]
+    shards: u32,
 }
 
 /// The cluster that a node is a member of now.
@@ -188,6 +200,17 @@ async fn evict<B: Broker>(
 
 async fn rebalance<B: Broker>(admin: AdminService<B>) -> Result<(), Problem> {
     Ok(admin.rebalance_cluster().await?)
+}
+
+async fn split<B: Broker>(
+    admin: AdminService<B>,
+    Json(wanted): Json<WantedShards>,
+) -> Result<Accepted<ShardCount>, Problem> {
+    Ok(Accepted(ShardCount::from(&admin.split_shards(wanted.shards).await?)))
+}
+
+async fn cancel_split<B: Broker>(admin: AdminService<B>) -> Result<Accepted<ShardCount>, Problem> {
+    Ok(Accepted(ShardCount::from(&admin.cancel_split().await?)))
 }
 
 async fn upgrade<B: Broker>(admin: AdminService<B>) -> Result<Json<Upgrade>, Problem> {

@@ -70,6 +70,7 @@ const ROUTES: &[(&str, &[&str], &[&str])] = &[
     ("init_cluster upgrade_cluster", &["cluster init", "cluster upgrade"], &["ClusterInit", "ClusterUpgrade"]),
     ("drain_node cancel_drain", &["cluster drain"], &["ClusterDrain", "ClusterCancelDrain"]),
     ("evict_node rebalance_cluster", &["cluster evict", "cluster rebalance"], &["ClusterEvict", "ClusterRebalance"]),
+    ("split_shards cancel_split", &["cluster split"], &["ClusterSplit", "ClusterCancelSplit"]),
     ("list_settings set_setting reset_setting", &["cluster settings", "cluster set"], &["ClusterSettings"]),
 ];
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use heronry_proto::admin::{ClusterNode, ClusterNodeState, ClusterShard, ClusterStatusReply};
+use heronry_proto::admin::{ClusterNode, ClusterNodeState, ClusterShard, ClusterStatusReply, Sharding};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -41,6 +41,36 @@ struct Membership {
     to_do: ToDo,
     /// The shards that have stopped.
     without_leader: Vec<String>,
+    /// Null from a node of an older version.
+    sharding: Option<ShardCount>,
+}
+
+/// How many shards the cluster has, without the metadata group.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ShardCount {
+    /// It grows when a split is decided.
+    shards: u32,
+    /// The number at the founding, which `limits.group.shards` names.
+    founded: u32,
+    /// Null unless a split is under way.
+    split: Option<SplitProgress>,
+    /// A sentence when the cores have outgrown the shards.
+    advice: Option<String>,
+}
+
+/// A split that is under way.
+#[derive(Serialize, JsonSchema)]
+struct SplitProgress {
+    /// The number of shards before it.
+    from: u32,
+    /// The number of shards after it.
+    to: u32,
+    /// `preparing`, `attempting`, `cutting` or `cancelling`.
+    stage: String,
+    /// Each has made devices wait for a moment.
+    attempts_given_up: u32,
+    /// What holds it up.
+    waits_for: Option<String>,
 }
 
 /// A cluster node.
@@ -121,6 +151,7 @@ impl From<&ClusterStatusReply> for ClusterStatus {
                 nodes_to_join: progress.nodes_to_join,
             },
             without_leader: without_leader(status),
+            sharding: status.sharding.as_ref().map(ShardCount::from),
         };
         Self {
             node: node_name(status.node_id),
@@ -129,6 +160,24 @@ impl From<&ClusterStatusReply> for ClusterStatus {
             health: status.health().into(),
             problems: status.problems.clone(),
             membership: member.then(membership),
+        }
+    }
+}
+
+impl From<&Sharding> for ShardCount {
+    fn from(sharding: &Sharding) -> Self {
+        let said = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        Self {
+            shards: sharding.shards,
+            founded: sharding.founded,
+            split: sharding.split.as_ref().map(|split| SplitProgress {
+                from: split.from,
+                to: split.to,
+                stage: split.stage.clone(),
+                attempts_given_up: split.attempts_given_up,
+                waits_for: said(&split.waits_for),
+            }),
+            advice: said(&sharding.advice),
         }
     }
 }

@@ -4,7 +4,7 @@ use heronry_proto::admin::{ShardRole, ShardStatus, StatusReply};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{Health, node_name};
+use super::{Health, cluster::ShardCount, node_name};
 
 /// One cluster node at a glance.
 #[derive(Serialize, JsonSchema)]
@@ -53,6 +53,8 @@ pub(crate) struct NodeStatus {
     slowest_subscribers: Vec<SlowSubscriber>,
     /// The shards that it has a replica of.
     shards: Vec<Replica>,
+    /// The shards of its cluster; null while it belongs to none.
+    sharding: Option<ShardCount>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -137,6 +139,7 @@ impl From<StatusReply> for NodeStatus {
             notifications_behind_seconds: fanout.behind_micros as f64 / 1e6,
             slowest_subscribers: slowest.collect(),
             shards: replicas.collect(),
+            sharding: status.sharding.as_ref().map(ShardCount::from),
         }
     }
 }

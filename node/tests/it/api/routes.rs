@@ -255,6 +255,9 @@ fn a_node_tells_of_itself_and_its_cluster_and_stops() {
         api.ask("POST /cluster/upgrade").json(200)["after"],
         cluster["feature_level"]
     );
+    api.send("PUT /cluster/split", json!({"shards": 48}))
+        .problem(409, "the nearest are 32 and 64");
+    assert_eq!(api.ask("DELETE /cluster/split").json(202), cluster["sharding"]);
     api.ask("POST /cluster/nodes/nobody/evict").problem(422, "nobody");
     let set = api
         .send("PUT /cluster/settings/replace_after", json!({"value": "47m"}))
