@@ -111,6 +111,16 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
 
+  - name: HeronrySplitStuck
+    interval: 1m
+    input_series:
+      - {series: 'heronry_split_under_way{job="bad", instance="1"}', values: '1x50'}
+      - {series: 'heronry_split_under_way{job="good", instance="1"}', values: '1x10 0x40'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronrySplitStuck", alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
   - name: HeronryElections
     interval: 1m
     input_series:

@@ -74,6 +74,16 @@ groups:
           description: Shards of {{ $labels.job }} have been on too few nodes for an hour, although there are others.
           runbook_url: docs/runbook.md#heronryfewreplicas
 
+      - alert: HeronrySplitStuck
+        expr: avg by (namespace, job) (heronry_split_under_way) >= 0.5
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: A split of the shards does not end
+          description: The shards of {{ $labels.job }} have been splitting for half an hour. No replica is moved or replaced during its attempts.
+          runbook_url: docs/runbook.md#heronrysplitstuck
+
       # The loss of a node costs each shard one election at most, a restart of all nodes one or two.
       - alert: HeronryElections
         expr: |
