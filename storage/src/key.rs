@@ -3,26 +3,35 @@
 //! | column family | key | value |
 //! |---|---|---|
 //! | `log` | shard u16, index u64 | the record |
-//! | `raft` | shard u16, kind u8 | [`Kind`]: the vote, the purged position, the applied position, the current generation |
+//! | `raft` | shard u16, kind u8 | [`Kind`]: the vote, the purged position, the applied position, the generations |
 //! | `rows` | slot u16, generation u32, rest of the row's key | the row |
 //! | `meta` | `format` | version of this form, u32 |
 //! | `meta` | `node` | the node's id, u64 |
-//! | `meta` | `shards` | how many shards there are, u16 |
+//! | `meta` | `shards` | how many shards there were at the founding, u16 |
 //! | `meta` | `generation` | the last generation ever given out, u32 |
 //! | `meta` | `note.` name | what the cluster notes about this node |
 //! | `meta` | `doomed` generation u32 | empty: rows of this generation are nobody's; they are removed at the next start |
+//! | `meta` | `doomed` generation u32, first slot u16, last slot u16 | likewise, in these slots only; format 2 |
+//! | `meta` | `removed` shard u16 | empty: the shard was removed once |
 //!
-//! A *generation* is one filling of one shard: generation 0 is what was applied from the log's beginning, every
-//! installed snapshot is a new one. Numbers are given out once per store, so two shards never share one (but 0, whose
-//! slots differ), and a slot may move between shards. It stands behind the slot, and not before, so that a set of slots
+//! A *generation* is one filling of one shard: what was applied from the log's beginning, or an installed snapshot.
+//! Numbers are given out once per store. A generation stands behind the slot, and not before, so that a set of slots
 //! stays a set of key ranges.
+//!
+//! In format 1 a shard has one generation, a u32. A cut gives slots to other shards together with their generation, so
+//! in format 2 more may follow: for each further run of slots the first slot, u16, and its generation, u32. A store has
+//! format 1 until a cut is applied in it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::ShardId;
+use crate::{ShardId, rocks::Run};
 
-/// The version of this form. A store with a greater one is refused.
-pub(crate) const FORMAT: u32 = 1;
+/// The format of a new store.
+pub(crate) const FORMAT_FOUNDED: u32 = 1;
+/// The format of a store in which a cut was applied.
+pub(crate) const FORMAT_CUT: u32 = 2;
+/// The newest format. A store with a greater one is refused.
+pub(crate) const FORMAT: u32 = FORMAT_CUT;
 
 pub(crate) const META_FORMAT: &[u8] = b"format";
 pub(crate) const META_NODE: &[u8] = b"node";
@@ -73,13 +82,32 @@ pub(crate) fn shard(key: &[u8]) -> Option<ShardId> {
     Some(ShardId(u16::from_be_bytes(key.get(..2)?.try_into().ok()?)))
 }
 
-pub(crate) fn doomed(generation: u32) -> Vec<u8> {
-    [META_DOOMED, &generation.to_be_bytes()].concat()
+pub(crate) fn removed(shard: ShardId) -> Vec<u8> {
+    [&b"removed"[..], &shard.0.to_be_bytes()].concat()
 }
 
-/// The generation in a key of the column family `meta` made by [`doomed`].
-pub(crate) fn doomed_generation(key: &[u8]) -> Option<u32> {
-    Some(u32::from_be_bytes(key.strip_prefix(META_DOOMED)?.try_into().ok()?))
+pub(crate) fn doomed(run: &Run) -> Vec<u8> {
+    let mut key = META_DOOMED.to_vec();
+    key.put_u32(run.generation);
+    if *run != Run::whole(run.generation) {
+        key.put_u16(*run.slots.start());
+        key.put_u16(*run.slots.end());
+    }
+    key
+}
+
+/// The rows that a key of the column family `meta` made by [`doomed`] names.
+pub(crate) fn doomed_run(key: &[u8]) -> Option<Run> {
+    let (generation, slots) = key.strip_prefix(META_DOOMED)?.split_first_chunk()?;
+    let generation = u32::from_be_bytes(*generation);
+    match *slots {
+        [] => Some(Run::whole(generation)),
+        [a, b, c, d] => Some(Run {
+            slots: u16::from_be_bytes([a, b])..=u16::from_be_bytes([c, d]),
+            generation,
+        }),
+        _ => None,
+    }
 }
 
 /// A row's key as it is on disk; `None` when it is too short to have a slot.
@@ -164,13 +192,17 @@ mod tests {
             prop_assert_eq!(log_index(&bytes).is_some(), bytes.len() == 10);
             prop_assert_eq!(row_key(&bytes).is_some(), bytes.len() >= 6);
             prop_assert_eq!(row(&bytes, 1).is_some(), bytes.len() >= 2);
-            let _ = doomed_generation(&bytes);
+            let _ = doomed_run(&bytes);
         }
     }
 
     #[test]
-    fn doomed_keys_name_their_generation() {
-        assert_eq!(doomed_generation(&doomed(0x0102_0304)), Some(0x0102_0304));
-        assert_eq!(doomed_generation(META_GENERATION), None);
+    fn doomed_keys_name_their_rows() {
+        assert_eq!(doomed(&Run::whole(0x0102_0304)), b"doomed\x01\x02\x03\x04");
+        for slots in [0..=u16::MAX, 0..=0, 7..=u16::MAX] {
+            let run = Run { slots, generation: 9 };
+            assert_eq!(doomed_run(&doomed(&run)), Some(run));
+        }
+        assert_eq!(doomed_run(META_GENERATION), None);
     }
 }

@@ -32,7 +32,7 @@ mod staging;
 mod store;
 
 pub use error::{OpenError, StoreError};
-pub use heronry_rows::{Batch, Key, Rows, RowsError, Timestamp, Value, Write};
+pub use heronry_rows::{Batch, Key, Rows, RowsError, Successor, Timestamp, Value, Write};
 pub use memory::MemoryStore;
 pub use metrics::{METRICS, Metric, MetricKind, Series};
 pub use options::Options;
@@ -40,4 +40,4 @@ pub use rocks::{RocksStore, wait_until_closed};
 pub use rows::ShardRows;
 pub use snapshot::{Chunks, SnapshotReader};
 pub use staging::{SnapshotId, SnapshotView, Staged, Staging};
-pub use store::{Done, Health, LogState, NodeId, Record, ShardId, Store};
+pub use store::{Cut, Done, Health, LogState, NodeId, Record, ShardId, Store};

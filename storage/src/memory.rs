@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 
 use crate::{
-    Batch, Chunks, Done, Health, Key, LogState, NodeId, Record, Rows, RowsError, ShardId, ShardRows, SnapshotId,
+    Batch, Chunks, Cut, Done, Health, Key, LogState, NodeId, Record, Rows, RowsError, ShardId, ShardRows, SnapshotId,
     SnapshotView, Staged, Staging, Store, StoreError, Value, key::SLOT_BYTES, snapshot, staging::Assembly,
 };
 
@@ -60,6 +60,7 @@ struct Shards {
     count: Option<u16>,
     notes: BTreeMap<String, Bytes>,
     by_id: BTreeMap<ShardId, Shard>,
+    removed: BTreeSet<ShardId>,
 }
 
 #[derive(Clone, Default)]
@@ -81,6 +82,7 @@ enum Op {
     Truncate(ShardId, u64),
     Purge(ShardId, u64, Bytes),
     Apply(ShardId, Vec<Batch>, Bytes),
+    Cut(ShardId, Vec<Batch>, Bytes, Box<Cut>),
     Import(ShardId, BTreeMap<Key, Value>, Bytes),
 }
 
@@ -255,7 +257,10 @@ impl Op {
         match self {
             Self::Shards(count) => shards.count = Some(count),
             Self::Note(name, note) => drop(shards.notes.insert(name, note)),
-            Self::Remove(shard) => drop(shards.by_id.remove(&shard)),
+            Self::Remove(shard) => {
+                shards.by_id.remove(&shard);
+                shards.removed.insert(shard);
+            }
             Self::Append(shard, records) => {
                 let log = &mut shards.by_id.entry(shard).or_default().log;
                 log.extend(records.into_iter().map(|record| (record.index, record.bytes)));
@@ -274,12 +279,47 @@ impl Op {
                 }
                 shard.applied = Some(applied);
             }
+            Self::Cut(shard, batches, applied, cut) => {
+                Self::Apply(shard, batches, applied).perform(shards);
+                shards.by_id.entry(shard).or_default().give(&cut.discarded);
+                for successor in &cut.successors {
+                    let begun = Shard {
+                        log: BTreeMap::new(),
+                        vote: Some(cut.vote.clone()),
+                        purged: Some(cut.purged.clone()),
+                        applied: Some(cut.applied.clone()),
+                        rows: shards.by_id.entry(shard).or_default().give(&successor.slots),
+                    };
+                    shards.by_id.insert(ShardId(successor.shard), begun);
+                }
+            }
             Self::Import(shard, rows, applied) => {
                 let shard = shards.by_id.entry(shard).or_default();
                 shard.rows = rows;
                 shard.applied = Some(applied);
             }
         }
+    }
+}
+
+impl Shard {
+    /// Takes the rows in these slots out.
+    fn give(&mut self, slots: &[Range<u16>]) -> BTreeMap<Key, Value> {
+        let mut given = BTreeMap::new();
+        for slots in slots.iter().filter(|slots| !slots.is_empty()) {
+            let [first, end] = [slots.start, slots.end].map(|slot| Key::copy_from_slice(&slot.to_be_bytes()));
+            given.extend(self.rows.extract_if(first..end, |_, _| true));
+        }
+        given
+    }
+}
+
+/// Refuses a write that the store on disk could not place.
+fn check_slots(batches: &[Batch]) -> Result<(), StoreError> {
+    let mut writes = batches.iter().flat_map(|batch| &batch.writes);
+    match writes.any(|write| write.key().len() < SLOT_BYTES) {
+        true => Err(StoreError::Corrupt("a row's key has no slot".to_owned())),
+        false => Ok(()),
     }
 }
 
@@ -308,6 +348,11 @@ impl Store for MemoryStore {
         self.disk().staged.remove(&shard);
         self.sync();
         Ok(())
+    }
+
+    fn was_removed(&self, shard: ShardId) -> Result<bool, StoreError> {
+        self.read(shard, |_| ())?;
+        Ok(self.disk().visible.removed.contains(&shard))
     }
 
     fn note(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
@@ -385,14 +430,13 @@ impl Store for MemoryStore {
     }
 
     fn apply(&self, shard: ShardId, batches: &[Batch], applied: Bytes) -> Result<(), StoreError> {
-        if batches
-            .iter()
-            .flat_map(|batch| &batch.writes)
-            .any(|write| write.key().len() < SLOT_BYTES)
-        {
-            return Err(StoreError::Corrupt("a row's key has no slot".to_owned()));
-        }
+        check_slots(batches)?;
         self.write(Op::Apply(shard, batches.to_vec(), applied), None)
+    }
+
+    fn cut(&self, shard: ShardId, batches: &[Batch], applied: Bytes, cut: &Cut) -> Result<(), StoreError> {
+        check_slots(batches)?;
+        self.write(Op::Cut(shard, batches.to_vec(), applied, Box::new(cut.clone())), None)
     }
 
     fn export(&self, shard: ShardId) -> Result<Chunks, StoreError> {

@@ -4,7 +4,7 @@ use std::{fmt, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
-use crate::{Batch, Chunks, ShardRows, SnapshotId, SnapshotView, Staging, StoreError};
+use crate::{Batch, Chunks, ShardRows, SnapshotId, SnapshotView, Staging, StoreError, Successor};
 
 /// A cluster node: a random number kept in its data directory, not an address. Never zero.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -53,6 +53,21 @@ pub struct LogState {
     pub purged: Option<Bytes>,
 }
 
+/// What becomes of slots that a shard gives away ([`Store::cut`]).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Cut {
+    /// The shards that begin here. The store must hold nothing of them.
+    pub successors: Vec<Successor>,
+    /// Slots whose rows are removed, since their shard does not begin here.
+    pub discarded: Vec<Range<u16>>,
+    /// What [`Store::applied`] says of each successor at first.
+    pub applied: Bytes,
+    /// Likewise [`LogState::purged`]; the log has no record.
+    pub purged: Bytes,
+    /// Likewise [`LogState::vote`].
+    pub vote: Bytes,
+}
+
 /// Called once when what it was given with is durable, or when it failed; never dropped uncalled unless the process
 /// dies. It is called on the store's writer thread and must not block.
 pub type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
@@ -82,8 +97,8 @@ pub trait Store: Send + Sync + 'static {
     /// The identity of the cluster node that owns this store.
     fn node_id(&self) -> NodeId;
 
-    /// How many shards there are: `shards` when this is the first time it is asked, otherwise what was said then.
-    /// Durable when it returns.
+    /// How many shards there were at the founding: `shards` when this is the first time it is asked, otherwise what was
+    /// said then. Durable when it returns.
     ///
     /// # Errors
     /// When the store cannot be read or written.
@@ -101,6 +116,13 @@ pub trait Store: Send + Sync + 'static {
     /// # Errors
     /// When the store cannot be written.
     fn remove(&self, shard: ShardId) -> Result<(), StoreError>;
+
+    /// Whether that shard was ever [removed](Self::remove), even if it is back. Removals by a program older than
+    /// feature level 15 are not known.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    fn was_removed(&self, shard: ShardId) -> Result<bool, StoreError>;
 
     /// What was last given to [`set_note`](Self::set_note) under this name.
     ///
@@ -157,6 +179,15 @@ pub trait Store: Send + Sync + 'static {
     /// # Errors
     /// When the store cannot be written; then nothing was applied.
     fn apply(&self, shard: ShardId, batches: &[Batch], applied: Bytes) -> Result<(), StoreError>;
+
+    /// As [`apply`](Self::apply), and in the same write the rows in the slots of `cut` leave the shard, those of the
+    /// batches among them. From then on the shard and its successors are as independent as any others. On disk it takes
+    /// a time that does not depend on the number of rows, and programs older than feature level 15 refuse the store
+    /// afterwards.
+    ///
+    /// # Errors
+    /// When the store cannot be written; then all of it was applied or nothing.
+    fn cut(&self, shard: ShardId, batches: &[Batch], applied: Bytes, cut: &Cut) -> Result<(), StoreError>;
 
     /// A consistent reading of all rows of a shard and the position they are applied to, as chunks for another node's
     /// [`import`](Self::import). Nothing is read before the first chunk is asked for; the snapshot is of that moment.

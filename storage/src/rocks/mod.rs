@@ -1,6 +1,8 @@
 //! The store on disk: one RocksDB for all shards of a node.
 
+mod cut;
 mod idle;
+mod layout;
 mod lock;
 mod open;
 mod open_stores;
@@ -16,25 +18,23 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
     path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicU32, Ordering},
-        mpsc,
-    },
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::Ordering, mpsc},
 };
 
 use bytes::Bytes;
 use rocksdb::{BoundColumnFamily, ErrorKind, ReadOptions, WriteBatch};
 
+pub(crate) use self::layout::Run;
 pub use self::open_stores::wait_until_closed;
 use self::{
+    layout::{CurrentLayout, Layout},
     open_stores::OpenStore,
     pressure::Pressure,
     reclaimer::Reclaimer,
     writer::{Op, Pending, Writer},
 };
 use crate::{
-    Batch, Chunks, Done, Health, LogState, NodeId, OpenError, Options, Record, ShardId, ShardRows, SnapshotId,
+    Batch, Chunks, Cut, Done, Health, LogState, NodeId, OpenError, Options, Record, ShardId, ShardRows, SnapshotId,
     SnapshotView, Staging, Store, StoreError, Write, key,
     key::Kind,
     metrics::{self, FamilySizes, RocksSizes},
@@ -67,8 +67,8 @@ pub struct RocksStore {
 struct Shared {
     db: Arc<Db>,
     node: NodeId,
-    /// The current generation of each shard; 0 before its first row.
-    generations: Mutex<BTreeMap<ShardId, Arc<AtomicU32>>>,
+    /// Where each shard has its rows.
+    layouts: Mutex<BTreeMap<ShardId, CurrentLayout>>,
     queue: Mutex<Option<mpsc::Sender<Pending>>>,
     pressure: Pressure,
     reclaimer: Reclaimer,
@@ -101,7 +101,7 @@ impl RocksStore {
         let shared = Arc::new(Shared {
             db: opened.db,
             node: opened.node,
-            generations: Mutex::new(opened.generations),
+            layouts: Mutex::new(opened.layouts),
             queue: Mutex::default(),
             pressure: Pressure::new(),
             reclaimer: Reclaimer::default(),
@@ -226,24 +226,24 @@ impl Shared {
         failure.clone()
     }
 
-    fn generations(&self) -> MutexGuard<'_, BTreeMap<ShardId, Arc<AtomicU32>>> {
-        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
+    fn layouts(&self) -> MutexGuard<'_, BTreeMap<ShardId, CurrentLayout>> {
+        self.layouts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn generation(&self, shard: ShardId) -> Arc<AtomicU32> {
-        Arc::clone(self.generations().entry(shard).or_default())
+    fn layout(&self, shard: ShardId) -> CurrentLayout {
+        self.layouts().entry(shard).or_default().clone()
     }
 
-    /// Gives out a generation; it is as durable as `batch`. The caller holds the lock on the generations.
-    fn new_generation(&self, batch: &mut WriteBatch) -> Result<u32, StoreError> {
+    /// Gives out `count` generations in a row and returns the first; they are as durable as `batch`. The caller holds
+    /// the lock on the layouts until that is written.
+    fn new_generations(&self, batch: &mut WriteBatch, count: usize) -> Result<u32, StoreError> {
         let meta = self.family(META);
-        let last = self.db.rocks.get_cf(&meta, key::META_GENERATION).map_err(error)?;
-        let last = last.map_or(Ok(0), |last| u32_of(&last))?;
-        let next = last
-            .checked_add(1)
-            .ok_or_else(|| StoreError::Corrupt("generations have run out".to_owned()))?;
-        batch.put_cf(&meta, key::META_GENERATION, next.to_be_bytes());
-        Ok(next)
+        let before = self.db.rocks.get_cf(&meta, key::META_GENERATION).map_err(error)?;
+        let before = before.map_or(Ok(0), |before| u32_of(&before))?;
+        let last = u32::try_from(count).ok().and_then(|count| before.checked_add(count));
+        let last = last.ok_or_else(|| StoreError::Corrupt("generations have run out".to_owned()))?;
+        batch.put_cf(&meta, key::META_GENERATION, last.to_be_bytes());
+        Ok(before + 1)
     }
 }
 
@@ -284,7 +284,7 @@ impl Store for RocksStore {
         let shared = &*self.shared;
         shared.alive()?;
         // The lock serves so that two first times are one after the other.
-        let _generations = shared.generations();
+        let _layouts = shared.layouts();
         let meta = shared.family(META);
         if let Some(found) = shared.db.rocks.get_cf(&meta, key::META_SHARDS).map_err(error)? {
             let found = found
@@ -324,6 +324,17 @@ impl Store for RocksStore {
         self.truncate(shard, 0, Box::new(move |result| drop(done.send(result))));
         written.recv().unwrap_or(Err(StoreError::Closed))?;
         self.shared.remove_shard(shard)
+    }
+
+    fn was_removed(&self, shard: ShardId) -> Result<bool, StoreError> {
+        self.shared.alive()?;
+        let mark = self
+            .shared
+            .db
+            .rocks
+            .get_cf(&self.shared.family(META), key::removed(shard));
+        mark.map(|mark| mark.is_some())
+            .map_err(|failure| self.shared.db.read_error(failure))
     }
 
     fn note(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
@@ -424,7 +435,7 @@ impl Store for RocksStore {
     fn rows(&self, shard: ShardId) -> ShardRows {
         ShardRows::new(rows::RocksRows {
             db: Arc::clone(&self.shared.db),
-            generation: self.shared.generation(shard),
+            layout: self.shared.layout(shard),
         })
     }
 
@@ -443,25 +454,29 @@ impl Store for RocksStore {
     fn apply(&self, shard: ShardId, batches: &[Batch], applied: Bytes) -> Result<(), StoreError> {
         let shared = &*self.shared;
         shared.alive()?;
-        let current = shared.generation(shard);
+        let current = shared.layout(shard);
         let mut batch = write_batch(batches.iter().map(Batch::size).sum::<usize>() + applied.len());
-        match current.load(Ordering::Acquire) {
-            0 => {
-                // The first rows of this shard. The lock is held until the number is written, so that none is given out
-                // twice.
-                let _generations = shared.generations();
-                let generation = shared.new_generation(&mut batch)?;
-                batch.put_cf(
-                    &shared.family(RAFT),
-                    key::raft(shard, Kind::Generation),
-                    generation.to_be_bytes(),
-                );
-                shared.write_rows(shard, generation, batch, batches, &applied)?;
-                current.store(generation, Ordering::Release);
-                Ok(())
-            }
-            generation => shared.write_rows(shard, generation, batch, batches, &applied),
+        let layout = current.read();
+        if !layout.is_unused() {
+            return shared.write_rows(shard, &layout, batch, batches, &applied);
         }
+        drop(layout);
+        // The first rows of this shard.
+        let _layouts = shared.layouts();
+        let layout = Layout::whole(shared.new_generations(&mut batch, 1)?);
+        batch.put_cf(
+            &shared.family(RAFT),
+            key::raft(shard, Kind::Generation),
+            layout.to_bytes(),
+        );
+        shared.write_rows(shard, &layout, batch, batches, &applied)?;
+        *current.write() = layout;
+        Ok(())
+    }
+
+    fn cut(&self, shard: ShardId, batches: &[Batch], applied: Bytes, cut: &Cut) -> Result<(), StoreError> {
+        self.shared.alive()?;
+        self.shared.cut(shard, batches, &applied, cut)
     }
 
     fn export(&self, shard: ShardId) -> Result<Chunks, StoreError> {
@@ -533,7 +548,7 @@ impl Shared {
     fn write_rows(
         &self,
         shard: ShardId,
-        generation: u32,
+        layout: &Layout,
         mut batch: WriteBatch,
         batches: &[Batch],
         applied: &Bytes,
@@ -541,6 +556,7 @@ impl Shared {
         let rows = self.family(ROWS);
         let (mut writes, mut deleted) = (0, Vec::new());
         for write in net_writes(batches) {
+            let generation = layout.generation_of(write.key());
             let Some(disk) = key::row(write.key(), generation) else {
                 return Err(StoreError::Corrupt("a row's key has no slot".to_owned()));
             };

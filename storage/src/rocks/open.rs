@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
     path::Path,
-    sync::{Arc, OnceLock, atomic::AtomicU32},
+    sync::{Arc, OnceLock},
 };
 
 use rocksdb::{
@@ -14,6 +14,7 @@ use rocksdb::{
 
 use super::{
     Db, LOG, META, RAFT, ROWS, STORE, error,
+    layout::{CurrentLayout, Layout},
     lock::{DataLock, io_error},
     open_stores::OpenStore,
     sync_mark::{SYNCED, SyncMark},
@@ -48,7 +49,7 @@ const CACHE_PART_BITS_MAX: u32 = 6;
 pub(super) struct Opened {
     pub(super) db: Arc<Db>,
     pub(super) node: NodeId,
-    pub(super) generations: BTreeMap<ShardId, Arc<AtomicU32>>,
+    pub(super) layouts: BTreeMap<ShardId, CurrentLayout>,
     pub(super) mark: SyncMark,
 }
 
@@ -115,11 +116,11 @@ pub(super) fn open(path: &Path, options: &Options) -> Result<Opened, OpenError> 
         return Err(failed(StoreError::Corrupt(text)));
     }
     let node = db.node().map_err(failed)?;
-    let generations = db.generations().map_err(failed)?;
+    let layouts = db.layouts().map_err(failed)?;
     Ok(Opened {
         db: Arc::new(db),
         node,
-        generations,
+        layouts,
         mark,
     })
 }
@@ -217,7 +218,7 @@ impl Db {
         };
         let meta = self.family(META);
         let mut batch = WriteBatch::default();
-        batch.put_cf(&meta, key::META_FORMAT, key::FORMAT.to_be_bytes());
+        batch.put_cf(&meta, key::META_FORMAT, key::FORMAT_FOUNDED.to_be_bytes());
         batch.put_cf(&meta, key::META_NODE, node.to_be_bytes());
         let mut options = WriteOptions::default();
         options.set_sync(true);
@@ -231,18 +232,18 @@ impl Db {
             .ok_or_else(|| StoreError::Corrupt("it does not say whose it is".to_owned()))
     }
 
-    fn generations(&self) -> Result<BTreeMap<ShardId, Arc<AtomicU32>>, StoreError> {
-        let mut generations = BTreeMap::new();
+    fn layouts(&self) -> Result<BTreeMap<ShardId, CurrentLayout>, StoreError> {
+        let mut layouts = BTreeMap::new();
         for row in self.rocks.iterator_cf(&self.family(RAFT), IteratorMode::Start) {
             let (row, value) = row.map_err(error)?;
             if let [high, low, kind] = row[..]
                 && kind == key::Kind::Generation as u8
             {
                 let shard = ShardId(u16::from_be_bytes([high, low]));
-                generations.insert(shard, Arc::new(AtomicU32::new(u32_of(&value)?)));
+                layouts.insert(shard, CurrentLayout::new(Layout::from_bytes(&value)?));
             }
         }
-        Ok(generations)
+        Ok(layouts)
     }
 }
 

@@ -1,19 +1,16 @@
 //! Reading the applied rows of one shard.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU32, Ordering},
-};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use rocksdb::ReadOptions;
 
-use super::{Db, ROWS};
+use super::{Db, ROWS, layout::CurrentLayout};
 use crate::{Key, Rows, RowsError, Value, key};
 
 pub(super) struct RocksRows {
     pub(super) db: Arc<Db>,
-    pub(super) generation: Arc<AtomicU32>,
+    pub(super) layout: CurrentLayout,
 }
 
 impl RocksRows {
@@ -21,12 +18,12 @@ impl RocksRows {
         RowsError(self.db.read_error(failure).to_string())
     }
 
-    /// Reads from the current generation; again, should a snapshot have replaced it meanwhile.
-    fn read<T>(&self, read: impl Fn(u32) -> Result<T, RowsError>) -> Result<T, RowsError> {
+    /// Reads from the current generation of a key's slot; again, should a snapshot or a cut have replaced it meanwhile.
+    fn read<T>(&self, key: &[u8], read: impl Fn(u32) -> Result<T, RowsError>) -> Result<T, RowsError> {
         loop {
-            let generation = self.generation.load(Ordering::Acquire);
+            let generation = self.layout.read().generation_of(key);
             let result = read(generation)?;
-            if self.generation.load(Ordering::Acquire) == generation {
+            if self.layout.read().generation_of(key) == generation {
                 return Ok(result);
             }
         }
@@ -35,7 +32,7 @@ impl RocksRows {
 
 impl Rows for RocksRows {
     fn row(&self, row: &[u8]) -> Result<Option<Value>, RowsError> {
-        self.read(|generation| {
+        self.read(row, |generation| {
             let disk = key::row(row, generation).ok_or_else(|| RowsError("a row's key needs a slot".to_owned()))?;
             let value = self
                 .db
@@ -51,7 +48,7 @@ impl Rows for RocksRows {
         if !first.starts_with(prefix) {
             return Ok(Vec::new());
         }
-        self.read(|generation| {
+        self.read(prefix, |generation| {
             let bounds = key::row(prefix, generation).zip(key::row(first, generation));
             let (prefix, first) = bounds.ok_or_else(|| RowsError("a scan needs a slot".to_owned()))?;
             let mut options = ReadOptions::default();
@@ -75,7 +72,7 @@ impl Rows for RocksRows {
         if before <= prefix {
             return Ok(Vec::new());
         }
-        self.read(|generation| {
+        self.read(prefix, |generation| {
             let slotless = || RowsError("a scan needs a slot".to_owned());
             let prefix_key = key::row(prefix, generation).ok_or_else(slotless)?;
             // The end of the prefix, or a key within it.

@@ -1,14 +1,14 @@
 //! Taking all rows of a shard out of the store, and removing them from it.
 
 use std::{
-    sync::{Arc, atomic::Ordering, mpsc},
+    sync::{Arc, mpsc},
     thread,
 };
 
 use bytes::Bytes;
 use rocksdb::{DBRawIteratorWithThreadMode, ReadOptions, WriteBatch};
 
-use super::{Db, LOG, META, RAFT, ROWS, RocksStore, Shared, error, lock::io_error, staging, u32_of};
+use super::{Db, LOG, META, RAFT, ROWS, RocksStore, Run, Shared, error, layout::Layout, lock::io_error, staging};
 use crate::{Chunks, ShardId, SnapshotView, Staged, StoreError, key, key::Kind, snapshot};
 
 type Iterator<'a> = DBRawIteratorWithThreadMode<'a, rocksdb::DB>;
@@ -50,7 +50,7 @@ impl View {
         let db = Arc::clone(db);
         let hold = move || {
             let view = db.rocks.snapshot();
-            let (applied, generation) = match position(&db, &view, shard) {
+            let (applied, layout) = match position(&db, &view, shard) {
                 Ok(found) => found,
                 Err(error) => return drop(opened.send(Err(error))),
             };
@@ -58,7 +58,7 @@ impl View {
                 return;
             }
             for (after, chunks) in wishes {
-                let read = read_rows(&db, &view, shard, generation, &applied, &after, &chunks);
+                let read = read_rows(&db, &view, shard, &layout, &applied, &after, &chunks);
                 if let Err(error) = read {
                     // When nobody takes chunks any more, there is nobody to tell.
                     let _ = chunks.send(Err(error));
@@ -128,23 +128,23 @@ impl Drop for Reader {
     }
 }
 
-/// Up to where rows are applied, and their generation.
-fn position(db: &Db, view: &Snapshot<'_>, shard: ShardId) -> Result<(Bytes, u32), StoreError> {
+/// Up to where rows are applied, and where they are.
+fn position(db: &Db, view: &Snapshot<'_>, shard: ShardId) -> Result<(Bytes, Layout), StoreError> {
     let raft = db.family(RAFT);
     let kept = |kind| {
         view.get_cf(&raft, key::raft(shard, kind))
             .map_err(|failure| db.read_error(failure))
     };
-    let generation = kept(Kind::Generation)?.map_or(Ok(0), |generation| u32_of(&generation))?;
+    let layout = kept(Kind::Generation)?.map_or_else(|| Ok(Layout::default()), |layout| Layout::from_bytes(&layout))?;
     let applied = kept(Kind::Applied)?.map(Bytes::from).unwrap_or_default();
-    Ok((applied, generation))
+    Ok((applied, layout))
 }
 
 fn read_rows(
     db: &Db,
     view: &Snapshot<'_>,
     shard: ShardId,
-    generation: u32,
+    layout: &Layout,
     applied: &Bytes,
     after: &Staged,
     chunks: &mpsc::SyncSender<Result<Bytes, StoreError>>,
@@ -159,34 +159,34 @@ fn read_rows(
     options.set_snapshot(view);
     options.fill_cache(false);
     let mut iterator = db.rocks.raw_iterator_cf_opt(&db.family(ROWS), options);
-    let last = after.last.as_ref().and_then(|last| key::row(last, generation));
-    let mut from = Some(0);
-    if let Some((slot, _)) = last.as_deref().and_then(key::row_place) {
-        from = Some(slot);
-    }
-    while let Some(slot) = from.and_then(|from| seek_slot(&mut iterator, from, generation)) {
-        if let Some(last) = &last
-            && key::row_place(last) == Some((slot, generation))
-        {
-            iterator.seek([&last[..], &[0]].concat());
-        }
-        while let Some((disk, value)) = iterator.item() {
-            if key::row_place(disk) != Some((slot, generation)) {
-                break;
+    let last = after.last.as_ref();
+    let last = last.and_then(|last| key::row(last, layout.generation_of(last)));
+    let last_place = last.as_deref().and_then(key::row_place);
+    for run in layout.runs() {
+        let mut from = Some(last_place.map_or(0, |(slot, _)| slot));
+        while let Some(slot) = from.and_then(|from| seek_slot(&mut iterator, from, &run)) {
+            let place = Some((slot, run.generation));
+            if let Some(last) = last.as_ref().filter(|_| last_place == place) {
+                iterator.seek([&last[..], &[0]].concat());
             }
-            let Some(row) = key::row_key(disk) else { break };
-            if let Some(chunk) = writer.row(row, Bytes::copy_from_slice(value))
-                && !send(chunk)
-            {
-                return Ok(());
+            while let Some((disk, value)) = iterator.item() {
+                if key::row_place(disk) != place {
+                    break;
+                }
+                let Some(row) = key::row_key(disk) else { break };
+                if let Some(chunk) = writer.row(row, Bytes::copy_from_slice(value))
+                    && !send(chunk)
+                {
+                    return Ok(());
+                }
+                iterator.next();
             }
-            iterator.next();
+            // The next seek would forget a failure, and the rest of the slot would be missing without a word.
+            iterator.status().map_err(|failure| db.read_error(failure))?;
+            from = slot.checked_add(1);
         }
-        // The next seek would forget a failure, and the rest of the slot would be missing without a word.
         iterator.status().map_err(|failure| db.read_error(failure))?;
-        from = slot.checked_add(1);
     }
-    iterator.status().map_err(|failure| db.read_error(failure))?;
     for chunk in writer.end() {
         if !send(chunk) {
             break;
@@ -195,40 +195,33 @@ fn read_rows(
     Ok(())
 }
 
-/// The first slot, `from` or above, that has rows of a generation; the iterator then stands on the first of them.
-fn seek_slot(iterator: &mut Iterator<'_>, from: u16, generation: u32) -> Option<u16> {
-    let mut slot = from;
-    loop {
+/// The first slot, `from` or above, that has rows of a run; the iterator then stands on the first of them.
+fn seek_slot(iterator: &mut Iterator<'_>, from: u16, run: &Run) -> Option<u16> {
+    let (mut slot, generation) = (from.max(*run.slots.start()), run.generation);
+    while run.slots.contains(&slot) {
         iterator.seek(key::row_first(slot, generation));
         let found = iterator.key().and_then(key::row_place)?;
         match found {
-            (there, that) if that == generation => return Some(there),
+            (there, that) if that == generation => return run.slots.contains(&there).then_some(there),
             // Rows of an older generation come first in their slot, those of a newer one say that ours has none there.
             (there, that) if there > slot && that < generation => slot = there,
             (there, _) => slot = there.checked_add(1)?,
         }
     }
+    None
 }
 
 impl Shared {
     /// Forgets a shard; its rows become nobody's first.
     pub(super) fn remove_shard(&self, shard: ShardId) -> Result<(), StoreError> {
         let (meta, raft, log) = (self.family(META), self.family(RAFT), self.family(LOG));
-        let current = self.generation(shard);
-        let old = current.load(Ordering::Acquire);
         let mut batch = WriteBatch::default();
         batch.delete_range_cf(&log, &key::log(shard, 0)[..], &key::log(shard, u64::MAX)[..]);
         for kind in Kind::ALL {
             batch.delete_cf(&raft, key::raft(shard, kind));
         }
-        if old != 0 {
-            batch.put_cf(&meta, key::doomed(old), []);
-        }
-        self.write_synced(batch)?;
-        current.store(0, Ordering::Release);
-        if old != 0 {
-            self.remove_generation(old)?;
-        }
+        batch.put_cf(&meta, key::removed(shard), []);
+        self.replace_rows(shard, Layout::default(), batch)?;
         // What is coming is written by somebody, and removed by them.
         if !self.staging().contains(&shard) {
             staging::remove(&self.incoming(shard)).map_err(|error| io_error(&error))?;
@@ -236,21 +229,34 @@ impl Shared {
         Ok(())
     }
 
-    pub(super) fn remove_generation(&self, generation: u32) -> Result<(), StoreError> {
+    /// Writes `batch`, which gives a shard that layout, durably. Then it removes the rows that the shard had before.
+    pub(super) fn replace_rows(&self, shard: ShardId, layout: Layout, mut batch: WriteBatch) -> Result<(), StoreError> {
+        let current = self.layout(shard);
+        let old: Vec<Run> = current.read().runs().collect();
+        for run in &old {
+            batch.put_cf(&self.family(META), key::doomed(run), []);
+        }
+        self.write_synced(batch)?;
+        *current.write() = layout;
+        old.iter().try_for_each(|run| self.remove_run(run))
+    }
+
+    /// Removes rows that are doomed, and then that mark.
+    pub(super) fn remove_run(&self, run: &Run) -> Result<(), StoreError> {
         let rows = self.family(ROWS);
         let mut batch = WriteBatch::default();
         {
             let mut iterator = self.db.rocks.raw_iterator_cf(&rows);
             let mut from = Some(0);
-            while let Some(slot) = from.and_then(|from| seek_slot(&mut iterator, from, generation)) {
-                let first = key::row_first(slot, generation);
+            while let Some(slot) = from.and_then(|from| seek_slot(&mut iterator, from, run)) {
+                let first = key::row_first(slot, run.generation);
                 let end = key::successor(&first).unwrap_or_else(|| vec![0xff; 7]);
                 batch.delete_range_cf(&rows, &first[..], &end[..]);
                 from = slot.checked_add(1);
             }
             iterator.status().map_err(error)?;
         }
-        batch.delete_cf(&self.family(META), key::doomed(generation));
+        batch.delete_cf(&self.family(META), key::doomed(run));
         self.write(batch)
     }
 
@@ -275,16 +281,16 @@ impl RocksStore {
         {
             let mut iterator = shared.db.rocks.raw_iterator_cf(&shared.family(META));
             iterator.seek(key::META_DOOMED);
-            while let Some(generation) = iterator.key().and_then(key::doomed_generation) {
-                doomed.push(generation);
+            while let Some(run) = iterator.key().and_then(key::doomed_run) {
+                doomed.push(run);
                 iterator.next();
             }
             iterator.status().map_err(error)?;
         }
         staging::remove_what_nobody_goes_on_with(&shared.path).map_err(|error| io_error(&error))?;
-        for generation in doomed {
-            tracing::info!(generation, "removing rows of an unfinished snapshot");
-            shared.remove_generation(generation)?;
+        for run in doomed {
+            tracing::info!(generation = run.generation, slots = ?run.slots, "removing rows that no shard has");
+            shared.remove_run(&run)?;
         }
         Ok(())
     }

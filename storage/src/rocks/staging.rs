@@ -9,7 +9,7 @@ use std::{
     fs::{self, File},
     io::{self, Write as _},
     path::{Path, PathBuf},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use heronry_proto::raft::{SnapshotRow, Staged as State};
 use prost::Message;
 use rocksdb::{IngestExternalFileOptions, SstFileWriter, WriteBatch};
 
-use super::{META, RAFT, ROWS, Shared, error, lock::io_error, open};
+use super::{META, RAFT, ROWS, Run, Shared, error, layout::Layout, lock::io_error, open};
 use crate::{ShardId, SnapshotId, Staged, Staging, StoreError, key, key::Kind, staging::Assembly};
 
 /// Rows become a file when they are this many bytes. They wait in memory.
@@ -108,9 +108,9 @@ impl RocksStaging {
         remove(&directory).map_err(|error| io_error(&error))?;
         fs::create_dir_all(&directory).map_err(|error| io_error(&error))?;
         let generation = {
-            let _generations = shared.generations();
+            let _layouts = shared.layouts();
             let mut batch = WriteBatch::default();
-            let generation = shared.new_generation(&mut batch)?;
+            let generation = shared.new_generations(&mut batch, 1)?;
             shared.write_synced(batch)?;
             generation
         };
@@ -178,7 +178,7 @@ impl RocksStaging {
         self.write()?;
         // Were the process to die from here on, the generation would be removed at the next start.
         let mut batch = WriteBatch::default();
-        batch.put_cf(&self.shared.family(META), key::doomed(self.generation), []);
+        batch.put_cf(&self.shared.family(META), key::doomed(&Run::whole(self.generation)), []);
         self.shared.write_synced(batch)?;
         if self.files == 0 {
             return Ok(());
@@ -198,26 +198,13 @@ impl RocksStaging {
     /// The generation becomes the shard's.
     fn switch(&self, applied: &Bytes) -> Result<(), StoreError> {
         let shared = &*self.shared;
-        let current = shared.generation(self.shard);
-        let old = current.load(Ordering::Acquire);
         let (meta, raft) = (shared.family(META), shared.family(RAFT));
+        let layout = Layout::whole(self.generation);
         let mut batch = WriteBatch::default();
-        batch.put_cf(
-            &raft,
-            key::raft(self.shard, Kind::Generation),
-            self.generation.to_be_bytes(),
-        );
+        batch.put_cf(&raft, key::raft(self.shard, Kind::Generation), layout.to_bytes());
         batch.put_cf(&raft, key::raft(self.shard, Kind::Applied), applied);
-        batch.delete_cf(&meta, key::doomed(self.generation));
-        if old != 0 {
-            batch.put_cf(&meta, key::doomed(old), []);
-        }
-        shared.write_synced(batch)?;
-        current.store(self.generation, Ordering::Release);
-        if old != 0 {
-            shared.remove_generation(old)?;
-        }
-        Ok(())
+        batch.delete_cf(&meta, key::doomed(&Run::whole(self.generation)));
+        shared.replace_rows(self.shard, layout, batch)
     }
 }
 
@@ -246,7 +233,7 @@ impl Staging for RocksStaging {
         if let Err(error) = self.ingest() {
             // It may be there in part, and what is left of its files is no snapshot.
             self.id = None;
-            let _ = self.shared.remove_generation(self.generation);
+            let _ = self.shared.remove_run(&Run::whole(self.generation));
             return Err(error);
         }
         self.switch(&applied)?;

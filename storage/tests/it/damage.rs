@@ -78,10 +78,10 @@ fn a_newer_format_is_refused_by_its_number() {
         OpenError::Newer {
             path: directory.path().to_owned(),
             found: 7,
-            known: 1
+            known: 2
         }
     );
-    let sentence = "has the on-disk format 7, this program knows formats up to 1; run the newer version";
+    let sentence = "has the on-disk format 7, this program knows formats up to 2; run the newer version";
     assert!(error.to_string().ends_with(sentence), "{error}");
 }
 
@@ -89,12 +89,12 @@ fn a_newer_format_is_refused_by_its_number() {
 fn a_newer_format_with_column_families_we_do_not_know_is_refused_by_its_number() {
     let directory = store();
     behind_its_back(directory.path(), &["log", "raft", "rows", "meta", "novelty"], |db| {
-        db.put_cf(&db.cf_handle("meta").unwrap(), "format", 2u32.to_be_bytes())
+        db.put_cf(&db.cf_handle("meta").unwrap(), "format", 3u32.to_be_bytes())
             .unwrap();
     });
     assert!(matches!(
         refusal(directory.path()),
-        OpenError::Newer { found: 2, known: 1, .. }
+        OpenError::Newer { found: 3, known: 2, .. }
     ));
 }
 
