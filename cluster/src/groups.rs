@@ -1,5 +1,7 @@
 //! Group registry: all groups of this node.
 
+mod successors;
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
@@ -24,7 +26,7 @@ use tokio::{
 use crate::{
     Group, Leadership, NoWire, Options, PeerId, StartError, Wire,
     blocking::{blocking, is_simulated},
-    group::Peers,
+    group::{Origin, Peers},
     liveness::{Epoch, Liveness},
     message::{self, Request},
     metrics,
@@ -130,7 +132,11 @@ impl Groups {
         let shared = Arc::new(Shared {
             store,
             options,
-            peers: Arc::new(Peers { wire, liveness }),
+            peers: Arc::new(Peers {
+                wire,
+                liveness,
+                cuts: Arc::default(),
+            }),
             groups: RwLock::default(),
             changing: tokio::sync::Mutex::default(),
             changes: watch::Sender::new(0),
@@ -139,10 +145,13 @@ impl Groups {
             store_answered: Mutex::new(Instant::now()),
             handle: handle.clone(),
         });
+        // Before any group runs, so that no cut overwrites one that has yet to start.
+        present.iter().for_each(|shard| shared.peers.cuts.claim(*shard));
         let (stalling, stalled) = watch::channel(false);
         let tasks = vec![
             handle.spawn(watch_store(Arc::clone(&shared), stalling)),
             handle.spawn(watch_groups(Arc::clone(&shared))),
+            handle.spawn(successors::start(Arc::clone(&shared))),
             handle.spawn(ping_others(Arc::clone(&shared), Handle::current())),
         ];
         let groups = Self {
@@ -335,11 +344,11 @@ impl GroupsHandle {
             }
             Some(Request::Group(call)) => {
                 let writes = matches!(call.what, Some(proto::call::What::Append(_)));
-                let group = self.group_of(call.shard, writes).await?;
+                let group = self.group_of(call.shard, writes, successors::origin(&call)).await?;
                 self.on_our_threads(group.answer(from, call)).await
             }
             Some(Request::Have(have)) => {
-                let group = self.group_of(have.shard, true).await?;
+                let group = self.group_of(have.shard, true, None).await?;
                 self.on_our_threads(group.have(from, have)).await
             }
             Some(Request::Snapshot(_)) => Err("a snapshot comes with its rows".to_owned()),
@@ -360,21 +369,22 @@ impl GroupsHandle {
         let Some(Request::Snapshot(snapshot)) = message::decode(header) else {
             return Err("the transfer cannot be read: it may be of a later version".to_owned());
         };
-        let group = self.group_of(snapshot.shard, true).await?;
+        let group = self.group_of(snapshot.shard, true, None).await?;
         self.on_our_threads(group.receive(from, snapshot, chunks)).await
     }
 
     /// The group that a call is for. A leader that writes to a node without a replica gives it one.
-    async fn group_of(&self, shard: u32, writes: bool) -> Result<Group, String> {
+    async fn group_of(&self, shard: u32, writes: bool, origin: Option<Origin>) -> Result<Group, String> {
         let shard = u16::try_from(shard).map_err(|_| format!("there is no shard {shard}"))?;
-        match self.0.group(ShardId(shard)) {
-            Some(group) => Ok(group),
-            None if writes => self
+        match (self.0.group(ShardId(shard)), origin) {
+            (Some(group), _) => Ok(group),
+            (None, Some(origin)) => successors::replica(&self.0, ShardId(shard), origin, writes).await,
+            (None, None) if writes => self
                 .0
                 .create(ShardId(shard), false)
                 .await
                 .map_err(|error| error.to_string()),
-            None => Err(format!("there is no replica of shard {shard} here")),
+            (None, None) => Err(format!("there is no replica of shard {shard} here")),
         }
     }
 
@@ -419,7 +429,15 @@ impl Shared {
     }
 
     async fn create(&self, shard: ShardId, found: bool) -> Result<Group, StartError> {
-        let _changing = self.changing.lock().await;
+        self.create_while(&self.changing.lock().await, shard, found).await
+    }
+
+    async fn create_while(
+        &self,
+        _changing: &tokio::sync::MutexGuard<'_, ()>,
+        shard: ShardId,
+        found: bool,
+    ) -> Result<Group, StartError> {
         if let Some(group) = self.group(shard) {
             return Ok(group);
         }

@@ -45,7 +45,7 @@ pub use group::{
 pub use groups::{Groups, GroupsHandle};
 pub use heronry_storage::{
     Batch, Chunks, Key, MemoryStore, NodeId, OpenError, RocksStore, Rows, RowsError, ShardId, ShardRows,
-    SnapshotReader, Store, StoreError, Timestamp, Value, Write,
+    SnapshotReader, Store, StoreError, Successor, Timestamp, Value, Write,
 };
 pub use identity::{ClusterId, NoClusterId};
 pub use metrics::METRICS;

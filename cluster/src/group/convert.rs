@@ -12,6 +12,7 @@ use openraft::{EntryPayload, vote::RaftLeaderIdExt};
 use prost::Message;
 
 use super::chain::{Chain, Link};
+use super::cut::Origin;
 use super::type_config::{Entry, LeaderId, LogId, Membership, Normal, StoredMembership, Vote};
 
 pub(super) fn vote_to_bytes(vote: &Vote) -> Bytes {
@@ -88,6 +89,10 @@ pub(super) struct Applied {
     pub(super) at: u64,
     /// The last entry of a chain that was applied.
     pub(super) chain: Chain,
+    /// The cut that has begun the group; `None`: it was founded.
+    pub(super) origin: Option<Origin>,
+    /// The last cut of the group that was applied.
+    pub(super) last_cut: Option<LogId>,
 }
 
 impl Applied {
@@ -104,6 +109,8 @@ impl Applied {
                 round: self.chain.link.round,
                 number: self.chain.link.number,
             }),
+            origin: self.origin.map(Origin::to_proto),
+            last_cut: self.last_cut.as_ref().map(log_id_to_proto),
         };
         applied.encode_to_vec().into()
     }
@@ -125,6 +132,8 @@ impl Applied {
             log_id: applied.log_id.as_ref().map(log_id_from_proto),
             membership,
             at: applied.at,
+            origin: applied.origin.as_ref().and_then(Origin::from_proto),
+            last_cut: applied.last_cut.as_ref().map(log_id_from_proto),
         })
     }
 }

@@ -59,6 +59,8 @@ pub(super) struct Election {
     /// Since when Raft has known of no leader, whatever was promised.
     unknown: Option<Instant>,
     pub(super) backoff: Backoff,
+    /// Until when a new successor is left to the leader of its parent.
+    pub(super) not_before: Option<Instant>,
     /// When a heartbeat was sent last.
     heartbeat: Option<Instant>,
     /// The term that is handed over, and until when that may take.
@@ -135,7 +137,11 @@ impl Group {
         if inner.peers.liveness.is_silent() && !inner.state.alone.load(Ordering::Acquire) {
             return;
         }
-        let quiet = inner.peers.liveness.quiet_until();
+        let quiet = inner
+            .peers
+            .liveness
+            .quiet_until()
+            .max(election.not_before.unwrap_or(now));
         let since = *election.leaderless.get_or_insert_with(|| now.max(quiet));
         let save_time = inner.log.vote_save_time();
         if !election.backoff.is_due(since + STEP * rank, now, save_time) {
@@ -194,7 +200,7 @@ impl Group {
     ///
     /// # Errors
     /// It has not. Names a replica that has more entries than this one, if one has answered.
-    async fn stand(&self, handed_over: Option<HandOver>) -> Result<(), Option<NodeId>> {
+    pub(super) async fn stand(&self, handed_over: Option<HandOver>) -> Result<(), Option<NodeId>> {
         let inner = &*self.0;
         let term = inner.told_vote().leader_id.term + 1;
         let wanted = self.is_wanted(term, handed_over).await;
@@ -237,6 +243,7 @@ impl Group {
                 term: by.term,
                 number: by.number,
             }),
+            origin: inner.state.lineage.origin(),
         };
         let voters = Arc::clone(&lock(&inner.state.voters));
         let others = voters.iter().flatten().copied().filter(|node| *node != inner.node);

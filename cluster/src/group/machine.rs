@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::{Stream, StreamExt};
-use heronry_storage::{Batch, ShardId, Staging, Store, StoreError};
+use heronry_storage::{Batch, ShardId, Staging, Store, StoreError, Successor};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     storage::{ApplyResponder, EntryResponder, RaftStateMachine},
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use super::{
     State,
     convert::{Applied, io_error},
-    decode,
+    cut, decode,
     log::Log,
     type_config::{LogId, Snapshot, SnapshotMeta, StoredMembership, Types},
 };
@@ -64,6 +64,7 @@ impl Machine {
         let applied = store
             .applied(shard)?
             .map_or_else(|| Ok(Applied::default()), Applied::from_bytes)?;
+        state.lineage.note(&applied);
         let (progress, watching) = watch::channel(Progress::default());
         let snapshot = applied.log_id.is_some().then(|| applied.clone());
         let machine = Self {
@@ -91,8 +92,17 @@ impl Machine {
                 .iter()
                 .map(|batch| batch.at.0)
                 .fold(self.applied.at, u64::max);
-            self.store
-                .apply(self.shard, &pending.batches, self.applied.to_bytes())?;
+            if pending.successors.is_empty() {
+                self.store
+                    .apply(self.shard, &pending.batches, self.applied.to_bytes())?;
+            } else {
+                self.applied.last_cut = Some(log_id);
+                // First, so that every snapshot that lacks the successors' rows names the cut.
+                self.state.lineage.note(&self.applied);
+                let (store, successors) = (&*self.store, std::mem::take(&mut pending.successors));
+                let cuts = &self.state.cuts;
+                cuts.apply(store, (self.shard, log_id), &pending.batches, &self.applied, successors)?;
+            }
             self.publish();
             self.log.applied(log_id.index);
         }
@@ -126,6 +136,8 @@ struct Pending {
     bytes: usize,
     last: Option<LogId>,
     membership: Option<StoredMembership>,
+    /// Of the last entry, if that is a cut.
+    successors: Vec<Successor>,
     /// Who waits, and whether its entry was applied.
     responders: Vec<(ApplyResponder<Types>, bool)>,
 }
@@ -151,6 +163,7 @@ impl RaftStateMachine<Types> for Machine {
                 continue;
             }
             pending.last = Some(entry.log_id);
+            let successors = cut::successors(&entry).map_err(io_error)?;
             let mut fits = true;
             match entry.payload {
                 EntryPayload::Blank => {}
@@ -162,6 +175,7 @@ impl RaftStateMachine<Types> for Machine {
                     fits = self.applied.chain.goes_on(*entry.log_id.leader_id, link);
                     if fits {
                         pending.batches.extend(batches);
+                        pending.successors = successors;
                     } else {
                         metrics::entry_passed_over();
                     }
@@ -171,7 +185,7 @@ impl RaftStateMachine<Types> for Machine {
                 }
             }
             pending.responders.extend(responder.map(|responder| (responder, fits)));
-            if pending.bytes >= APPLY_BYTES {
+            if pending.bytes >= APPLY_BYTES || !pending.successors.is_empty() {
                 self.apply_entries(&mut pending).map_err(io_error)?;
             }
         }
@@ -199,6 +213,7 @@ impl RaftStateMachine<Types> for Machine {
             let text = "a snapshot is older than it was said to be".to_owned();
             return Err(io_error(StoreError::Corrupt(text)));
         }
+        self.state.lineage.note(&applied);
         self.applied = applied;
         self.snapshot = Some(self.applied.clone());
         self.publish();

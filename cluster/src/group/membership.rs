@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 
 use heronry_storage::NodeId;
 use openraft::{
-    ChangeMembers,
+    ChangeMembers, Raft,
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, RaftError},
     raft::ClientWriteResponse,
 };
 
-use super::{Group, type_config::Types};
+use super::{
+    Group,
+    machine::Machine,
+    type_config::{StoredMembership, Types},
+};
 
 /// Who holds replicas of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,6 +103,18 @@ impl Group {
         let data = metrics.borrow_watched();
         let matched = data.replication.as_ref()?.get(&node.0)?.as_ref()?;
         Some(data.last_log.map_or(0, |last| last.index).saturating_sub(matched.index))
+    }
+}
+
+/// Completes a change of voters that the leader of `term` finds half done: an earlier leader has died in it, or a cut
+/// has come between its two entries. The leader stays a voter, as in every change.
+pub(super) fn complete_change(raft: &Raft<Types, Machine>, found: &StoredMembership, leader: NodeId, term: u64) {
+    let is_inherited = found.log_id().as_ref().is_some_and(|log_id| *log_id.leader_id < term);
+    if let ([_, goal], true) = (&found.membership().get_joint_config()[..], is_inherited) {
+        let voters = goal.iter().copied().chain([leader.0]).collect();
+        let (raft, change) = (raft.clone(), ChangeMembers::<u64, ()>::ReplaceAllVoters(voters));
+        // It fails when this leader is gone too, and then the next one tries.
+        tokio::spawn(async move { raft.change_membership(change, false).await.is_ok() });
     }
 }
 

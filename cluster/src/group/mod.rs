@@ -4,6 +4,7 @@ mod backoff;
 mod chain;
 mod chunks;
 mod convert;
+mod cut;
 mod election;
 mod export;
 mod guard;
@@ -32,11 +33,12 @@ use std::{
 
 use bytes::Bytes;
 use heronry_proto::log as proto;
-use heronry_storage::{Batch, NodeId, ShardId, ShardRows, Store, Timestamp, Write};
+use heronry_storage::{Batch, NodeId, ShardId, ShardRows, Store, Successor, Timestamp, Write};
 use openraft::{Raft, SnapshotPolicy, vote::RaftLeaderIdExt};
 use prost::Message;
 use tokio::sync::{Notify, watch};
 
+pub(crate) use self::cut::{Cuts, Origin};
 pub use self::export::{ExportError, Exported, Position};
 pub use self::membership::{ChangeError, Membership};
 pub use self::proposal::{Committed, Proposal, Refused};
@@ -120,6 +122,7 @@ struct Inner {
 pub(crate) struct Peers {
     pub(crate) wire: Arc<dyn Wire>,
     pub(crate) liveness: Liveness,
+    pub(crate) cuts: Arc<Cuts>,
 }
 
 /// What a group's parts tell each other. All of it may be read at any time.
@@ -153,6 +156,9 @@ struct State {
     changed: Notify,
     /// The snapshot that is being sent.
     kept: Mutex<sending::SnapshotTransfer>,
+    lineage: cut::Lineage,
+    /// Those of the whole node.
+    cuts: Arc<Cuts>,
 }
 
 impl Group {
@@ -175,9 +181,14 @@ impl Group {
                 reason: reason.to_string(),
             },
         };
-        let state = Arc::new(State::default());
+        peers.cuts.claim(shard);
+        let state = Arc::new(State {
+            cuts: Arc::clone(&peers.cuts),
+            ..State::default()
+        });
         let log = Log::open(shard, Arc::clone(&store), &options)?;
         let (machine, progress) = Machine::open(shard, Arc::clone(&store), log.clone(), Arc::clone(&state))?;
+        lock(&state.election).not_before = state.lineage.head_start(log.last());
         let config = Arc::new(config(shard).map_err(|error| failed(&error))?);
         let network = Network {
             shard,
@@ -250,7 +261,7 @@ impl Group {
     pub fn try_propose(&self, round: impl Into<Round>, batches: Vec<Batch>) -> Result<Proposal, Refused> {
         let round = round.into();
         match self.admit(round.term, &batches) {
-            Ok(permit) => self.submit(round, batches, permit),
+            Ok(permit) => self.submit(round, batches, Vec::new(), permit),
             Err(error) => Err(Refused { error, batches }),
         }
     }
@@ -279,7 +290,13 @@ impl Group {
         InFlight::enter(&inner.in_flight, bytes).ok_or(ProposeError::Busy)
     }
 
-    fn submit(&self, round: Round, batches: Vec<Batch>, permit: proposal::Permit) -> Result<Proposal, Refused> {
+    fn submit(
+        &self,
+        round: Round,
+        batches: Vec<Batch>,
+        successors: Vec<Successor>,
+        permit: proposal::Permit,
+    ) -> Result<Proposal, Refused> {
         let inner = &*self.0;
         let term = round.term;
         // Held until Raft has it, so that numbers are in the order of the log.
@@ -298,7 +315,7 @@ impl Group {
         };
         let (responder, proposal) = proposal::pair(self, term, batches.len(), permit);
         let leader = type_config::LeaderId::new_committed(term.0, inner.node.0);
-        let entry = encode(batches, link);
+        let entry = cut::encode(successors, encode(batches, link));
         let write = inner
             .raft
             .write(type_config::Normal(entry.clone()))

@@ -94,6 +94,7 @@ impl Way {
                 term: by.term,
                 number: by.number,
             }),
+            origin: self.state.lineage.origin(),
         };
         let answer: proto::Voted = self.call(what(ask), option.soft_ttl()).await?;
         let vote = answer.vote.ok_or_else(|| network("its answer has no vote"))?;
@@ -120,6 +121,7 @@ impl RaftNetworkV2<Types> for Way {
             entries: rpc.entries.iter().map(convert::entry_to_bytes).collect(),
             committed: rpc.leader_commit.as_ref().map(convert::log_id_to_proto),
             void_hand_overs: self.state.void_hand_overs(term),
+            origin: self.state.lineage.origin(),
         };
         // A second for each MiB, or a large entry would never cross a slow link.
         let bytes: usize = append.entries.iter().map(bytes::Bytes::len).sum();
@@ -204,6 +206,7 @@ impl Way {
         let applied = Applied {
             log_id: snapshot.meta.last_log_id,
             membership: snapshot.meta.last_membership,
+            last_cut: self.state.lineage.last_cut(),
             ..Applied::default()
         };
         let header = message::encode(Request::Snapshot(proto::Snapshot {

@@ -10,6 +10,7 @@ use super::{
     Leadership, State, Term,
     lease::lock,
     machine::{Machine, Progress},
+    membership::complete_change,
     type_config::Types,
 };
 use crate::{PeerId, metrics};
@@ -92,6 +93,10 @@ impl Role {
             self.state.guard.heard_of(self.me, term, 0);
         }
         let released = self.state.released.load(Ordering::Acquire) == term;
+        let acted = self.state.leading.load(Ordering::Acquire) == term;
+        if leads && applied >= term && !released && !acted {
+            complete_change(&self.raft, &server.membership_config, node, term);
+        }
         self.set(match server.current_leader {
             // A leader's first entry is of its own term, and comes after all of earlier terms.
             _ if leads && applied >= term && !released => Leadership::Leader { term: Term(term) },

@@ -205,6 +205,9 @@ impl Group {
         let vote = self.leads_by(from, snapshot.vote.as_ref())?;
         let applied = Applied::from_bytes(snapshot.applied).map_err(|error| error.to_string())?;
         inner.state.guard.heard_of(from, vote.leader_id.term, 0);
+        if let Some(cut) = applied.last_cut {
+            self.apply_cut(vote, cut).await?;
+        }
         let mut staging = self.stage(&snapshot.id).await?;
         if staging.staged().rows != snapshot.rows {
             return Err("other rows of the snapshot are missing than those that come".to_owned());

@@ -17,7 +17,7 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::{
-    State,
+    Origin, State,
     chain::{Chain, Link},
     convert::{self, Applied},
     decode, encode,
@@ -316,6 +316,11 @@ fn what_the_store_keeps_is_read_back_as_it_was() {
                 term: 1,
                 link: Link { round: 2, number: 3 },
             },
+            origin: Origin::from_proto(&heronry_proto::raft::Origin {
+                parent: 5,
+                cut: Some(convert::log_id_to_proto(&log_id(1, 1))),
+            }),
+            last_cut: Some(log_id(1, 2)),
         },
     ] {
         assert_eq!(Applied::from_bytes(applied.to_bytes()), Ok(applied));
