@@ -24,14 +24,16 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/heronry/target \
     RUSTFLAGS=$(tools/pgo/flags.sh) \
  && export HERONRY_CACHE=/cache ROCKSDB_STATIC=1 RUSTFLAGS RUSTC_WRAPPER="$PWD/tools/pgo/rustc.sh" \
- && ROCKSDB_LIB_DIR=$(tools/rocksdb.sh) cargo build --release --locked -p heronry-node -p heronry-loadtest --bin heronry \
- && strip --strip-debug -o /heronry.stripped target/release/heronry
+ && ROCKSDB_LIB_DIR=$(tools/rocksdb.sh) cargo build --release --locked -p heronry-node -p heronry-loadtest --bin heronry --bin heronry-loadtest \
+ && strip --strip-debug -o /heronry.stripped target/release/heronry \
+ && strip --strip-debug -o /heronry-loadtest.stripped target/release/heronry-loadtest
 
-# What the program needs of a system, and nothing else: its libraries, public authorities, a user, and how names are looked up.
+# What the programs need of a system, and nothing else: their libraries, public authorities, a user, and how names are looked up.
 FROM debian:${DEBIAN}-slim AS files
 COPY --from=build /heronry.stripped /image/usr/local/bin/heronry
+COPY --from=build /heronry-loadtest.stripped /image/usr/local/bin/heronry-loadtest
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/
-RUN ldd /image/usr/local/bin/heronry | grep -o '/lib[^ ]*' | sort -u | xargs cp --dereference --parents --target-directory /image \
+RUN ldd /image/usr/local/bin/* | grep -o '/lib[^ ]*' | sort -u | xargs cp --dereference --parents --target-directory /image \
  && mkdir -p /image/etc/heronry /image/var/lib /image/tmp && chmod 1777 /image/tmp \
  && echo 'heronry:x:5222:5222::/var/lib/heronry:/bin/false' >/image/etc/passwd \
  && echo 'heronry:x:5222:' >/image/etc/group \

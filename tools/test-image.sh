@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# test-image.sh: builds the last stages of the Dockerfile around the broker in $HERONRY_BIN, or the one that was built last, and runs it in them.
+# test-image.sh: builds the last stages of the Dockerfile around the broker in $HERONRY_BIN, or the one that was built last, and the load tool
+# beside it, and runs them there.
 #
 # The stages that compile are left out. Debian's image is made here, once, so that no registry of images is needed. Where the machine
 # does not allow buildah to work at all, or this is not root, it says so and is content.
@@ -45,9 +46,10 @@ buildah "${store[@]}" bud --quiet --isolation chroot --tag "docker.io/library/de
 # The Dockerfile without its compilers: what they leave is there already.
 mkdir "$work/image"
 strip --strip-debug -o "$work/image/heronry.stripped" "$binary"
+strip --strip-debug -o "$work/image/heronry-loadtest.stripped" "$binary-loadtest"
 cp /etc/ssl/certs/ca-certificates.crt "$work/image/"
 {
-  printf '%s\n' "ARG DEBIAN=$release" 'FROM scratch AS build' 'COPY heronry.stripped /' 'COPY ca-certificates.crt /etc/ssl/certs/'
+  printf '%s\n' "ARG DEBIAN=$release" 'FROM scratch AS build' 'COPY *.stripped /' 'COPY ca-certificates.crt /etc/ssl/certs/'
   sed -n '/^FROM debian/,$p' Dockerfile
 } >"$work/image/Dockerfile"
 buildah "${store[@]}" bud --quiet --isolation chroot --pull-never --format docker --tag localhost/heronry "$work/image" >/dev/null
@@ -74,10 +76,11 @@ expect() {
 within heronry self-test "${flags[@]}"
 within heronry status "${flags[@]}" >/dev/null || { say "heronry status in the image ends with $?"; fail=1; }
 within heronry probe healthz "${flags[@]}" || { say "heronry probe healthz, the image's health check, ends with $?"; fail=1; }
+within heronry-loadtest --version || { say "heronry-loadtest in the image ends with $?"; fail=1; }
 root=$(buildah "${store[@]}" mount "$container")
 expect 'the user of the process' "$(awk '/^Uid/ { print $2 }' "/proc/$pid/status")" 5222
 expect 'what it has written elsewhere' "$(find "$root" -path "$root/var/lib/heronry" -prune -o -user 5222 -print)" ''
-expect 'programs' "$(find "$root" -path "$root/etc" -prune -o -type f -executable ! -name '*.so*' -printf '%f ')" 'heronry '
+expect 'programs' "$(find "$root" -path "$root/etc" -prune -o -type f -executable ! -name '*.so*' -printf '%f\n' | sort | xargs)" 'heronry heronry-loadtest'
 inspect() { buildah "${store[@]}" inspect --type image --format "$1" localhost/heronry; }
 expect 'the signal that ends it' "$(inspect '{{.Docker.Config.StopSignal}}')" SIGTERM
 expect 'its health check' "$(inspect '{{.Docker.Config.Healthcheck.Test}}')" '[CMD heronry probe healthz]'
