@@ -12,6 +12,7 @@
 //! - [`history`]: what devices saw, and whether the server kept its promises;
 //! - [`steady`]: devices that come back when their connection is lost, and write down what they saw;
 //! - [`run`]: a load test from a scenario in TOML, for any broker;
+//! - [`shipped`]: the scenarios that it knows by name; [`compare`], [`html`]: its results as tables and pages;
 //! - [`scenario`]: one file for each thing that is measured;
 //! - [`report`], [`progress`], [`options`]: what people and programs see of it.
 //!
@@ -20,11 +21,13 @@
 
 pub mod attack;
 pub mod bikes;
+pub mod compare;
 pub mod contacts;
 pub mod crowd;
 pub mod demo;
 pub mod fleet;
 pub mod history;
+pub mod html;
 pub mod measure;
 pub mod mqtt;
 pub mod open_loop;
@@ -36,5 +39,6 @@ pub mod relay;
 pub mod report;
 pub mod run;
 pub mod scenario;
+pub mod shipped;
 pub mod steady;
 pub mod traffic;

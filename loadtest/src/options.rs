@@ -45,6 +45,11 @@ pub enum Scenario {
     MqttIdle(IdleOptions),
     Readings(crate::scenario::readings::ReadingsOptions),
     Replay(crate::scenario::replay::ReplayOptions),
+    Scenarios(crate::shipped::ScenariosOptions),
+    Compare(crate::compare::CompareOptions),
+    Merge(crate::compare::MergeOptions),
+    #[command(hide = true)]
+    Page(crate::compare::PageOptions),
     Plan(crate::plan::PlanOptions),
     #[command(hide = true)]
     Crowd(crate::crowd::CrowdOptions),

@@ -91,6 +91,11 @@ impl Latencies {
         }
     }
 
+    /// The latency that this share of the records does not exceed.
+    pub fn quantile_us(&self, share: f64) -> u64 {
+        self.0.value_at_quantile(share)
+    }
+
     /// Forgets everything, for instance at the end of the warm-up.
     pub fn clear(&mut self) {
         self.0.reset();
