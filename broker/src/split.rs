@@ -93,6 +93,9 @@ pub struct Cut {
 pub(crate) enum Heirs {
     /// The one that has this slot of an address.
     OfSlot(u16),
+    /// The one that has an MQTT client: by the first slot, its account's, if this shard has that, else by the second,
+    /// which is that of its full JID.
+    OfClient(u16, u16),
     /// This one, if it is a successor.
     Shard(ShardId),
     /// All of them.

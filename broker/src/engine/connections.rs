@@ -18,11 +18,10 @@ use super::{Engine, Io, SessionIndex, Transaction};
 use crate::devices::Cause;
 use crate::devices::events::{Arrival, ConnectionEvent, is_event_topic, protocol_of, topic_of};
 use crate::identity::SessionIdentity;
-use crate::link::ShardId;
 use crate::link::mqtt::{DeviceState, Message, client_id};
 use crate::policy::Subject;
 use crate::rows::damaged_row;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, RowsError, Value};
 use heronry_xmpp::xep::gateway_store::SERVICE_ACCOUNT;
 
@@ -73,9 +72,9 @@ impl Device<'_> {
         Subject::at(self.jid, None).domain()
     }
 
-    fn key(&self, shard: ShardId) -> Key {
+    fn key(&self, slot: OwnSlot) -> Key {
         let parts = [self.domain().as_bytes(), &[0, self.is_mqtt.into()], self.jid.as_bytes()];
-        shard_key(Table::Connection, shard.0, &parts.concat())
+        shard_key(Table::Connection, slot, &parts.concat())
     }
 
     /// Its `connected`, unless no stream asks for that.
@@ -243,8 +242,7 @@ pub(super) fn restore(
     io: &mut Io<'_>,
 ) -> Option<()> {
     let row = ConnectionRow::decode(value.clone()).ok()?;
-    let domain = streams::rows::domain_in(key)?;
-    let jid = std::str::from_utf8(key.get(3 + domain.len() + 2..)?).ok()?;
+    let (jid, _) = device_in(key.get(3..)?)?;
     let message = ConnectionEvent::read(&row.event)?.restored(io.now.0).message();
     // The copies for many streams would not fit into the batch of the chunk.
     let ((first, further), mut own) = (row.streams.split_at(row.streams.len().min(1)), Transaction::of_shard());
@@ -252,6 +250,12 @@ pub(super) fn restore(
     record(engine, &mut own, jid, &message, (further, Claim::Restored), io);
     engine.finish(own, io);
     Some(())
+}
+
+/// The full JID in the key of a row after its table, and whether that is an MQTT client's.
+pub(super) fn device_in(rest: &[u8]) -> Option<(&str, bool)> {
+    let (is_mqtt, jid) = rest.splitn(2, |byte| *byte == 0).nth(1)?.split_first()?;
+    Some((std::str::from_utf8(jid).ok()?, *is_mqtt != 0))
 }
 
 impl Connections {
@@ -285,7 +289,7 @@ fn announce(
     arrival: Option<Arrival>,
     io: &mut Io<'_>,
 ) -> Option<(ConnectionEvent, Vec<u64>)> {
-    let key = device.key(engine.id);
+    let key = device.key(engine.own_slot());
     let former = engine.row_after(transaction, &key, io);
     let former = former.and_then(|row| ConnectionRow::decode(row).ok());
     let event = match &former {
@@ -353,7 +357,7 @@ fn end(
         (&streams, Claim::Admitted),
         io,
     );
-    transaction.delete(device.key(engine.id));
+    transaction.delete(device.key(engine.own_slot()));
     send_state(
         engine,
         transaction,

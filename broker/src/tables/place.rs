@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 
-use super::{Afterwards, OnRestore, SHARD_SLOTS, Table};
+use super::{Afterwards, OnRestore, OwnSlot, SHARD_SLOTS, Table};
 use crate::engine::account::subscription::states::Verb;
 use crate::engine::session::QueueRow;
 use crate::engine::streams::rows::part_in;
@@ -55,11 +55,12 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
         let shard = Some(shard);
         Ok(Some(RestorePlace { phase, first, shard }))
     };
+    let owner = OwnSlot::of_key(key).map(OwnSlot::shard);
     match table.on_restore() {
         OnRestore::BelongingFirst => in_slot(Phase::Belongings, true),
         OnRestore::Belonging => in_slot(Phase::Belongings, false),
         OnRestore::Account => in_slot(Phase::Accounts, false),
-        OnRestore::Catalog => Ok((slot == SHARD_SLOTS + FIRST_SHARD.0).then_some(RestorePlace {
+        OnRestore::Catalog => Ok((owner == Some(FIRST_SHARD)).then_some(RestorePlace {
             phase: Phase::Belongings,
             first: true,
             shard: None,
@@ -80,8 +81,7 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                 Afterwards::WithSubscriber => of(subscriber_of_digest(key).ok_or_else(damaged)?.bare_str()),
                 // The part that has the device's former events.
                 Afterwards::Effects if table == Table::Connection => {
-                    let part = slot.checked_sub(SHARD_SLOTS).ok_or_else(damaged)?;
-                    Some(shard_of_part(part.into(), map.shards()))
+                    Some(shard_of_part(owner.ok_or_else(damaged)?.0.into(), map.shards()))
                 }
                 Afterwards::Effects if table == Table::FederationQueue => {
                     match queued_stanza(value).ok_or_else(damaged)? {

@@ -90,7 +90,7 @@ pub(crate) fn heirs(table: Table, rest: &[u8], value: Option<&Value>) -> Heirs {
         | Table::RoomProgress => crate::muc::split::heirs(table, rest, value),
 
         Table::Connection | Table::StreamCatalog | Table::StreamRequest => {
-            crate::engine::streams::split::heirs(table, rest, value)
+            crate::engine::streams::split::heirs(table, rest)
         }
 
         // In the lasting slot.

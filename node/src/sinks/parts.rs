@@ -7,7 +7,7 @@ use heronry_broker::link::streams::{self, Commit, Read, Request, SinkDefinition,
 use heronry_mqtt::Properties;
 use heronry_sinks::{Position, Problem, Record, RecordId, Rejected, Settings};
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     task::JoinSet,
     time::{Instant, sleep, sleep_until},
 };
@@ -58,6 +58,10 @@ pub(super) struct Pages {
     _readers: JoinSet<()>,
 }
 
+/// For each part, the time up to which its pages are among the [`Pages`]. It is `u64::MAX` once a read has reached the
+/// end, since all that precedes a successor was committed before the reading began.
+type Passed = BTreeMap<u32, watch::Sender<u64>>;
+
 impl Parts {
     /// The sink's position in the cluster.
     pub(super) async fn position(&self) -> Result<Position, Problem> {
@@ -65,13 +69,19 @@ impl Parts {
         Ok(try_join_all(positions.collect::<Vec<_>>()).await?.into_iter().collect())
     }
 
-    /// Reads all parts from a position on.
+    /// Reads all parts from a position on. A part that a split has added follows the older records of its ancestors.
     pub(super) fn read(&self, position: &Position, settings: &Arc<Settings>) -> Pages {
         let ((pages, next), mut readers) = (mpsc::channel(PAGES_AHEAD), JoinSet::new());
+        let passed: Arc<Passed> = Arc::new(
+            position
+                .iter()
+                .map(|(part, at)| (*part, watch::Sender::new(*at)))
+                .collect(),
+        );
         for (&part, &after) in position {
-            let (parts, settings, pages) = (self.clone(), Arc::clone(settings), pages.clone());
+            let (parts, settings, pages, passed) = (self.clone(), Arc::clone(settings), pages.clone(), passed.clone());
             readers.spawn(async move {
-                if let Err(problem) = parts.read_part(part, after, &settings, &pages).await {
+                if let Err(problem) = parts.read_part(part, after, &settings, (&pages, &passed)).await {
                     let _ = pages.send(Err(problem)).await;
                 }
             });
@@ -82,17 +92,28 @@ impl Parts {
         }
     }
 
-    /// Moves the position in some parts, and makes dead letters of the rejected records that it passes.
-    pub(super) async fn commit(&self, through: &Position, rejected: Vec<Rejected>) -> Result<(), Problem> {
+    /// Moves the position in some parts, and makes dead letters of the rejected records that it passes. With
+    /// `ancestors_first` no crash repeats an ancestor's records without the later ones of its successors.
+    pub(super) async fn commit(
+        &self,
+        through: &Position,
+        rejected: Vec<Rejected>,
+        ancestors_first: bool,
+    ) -> Result<(), Problem> {
         let mut by_part = BTreeMap::<u32, BTreeMap<u64, String>>::new();
         for Rejected { id, reason } in rejected {
             by_part.entry(id.part).or_default().insert(id.at, one_line(&reason));
         }
-        let mut commits = Vec::new();
+        let mut waves = BTreeMap::<usize, Vec<_>>::new();
         for (&part, &through) in through {
-            commits.push(self.commit_part(part, through, by_part.remove(&part).unwrap_or_default()));
+            let wave = usize::from(ancestors_first) * self.definition.stream.ancestors(part).count();
+            let commit = self.commit_part(part, through, by_part.remove(&part).unwrap_or_default());
+            waves.entry(wave).or_default().push(commit);
         }
-        try_join_all(commits).await.map(drop)
+        for commits in waves.into_values() {
+            try_join_all(commits).await?;
+        }
+        Ok(())
     }
 
     async fn position_in(&self, part: u32) -> Result<(u32, u64), Problem> {
@@ -114,19 +135,30 @@ impl Parts {
         part: u32,
         mut after: u64,
         settings: &Settings,
-        pages: &mpsc::Sender<Result<Page, Problem>>,
+        (pages, passed): (&mpsc::Sender<Result<Page, Problem>>, &Passed),
     ) -> Result<(), Problem> {
+        let mut ancestors = Vec::from_iter(self.definition.stream.ancestors(part));
+        let mut has_ended = false;
         loop {
             let read = Read {
                 stream: self.definition.stream.name.clone(),
                 part,
                 after,
-                wait: WAIT,
+                wait: if has_ended { WAIT } else { 0 },
                 topics: self.definition.consumer.topics.clone(),
                 ..Read::default()
             };
             let page = self.ask(part, What::Read(read)).await?.page.unwrap_or_default();
             let (next, through, count) = (Instant::now() + PACE, page.through, page.records.len());
+            if let Some(first) = page.records.first() {
+                for ancestor in std::mem::take(&mut ancestors)
+                    .iter()
+                    .filter_map(|part| passed.get(part))
+                {
+                    // The sender outlives this task.
+                    let _ = ancestor.subscribe().wait_for(|passed| *passed >= first.at).await;
+                }
+            }
             if through > after {
                 let mut records: Vec<_> = page.records.into_iter().map(record).collect();
                 let mut rejected = Vec::new();
@@ -151,6 +183,10 @@ impl Parts {
                     return Ok(());
                 }
                 after = through;
+            }
+            has_ended |= !page.has_more;
+            if let Some(own) = passed.get(&part) {
+                own.send_replace(if has_ended { u64::MAX } else { after });
             }
             if !page.has_more {
                 sleep_until(next).await;
@@ -186,8 +222,10 @@ impl Parts {
             domain,
             what: Some(what),
         };
+        // Before the first split the node takes the remainder, since a runner does not know the number of shards.
+        let shard = self.definition.stream.shard_of(part, u16::MAX);
         loop {
-            match self.shards.ask(part, request.clone()).await {
+            match self.shards.ask(shard.0.into(), request.clone()).await {
                 Ok(streams::Answer {
                     refusal: Some(refusal), ..
                 }) => return Err(Problem(refusal.sentence)),

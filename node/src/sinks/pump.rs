@@ -1,6 +1,7 @@
 //! The pump of one sink: it gives the target batch after batch, and moves the position as far as that has confirmed.
 
 use std::{
+    collections::BTreeSet,
     future::pending,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -53,6 +54,8 @@ struct Progress {
     committed: Position,
     /// The rejections that no position has passed yet.
     rejected: Vec<Rejected>,
+    /// The parts whose position has moved.
+    begun: BTreeSet<u32>,
 }
 
 /// The cluster as the target of one sink sees it.
@@ -90,11 +93,16 @@ impl Pump {
             through: committed.clone(),
             ..Batch::default()
         };
-        let rejected = Vec::new();
-        let mut progress = Progress { committed, rejected };
+        let mut progress = Progress {
+            committed,
+            rejected: Vec::new(),
+            begun: BTreeSet::new(),
+        };
         if let Some(resumed) = target.resumed() {
+            let start = &self.parts.definition.consumer.start.position;
             for (part, at) in &mut batch.through {
-                *at = resumed.through.get(part).copied().unwrap_or(*at);
+                // A target that lacks a part has none of its records, even if it is restored from before a split.
+                *at = resumed.through.get(part).copied().unwrap_or(start.of_part(*part));
             }
             self.confirm(&mut progress, resumed).await?;
         }
@@ -160,7 +168,11 @@ impl Pump {
             .extract_if(.., |rejected| rejected.id.is_behind(&through));
         let passed = passed.collect();
         through.retain(|part, at| progress.committed.get(part).is_some_and(|committed| *committed < *at));
-        self.parts.commit(&through, passed).await?;
+        let begun = progress.begun.len();
+        progress.begun.extend(through.keys());
+        self.parts
+            .commit(&through, passed, progress.begun.len() > begun)
+            .await?;
         progress.committed.extend(through);
         Ok(())
     }

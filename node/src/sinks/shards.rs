@@ -23,7 +23,7 @@ use crate::{
 
 /// The shards, as a runner asks them.
 pub(crate) trait Shards: Send + Sync {
-    /// Asks the shard that has a part. Part 0 is the first shard's.
+    /// Asks the shard with this number, modulo the number of shards.
     fn ask(&self, part: u32, request: Request) -> BoxFuture<'_, Result<Answer, Problem>>;
 
     /// Publishes a sink's messages in its domain, and returns why each is refused: nothing for one that is published.

@@ -100,7 +100,7 @@ pub(crate) fn append_where(
             (is_closed, entry.is_private, entry.packet_id),
             None,
         );
-        transaction.put_bytes(unsealed_key(engine, PartId::of_shard(stream.id, engine.id)), row);
+        transaction.put_bytes(unsealed_key(engine, PartId::of_shard(stream, engine.id)), row);
     }
     transaction.writes.len() > written
 }
@@ -162,7 +162,7 @@ fn seal_one(
 }
 
 fn is_over_by(engine: &Engine, stream: &Stream, bytes: u64) -> bool {
-    let part = engine.streams.parts.get(PartId::of_shard(stream.id, engine.id));
+    let part = engine.streams.parts.get(PartId::of_shard(stream, engine.id));
     part.is_some_and(|part| part.is_over_by(bytes))
 }
 

@@ -4,12 +4,14 @@
 //! - [`catalogs`](mod@catalogs): the streams, consumers and sinks of all domains;
 //! - [`parts`](mod@parts): where each part begins and ends, and how much of it is committed;
 //! - `appending`: how a message becomes a row; [`rows`]: keys and rows;
-//! - `tail`: whether a message that an MQTT client sends again is recorded.
+//! - `tail`: whether a message that an MQTT client sends again is recorded;
+//! - [`split`]: what a split does to their rows.
 
 mod appending;
 mod catalogs;
 mod parts;
 pub(crate) mod rows;
+pub(crate) mod split;
 mod tail;
 
 pub(super) use appending::seal;
@@ -17,7 +19,7 @@ pub(crate) use appending::{Claim, Entry, admission, append, append_dead_letter, 
 pub(crate) use catalogs::{Catalogs, Definition};
 pub(crate) use parts::{Part, PartId, Parts};
 pub(crate) use rows::{Mark, Stored};
-pub(crate) use tail::{Lack, Resent, Slice, Tail};
+pub(crate) use tail::{Inheritance, Lack, Resent, Slice, Tail};
 
 use std::sync::Arc;
 
@@ -78,7 +80,7 @@ pub(super) fn load_parts(engine: &mut Engine, io: &Io<'_>) -> Result<(), RowsErr
 /// Puts one entry into the shard's catalog, or removes one. A stream is removed with all rows of its parts, and after
 /// its consumers.
 pub(crate) fn change(engine: &mut Engine, transaction: &mut Transaction, domain: &str, change: Change) {
-    let Some(key) = rows::catalog_key(engine.id, domain, &change) else {
+    let Some(key) = rows::catalog_key(engine.own_slot(), domain, &change) else {
         return;
     };
     if let Change::RemoveStream(name) = &change
@@ -96,11 +98,12 @@ pub(crate) fn change(engine: &mut Engine, transaction: &mut Transaction, domain:
     remember(engine, domain, change);
 }
 
-fn remember(engine: &mut Engine, domain: &str, change: Change) {
-    match &change {
+fn remember(engine: &mut Engine, domain: &str, mut change: Change) {
+    match &mut change {
         Change::PutStream(stream) => {
-            let shards = engine.config.map.shards();
-            engine.streams.parts.add(domain, stream, (engine.id, shards));
+            stream.grow(&engine.config.map);
+            let founded = engine.config.map.founded();
+            engine.streams.parts.add(domain, stream, (engine.id, founded));
             engine.advance_clock(stream.id);
         }
         Change::PutConsumer(consumer) => engine.advance_clock(consumer.id),

@@ -38,6 +38,8 @@ pub(crate) struct Part {
     pub(crate) head: Mark,
     /// The time of the first one; 0 without any.
     pub(crate) first_at: u64,
+    /// Its [ancestors](Stream::ancestors), each with its shard.
+    pub(crate) ancestors: Arc<[(u32, ShardId)]>,
     shard: ShardId,
     /// The running bytes from which on its stream is full and refuses.
     full_at: u64,
@@ -59,8 +61,8 @@ pub(crate) struct Parts {
 
 impl PartId {
     /// The part of a stream to which a shard appends.
-    pub(crate) fn of_shard(stream: u64, shard: ShardId) -> Self {
-        let part = shard.0.into();
+    pub(crate) fn of_shard(stream: &Stream, shard: ShardId) -> Self {
+        let (stream, part) = (stream.id, stream.part_of(shard));
         Self { stream, part }
     }
 }
@@ -224,6 +226,12 @@ impl Parts {
         self.all.range(first..=last).map(|(_, part)| part)
     }
 
+    /// The part to which this shard appends, of the stream with an id. It names none if there is no such stream.
+    pub(crate) fn own(&self, stream: u64) -> PartId {
+        let none = PartId { stream, part: 0 };
+        self.of(stream).next().map_or(none, |part| part.id)
+    }
+
     /// Has the service [woken](crate::engine::hooks::Streams::parts_have_grown) once, when the part has committed
     /// another record.
     pub(crate) fn await_records(&mut self, id: PartId) {
@@ -262,9 +270,10 @@ impl Parts {
         changed
     }
 
-    /// Adds the parts of a stream that a shard has of so many, unless it has them.
-    pub(super) fn add(&mut self, domain: &str, stream: &Stream, (shard, shards): (ShardId, u16)) {
-        for part in (u32::from(shard.0)..stream.parts).step_by(shards.into()) {
+    /// Adds the parts of a stream that belong to a shard, unless it has them. The cluster was founded with so many.
+    pub(super) fn add(&mut self, domain: &str, stream: &Stream, (shard, founded): (ShardId, u16)) {
+        let with_shard = |part| (part, stream.shard_of(part, founded));
+        for (part, _) in (0..stream.parts).map(with_shard).filter(|(_, its)| *its == shard) {
             let id = PartId {
                 stream: stream.id,
                 part,
@@ -277,6 +286,7 @@ impl Parts {
                 committed: Mark::default(),
                 head: Mark::default(),
                 first_at: 0,
+                ancestors: stream.ancestors(part).map(with_shard).collect(),
                 shard,
                 full_at: u64::MAX,
                 wake_at: u64::MAX,

@@ -1,4 +1,4 @@
-//! Keys and rows of streams. All are in the shard's own slot.
+//! Keys and rows of streams. The catalog is in the shard's own slot, and the rows of parts are in its lasting one.
 //!
 //! The row of a record is its two running counts, as 8 bytes each, and then the [`Record`] without the time and the
 //! part, which its key has. Such rows and the index of dead letters never enter the shard's overlay or caches: they
@@ -10,7 +10,7 @@ use super::PartId;
 use crate::link::ShardId;
 use crate::link::streams::{Change, Record};
 use crate::rows::damaged_row;
-use crate::tables::{OnRestore, SHARD_SLOTS, Table, key};
+use crate::tables::{OnRestore, OwnSlot, Table, key};
 use heronry_rows::{Key, RowsError, Value, Write};
 
 /// The bytes before the record in its row.
@@ -70,7 +70,7 @@ impl Stored {
 /// deleted with their stream, and restored to the shard that has their part then.
 pub(crate) fn part_key(table: Table, shard: ShardId, id: PartId, rest: &[u8]) -> Key {
     let parts = [&id.stream.to_be_bytes()[..], &id.part.to_be_bytes(), rest];
-    key(SHARD_SLOTS + shard.0, table, &parts)
+    key(OwnSlot::lasting(shard).number(), table, &parts)
 }
 
 /// The part in a [`part_key`].
@@ -90,14 +90,14 @@ pub(crate) fn time_in(key: &[u8]) -> Option<u64> {
 /// The deletions of all rows that a shard has of a stream.
 pub(super) fn deletions(shard: ShardId, stream: u64) -> impl Iterator<Item = Write> {
     let tables = Table::ALL.iter().copied();
-    let bound = move |table, stream: u64| key(SHARD_SLOTS + shard.0, table, &[&stream.to_be_bytes()]);
+    let bound = move |table, stream: u64| key(OwnSlot::lasting(shard).number(), table, &[&stream.to_be_bytes()]);
     tables
         .filter(|table| table.on_restore() == OnRestore::WithPart)
         .map(move |table| Write::DeleteRange(bound(table, stream), bound(table, stream.saturating_add(1))))
 }
 
 /// The key of the entry that a change puts or removes. A domain's streams sort before its consumers and sinks.
-pub(super) fn catalog_key(shard: ShardId, domain: &str, change: &Change) -> Option<Key> {
+pub(super) fn catalog_key(slot: OwnSlot, domain: &str, change: &Change) -> Option<Key> {
     let (kind, stream, name) = match change {
         Change::PutStream(stream) => (1, &*stream.name, ""),
         Change::RemoveStream(name) => (1, &**name, ""),
@@ -108,7 +108,7 @@ pub(super) fn catalog_key(shard: ShardId, domain: &str, change: &Change) -> Opti
         Change::Seek(_) => return None,
     };
     let parts: [&[u8]; 5] = [domain.as_bytes(), &[0, kind], stream.as_bytes(), &[0], name.as_bytes()];
-    Some(key(SHARD_SLOTS + shard.0, Table::StreamCatalog, &parts))
+    Some(key(slot.number(), Table::StreamCatalog, &parts))
 }
 
 /// The domain in the key of an entry of the catalog.

@@ -4,6 +4,8 @@
 //! The same packet identifier, topic and payload do not prove that: a client may use an identifier again as soon as it
 //! is acknowledged. So a record counts only if the client's identifiers ascend from the record before it to its last
 //! one. Then the client has not come round to that identifier again.
+//!
+//! The tail of a part that a split has added goes on in its ancestors, whose shards read the slices.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
@@ -12,6 +14,7 @@ use prost::Message as _;
 
 use super::rows::{HEADER_BYTES, Mark, time_in};
 use super::{Part, PartId};
+use crate::link::ShardId;
 use crate::link::mqtt::Message;
 use crate::rows::damaged_row;
 use crate::tables::Table;
@@ -41,6 +44,35 @@ pub(crate) struct Tail {
     newest: Mark,
     /// Their number, and their bytes.
     size: (u64, u64),
+    /// How many ancestors are read, and the time before which the next one is not.
+    inherited: (usize, u64),
+}
+
+/// A slice of a tail from an ancestor of its part: the first four fields ask for it. Not below feature level 15.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Inheritance {
+    #[prost(uint64, tag = "1")]
+    stream: u64,
+    #[prost(uint32, tag = "2")]
+    part: u32,
+    #[prost(uint32, tag = "3")]
+    ancestor: u32,
+    #[prost(uint64, tag = "4")]
+    before: u64,
+    /// The next `before`; 0 if older records are deleted or cannot be read.
+    #[prost(uint64, tag = "5")]
+    next: u64,
+    /// The ancestor has no older record.
+    #[prost(bool, tag = "6")]
+    is_last: bool,
+    /// The records that were read, and their bytes.
+    #[prost(uint64, tag = "7")]
+    records: u64,
+    #[prost(uint64, tag = "8")]
+    bytes: u64,
+    /// Four numbers for each entry of [`Tail::sent`].
+    #[prost(fixed64, repeated, tag = "9")]
+    sent: Vec<u64>,
 }
 
 /// A message with the DUP flag.
@@ -59,6 +91,8 @@ pub(crate) struct Resent {
 pub(crate) enum Lack {
     Newer,
     Older,
+    /// Those of an ancestor.
+    Inherited,
 }
 
 /// The next records for a tail, which are read beside the shard's thread.
@@ -101,6 +135,7 @@ impl Tail {
             oldest: part.committed.at + 1,
             newest: part.committed,
             size: (0, 0),
+            inherited: (0, u64::MAX),
         }
     }
 
@@ -117,13 +152,47 @@ impl Tail {
             .range((resent.client, resent.session)..=(resent.client, u64::MAX));
         let is_full = self.size.0 >= RECORDS_MAX || self.size.1 >= BYTES_MAX;
         let is_whole = is_full || part.first_at == 0 || self.oldest <= part.first_at.max(resent.session);
+        let is_in_session = |(_, next): (ShardId, Inheritance)| next.before > resent.session;
         match is_among(sent.rev().map(|(_, sent)| *sent), (resent.id, resent.message)) {
             None if !is_whole => Err(Lack::Older),
+            None if !is_full && self.next_inheritance(part).is_some_and(is_in_session) => Err(Lack::Inherited),
             found => Ok(found == Some(true)),
         }
     }
 
-    /// The slice that reads what is lacking. A tail that would grow too long begins anew.
+    /// What an ancestor's shard is asked for next. Deleted records would leave a gap, so the tail ends at them.
+    pub(crate) fn next_inheritance(&self, part: &Part) -> Option<(ShardId, Inheritance)> {
+        let (read, before) = self.inherited;
+        let &(ancestor, shard) = part.ancestors.get(read).filter(|_| part.floor.at == 0)?;
+        let question = Inheritance {
+            stream: part.id.stream,
+            part: part.id.part,
+            ancestor,
+            before: match part.first_at {
+                0 => before,
+                first_at => before.min(first_at),
+            },
+            ..Inheritance::default()
+        };
+        Some((shard, question))
+    }
+
+    /// Takes an ancestor's slice. Returns `false` for a repeat.
+    pub(crate) fn inherit(&mut self, part: &Part, slice: &Inheritance) -> bool {
+        let (read, before) = self.inherited;
+        let is_of_next = part.ancestors.get(read).is_some_and(|next| next.0 == slice.ancestor);
+        if !is_of_next || slice.before > before {
+            return false;
+        }
+        for &[client, at, id, message] in slice.sent.as_chunks::<4>().0 {
+            self.sent.insert((client, at), (id as u16, message));
+        }
+        self.inherited = (read + usize::from(slice.is_last), slice.next);
+        self.size = (self.size.0 + slice.records, self.size.1 + slice.bytes);
+        true
+    }
+
+    /// The slice that reads what is lacking of its own part. A tail that would grow too long begins anew.
     pub(crate) fn next_slice(&mut self, part: &Part, mut lack: Lack) -> Slice {
         let is_too_long = self.size.0 + part.committed.records - self.newest.records > 2 * RECORDS_MAX
             || self.size.1 + part.committed.bytes - self.newest.bytes > 2 * BYTES_MAX;
@@ -147,6 +216,39 @@ impl Tail {
     }
 }
 
+impl Inheritance {
+    /// The part that asks, and the ancestor.
+    pub(crate) fn parts(&self) -> [PartId; 2] {
+        let stream = self.stream;
+        [self.part, self.ancestor].map(|part| PartId { stream, part })
+    }
+
+    /// The slice that answers it.
+    pub(crate) fn slice_of(&self, ancestor: &Part) -> Slice {
+        let mut tail = Tail::of(ancestor);
+        tail.oldest = tail.oldest.min(self.before);
+        tail.next_slice(ancestor, Lack::Older)
+    }
+
+    /// The answer, when that slice is read.
+    pub(crate) fn with(self, Slice { part, read, .. }: Slice) -> Self {
+        let (sent, is_last) = (read.sent.into_iter(), read.oldest == 0);
+        let sent = sent.flat_map(|((client, at), (id, message))| [client, at, id.into(), message]);
+        Self {
+            next: if is_last && part.floor.at == 0 {
+                self.before
+            } else {
+                read.oldest
+            },
+            is_last,
+            records: read.size.0,
+            bytes: read.size.1,
+            sent: sent.collect(),
+            ..self
+        }
+    }
+}
+
 impl Slice {
     /// The part that it reads.
     pub(crate) fn part(&self) -> PartId {
@@ -164,7 +266,7 @@ impl Slice {
         while read.size.0 < SLICE.0 && read.size.1 < SLICE.1 {
             let mut found = match self.lack {
                 Lack::Newer => rows.scan(&prefix, &key(read.newest.at.max(part.floor.at) + 1), ROWS)?,
-                Lack::Older => rows.scan_back(&prefix, &key(read.oldest), ROWS)?,
+                Lack::Older | Lack::Inherited => rows.scan_back(&prefix, &key(read.oldest), ROWS)?,
             };
             found.retain(|(key, _)| time_in(key) <= Some(part.committed.at));
             for (key, row) in &found {
@@ -181,7 +283,7 @@ impl Slice {
             if found.len() < ROWS {
                 match self.lack {
                     Lack::Newer => read.newest = part.committed,
-                    Lack::Older => read.oldest = 0,
+                    Lack::Older | Lack::Inherited => read.oldest = 0,
                 }
                 break;
             }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Position;
+use super::{Era, Position};
 
 /// What a domain has, each list in the order of the names.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -43,9 +43,12 @@ pub struct Stream {
     /// What happens at `max_bytes`.
     #[prost(enumeration = "WhenFull", tag = "6")]
     pub when_full: i32,
-    /// How many parts it has, which the first shard sets.
+    /// How many parts it has, which the first shard sets and a split raises.
     #[prost(uint32, tag = "7")]
     pub parts: u32,
+    /// How it has come by its parts, the latest last. It is empty until a split concerns the stream.
+    #[prost(message, repeated, tag = "380")]
+    pub eras: Vec<Era>,
 }
 
 /// What a stream does when it has `max_bytes`.

@@ -59,7 +59,7 @@ pub struct Lease {
     /// Its name.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// When it was last changed or moved.
+    /// Grows when it is changed or moved, and when its stream gets more parts.
     #[prost(uint64, tag = "3")]
     pub revision: u64,
     /// `None` if the runner has this revision.

@@ -4,6 +4,7 @@
 //! These types are rows and the wire format. Times are a shard's microseconds since the Unix epoch.
 
 mod catalog;
+mod layout;
 mod leases;
 mod members;
 mod peer;
@@ -11,12 +12,13 @@ mod record;
 mod requests;
 
 pub use catalog::{Catalog, Change, Changing, Consumer, ConsumerName, Seek, Sink, Start, Stream, WhenFull};
+pub use layout::Era;
 pub use leases::{LEASE, Lease, NOTE_BYTES_MAX, Note, Renewal, SinkDefinition, SinkState};
 pub use members::{
     Credit, Handed, MemberBody, MemberMessage, Offer, Outcome, PROPERTY_ID, PROPERTY_ORIGINAL_ID,
     PROPERTY_ORIGINAL_TOPIC, PROPERTY_PUBLISHER, PROPERTY_REASON, PROPERTY_TIME, PROPERTY_TRIES, Pull, Settlement,
 };
-pub(crate) use peer::{EffectBody, PartPage, PartRead, PeerBody, Size, Sizes, StopRead, Update};
+pub(crate) use peer::{EffectBody, PartPage, PartRead, PeerBody, Precedence, Size, Sizes, StopRead, Update};
 pub use peer::{PeerMessage, StreamsEffect};
 pub use record::{DeadLetter, NotAnId, Position, Record, RecordId};
 pub use requests::{
@@ -25,8 +27,7 @@ pub use requests::{
 
 use super::ShardId;
 
-/// The shard that has a part, of so many shards. A shard appends to the part with its own number; it has further parts
-/// only after a restore into fewer shards.
+/// The shard that gets a part when a stream is made in so many shards, or restored into them. See [`Stream::shard_of`].
 pub fn shard_of_part(part: u32, shards: u16) -> ShardId {
     ShardId((part % u32::from(shards.max(1))) as u16)
 }

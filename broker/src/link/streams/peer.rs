@@ -7,7 +7,7 @@ use crate::link::{Durable, ToPeer};
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PeerMessage {
     /// `None` if it is of a newer version.
-    #[prost(oneof = "PeerBody", tags = "1, 260, 310, 311, 312")]
+    #[prost(oneof = "PeerBody", tags = "1, 260, 310, 311, 312, 380, 381")]
     pub(crate) body: Option<PeerBody>,
 }
 
@@ -23,6 +23,11 @@ pub(crate) enum PeerBody {
     Page(Box<PartPage>),
     #[prost(message, tag = "312")]
     StopRead(StopRead),
+    /// From a part that a split has added, so not below feature level 15.
+    #[prost(message, tag = "380")]
+    AskAncestor(Precedence),
+    #[prost(message, tag = "381")]
+    AncestorSays(Precedence),
 }
 
 impl From<PeerBody> for ToPeer {
@@ -95,6 +100,24 @@ pub(crate) struct StopRead {
     pub(crate) stream: u64,
     #[prost(uint32, tag = "3")]
     pub(crate) part: u32,
+}
+
+/// Whether a consumer is done with the records of an [ancestor](super::Stream::ancestors) that precede a part.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Precedence {
+    /// The consumer's id.
+    #[prost(uint64, tag = "1")]
+    pub(crate) consumer: u64,
+    #[prost(uint32, tag = "2")]
+    pub(crate) part: u32,
+    #[prost(uint32, tag = "3")]
+    pub(crate) ancestor: u32,
+    /// The time of the part's first record.
+    #[prost(uint64, tag = "4")]
+    pub(crate) before: u64,
+    /// The answer.
+    #[prost(bool, tag = "5")]
+    pub(crate) is_done: bool,
 }
 
 /// A durable effect: done exactly once, in order.

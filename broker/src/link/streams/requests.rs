@@ -84,6 +84,10 @@ pub struct Page {
     /// The part has further records.
     #[prost(bool, tag = "3")]
     pub has_more: bool,
+    /// The parts of the stream if a split has added some, else 0. A reader that knows fewer has to take up the
+    /// others before it takes this page.
+    #[prost(uint32, tag = "380")]
+    pub parts: u32,
 }
 
 /// Moves a sink's position in one part forwards.

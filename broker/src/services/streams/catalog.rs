@@ -204,7 +204,7 @@ impl StreamsService<'_> {
         let catalogs = streams::catalogs(self.engine);
         match &mut change {
             Change::PutStream(stream) => {
-                stream.parts = stream.parts.max(self.engine.config().map.shards().into());
+                stream.begin_era(&self.engine.config().map);
                 if catalogs
                     .stream(domain, &stream.name)
                     .is_some_and(|own| own.id != stream.id)

@@ -2,8 +2,8 @@
 
 use super::Limits;
 use super::checks::{self, no_stream, quoted};
-use crate::engine::Engine;
 use crate::engine::streams::{self, Catalogs, Definition};
+use crate::engine::{Engine, ShardMap};
 use crate::link::streams::{
     Catalog, Change, Changing, Consumer, ConsumerName, Refusal, RefusalKind, Seek, Sink, Stream,
 };
@@ -42,7 +42,7 @@ pub(super) fn decide(engine: &Engine, domain: &str, changing: Changing, stamp: u
             let sentence = format!("the account {} is being removed", consumer.account);
             refuse(RefusalKind::Conflict, sentence)
         }
-        change => deciding.change(change, changing.consumer, config.map.shards().into()),
+        change => deciding.change(change, changing.consumer, &config.map),
     }
 }
 
@@ -56,6 +56,7 @@ pub fn rehearse<'c>(held: &Catalog, all: impl Iterator<Item = &'c Changing>, lim
         .chain(held.consumers.iter().cloned().map(Change::PutConsumer))
         .chain(held.sinks.iter().cloned().map(Change::PutSink));
     entries.for_each(|entry| catalogs.apply(domain, entry));
+    let map = ShardMap::even(1);
     for changing in all.cloned() {
         let Some(change) = changing.change else { continue };
         let deciding = Deciding {
@@ -65,7 +66,7 @@ pub fn rehearse<'c>(held: &Catalog, all: impl Iterator<Item = &'c Changing>, lim
             is_new: changing.is_new,
             stamp: 0,
         };
-        for entry in deciding.change(change, changing.consumer, 0)? {
+        for entry in deciding.change(change, changing.consumer, &map)? {
             catalogs.apply(domain, entry);
         }
     }
@@ -82,9 +83,9 @@ pub(super) fn removal_of(sink: &Sink) -> [Change; 2] {
 }
 
 impl Deciding<'_> {
-    fn change(&self, change: Change, of_sink: Option<Consumer>, parts: u32) -> Decided {
+    fn change(&self, change: Change, of_sink: Option<Consumer>, map: &ShardMap) -> Decided {
         match change {
-            Change::PutStream(stream) => self.put_stream(stream, parts),
+            Change::PutStream(stream) => self.put_stream(stream, map),
             Change::RemoveStream(name) => self.remove_stream(name),
             Change::PutConsumer(consumer) => self.put_consumer(Consumer {
                 is_sink: false,
@@ -100,16 +101,18 @@ impl Deciding<'_> {
         }
     }
 
-    fn put_stream(&self, mut stream: Stream, parts: u32) -> Decided {
+    fn put_stream(&self, mut stream: Stream, map: &ShardMap) -> Decided {
         checks::stream(&mut stream, self.limits)?;
         let former = self.catalogs.stream(self.domain, &stream.name);
-        (stream.id, stream.parts) = former.map_or((self.stamp, parts), |former| (former.id, former.parts));
+        let kept = former.map(|former| (former.id, former.parts, former.eras.clone()));
+        (stream.id, stream.parts, stream.eras) = kept.unwrap_or((self.stamp, 0, Vec::new()));
         match former {
             Some(former) if *former == stream => return Ok(Vec::new()),
             Some(_) => self.may_change("stream", &stream.name)?,
             None => {
                 let count = self.catalogs.of(self.domain).count();
                 has_room((self.domain, count, "streams"), self.limits.streams_max)?;
+                stream.begin_era(map);
             }
         }
         Ok(vec![Change::PutStream(stream)])

@@ -119,7 +119,8 @@ impl StreamsService<'_> {
                     transaction.delete(key(Table::SinkLease, stream.id, name));
                     continue;
                 }
-                let (revision, state) = (sink.version.max(consumer.id), running.get(&(domain, &**name)));
+                let revision = sink.version.max(consumer.id) + u64::from(stream.added_parts());
+                let state = running.get(&(domain, &**name));
                 let state = state.filter(|state| state.revision == revision);
                 holder.until = now + KEPT;
                 holder.state = Some(SinkState {

@@ -95,8 +95,10 @@ impl StreamsService<'_> {
             u64::MAX => (part.committed.at, Duration::ZERO),
             after => (after, Duration::from_millis(read.wait.into()).min(WAIT_MAX)),
         };
+        let stream = streams::catalogs(self.engine).stream(domain, &read.stream);
         let page = Page {
             through,
+            parts: stream.filter(|it| it.added_parts() > 0).map_or(0, |it| it.parts),
             ..Page::default()
         };
         let reading = Reading {

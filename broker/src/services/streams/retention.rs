@@ -77,7 +77,7 @@ impl StreamsService<'_> {
     }
 
     fn look_again(&mut self, stream: u64) {
-        let id = PartId::of_shard(stream, self.engine.id());
+        let id = streams::parts(self.engine).own(stream);
         streams::parts_mut(self.engine).note_change(id);
     }
 

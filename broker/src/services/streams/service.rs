@@ -7,9 +7,10 @@ use std::sync::Arc;
 use super::consumers::Consumers;
 use super::{Streams, Task, xmpp};
 use crate::engine::session::Receipt;
-use crate::engine::streams::PartId;
+use crate::engine::streams::{self, PartId};
 use crate::engine::{
-    Administered, Config, Departure, Effect, Engine, Io, NotRestored, Service, SessionIndex, Transaction, hooks,
+    Administered, Config, Departure, Effect, Engine, Io, NotRestored, Service, SessionIndex, ShardMap, Transaction,
+    hooks,
 };
 use crate::link::streams::{Answer, EffectBody, PeerBody, PeerMessage, Request, What};
 use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
@@ -64,6 +65,8 @@ impl hooks::Streams for StreamsService<'_> {
             Some(PeerBody::Read(request)) => self.peer_reads(peer, *request, io),
             Some(PeerBody::StopRead(stop)) => self.peer_stops_reading(peer, &stop),
             Some(PeerBody::Page(page)) => self.xmpp().page_arrives(*page, io),
+            Some(PeerBody::AskAncestor(question)) => self.successor_asks(peer, question, io),
+            Some(PeerBody::AncestorSays(answer)) => self.ancestor_answers(answer, io),
             None => {}
         }
     }
@@ -102,6 +105,15 @@ impl Service for StreamsService<'_> {
         if !self.engine.is_restoring() {
             self.retain(io);
         }
+    }
+
+    fn drain(&mut self, io: &mut Io<'_>) -> u64 {
+        self.save_cursors(io)
+    }
+
+    fn cut(&mut self, transaction: &mut Transaction, map: &ShardMap, _: &mut Io<'_>) -> Result<(), RowsError> {
+        streams::split::cut(self.engine, transaction, map);
+        Ok(())
     }
 
     fn perform(&mut self, task: Task, io: &mut Io<'_>) {

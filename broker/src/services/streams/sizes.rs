@@ -61,7 +61,7 @@ impl StreamsService<'_> {
 
     /// Tells the engine when a stream begins to refuse publishes, and when the other shards have to hear of it.
     pub(super) fn set_room(&mut self, stream: u64) {
-        let id = PartId::of_shard(stream, self.engine.id());
+        let id = streams::parts(self.engine).own(stream);
         let refusing = self.stream_by_id(stream).filter(|stream| refuses(stream));
         let Some((stream, part)) = refusing.zip(streams::parts(self.engine).get(id)) else {
             return streams::parts_mut(self.engine).set_room(id, None);
@@ -118,7 +118,7 @@ impl StreamsService<'_> {
             let reports = self.streams.sizes.0.entry(size.stream).or_default();
             reports.insert(peer, size);
             self.set_room(size.stream);
-            let id = PartId::of_shard(size.stream, self.engine.id());
+            let id = streams::parts(self.engine).own(size.stream);
             streams::parts_mut(self.engine).note_change(id);
         }
     }

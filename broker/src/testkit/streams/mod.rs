@@ -15,9 +15,7 @@ mod retention;
 mod xmpp;
 
 use super::World;
-use crate::link::streams::{
-    Answer, Change, Changing, PartFigures, Read, Record, Refusal, Request, Stream, What, shard_of_part,
-};
+use crate::link::streams::{Answer, Change, Changing, PartFigures, Read, Record, Refusal, Request, Stream, What};
 use crate::shard::{Administer, Administered};
 
 /// The domain of the world's accounts.
@@ -76,8 +74,12 @@ impl World {
     /// All that a read finds in all parts, page by page, in the order of the ids.
     pub(super) fn read_all(&mut self, read: &Read) -> Vec<Record> {
         let mut records = Vec::new();
-        for PartFigures { part, .. } in self.part_figures(&read.stream) {
-            let shard = usize::from(shard_of_part(part, self.map().shards()).0);
+        let mut parts = Vec::new();
+        for shard in 0..self.disks().count() {
+            let figures = self.ask_streams(shard, What::Figures(read.stream.clone())).figures;
+            parts.extend(figures.into_iter().map(|figures| (shard, figures.part)));
+        }
+        for (shard, part) in parts {
             let mut next = Some(read.after);
             while let Some(after) = next {
                 let read = Read {

@@ -1,13 +1,13 @@
 //! Reading a stream: the pages of its parts, merged by time. A reader holds at most one page of each part.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{BoxFuture, try_join_all},
     stream::{self, FuturesUnordered},
 };
-use heronry_broker::link::streams::{Page, Position, Read, Record, RecordId, Start, What, shard_of_part};
+use heronry_broker::link::streams::{Page, Position, Read, Record, RecordId, Start, Stream, What};
 use prost::Message as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -85,6 +85,8 @@ struct Merge<Ask> {
     parts: Vec<Part>,
     left: usize,
     follows: bool,
+    /// Some parts have their publishers' earlier records in others.
+    is_split: bool,
 }
 
 struct Part {
@@ -99,13 +101,14 @@ struct Part {
 impl<B: Broker> AdminService<B> {
     /// The batches of a reading. The first has no records, and tells where it begins.
     pub(in crate::admin) async fn read_stream(&self, reading: Reading) -> Result<Replies<Batch>, Status> {
-        let (domain, parts, read) = self.readable(&reading.stream, &reading.selection).await?;
+        let (domain, stream, read) = self.readable(&reading.stream, &reading.selection).await?;
+        let (parts, is_split, stream) = (stream.parts, stream.added_parts() > 0, Arc::new(stream));
         let default = if reading.follows { "end" } else { "beginning" };
         let from = start(reading.selection.from.as_deref().unwrap_or(default)).map_err(Status::invalid_argument)?;
         let from = match reading.selection.last {
             None => from,
             Some(count @ 1..=LAST_MAX) if reading.selection.from.is_none() => {
-                let latest = self.latest(&domain, parts, &read, count).await?;
+                let latest = self.latest(&domain, &stream, &read, count).await?;
                 Start {
                     is_end: latest.is_empty(),
                     position: latest
@@ -121,14 +124,14 @@ impl<B: Broker> AdminService<B> {
         };
         let admin = self.clone();
         let ask = move |part, after, wait| -> Asked {
-            let (admin, domain) = (admin.clone(), domain.clone());
+            let (admin, domain, stream) = (admin.clone(), domain.clone(), Arc::clone(&stream));
             let read = Read {
                 part,
                 after,
                 wait,
                 ..read.clone()
             };
-            Box::pin(async move { (part, admin.page(&domain, read).await) })
+            Box::pin(async move { (part, admin.page(&domain, &stream, read).await) })
         };
         let times = match from.is_end {
             true => {
@@ -138,17 +141,18 @@ impl<B: Broker> AdminService<B> {
             false => (0..parts).map(|part| from.position.of_part(part)).collect(),
         };
         let limit = reading.limit.and_then(|limit| usize::try_from(limit).ok());
-        Ok(Merge::new(ask, times, limit.unwrap_or(usize::MAX), reading.follows).batches())
+        let merge = Merge::new(ask, times, limit.unwrap_or(usize::MAX), reading.follows);
+        Ok(Merge { is_split, ..merge }.batches())
     }
 
-    /// The domain of a stream that the caller may read, its number of parts, and what each is asked.
-    async fn readable(&self, stream: &str, selection: &Selection) -> Result<(String, u32, Read), Status> {
+    /// The domain and the definition of a stream that the caller may read, and what each part is asked.
+    async fn readable(&self, stream: &str, selection: &Selection) -> Result<(String, Stream, Read), Status> {
         let domain = self.domain_for(&selection.domain, Role::Reader)?;
         let catalog = self.catalog(&domain).await?;
-        let parts = stream_in(&catalog, stream)?.parts;
+        let stream = stream_in(&catalog, stream)?.clone();
         let of_all = selection.dead_letters.then(String::new);
         let mut read = Read {
-            stream: stream.to_owned(),
+            stream: stream.name.clone(),
             limit: PAGE_RECORDS,
             dead_letters: selection.consumer.clone().or(of_all),
             ..Read::default()
@@ -158,17 +162,17 @@ impl<B: Broker> AdminService<B> {
             && !catalog
                 .consumers
                 .iter()
-                .any(|it| it.stream == stream && it.name == name)
-            && self.latest(&domain, parts, &read, 1).await?.is_empty()
+                .any(|it| it.stream == stream.name && it.name == name)
+            && self.latest(&domain, &stream, &read, 1).await?.is_empty()
         {
             return Err(missing("consumer", name));
         }
         read.topics.clone_from(&selection.topics);
-        Ok((domain, parts, read))
+        Ok((domain, stream, read))
     }
 
     /// The ids of the last records that a request selects, the oldest first.
-    async fn latest(&self, domain: &str, parts: u32, read: &Read, count: u32) -> Result<Vec<RecordId>, Status> {
+    async fn latest(&self, domain: &str, stream: &Stream, read: &Read, count: u32) -> Result<Vec<RecordId>, Status> {
         let of_part = |part| async move {
             let (mut ids, mut next) = (Vec::new(), Some(u64::MAX));
             while let Some(before) = next.filter(|_| ids.len() < count as usize) {
@@ -178,39 +182,51 @@ impl<B: Broker> AdminService<B> {
                     limit: count,
                     ..read.clone()
                 };
-                let page = self.page(domain, read).await?;
+                let page = self.page(domain, stream, read).await?;
                 ids.extend(page.records.iter().map(Record::id));
                 next = page.has_more.then_some(page.through);
             }
             Ok::<_, Status>(ids)
         };
-        let mut ids = try_join_all((0..parts).map(of_part)).await?.concat();
+        let mut ids = try_join_all((0..stream.parts).map(of_part)).await?.concat();
         ids.sort_unstable();
         Ok(ids.split_off(ids.len().saturating_sub(count as usize)))
     }
 
-    async fn page(&self, domain: &str, read: Read) -> Result<Page, Status> {
-        let shard = shard_of_part(read.part, self.shards()?);
+    async fn page(&self, domain: &str, stream: &Stream, read: Read) -> Result<Page, Status> {
+        let shard = stream.shard_of(read.part, self.broker().shard_map()?.founded());
         let page = self.ask_about_streams(shard, domain, What::Read(read)).await?.page;
         page.ok_or_else(|| Status::internal("the shard has not answered with records"))
+    }
+}
+
+impl Part {
+    fn after(through: u64) -> Self {
+        Self {
+            records: VecDeque::new(),
+            through,
+            has_more: true,
+            is_asked: false,
+        }
+    }
+
+    /// The time up to which its records are given out.
+    fn passed(&self) -> u64 {
+        let next = self.records.front();
+        next.map_or(self.through, |next| next.at.saturating_sub(1))
     }
 }
 
 impl<Ask: Fn(u32, u64, u32) -> Asked + Send + 'static> Merge<Ask> {
     /// A reading that begins in each part after its time.
     fn new(ask: Ask, times: Vec<u64>, limit: usize, follows: bool) -> Self {
-        let part = |through| Part {
-            records: VecDeque::new(),
-            through,
-            has_more: true,
-            is_asked: false,
-        };
         Self {
             ask,
             asked: FuturesUnordered::new(),
-            parts: times.into_iter().map(part).collect(),
+            parts: times.into_iter().map(Part::after).collect(),
             left: limit,
             follows,
+            is_split: false,
         }
     }
 
@@ -234,14 +250,20 @@ impl<Ask: Fn(u32, u64, u32) -> Asked + Send + 'static> Merge<Ask> {
             let Some((number, page)) = self.asked.next().await else {
                 break;
             };
+            let parts = page.as_ref().map_or(0, |page| page.parts as usize);
+            self.is_split |= parts > 0;
+            if parts > self.parts.len() {
+                self.grow(parts);
+                continue;
+            }
             let part = &mut self.parts[number as usize];
             part.is_asked = false;
             let page = match page {
-                // The other parts go on while this one has no leader.
-                Err(status) if self.follows && status.code() == Code::Unavailable => {
-                    part.has_more = false;
-                    Page::default()
-                }
+                // The other parts go on while this one has no leader, unless their records may have to follow its own.
+                Err(status) if self.follows && status.code() == Code::Unavailable => Page {
+                    has_more: part.has_more && self.is_split,
+                    ..Page::default()
+                },
                 page => page?,
             };
             let has_moved = page.through > part.through;
@@ -253,6 +275,22 @@ impl<Ask: Fn(u32, u64, u32) -> Asked + Send + 'static> Merge<Ask> {
             }
         }
         Ok(None)
+    }
+
+    /// The time up to which the records of all parts are given out.
+    fn passed(&self) -> u64 {
+        self.parts.iter().map(Part::passed).min().unwrap_or_default()
+    }
+
+    /// Takes up the parts that a split has added. All pages so far are from before it, so they precede the new parts,
+    /// and every part may have more.
+    fn grow(&mut self, parts: usize) {
+        let passed = self.passed();
+        self.asked.clear();
+        self.parts.resize_with(parts, || Part::after(passed));
+        for part in &mut self.parts {
+            (part.has_more, part.is_asked) = (true, false);
+        }
     }
 
     fn ask_empty_parts(&mut self) {
@@ -283,13 +321,10 @@ impl<Ask: Fn(u32, u64, u32) -> Asked + Send + 'static> Merge<Ask> {
             records.extend(record);
             self.left -= 1;
         }
-        let passed = |part: &Part| {
-            part.records
-                .front()
-                .map_or(part.through, |next| next.at.saturating_sub(1))
-        };
-        let at = self.parts.iter().map(passed).min().unwrap_or_default();
-        let parts = (0..).zip(self.parts.iter().map(passed)).filter(|(_, own)| *own != at);
+        let at = self.passed();
+        let parts = (0..)
+            .zip(self.parts.iter().map(Part::passed))
+            .filter(|(_, own)| *own != at);
         Batch {
             records,
             position: Position {
@@ -323,6 +358,7 @@ mod tests {
             through: records.last().map_or(after, |last| last.at),
             has_more: later.len() > 2,
             records,
+            parts: 0,
         }
     }
 
@@ -377,5 +413,32 @@ mod tests {
         }
         times.sort_unstable();
         assert_eq!(times, [1, 2]);
+    }
+
+    #[test]
+    fn a_follower_takes_up_the_parts_of_a_split_behind_their_ancestor() {
+        let (is_split, has_failed) = (AtomicBool::new(false), AtomicBool::new(false));
+        let ask = move |part: u32, after: u64, _: u32| -> Asked {
+            let page = match (is_split.swap(true, Ordering::Relaxed), part) {
+                (false, _) => page(0, &[1], after),
+                (true, 0) if after == 3 && !has_failed.swap(true, Ordering::Relaxed) => {
+                    return Box::pin(future::ready((part, Err(Status::unavailable("no leader")))));
+                }
+                (true, _) => Page {
+                    parts: 2,
+                    ..page(part, if part == 0 { &[1, 2, 3, 4, 5, 8] } else { &[6, 7] }, after)
+                },
+            };
+            match page.records.is_empty() {
+                true => Box::pin(future::pending()),
+                false => Box::pin(future::ready((part, Ok(page)))),
+            }
+        };
+        let mut batches = Merge::new(ask, vec![0], usize::MAX, true).batches();
+        let mut times = Vec::new();
+        while let Some(batch) = batches.next().now_or_never() {
+            times.extend(batch.unwrap().unwrap().records.iter().map(|record| record.at));
+        }
+        assert_eq!(times, [1, 2, 3, 4, 5, 6, 7, 8]);
     }
 }

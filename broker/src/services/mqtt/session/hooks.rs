@@ -39,6 +39,8 @@ impl Clients for MqttService<'_> {
                 self.topics().hand_on(&mut transaction, given, io);
                 self.engine.finish(transaction, io);
             }
+            Some(PeerBody::ReadTail(question)) => self.successor_reads_tail(from, question, io),
+            Some(PeerBody::Tail(slice)) => self.tail_is_inherited(&slice, io),
             Some(PeerBody::Probe(probe)) => self.engine.defer(PeerBody::Echo(probe).to(from, 0)),
             Some(PeerBody::Echo(probe)) => self.pubsub.topics.credits.entry(from).or_default().echo(probe),
             None => {}

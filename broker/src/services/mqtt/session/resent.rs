@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use super::FrameRef;
 use crate::engine::scans::{self, Errand};
-use crate::engine::streams::{self, Lack, PartId, Resent, Slice, Tail};
+use crate::engine::streams::{self, Inheritance, Lack, PartId, Resent, Slice, Tail};
 use crate::engine::{Effect, Event, Io, Output};
+use crate::link::ShardId;
 use crate::link::mqtt::{self as link, SECOND};
 use crate::mqtt::rows::{SessionRow, session_key};
 use crate::mqtt::{MqttService, Task};
 use crate::policy::Subject;
+use crate::pubsub::topic::peer::PeerBody;
 use heronry_mqtt::Reason;
 use heronry_rows::{Rows, RowsError};
 
@@ -29,6 +31,9 @@ const RESENDING_MAX: u64 = 300;
 
 /// Connections that go on in one step.
 const RELEASED: usize = 16;
+
+/// How long a tail waits for an ancestor's slice before it asks again.
+const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 /// A leader's state of messages that are sent again. It is empty a while after the last one.
 #[derive(Debug, Default)]
@@ -45,6 +50,16 @@ struct Asked {
     /// At most one for each connection. A slice is being read while there are any.
     waiting: VecDeque<(FrameRef, Resent)>,
     used: Duration,
+    /// When an ancestor was first and last asked for that slice, if one has to read it.
+    inheriting: Option<(Duration, Duration)>,
+}
+
+/// A slice that is read for a tail in another shard.
+#[derive(Debug)]
+struct Bequest {
+    to: ShardId,
+    question: Box<Inheritance>,
+    slice: Slice,
 }
 
 /// Where a message with the DUP flag stands.
@@ -64,6 +79,17 @@ impl Errand for Slice {
 
     fn end(self: Box<Self>) -> Effect {
         Task::Tail(self.part(), Some(self)).into()
+    }
+}
+
+impl Errand for Bequest {
+    fn read(&mut self, rows: &dyn Rows) -> Result<(), RowsError> {
+        self.slice.read(rows)
+    }
+
+    fn end(self: Box<Self>) -> Effect {
+        let Self { to, question, slice } = *self;
+        PeerBody::Tail(Box::new(question.with(slice))).to(to, 0)
     }
 }
 
@@ -89,6 +115,7 @@ impl MqttService<'_> {
             tail: Tail::of(part),
             waiting: VecDeque::new(),
             used: io.elapsed,
+            inheriting: None,
         });
         asked.used = io.elapsed;
         let lack = match asked.tail.has(part, &resent) {
@@ -131,7 +158,7 @@ impl MqttService<'_> {
         let recording =
             streams::catalogs(self.engine).recording(Subject::at(name, None).domain(), &publish.message.topic);
         // All have got the message in one batch, or else are younger than it.
-        let oldest = recording.map(|stream| stream.id).min()?;
+        let oldest = recording.min_by_key(|stream| stream.id)?;
         let row: SessionRow = self.engine.row_or_log(&session_key(self.engine, name), io)?;
         let began = if row.was_present { row.began } else { connection };
         let resent = Resent::new(name, publish.id, &publish.message, (began, connection));
@@ -140,22 +167,58 @@ impl MqttService<'_> {
 
     fn read_tail(&mut self, id: PartId, lack: Lack, io: &mut Io<'_>) {
         let asked = self.mqtt.sessions.resending.tails.get_mut(&id);
-        let slice = asked.zip(streams::parts(self.engine).get(id));
-        match slice.map(|(asked, part)| asked.tail.next_slice(part, lack)) {
-            Some(slice) => scans::for_service(self.engine, Box::new(slice), Task::Tail(id, None).into(), io),
-            None => self.engine.defer(Task::Tail(id, None)),
+        let Some((asked, part)) = asked.zip(streams::parts(self.engine).get(id)) else {
+            return self.engine.defer(Task::Tail(id, None));
+        };
+        if let Some((shard, question)) = asked.tail.next_inheritance(part).filter(|_| lack == Lack::Inherited) {
+            asked.inheriting = Some((asked.inheriting.map_or(io.elapsed, |(first, _)| first), io.elapsed));
+            return self.engine.defer(PeerBody::ReadTail(Box::new(question)).to(shard, 0));
+        }
+        asked.inheriting = None;
+        let slice = Box::new(asked.tail.next_slice(part, lack));
+        scans::for_service(self.engine, slice, Task::Tail(id, None).into(), io);
+    }
+
+    /// Reads a slice for the tail of a part that descends from one of this shard.
+    pub(super) fn successor_reads_tail(&mut self, to: ShardId, question: Box<Inheritance>, io: &mut Io<'_>) {
+        let ([_, ancestor], nothing) = (question.parts(), PeerBody::Tail(question.clone()).to(to, 0));
+        match streams::parts(self.engine)
+            .get(ancestor)
+            .map(|part| question.slice_of(part))
+        {
+            Some(slice) => scans::for_service(self.engine, Box::new(Bequest { to, question, slice }), nothing, io),
+            None => self.engine.defer(nothing),
         }
     }
 
-    /// Takes a slice of a tail, and lets the connections go on for which it is enough. Without one the part cannot be
-    /// read, and their messages count as new.
+    /// Takes the slice of an ancestor.
+    pub(super) fn tail_is_inherited(&mut self, slice: &Inheritance, io: &mut Io<'_>) {
+        let [id, _] = slice.parts();
+        if let Some(asked) = self.mqtt.sessions.resending.tails.get_mut(&id)
+            && asked.inheriting.is_some()
+            && streams::parts(self.engine)
+                .get(id)
+                .is_some_and(|part| asked.tail.inherit(part, slice))
+        {
+            self.release_resenders(id, true, io);
+        }
+    }
+
+    /// Takes a slice of a tail. Without one the part cannot be read.
     pub(in crate::services::mqtt) fn tail_is_read(&mut self, id: PartId, slice: Option<Box<Slice>>, io: &mut Io<'_>) {
-        let Resending { tails, renewed } = &mut self.mqtt.sessions.resending;
-        let Some(asked) = tails.get_mut(&id) else { return };
-        let part = streams::parts(self.engine).get(id).filter(|_| slice.is_some());
-        if let Some(slice) = slice {
+        let is_readable = slice.is_some();
+        if let Some((asked, slice)) = self.mqtt.sessions.resending.tails.get_mut(&id).zip(slice) {
             asked.tail.add(*slice);
         }
+        self.release_resenders(id, is_readable, io);
+    }
+
+    /// Lets the connections go on for which a tail is long enough. If it cannot be read, their messages count as new.
+    fn release_resenders(&mut self, id: PartId, is_readable: bool, io: &mut Io<'_>) {
+        let Resending { tails, renewed } = &mut self.mqtt.sessions.resending;
+        let Some(asked) = tails.get_mut(&id) else { return };
+        let part = streams::parts(self.engine).get(id).filter(|_| is_readable);
+        asked.inheriting = None;
         let (mut released, mut next) = (Vec::new(), None);
         while let Some((_, resent)) = asked.waiting.front() {
             match part.map(|part| asked.tail.has(part, resent)) {
@@ -179,8 +242,16 @@ impl MqttService<'_> {
         }
     }
 
-    /// Drops what no message needs any more.
-    pub(in crate::services::mqtt) fn tick_resending(&mut self, io: &Io<'_>) {
+    /// Asks silent ancestors again or gives them up, and drops what no message needs any more.
+    pub(in crate::services::mqtt) fn tick_resending(&mut self, io: &mut Io<'_>) {
+        let tails = self.mqtt.sessions.resending.tails.iter();
+        for (id, (first, last)) in Vec::from_iter(tails.filter_map(|(id, asked)| Some((*id, asked.inheriting?)))) {
+            if io.elapsed > first + self.engine.config().limits.forward_timeout {
+                self.release_resenders(id, false, io);
+            } else if io.elapsed >= last + ASK_AGAIN {
+                self.read_tail(id, Lack::Inherited, io);
+            }
+        }
         let Resending { tails, renewed } = &mut self.mqtt.sessions.resending;
         tails.retain(|_, asked| !asked.waiting.is_empty() || io.elapsed < asked.used + UNUSED_MAX);
         while renewed.first().is_some_and(|first| !is_resending(*first, io)) {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::Accounts;
+use crate::engine::streams::Inheritance;
 use crate::engine::{Effect, Io, Transaction};
 use crate::link::mqtt::fleet::FleetEffect;
 use crate::link::mqtt::{DeviceState, Message, Options, SECOND};
@@ -23,7 +24,7 @@ pub struct PeerMessage {
     /// The number that a query shares with its reply; 0 if no reply is wanted.
     #[prost(uint64, tag = "1")]
     pub(crate) call: u64,
-    #[prost(oneof = "PeerBody", tags = "2, 3, 4, 5, 6, 7, 8, 9, 100")]
+    #[prost(oneof = "PeerBody", tags = "2, 3, 4, 5, 6, 7, 8, 9, 100, 380, 381")]
     pub(crate) body: Option<PeerBody>,
 }
 
@@ -54,6 +55,11 @@ pub(crate) enum PeerBody {
     /// A member with QoS 0 may not read a message of its group. Not below feature level 12.
     #[prost(message, tag = "100")]
     HandOn(HandOn),
+    /// Asks for what moved clients have published into a stream before a split.
+    #[prost(message, boxed, tag = "380")]
+    ReadTail(Box<Inheritance>),
+    #[prost(message, boxed, tag = "381")]
+    Tail(Box<Inheritance>),
 }
 
 impl PeerBody {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::ledger::{Entry, Holder, Ledger, Place};
 use super::row::{self, Counts, PositionRow};
 use super::seats::Seats;
+use super::succession::Succession;
 use crate::engine::streams::{Mark, Part, PartId, Stored};
 use crate::link::streams::{Consumer, ConsumerFigures, Handed, Record, Rejected};
 use heronry_mqtt::topic;
@@ -36,6 +37,9 @@ pub(super) struct Cursor {
     pub(super) given_up: Vec<Rejected>,
     pub(super) counts: Counts,
     pub(super) seats: Seats,
+    /// It gives nothing out before that is over.
+    pub(super) succession: Succession,
+    has_ancestors: bool,
     /// It gives nothing out before this time, so that members can claim what they have of a former leader.
     pub(super) paused_until: Option<Duration>,
     /// It gives nothing out before its row is committed, which lets the shard do other work.
@@ -101,6 +105,11 @@ impl Cursor {
             given_up: Vec::new(),
             counts: row.counts,
             seats: Seats::default(),
+            succession: match row.has_succeeded {
+                true => Succession::default(),
+                false => Succession::of(part),
+            },
+            has_ancestors: !part.ancestors.is_empty(),
             paused_until,
             is_yielding: false,
             is_dirty: false,
@@ -118,11 +127,12 @@ impl Cursor {
             publishers: open.map(|(_, entry)| entry.publisher).collect(),
             done: row::to_steps(done.map(|(at, _)| *at)),
             counts: self.counts,
+            has_succeeded: self.has_ancestors && self.succession.is_over(),
         }
     }
 
     /// The time up to which it skips records from the start.
-    fn start(&self) -> u64 {
+    pub(super) fn start(&self) -> u64 {
         let start = &self.consumer.start;
         if start.is_end {
             0
@@ -182,6 +192,9 @@ impl Cursor {
             return Ok(false);
         }
         self.catch_up(part, rows)?;
+        if !self.succession.is_over() {
+            return Ok(false);
+        }
         let (mut budget, mut after) = (Budget(STEP.0, STEP.1), 0);
         while self.seats.has_credit()
             && let Some((at, entry)) = self.ledger.next_due(after)

@@ -3,6 +3,7 @@
 //! A `cursor` reads a part and deals its records to the members in their `seats`, and its `ledger` has those that are
 //! not done. `settling` takes them back or makes `dead_letters` of them. The `row` of a cursor is written once a tick,
 //! unless an answer or a dead letter depends on it. `requests` are those of sinks, operators and retention.
+//! `succession` holds a part back that a split has added.
 
 mod cursor;
 mod dead_letters;
@@ -11,6 +12,7 @@ mod requests;
 mod row;
 mod seats;
 mod settling;
+mod succession;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -116,15 +118,15 @@ impl StreamsService<'_> {
             let paused_until = consumers
                 .grace_ends
                 .filter(|until| *until > io.elapsed && !consumer.is_sink);
+            // A restore or a split has added this part, and its end has moved since the consumer was made.
+            if row.consumer != consumer.id && std::mem::take(&mut consumer.start.is_end) {
+                consumer.start.position = Position::before(consumer.id);
+            }
             let cursor = match row.consumer == consumer.id {
                 true => Cursor::of_row(part, consumer, &row, paused_until),
-                false => {
-                    // A restore has added this part, and its end has moved since the consumer was made.
-                    if std::mem::take(&mut consumer.start.is_end) {
-                        consumer.start.position = Position::before(consumer.id);
-                    }
-                    Cursor::new(part, consumer)
-                }
+                false if part.ancestors.is_empty() => Cursor::new(part, consumer),
+                // A former leader may have given out records before it wrote a first row.
+                false => Cursor::of_row(part, consumer, &PositionRow::default(), paused_until),
             };
             consumers.cursors.insert(id, cursor);
             consumers.busy.insert(id);
@@ -223,8 +225,13 @@ impl StreamsService<'_> {
             cursor.paused_until = Some(io.elapsed + GRACE);
         }
         cursor.is_yielding |= dealt.unwrap_or_default();
-        let saved = cursor.saved;
-        for (holder, offer) in cursor.seats.take_offers(cursor.is_yielding) {
+        let (saved, is_searching) = (cursor.saved, cursor.is_yielding || cursor.is_about_to_begin(part));
+        if cursor.is_held_back(part) {
+            let first_at = part.first_at;
+            cursor.ask_ancestors(self.engine, first_at, io.elapsed);
+            consumers.busy.insert(id);
+        }
+        for (holder, offer) in cursor.seats.take_offers(is_searching) {
             let offer = MemberBody::Offer(Offer { saved, ..offer });
             self.engine.defer(to_member(holder, id, offer));
         }
@@ -262,6 +269,19 @@ impl StreamsService<'_> {
             cursor.dismiss(&gone, Place::Resting(io.elapsed + GRACE));
             consumers.busy.extend(cursor.ledger.has_deadlines().then_some(*id));
         }
+    }
+
+    /// Writes the rows that are out of date, so that a split repeats no acknowledged record. Returns how many are left.
+    pub(super) fn save_cursors(&mut self, io: &mut Io<'_>) -> u64 {
+        let Consumers { busy, cursors, .. } = &self.streams.consumers;
+        let is_dirty = |id: &CursorId| cursors.get(id).is_some_and(|cursor| cursor.is_dirty);
+        let dirty = Vec::from_iter(busy.iter().copied().filter(is_dirty));
+        for id in dirty.iter().take(TICK_MAX) {
+            let mut transaction = Transaction::of_shard();
+            self.save(&mut transaction, *id);
+            self.engine.finish(transaction, io);
+        }
+        dirty.len().saturating_sub(TICK_MAX) as u64
     }
 
     pub(super) fn tick_consumers(&mut self, io: &mut Io<'_>) {

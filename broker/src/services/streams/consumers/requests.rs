@@ -56,7 +56,7 @@ impl StreamsService<'_> {
     }
 
     /// A cursor that has caught up with retention, and its part.
-    fn current(&mut self, id: CursorId, io: &Io<'_>) -> Result<Option<(&mut Cursor, Part)>, RowsError> {
+    pub(super) fn current(&mut self, id: CursorId, io: &Io<'_>) -> Result<Option<(&mut Cursor, Part)>, RowsError> {
         let part = self.cursor(id, io)?.map(|cursor| cursor.part);
         let part = part.and_then(|part| streams::parts(self.engine).get(part).cloned());
         let consumers = &mut self.streams.consumers;

@@ -29,6 +29,9 @@ pub(super) struct PositionRow {
     pub(super) done: Vec<u64>,
     #[prost(message, required, tag = "7")]
     pub(super) counts: Counts,
+    /// A split has added the part, and the consumer waits for no ancestor any more.
+    #[prost(bool, tag = "380")]
+    pub(super) has_succeeded: bool,
 }
 
 /// The records that a consumer has left behind without an acknowledgement, as in

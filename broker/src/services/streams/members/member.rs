@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::Owner;
+use crate::link::ShardId;
 use crate::link::streams::{ConsumerName, Credit, Handed, Offer, Outcome, Pull, RecordId, Settlement};
 
 /// Bytes of the records that a member holds, one record more or less. Full: it gets no more.
@@ -73,8 +74,9 @@ struct Held {
 }
 
 /// A part, as a member sees it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Source {
+    shard: ShardId,
     stage: Stage,
     untold: Vec<Settlement>,
     /// Acknowledged records that the part may not have written yet.
@@ -122,14 +124,22 @@ impl Member {
         self.account.split_once('@').map_or("", |(_, domain)| domain)
     }
 
-    pub(super) fn parts(&self) -> std::ops::Range<u32> {
-        0..self.parts.len() as u32
+    /// The parts that a shard has.
+    pub(super) fn parts_in(&self, shard: ShardId) -> Vec<u32> {
+        let parts = (0..).zip(&self.parts).filter(|(_, source)| source.shard == shard);
+        parts.map(|(part, _)| part).collect()
     }
 
-    /// Begins with a consumer that is new or has been moved. Returns the records that it held.
-    pub(super) fn begin(&mut self, consumer: u64, parts: u32) -> Vec<RecordId> {
+    /// Begins with a consumer that is new or has been moved, and the shards of the parts. Returns the records that it held.
+    pub(super) fn begin(&mut self, consumer: u64, shards: impl Iterator<Item = ShardId>) -> Vec<RecordId> {
         (self.consumer, self.held_bytes) = (consumer, 0);
-        self.parts = (0..parts).map(|_| Source::default()).collect();
+        let source = |shard| Source {
+            shard,
+            stage: Stage::default(),
+            untold: Vec::new(),
+            unsaved: VecDeque::new(),
+        };
+        self.parts = shards.map(source).collect();
         if let Some(fetch) = &mut self.fetch {
             self.room.records += std::mem::take(&mut fetch.records).len() as u32;
         }
@@ -284,7 +294,7 @@ impl Member {
     }
 
     /// What the parts are to be told now. Those that are not led get no credit.
-    pub(super) fn pulls(&mut self, is_led: impl Fn(u32) -> bool, now: Duration) -> Vec<(u32, Pull)> {
+    pub(super) fn pulls(&mut self, is_led: impl Fn(ShardId) -> bool, now: Duration) -> Vec<((u32, ShardId), Pull)> {
         let (mut free, mut ready, mut pulls) = (self.free(), 0, Vec::new());
         free.bytes = free.bytes.min(ASKED_BYTES_MAX);
         for source in &mut self.parts {
@@ -300,7 +310,7 @@ impl Member {
         for index in (self.next..self.parts.len()).chain(0..self.next.min(self.parts.len())) {
             let (source, mut pull) = (&mut self.parts[index], Pull::default());
             match source.stage {
-                Stage::Ready if !free.is_used_up() && is_led(index as u32) => {
+                Stage::Ready if !free.is_used_up() && is_led(source.shard) => {
                     let credit = Credit {
                         records: share.min(free.records),
                         bytes: CREDIT_MAX.bytes.min(free.bytes),
@@ -315,18 +325,21 @@ impl Member {
                 _ => {}
             }
             pull.settled = std::mem::take(&mut source.untold);
-            pulls.push((index as u32, pull));
+            pulls.push(((index as u32, source.shard), pull));
         }
         pulls
     }
 
     /// What each part is told when it leaves.
-    pub(super) fn farewells(self) -> impl Iterator<Item = (u32, Pull)> {
-        (0..).zip(self.parts.into_iter().map(|source| Pull {
-            settled: source.untold,
-            credit: None,
-            leaves: true,
-        }))
+    pub(super) fn farewells(self) -> impl Iterator<Item = ((u32, ShardId), Pull)> {
+        (0..).zip(self.parts).map(|(part, source)| {
+            let pull = Pull {
+                settled: source.untold,
+                credit: None,
+                leaves: true,
+            };
+            ((part, source.shard), pull)
+        })
     }
 
     /// Whether a part is about to answer.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::rights::{admit, no_consumer};
 use super::{MemberId, News};
-use crate::engine::Io;
+use crate::engine::{Io, streams};
 use crate::link::streams::{ConsumerName, MemberBody, Outcome, RecordId, Refusal, Settlement};
 use crate::link::{SessionId, ShardId};
 use crate::policy::Subject;
@@ -17,7 +17,7 @@ use crate::streams::{StreamsService, Task};
 pub(super) struct Settling {
     session: SessionId,
     consumer: u64,
-    open: BTreeMap<u32, Settlement>,
+    open: BTreeMap<u32, (ShardId, Settlement)>,
     since: Duration,
 }
 
@@ -46,14 +46,21 @@ impl StreamsService<'_> {
         io: &mut Io<'_>,
     ) -> Result<u64, Refusal> {
         let known = admit(self.engine, subject, settle.consumer, io)?;
-        let (consumer, parts) = known.ok_or_else(|| no_consumer(settle.consumer))?;
+        let stream = streams::catalogs(self.engine).stream(subject.domain(), &settle.consumer.stream);
+        let ((consumer, parts), stream) = known.zip(stream).ok_or_else(|| no_consumer(settle.consumer))?;
         let mut member = settle.member.and_then(|id| self.streams.members.all.get_mut(&id));
         let mut open = BTreeMap::new();
         for record in settle.records.iter().filter(|record| record.part < parts) {
-            let of_part = open.entry(record.part).or_insert_with(|| Settlement {
-                outcome: settle.outcome.into(),
-                records: Vec::new(),
-                reason: settle.reason.to_owned(),
+            let (_, of_part) = open.entry(record.part).or_insert_with(|| {
+                let settlement = Settlement {
+                    outcome: settle.outcome.into(),
+                    records: Vec::new(),
+                    reason: settle.reason.to_owned(),
+                };
+                (
+                    stream.shard_of(record.part, self.engine.config().map.founded()),
+                    settlement,
+                )
             });
             of_part.records.push(record.at);
             if let Some(member) = member.as_mut().filter(|_| settle.outcome != Outcome::Progress) {
@@ -64,8 +71,13 @@ impl StreamsService<'_> {
             self.touch(member);
         }
         let ticket = self.engine.stamp(io).0;
-        for (part, settlement) in &open {
-            self.tell_part(ticket, consumer, *part, MemberBody::Settle(settlement.clone()));
+        for (part, (shard, settlement)) in &open {
+            self.tell_part(
+                ticket,
+                consumer,
+                (*part, *shard),
+                MemberBody::Settle(settlement.clone()),
+            );
         }
         if open.is_empty() {
             self.engine.defer(Task::Settled(ticket));
@@ -100,11 +112,11 @@ impl StreamsService<'_> {
     pub(super) fn repeat_settlements(&mut self, shard: ShardId) {
         let mut repeated = Vec::new();
         for (ticket, settling) in &self.streams.members.settling {
-            let open = settling.open.iter().filter(|(part, _)| self.shard_of(**part) == shard);
-            repeated.extend(open.map(|(part, open)| (*ticket, settling.consumer, *part, open.clone())));
+            let open = settling.open.iter().filter(|(_, (its, _))| *its == shard);
+            repeated.extend(open.map(|(part, (_, open))| (*ticket, settling.consumer, *part, open.clone())));
         }
         for (ticket, consumer, part, settlement) in repeated {
-            self.tell_part(ticket, consumer, part, MemberBody::Settle(settlement));
+            self.tell_part(ticket, consumer, (part, shard), MemberBody::Settle(settlement));
         }
     }
 

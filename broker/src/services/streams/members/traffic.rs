@@ -7,7 +7,7 @@ use super::rights::{admit, may_read, no_consumer};
 use super::{MemberId, News, Owner, Parting};
 use crate::engine::{Effect, Event, Io, Output, streams};
 use crate::link::streams::{
-    Consumer, Handed, MemberBody, MemberMessage, Offer, Outcome, RecordId, Refusal, RefusalKind, shard_of_part,
+    Consumer, Handed, MemberBody, MemberMessage, Offer, Outcome, RecordId, Refusal, RefusalKind,
 };
 use crate::link::{SessionId, ShardId};
 use crate::policy::{FIRST_SHARD, Subject};
@@ -15,13 +15,8 @@ use crate::streams::checks::no_stream;
 use crate::streams::{StreamsService, Task};
 
 impl StreamsService<'_> {
-    pub(super) fn shard_of(&self, part: u32) -> ShardId {
-        shard_of_part(part, self.engine.config().map.shards())
-    }
-
     /// Sends a message to a part, unless its shard has no leader.
-    pub(super) fn tell_part(&mut self, member: u64, consumer: u64, part: u32, body: MemberBody) {
-        let to = self.shard_of(part);
+    pub(super) fn tell_part(&mut self, member: u64, consumer: u64, (part, to): (u32, ShardId), body: MemberBody) {
         if to == self.engine.id() || self.engine.peers().is_led(to) {
             let message = MemberMessage::new(member, consumer, part, body);
             self.engine.defer(Effect::Peer(to, message.into()));
@@ -49,7 +44,7 @@ impl StreamsService<'_> {
             ..Consumer::default()
         };
         // The first part is in the first shard.
-        self.tell_part(id, 0, FIRST_SHARD.0.into(), MemberBody::Make(Box::new(consumer)));
+        self.tell_part(id, 0, (0, FIRST_SHARD), MemberBody::Make(Box::new(consumer)));
     }
 
     /// Brings a member in line with the catalog. Returns the records that it had of a consumer which was moved.
@@ -69,9 +64,13 @@ impl StreamsService<'_> {
         };
         super::rights::is_for(consumer, &member.account)?;
         member.ack_timeout = consumer.time_out();
+        let (stream, founded) = (&definition.stream, self.engine.config().map.founded());
         Ok(match consumer.id == member.consumer {
             true => Vec::new(),
-            false => member.begin(consumer.id, definition.stream.parts),
+            false => member.begin(
+                consumer.id,
+                (0..stream.parts).map(|part| stream.shard_of(part, founded)),
+            ),
         })
     }
 
@@ -91,11 +90,11 @@ impl StreamsService<'_> {
 
     /// Tells the parts what a member has settled and has room for, and its owner what that waits for.
     pub(in crate::services::streams) fn pump(&mut self, id: MemberId, io: &mut Io<'_>) {
-        let (here, shards, peers) = (self.engine.id(), self.engine.config().map.shards(), self.engine.peers());
+        let (here, peers) = (self.engine.id(), self.engine.peers());
         let Some(member) = self.streams.members.all.get_mut(&id) else {
             return;
         };
-        let is_led = |part| shard_of_part(part, shards) == here || peers.is_led(shard_of_part(part, shards));
+        let is_led = |shard| shard == here || peers.is_led(shard);
         let (consumer, pulls) = (member.consumer, member.pulls(is_led, io.elapsed));
         let joined = member.joining.take_if(|_| consumer != 0).map(|_| member.owner.clone());
         // The edge of an MQTT client has a time-out of its own, and a stored subscription needs none.
@@ -276,9 +275,8 @@ impl StreamsService<'_> {
 
     /// A shard has a new leader, which knows no member and no request.
     pub(in crate::services::streams) fn members_repeat(&mut self, shard: ShardId) {
-        let shards = self.engine.config().map.shards();
         for member in self.streams.members.all.values_mut() {
-            for part in member.parts().filter(|part| shard_of_part(*part, shards) == shard) {
+            for part in member.parts_in(shard) {
                 member.repeat(part);
             }
         }

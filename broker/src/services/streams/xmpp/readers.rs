@@ -10,9 +10,7 @@ use super::records::{self, Batch, Fit};
 use super::rows::{self, READER, ReaderRow, Waiting};
 use super::{Asking, Sender, XmppService, error_of, part_is_silent};
 use crate::engine::{Effect, Io, Transaction, streams};
-use crate::link::streams::{
-    self as link, PartPage, PartRead, PeerBody, Position, Record, RecordId, StopRead, shard_of_part,
-};
+use crate::link::streams::{self as link, PartPage, PartRead, PeerBody, Position, Record, RecordId, StopRead};
 use crate::link::{SessionId, ShardId};
 use crate::streams::checks::{self, no_stream};
 use crate::streams::members::rights;
@@ -38,6 +36,8 @@ pub(super) struct Reader {
     row: ReaderRow,
     /// The id of its stream.
     stream: u64,
+    /// The shard of each part.
+    shards: Vec<ShardId>,
     /// It has a row, and its frame is done.
     is_saved: bool,
     /// The parts wait for a record in this round.
@@ -63,7 +63,7 @@ impl XmppService<'_> {
         }
         self.check_room(sender.id)?;
         checks::filters(&mut read.filters, &self.engine.config().limits.streams).map_err(error_of)?;
-        let (_, parts) = self.stream_for(sender, &read.stream, io)?;
+        let parts = self.stream_for(sender, &read.stream, io)?.1.len() as u32;
         let mut position = match read.from {
             Start::Beginning => Position::default(),
             Start::End => Position {
@@ -99,6 +99,7 @@ impl XmppService<'_> {
             session: sender.id,
             row,
             stream: 0,
+            shards: Vec::new(),
             is_saved,
             waits: false,
             open: BTreeSet::new(),
@@ -111,27 +112,30 @@ impl XmppService<'_> {
         self.begin_round(sender, id, false, io);
     }
 
-    /// A stream's id and its number of parts, if the session may read it now.
-    fn stream_for(&self, sender: &Sender, stream: &str, io: &mut Io<'_>) -> Result<(u64, u32), StanzaError> {
+    /// A stream's id and the shards of its parts, if the session may read it now.
+    fn stream_for(&self, sender: &Sender, stream: &str, io: &mut Io<'_>) -> Result<(u64, Vec<ShardId>), StanzaError> {
         let found = streams::catalogs(self.engine).stream(sender.full.domain(), stream);
         let found = found.ok_or_else(|| error_of(no_stream(stream)))?;
         rights::admit_reader(self.engine, &sender.subject(), stream, io).map_err(error_of)?;
-        Ok((found.id, found.parts))
+        let shard_of = |part| found.shard_of(part, self.engine.config().map.founded());
+        Ok((found.id, (0..found.parts).map(shard_of).collect()))
     }
 
     fn begin_round(&mut self, sender: &Sender, id: u64, waits: bool, io: &mut Io<'_>) {
         let Some(reader) = self.streams.xmpp.readers.get(&id) else {
             return;
         };
-        let (stream, parts) = match self.stream_for(sender, &reader.row.stream, io) {
+        let (stream, shards) = match self.stream_for(sender, &reader.row.stream, io) {
             Ok(found) => found,
             Err(error) => return self.end_read(sender, id, |waiting| waiting.error(&error), io),
         };
         let patience = self.engine.config().limits.forward_timeout.as_micros() as u64;
         let until = reader.row.waiting.until.max(io.now.0);
         self.set_timer(id, until + patience);
+        let parts = shards.len() as u32;
         if let Some(reader) = self.streams.xmpp.readers.get_mut(&id) {
             (reader.stream, reader.waits, reader.open) = (stream, waits, (0..parts).collect());
+            reader.shards = shards;
         }
         for part in 0..parts {
             self.ask_part(id, part, io);
@@ -161,20 +165,24 @@ impl XmppService<'_> {
             read,
             bytes: records::batch_bytes(self.engine),
         };
-        self.tell_part(part, PeerBody::Read(Box::new(request)));
+        self.tell_part(id, part, PeerBody::Read(Box::new(request)));
     }
 
-    fn tell_part(&mut self, part: u32, body: PeerBody) {
-        let shard = shard_of_part(part, self.engine.config().map.shards());
-        self.engine.defer(Effect::Peer(shard, body.into()));
+    fn tell_part(&mut self, id: u64, part: u32, body: PeerBody) {
+        let reader = self.streams.xmpp.readers.get(&id);
+        if let Some(shard) = reader.and_then(|reader| reader.shards.get(part as usize)) {
+            self.engine.defer(Effect::Peer(*shard, body.into()));
+        }
     }
 
     /// Asks a shard's new leader what the former one has not answered.
     pub(in crate::services::streams) fn peer_leads(&mut self, peer: ShardId, io: &Io<'_>) {
-        let shards = self.engine.config().map.shards();
         let readers = self.streams.xmpp.readers.iter();
-        let open = readers.flat_map(|(id, reader)| reader.open.iter().map(|part| (*id, *part)));
-        for (id, part) in Vec::from_iter(open.filter(|(_, part)| shard_of_part(*part, shards) == peer)) {
+        let open = readers.flat_map(|(id, reader)| {
+            let is_its = move |part: &&u32| reader.shards.get(**part as usize) == Some(&peer);
+            reader.open.iter().filter(is_its).map(move |part| (*id, *part))
+        });
+        for (id, part) in Vec::from_iter(open) {
             self.ask_part(id, part, io);
         }
     }
@@ -318,6 +326,7 @@ impl XmppService<'_> {
         let (open, waits, stream) = (std::mem::take(&mut reader.open), reader.waits, reader.stream);
         for part in open.into_iter().filter(|_| waits) {
             self.tell_part(
+                id,
                 part,
                 PeerBody::StopRead(StopRead {
                     reader: id,
@@ -384,6 +393,7 @@ mod tests {
                     records,
                     through,
                     has_more,
+                    parts: 0,
                 },
             )
         });
