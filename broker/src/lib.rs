@@ -45,6 +45,7 @@
 pub mod actors;
 pub mod admin_access;
 pub mod browse;
+mod census;
 mod config;
 pub mod devices;
 pub mod domains;

@@ -47,9 +47,14 @@ impl Client {
 
     /// The shard that delivers to it: that of its account, or of its domain if that is foreign.
     pub(crate) fn shard(&self, config: &Config) -> ShardId {
+        config.map.shard_of(self.slot(config))
+    }
+
+    /// The slot by which it has that shard.
+    pub(crate) fn slot(&self, config: &Config) -> u16 {
         let user = self.user();
         let domain = user.split_once('@').map_or(user, |(_, domain)| domain);
-        config.shard_of(if config.serves(domain) { user } else { domain })
+        heronry_xmpp::jid::slot(if config.serves(domain) { user } else { domain })
     }
 }
 

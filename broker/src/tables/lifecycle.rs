@@ -137,7 +137,7 @@ impl Table {
             Self::MqttMember => OnRestore::MadeAnew,
             Self::MqttRoute => OnRestore::MadeAnew,
             Self::MqttRetained => OnRestore::Afterwards(Afterwards::WithNode),
-            Self::MqttProgress | Self::MqttWill => OnRestore::BeginsAnew,
+            Self::MqttProgress | Self::MqttSplit | Self::MqttWill => OnRestore::BeginsAnew,
             Self::MqttSequenced => OnRestore::LeftOut(LeftOut::Sessions),
             Self::MqttPayload => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubSpare | Self::PubsubCreated => OnRestore::MadeAnew,
@@ -242,7 +242,7 @@ impl Table {
             Self::MqttFleet | Self::MqttMember => OnRemoval::Forgotten,
             Self::MqttRoute | Self::MqttRetained => OnRemoval::Forgotten,
             Self::MqttSequenced | Self::MqttPayload => OnRemoval::Forgotten,
-            Self::MqttProgress | Self::MqttWill => OnRemoval::Stay,
+            Self::MqttProgress | Self::MqttSplit | Self::MqttWill => OnRemoval::Stay,
             Self::PubsubSpare | Self::PubsubReview => OnRemoval::Stay,
             // Each of its nodes gives its place back.
             Self::PubsubCreated => OnRemoval::Forgotten,

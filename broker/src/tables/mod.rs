@@ -343,6 +343,9 @@ pub enum Table {
     StreamRequest = 244,
     /// The number of shards, and how far a split is. Written by the shard.
     Split = 245,
+    /// (kind, number): when the shard's ancestors were cut, and which shards have announced their routes since the last
+    /// cut. Written by the shard.
+    MqttSplit = 246,
     /// (index term, key): an index entry for a row of the things service. Written with that row.
     ThingIndex = 195,
 }

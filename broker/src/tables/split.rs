@@ -8,6 +8,7 @@ use heronry_xmpp::jid;
 
 use super::place::queued_stanza;
 use super::{OwnSlot, Table};
+use crate::engine::Config;
 use crate::engine::account::push::account_of_pending;
 use crate::split::Heirs;
 
@@ -34,7 +35,7 @@ impl Table {
 ///
 /// Without the `value` the answer has to cover the heirs of every value, so it is [`Heirs::All`] where the value
 /// decides. It may depend on nothing but these arguments.
-pub(crate) fn heirs(table: Table, rest: &[u8], value: Option<&Value>) -> Heirs {
+pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&Value>) -> Heirs {
     let known = |slot: Option<u16>| slot.map_or(Heirs::All, Heirs::OfSlot);
     match table {
         // Notes of the parts of requests, which each successor may be asked to repeat.
@@ -64,8 +65,8 @@ pub(crate) fn heirs(table: Table, rest: &[u8], value: Option<&Value>) -> Heirs {
         | Table::MqttProgress
         | Table::MqttRetained
         | Table::MqttRoute
+        | Table::MqttSplit
         | Table::MqttWill
-        | Table::PubsubCreated
         | Table::PubsubDeadline
         | Table::PubsubDigest
         | Table::PubsubDirectedPresence
@@ -80,14 +81,14 @@ pub(crate) fn heirs(table: Table, rest: &[u8], value: Option<&Value>) -> Heirs {
         | Table::PubsubRooted
         | Table::PubsubSpare
         | Table::PubsubSubscriber
-        | Table::PubsubTerm => crate::pubsub::split::heirs(table, rest, value),
+        | Table::PubsubTerm => crate::pubsub::split::heirs(config, table, rest, value),
 
         Table::RoomDirectory
         | Table::RoomIncoming
         | Table::RoomListener
         | Table::RoomOfUser
         | Table::RoomOutgoing
-        | Table::RoomProgress => crate::muc::split::heirs(table, rest, value),
+        | Table::RoomProgress => crate::muc::split::heirs(config, table, rest),
 
         Table::Connection | Table::StreamCatalog | Table::StreamRequest => {
             crate::engine::streams::split::heirs(table, rest)
@@ -135,6 +136,7 @@ pub(crate) fn heirs(table: Table, rest: &[u8], value: Option<&Value>) -> Heirs {
         | Table::PubsubAffiliation
         | Table::PubsubAggregate
         | Table::PubsubChild
+        | Table::PubsubCreated
         | Table::PubsubGrant
         | Table::PubsubHeard
         | Table::PubsubItem

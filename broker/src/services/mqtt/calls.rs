@@ -69,6 +69,11 @@ impl Calls {
         !self.held.is_empty()
     }
 
+    /// How many are sent and not answered.
+    pub(super) fn under_way(&self) -> usize {
+        self.open.values().filter(|pending| !pending.is_held).count()
+    }
+
     /// No call so far has a higher number.
     pub(super) fn last(&self) -> u64 {
         self.last.unwrap_or_default()

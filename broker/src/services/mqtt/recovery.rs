@@ -21,6 +21,7 @@ impl MqttService<'_> {
     /// Reads the routes, and the sessions in these slots, at the start of a term.
     pub(crate) fn load_mqtt(&mut self, slots: &[u16], io: &Io<'_>) -> Result<(), RowsError> {
         self.topics().load_routes(io)?;
+        self.load_splits(io)?;
         self.load_fleets(io.rows)?;
         self.load_wills(io)?;
         slots.iter().try_for_each(|slot| self.load_sessions(*slot, io))

@@ -13,8 +13,10 @@ use crate::link::{Conn, Durable, EdgeId, ShardId};
 use crate::pubsub::topic::peer::EffectBody;
 use crate::pubsub::{Pubsub, PubsubService};
 use crate::services::ServiceTask;
+use crate::shard_map::ShardMap;
 use crate::streams::{Streams, StreamsService};
 use crate::tables::Table;
+use heronry_rows::RowsError;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -73,6 +75,17 @@ impl Service for MqttService<'_> {
         self.sweep_payloads(io);
         self.tick_counters(io);
         self.tick_queues(io);
+        self.announce_routes(io);
+    }
+
+    fn drain(&mut self, io: &mut Io<'_>) -> u64 {
+        self.tick_flushes(io);
+        self.unfinished() as u64
+    }
+
+    fn cut(&mut self, transaction: &mut Transaction, map: &ShardMap, io: &mut Io<'_>) -> Result<(), RowsError> {
+        super::session::note_cut(self.engine, transaction, map, io);
+        Ok(())
     }
 
     fn perform(&mut self, task: Task, io: &mut Io<'_>) {
@@ -120,6 +133,7 @@ impl Service for MqttService<'_> {
             EffectBody::Fleet(effect) => self.fleet_news_arrives(transaction, effect, io),
             EffectBody::State(state) => self.topics().state_arrives(transaction, state, io),
             EffectBody::Route(route) => self.topics().set_route(transaction, route),
+            EffectBody::Announced(()) => self.topics().routes_announced(transaction, source.0),
             EffectBody::Publish(publish) => self.topics().topic_takes_durably(transaction, source.0, publish, io),
             EffectBody::Returned(returned) => self.will_returns(transaction, returned, io),
             EffectBody::HandOn(given) => self.topics().hand_on(transaction, given, io),

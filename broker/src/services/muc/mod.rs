@@ -29,6 +29,7 @@ mod routing;
 mod rows;
 mod settings;
 pub(crate) mod shard;
+pub(crate) mod split;
 mod sweep;
 
 pub use crate::link::rooms as dispatch;

@@ -4,6 +4,7 @@
 use super::Result;
 use super::room::Room;
 use super::rows::{Occupant, folded};
+use crate::census;
 use crate::link::rooms::{Action, Client, Seat};
 use crate::tables::Table;
 use heronry_rows::Key;
@@ -110,12 +111,34 @@ impl Room<'_> {
         let state = &mut self.state;
         state.occupants = state.occupants.saturating_add_signed(by);
         state.shown = state.shown.saturating_add_signed(by * i32::from(occupant.shown));
+        let map = &self.broker.map;
+        if state.clients_by_shard.is_empty() {
+            state.census = census::of(map);
+        }
         for client in &occupant.clients {
             let shard = client.shard(self.broker);
-            let clients = state.clients_by_shard.entry(shard.0.into()).or_default();
+            let shard = census::note(state.census.as_deref_mut(), map, client.jid.as_bytes(), shard, by);
+            let clients = state.clients_by_shard.entry(shard).or_default();
             *clients = clients.saturating_add_signed(by);
         }
         state.clients_by_shard.retain(|_, clients| *clients > 0);
+        if state.clients_by_shard.is_empty() {
+            state.census = None;
+        }
+    }
+
+    /// Counts a slice of the clients by shard again, if the shards have been split since they were counted.
+    pub(super) fn recount_clients(&mut self) -> Result {
+        let broker = self.broker;
+        if self.state.clients_by_shard.is_empty() || !census::is_outdated(self.state.census.as_deref(), &broker.map) {
+            return Ok(());
+        }
+        let prefix = self.client_key("");
+        let shard_of = |client: &[u8], _: String| Some(Client::routed(std::str::from_utf8(client).ok()?).shard(broker));
+        if let Some(counts) = census::recount(&mut self.state.census, &broker.map, &self.rows, &prefix, shard_of)? {
+            self.state.clients_by_shard = counts;
+        }
+        Ok(())
     }
 
     pub(super) fn occupant_key(&self, group: Group, nick: &str) -> Key {

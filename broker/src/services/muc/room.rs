@@ -6,6 +6,7 @@ use prost::Message;
 
 use super::rows::{RoomRow, StateRow, directory_key};
 use super::{Limits, Result};
+use crate::census;
 use crate::engine::{Config, Event};
 use crate::link::ShardId;
 use crate::link::rooms::{Action, Audience, Broadcast, Client, Dispatch, Step};
@@ -135,8 +136,8 @@ impl<'a> Room<'a> {
         };
         let shards = &mut self.outcome.shards;
         if step.is_for_listeners() {
-            // The keys were made of `ShardId`s.
-            shards.extend(self.state.clients_by_shard.keys().map(|shard| ShardId(*shard as u16)));
+            let (census, counted) = (self.state.census.as_deref(), self.state.clients_by_shard.keys());
+            shards.extend(counted.flat_map(|shard| census::shards(census, &self.broker.map, *shard)));
         } else {
             shards.extend(clients.iter().map(|client| client.shard(self.broker)));
         }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::config::RoomConfig;
 use super::hats::Hat;
+use crate::census::Census;
 use crate::link::rooms::Client;
 use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::Key;
@@ -58,7 +59,7 @@ pub(super) struct StateRow {
     /// Occupants whose presence is broadcast.
     #[prost(uint32, tag = "2")]
     pub(super) shown: u32,
-    /// The number of clients in each shard that has any.
+    /// The number of clients in each shard that has any, by the map of the `census`.
     #[prost(btree_map = "uint32, uint32", tag = "3")]
     pub(super) clients_by_shard: BTreeMap<u32, u32>,
     /// Messages by hour of the Unix epoch, for the last day (XEP-0502).
@@ -67,6 +68,9 @@ pub(super) struct StateRow {
     /// While a [sweep](super::sweep) is under way: the last client that it has passed.
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub(super) sweep: Option<Bytes>,
+    /// `None` without clients, and in a cluster that has not been split.
+    #[prost(message, optional, boxed, tag = "370")]
+    pub(super) census: Option<Box<Census>>,
 }
 
 /// [`Table::RoomAffiliation`]: what a room remembers of a user or a domain.

@@ -9,6 +9,7 @@ use super::rows::{Affiliation, AffiliationRow, NodeRow, StateRow, affiliation_ke
 use crate::engine::account::anonymous::is_temporary;
 use crate::pubsub::collection_nodes::Kinship;
 use crate::pubsub::pep::{self, vcard4};
+use crate::pubsub::topic::usage::counts;
 use crate::pubsub::{attachments, social_feed};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
@@ -139,9 +140,7 @@ impl Evaluation<'_> {
             let text = format!("this service has too many nodes (limits.pubsub.{key})");
             return Err(StanzaError::resource_constraint().with_text(text));
         }
-        let mut count: NodeCountRow = self.rows.read(&count_key)?.unwrap_or_default();
-        count.nodes += 1;
-        self.rows.put(count_key, &count);
+        counts::change(self, |count| count.nodes += 1)?;
         let incarnation = self.now.0;
         let owner = AffiliationRow {
             affiliation: Affiliation::Owner as i32,

@@ -390,7 +390,7 @@ impl<'a> Evaluation<'a> {
     }
 
     fn notify_subscribers(&mut self, node: &Node, notify: Notify) {
-        let shards = node.state.followers.iter().map(|at| ShardId(at.shard as u16));
+        let shards = node.state.subscriber_shards(&self.config.map);
         self.effects.push(NodeEffect::Notify(notify, shards.collect()));
     }
 }

@@ -22,6 +22,7 @@ impl Evaluation<'_> {
     /// A notification for all subscribers, with the next number of the node's sequence.
     pub(crate) fn numbered(&self, node: &mut Node, content: Element) -> Stanza {
         node.state.sequence += 1;
+        node.state.recount(self, node.row.incarnation);
         let sequence = Element::new("sequence", NS_SEQUENCE)
             .with_attr("number", node.state.sequence.to_string())
             .with_attr("epoch", format!("{:x}", node.incarnation()));

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use super::address::{NodeAddress, NodeId};
 use super::config::Config;
 use super::rows::NodeRow;
+use super::topic::usage::counts::Recount;
 use crate::pubsub::node_search;
 use crate::rows::Deadlines;
 use crate::tables::{OwnSlot, Table, shard_key};
@@ -45,7 +46,7 @@ impl NodeOfShardRow {
 }
 
 /// How many nodes of a service are in a shard, or how many an account has created at all services.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct NodeCountRow {
     #[prost(uint64, tag = "1")]
     pub(crate) nodes: u64,
@@ -55,6 +56,12 @@ pub(crate) struct NodeCountRow {
     /// Those of them that are states of devices, for which no quota counts.
     #[prost(uint64, tag = "270")]
     pub(crate) states: u64,
+    /// The number of shards under which it was written; 0 for the founding.
+    #[prost(uint32, tag = "370")]
+    pub(crate) shards: u32,
+    /// While it is set, the numbers are a share of those from before a split.
+    #[prost(message, optional, boxed, tag = "371")]
+    pub(crate) recount: Option<Box<Recount>>,
 }
 
 /// The remaining work on a node, which is done in slices.
@@ -190,6 +197,17 @@ pub(crate) fn node_of_account_of_entity(rest: &[u8]) -> Option<(NodeAddress, u64
     let (rest, incarnation) = rest.split_last_chunk::<8>()?;
     let address = NodeAddress::of_entity(std::str::from_utf8(rest.strip_suffix(&[0])?).ok()?)?;
     Some((address, u64::from_be_bytes(*incarnation)))
+}
+
+/// The node in an [`entity_key`], which is given from its service on.
+pub(super) fn node_in_entity_key(rest: &[u8]) -> Option<NodeAddress> {
+    let mut parts = rest.splitn(3, |byte| *byte == 0);
+    let (service, node) = (parts.next()?, parts.nth(1)?);
+    if service == ACCOUNTS {
+        return Some(node_of_account_of_entity(node)?.0);
+    }
+    let service = BareJid::parse(std::str::from_utf8(service).ok()?).ok()?;
+    Some(NodeAddress::new(service, node_of_entity(node)?.0))
 }
 
 /// The key of a node's deadline.

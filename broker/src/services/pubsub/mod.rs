@@ -58,6 +58,7 @@ pub(crate) mod rules;
 pub(crate) mod shard;
 pub mod since;
 pub mod social_feed;
+pub(crate) mod split;
 mod subscribe;
 mod subscribers;
 pub(crate) mod topic;

@@ -3,7 +3,6 @@
 
 use super::evaluation::{Evaluation, Node};
 use crate::engine::RefusalReason;
-use crate::link::ShardId;
 use heronry_xmpp::stanza::StanzaError;
 
 impl Evaluation<'_> {
@@ -14,11 +13,7 @@ impl Evaluation<'_> {
     pub(crate) fn keeps_up(&mut self, node: &Node) -> Result<(), StanzaError> {
         // A delay of half the deadline would grow to all of it before an item accepted now is delivered.
         let delay_max = node.config.delivery_deadline().map(|deadline| deadline / 2);
-        let subscriber_shards = node
-            .state
-            .followers
-            .iter()
-            .map(|subscribers| ShardId(subscribers.shard as u16));
+        let subscriber_shards = node.state.subscriber_shards(&self.config.map);
         for shard in subscriber_shards.chain(self.routed_shards()) {
             let pressure = (self.pressure)(shard);
             let (reason, text) = if pressure.owed >= self.limits().outbox_max {

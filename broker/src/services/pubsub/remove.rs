@@ -2,11 +2,12 @@
 
 use super::errors;
 use super::evaluation::{Answer, Evaluation, Node};
-use super::index::{LeftoverRow, NodeCountRow, deadline_key, leftover_key, node_count_key};
+use super::index::{LeftoverRow, deadline_key, leftover_key};
 use super::rows::{
     Affiliation, ItemRow, NodeRow, affiliations_prefix, item_key, items_prefix, leases_prefix, node_key, order_key,
     order_prefix, pending_prefix, state_key, subscriptions_prefix,
 };
+use super::topic::usage::counts;
 use crate::pubsub::collection_nodes::rows::{children_prefix, heard_prefix};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::pubsub::NS_EVENT;
@@ -176,11 +177,10 @@ impl Evaluation<'_> {
         }
         self.rows.delete(state_key(self.address));
         self.unlist()?;
-        let count_key = node_count_key(self.own_slot(), &self.address.service);
-        let mut count: NodeCountRow = self.rows.read(&count_key)?.unwrap_or_default();
-        count.nodes = count.nodes.saturating_sub(1);
-        count.states = count.states.saturating_sub(node.row.is_state.into());
-        self.rows.put(count_key, &count);
+        counts::change(self, |count| {
+            count.nodes = count.nodes.saturating_sub(1);
+            count.states = count.states.saturating_sub(node.row.is_state.into());
+        })?;
         match redirect {
             Some(uri) => {
                 let moved = NodeRow {

@@ -4,9 +4,12 @@ use super::address::NodeAddress;
 use super::chaining::ChainRow;
 use super::config::Config;
 use super::options::Options;
+use crate::census::{self, Census};
 use crate::identity::Identity;
+use crate::link::ShardId;
 use crate::pubsub::collection_nodes::rows::ParentRow;
 use crate::pubsub::topic::usage::UsageRow;
+use crate::shard_map::ShardMap;
 use crate::sizes::FORMER_ITEM_BYTES;
 use crate::tables::{Table, named_key};
 use heronry_rows::{Key, Value};
@@ -108,7 +111,7 @@ pub(crate) struct StateRow {
     pub(crate) pending: u64,
     #[prost(uint64, tag = "6")]
     pub(crate) affiliations: u64,
-    /// The shards with subscribers, each once.
+    /// The shards with subscribers, each once, by the map of the `census`.
     #[prost(message, repeated, tag = "7")]
     pub(crate) followers: Vec<SubscribersRow>,
     /// The time of the node's deadline row, for its next expiry; 0: there is none.
@@ -136,6 +139,9 @@ pub(crate) struct StateRow {
     /// Of an aggregator: its running totals, or its groups of windows that are not published.
     #[prost(uint64, tag = "45")]
     pub(crate) open_windows: u64,
+    /// `None` without subscribers, and in a cluster that has not been split.
+    #[prost(message, optional, boxed, tag = "370")]
+    pub(crate) census: Option<Box<Census>>,
 }
 
 /// How many subscriptions of a node are of accounts in one shard.
@@ -148,10 +154,41 @@ pub(crate) struct SubscribersRow {
 }
 
 impl StateRow {
-    /// Counts a new subscription in this shard.
-    pub(crate) fn follow(&mut self, shard: u16) {
+    /// The shards that may have subscribers.
+    pub(crate) fn subscriber_shards(&self, map: &ShardMap) -> impl Iterator<Item = ShardId> {
+        let counted = self.followers.iter();
+        counted.flat_map(move |counted| census::shards(self.census.as_deref(), map, counted.shard))
+    }
+
+    /// Counts a slice of the subscriptions by shard again, if the shards have been split since they were counted.
+    pub(crate) fn recount(&mut self, cx: &super::Evaluation<'_>, incarnation: u64) {
+        let map = &cx.config.map;
+        if self.followers.is_empty() || !census::is_outdated(self.census.as_deref(), map) {
+            return;
+        }
+        let shard_of = |rest: &[u8], row: SubscriptionRow| {
+            let (jid, _) = subscriber_of(rest).filter(|_| !row.pending)?;
+            Some(cx.config.shard_of_jid(&jid))
+        };
+        let prefix = subscriptions_prefix(cx.address, incarnation);
+        // If the rows cannot be read, the former counts still name all shards with subscribers.
+        if let Ok(Some(counts)) = census::recount(&mut self.census, map, &cx.rows, &prefix, shard_of) {
+            let row = |(shard, count): (u32, u32)| SubscribersRow {
+                shard,
+                count: count.into(),
+            };
+            self.followers = counts.into_iter().map(row).collect();
+        }
+    }
+
+    /// Counts a new subscription of an address in this shard.
+    pub(crate) fn follow(&mut self, map: &ShardMap, shard: ShardId, jid: &str, subid: &str) {
         self.subscriptions += 1;
-        let shard = u32::from(shard);
+        if self.followers.is_empty() {
+            self.census = census::of(map);
+        }
+        let member = [jid, subid].join("\0");
+        let shard = census::note(self.census.as_deref_mut(), map, member.as_bytes(), shard, 1);
         match self.followers.iter_mut().find(|subscribers| subscribers.shard == shard) {
             Some(subscribers) => subscribers.count += 1,
             None => self.followers.push(SubscribersRow { shard, count: 1 }),
@@ -159,9 +196,10 @@ impl StateRow {
     }
 
     /// Counts the end of a subscription in this shard.
-    pub(crate) fn unfollow(&mut self, shard: u16) {
+    pub(crate) fn unfollow(&mut self, map: &ShardMap, shard: ShardId, jid: &str, subid: &str) {
         self.subscriptions = self.subscriptions.saturating_sub(1);
-        let shard = u32::from(shard);
+        let member = [jid, subid].join("\0");
+        let shard = census::note(self.census.as_deref_mut(), map, member.as_bytes(), shard, -1);
         if let Some(position) = self.followers.iter().position(|subscribers| subscribers.shard == shard)
             && let Some(subscribers) = self.followers.get_mut(position)
         {
@@ -169,6 +207,9 @@ impl StateRow {
             if subscribers.count == 0 {
                 self.followers.swap_remove(position);
             }
+        }
+        if self.followers.is_empty() {
+            self.census = None;
         }
     }
 }
@@ -364,15 +405,15 @@ mod tests {
 
     #[test]
     fn subscribers_are_counted_by_shard() {
-        let mut state = StateRow::default();
+        let (mut state, map) = (StateRow::default(), ShardMap::even(8));
         for shard in [3, 5, 3] {
-            state.follow(shard);
+            state.follow(&map, ShardId(shard), "juliet@example.org", "1");
         }
         assert_eq!((state.subscriptions, state.followers.len()), (3, 2));
-        state.unfollow(5);
+        state.unfollow(&map, ShardId(5), "juliet@example.org", "1");
         assert_eq!(state.followers, [SubscribersRow { shard: 3, count: 2 }]);
-        state.unfollow(3);
-        state.unfollow(3);
+        state.unfollow(&map, ShardId(3), "juliet@example.org", "1");
+        state.unfollow(&map, ShardId(3), "juliet@example.org", "1");
         assert_eq!((state.subscriptions, state.followers.len()), (0, 0));
     }
 

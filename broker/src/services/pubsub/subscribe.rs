@@ -156,7 +156,9 @@ impl Evaluation<'_> {
     /// Puts a subscription in force: stores and counts it, registers it with its shard, notifies the owners and sends
     /// the last item.
     pub(crate) fn begin_subscription(&mut self, node: &mut Node, found: &Found) -> Result<(), StanzaError> {
-        node.state.follow(self.config.shard_of_jid(&found.jid).0);
+        let shard = self.config.shard_of_jid(&found.jid);
+        node.state
+            .follow(&self.config.map, shard, found.jid.as_str(), &found.subid);
         if node.state.subscriptions == 1 {
             self.announce_rooted(node);
         }
@@ -223,7 +225,8 @@ impl Evaluation<'_> {
             self.end_waiting(node, found);
         } else {
             let shard = self.config.shard_of_jid(&found.jid);
-            node.state.unfollow(shard.0);
+            node.state
+                .unfollow(&self.config.map, shard, found.jid.as_str(), &found.subid);
             if node.state.subscriptions == 0 {
                 self.announce_rooted(node);
             }

@@ -90,6 +90,11 @@ impl Lines {
         !self.places.is_empty() && lines_of(from, deliver).any(|line| self.tickets.contains_key(&line))
     }
 
+    /// How much work waits or is under way.
+    pub(super) fn unfinished(&self) -> usize {
+        self.places.len()
+    }
+
     /// Whether a page of retained values has to wait.
     pub(super) fn hold_up_page(&self, page: &Page) -> bool {
         !self.places.is_empty() && !self.of_page(page).is_empty()

@@ -108,7 +108,9 @@ impl MqttService<'_> {
     ) -> Result<(), Reason> {
         let (shard, mut forward) = self.message_to_jid(&frame_ref.client, to, &publish.message, io)?;
         if frame_ref.frame != 0 {
-            (forward.session, forward.frame) = (session_id(self.engine.id(), frame_ref.connection), frame_ref.frame);
+            let (here, connection) = (self.engine.id(), frame_ref.connection);
+            let first = self.mqtt.sessions.splits.first_shard(connection, here).unwrap_or(here);
+            (forward.session, forward.frame) = (session_id(first, connection), frame_ref.frame);
             (forward.settled, forward.repeat) = (frame_ref.frame.saturating_sub(FRAMES_MAX as u64), repeat);
             let id = (publish.message.qos == 2).then_some(publish.id);
             let account = forward.stanza.from.as_ref().ok_or(Reason::NOT_AUTHORIZED)?.to_bare();

@@ -11,7 +11,7 @@
 //! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 //! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
-//! `consuming` makes clients members of the consumers of streams.
+//! `consuming` makes clients members of the consumers of streams, and `split` announces routes after a split of shards.
 
 mod backlog;
 mod consuming;
@@ -41,6 +41,7 @@ mod rowless;
 mod sequencing;
 mod sharing;
 mod shortcut;
+mod split;
 mod subscribing;
 mod takeover;
 mod wills;
@@ -63,6 +64,7 @@ pub(crate) use messages::Sent;
 pub(crate) use queue::Queued;
 pub(crate) use retained::Page;
 pub(crate) use routine::{is_routine_message, is_routine_request};
+pub(super) use split::note_cut;
 
 /// Deadlines of one kind that are acted on in one tick.
 const TICK_MAX: usize = 256;
@@ -105,6 +107,7 @@ pub(crate) struct Sessions {
     payload_deadlines: crate::rows::Deadlines,
     watchers: counters::Watchers,
     consuming: consuming::Consuming,
+    splits: split::Splits,
     /// The changes of the figures of domains in this step.
     pub(crate) tally: crate::quotas::Tally,
 }

@@ -238,7 +238,7 @@ impl MqttService<'_> {
         }
         let number = retrieval.flushing.last_key_value().map_or(0, |(last, _)| last + 1);
         retrieval.flushing.insert(number, (page, sequencers.len()));
-        for Sequencer { shard, client } in sequencers {
+        for Sequencer { shard, client, .. } in sequencers {
             self.call_topic(
                 Call::new(
                     ShardId(shard as u16),

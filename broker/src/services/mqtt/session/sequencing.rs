@@ -129,6 +129,11 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) {
         let refusal = topic.as_ref().err().copied();
+        let first_shard = self
+            .mqtt
+            .sessions
+            .splits
+            .first_shard(frame_ref.connection, self.engine.id());
         let mut publish = Publish {
             topic: topic.unwrap_or_default(),
             publisher: frame_ref.client,
@@ -137,6 +142,7 @@ impl MqttService<'_> {
             frame: frame_ref.frame,
             repeat,
             is_sequenced: self.engine.feature_level() >= levels::SEQUENCER,
+            first_shard: first_shard.map(|shard| shard.0.into()),
             ..Publish::default()
         };
         let to = self.engine.config().shard_of(&publish.topic);

@@ -61,12 +61,17 @@ impl<'f> Scope<'f> {
             return Err(Reason::TOPIC_FILTER_INVALID);
         }
         let filter = qualified(config, client, levels).ok_or(Reason::NOT_AUTHORIZED)?;
+        Ok(Self::of_qualified(config, filter, group))
+    }
+
+    /// The scope of a filter that is qualified already.
+    pub(super) fn of_qualified(config: &Config, filter: String, group: Option<&'f str>) -> Self {
         let shards = match config.shard_of(&filter) {
-            _ if is_private(levels) => 0..0,
+            _ if is_private(unqualified(&filter)) => 0..0,
             _ if is_wild(&filter) => 0..config.map.shards(),
             ShardId(shard) => shard..shard + 1,
         };
-        Ok(Self { filter, group, shards })
+        Self { filter, group, shards }
     }
 
     pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
@@ -336,7 +341,8 @@ impl MqttService<'_> {
         is_routed != was_routed
     }
 
-    fn send_routes(
+    /// Sends the route of a filter, or without options its end. Only that of a shared subscription is about a client.
+    pub(super) fn send_routes(
         &mut self,
         transaction: &mut Transaction,
         name: &str,
@@ -345,12 +351,16 @@ impl MqttService<'_> {
         connected: bool,
         io: &mut Io<'_>,
     ) {
+        let shards = self.engine.config().map.after_split();
         let key = match scope.group {
             Some(group) => format!("{}\0{group}\0{name}", scope.filter),
-            None => format!("{}\0{}", scope.filter, self.engine.id().0),
+            None if shards == 0 => format!("{}\0{}", scope.filter, self.engine.id().0),
+            // An inherited route leads to other shards too, so this one must neither replace nor remove it.
+            None => format!("{}\0{}/{shards}", scope.filter, self.engine.id().0),
         };
         let row = options.map(|options| RouteRow {
             shard: self.engine.id().0.into(),
+            shards: shards.into(),
             shared: scope.group.map(|_| options),
             connected: connected && scope.group.is_some(),
             is_busy: connected && scope.group.is_some() && self.mqtt.sessions.is_busy(name),

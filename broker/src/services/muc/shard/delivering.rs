@@ -37,15 +37,20 @@ impl RoomService<'_> {
         from: Key,
         io: &mut Io<'_>,
     ) -> Option<Key> {
-        let clients = step.clients.iter();
-        let mut clients: Vec<Destination> = clients
+        let config = self.engine.config();
+        // A dispatch from before a split names the clients of all successors.
+        let is_shared = self.rooms.replay.is_under_way() && config.map.after_split() > 0;
+        let own = step
+            .clients
+            .iter()
+            .filter(|client| !is_shared || client.shard(config) == self.engine.id());
+        let own = Vec::from_iter(own);
+        let mut clients: Vec<Destination> = own
+            .iter()
             .filter_map(|client| Some((Jid::parse(&client.jid).ok()?, client.session())))
             .collect();
         match step.action.as_ref()? {
-            Action::Listen(seat) => step
-                .clients
-                .iter()
-                .for_each(|client| self.listen(room, client, seat, io)),
+            Action::Listen(seat) => own.iter().for_each(|client| self.listen(room, client, seat, io)),
             Action::Unlisten(()) => clients.iter().for_each(|(jid, _)| self.unlisten(room, jid, io)),
             Action::Send(stanza) => {
                 clients.sort_unstable();

@@ -129,6 +129,11 @@ impl Service for RoomService<'_> {
         self.tick_incoming();
     }
 
+    /// A sweep goes on with each commit, and sends dispatches. Successors replay the incoming ones.
+    fn drain(&mut self, _: &mut Io<'_>) -> u64 {
+        self.rooms.sweeping.len() as u64
+    }
+
     fn perform(&mut self, task: RoomTask, io: &mut Io<'_>) {
         match task {
             RoomTask::Deliver(committed) => self.deliver_dispatches(committed, io),

@@ -51,6 +51,11 @@ impl Replay {
         self.sessions.get(&session).is_some_and(|last| stamp <= *last)
     }
 
+    /// Whether a former leader's dispatches are left.
+    pub(super) fn is_under_way(&self) -> bool {
+        self.last > 0
+    }
+
     /// The dispatch of this stamp has been delivered. Returns whether it was a former leader's.
     pub(super) fn passed(&mut self, stamp: u64) -> bool {
         let was_inherited = stamp <= self.last;

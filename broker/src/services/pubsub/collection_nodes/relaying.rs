@@ -154,6 +154,7 @@ impl Evaluation<'_> {
             };
         }
         node.state.sequence += 1;
+        node.state.recount(self, node.row.incarnation);
         if node.config.deliver_notifications {
             let id = notification_id(node.state.sequence, &self.address.node);
             let message = self.through_here((*event.stanza).clone().with_id(id));

@@ -69,6 +69,10 @@ impl PubsubService<'_> {
         let mut page = Page::new(notify, &rendering, stamp, self.perhaps_delivered_after(notify, stamp));
         let service = Jid::from(&notify.address.service);
         for contact in contacts {
+            // A notification from before a split names the contacts of all successors.
+            if self.is_replaying() && self.engine.config().shard_of_jid(contact) != self.engine.id() {
+                continue;
+            }
             if self.engine.config().is_foreign(contact) {
                 if !(has_followers && self.has_subscription(notify, contact, io)) {
                     let stanza = Stanza::clone(&notify.stanza).with_to(contact.clone());

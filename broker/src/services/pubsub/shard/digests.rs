@@ -61,7 +61,12 @@ enum Part {
 
 /// The subscriber in the key of a digest row.
 pub(crate) fn subscriber_of_digest(key: &[u8]) -> Option<Jid> {
-    let (part, rest) = key.get(KEY_BEGINS..)?.split_first()?;
+    subscriber_in_digest(key.get(KEY_BEGINS..)?)
+}
+
+/// The same for what follows the table in that key.
+pub(crate) fn subscriber_in_digest(rest: &[u8]) -> Option<Jid> {
+    let (part, rest) = rest.split_first()?;
     let name = match *part {
         part if part == Part::Head as u8 => rest,
         part if part == Part::Due as u8 => rest.get(8..)?,
@@ -75,7 +80,10 @@ impl PubsubService<'_> {
     /// Restores a digest row from a backup, under a key of this shard.
     pub(crate) fn restore_digest(&self, transaction: &mut Transaction, key: &Key, value: &Value) {
         let rest = key.get(KEY_BEGINS..).unwrap_or_default();
-        transaction.put_bytes(shard_key(Table::PubsubDigest, self.engine.own_slot(), rest), value.clone());
+        transaction.put_bytes(
+            shard_key(Table::PubsubDigest, self.engine.own_slot(), rest),
+            value.clone(),
+        );
     }
 
     fn digest_key(&self, part: Part, rest: &[&[u8]]) -> Key {

@@ -163,7 +163,7 @@ impl PubsubService<'_> {
 }
 
 /// Parses the name of a subscription in a key: the node, its incarnation, the subscribed address and the SubID.
-pub(super) fn split_followed_key(name: &[u8]) -> Option<(NodeAddress, u64, Jid, String)> {
+pub(crate) fn split_followed_key(name: &[u8]) -> Option<(NodeAddress, u64, Jid, String)> {
     let zero = name.iter().position(|byte| *byte == 0)?;
     let address = NodeAddress::of_entity(std::str::from_utf8(name.get(..zero)?).ok()?)?;
     let (incarnation, rest) = name.get(zero + 1..)?.split_first_chunk::<8>()?;

@@ -62,7 +62,8 @@ use notifying::Notifying;
 use relations::Parked;
 use slow::Slowest;
 
-pub(crate) use digests::{is_about_items, subscriber_of_digest, with_body};
+pub(crate) use digests::{is_about_items, subscriber_in_digest, subscriber_of_digest, with_body};
+pub(crate) use followers::split_followed_key;
 pub(crate) use restoring::node_of_leftover;
 pub(crate) use service::{PubsubService, PubsubTask};
 pub use slow::SlowSubscriber;

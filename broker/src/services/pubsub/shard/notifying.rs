@@ -299,7 +299,7 @@ impl PubsubService<'_> {
     }
 
     /// Whether notifications of a former leader are left.
-    fn is_replaying(&self) -> bool {
+    pub(super) fn is_replaying(&self) -> bool {
         let Notifying { turns, inherited, .. } = &self.pubsub.notifying;
         turns.oldest().is_some_and(|oldest| oldest <= *inherited)
     }

@@ -96,6 +96,7 @@ impl PubsubService<'_> {
             let state = StateRow {
                 subscriptions: known.subscriptions,
                 followers: known.followers,
+                census: known.census,
                 next_deadline: now,
                 publishers: Vec::new(),
                 usage: state.usage.map(UsageRow::restored),
@@ -132,7 +133,7 @@ impl PubsubService<'_> {
             if !row.pending && self.engine.rows(io).row(key)?.is_none() {
                 let shard = self.engine.config().shard_of_jid(&jid);
                 let mut state = self.restored_state(restored, &address, io)?;
-                state.follow(shard.0);
+                state.follow(&self.engine.config().map, shard, jid.as_str(), &subid);
                 restored.states.insert(address.clone(), state);
                 let row = SubscriberRow::of(&node.config.unwrap_or_default(), &row);
                 let follow = PubsubEffect::Follow {
@@ -197,7 +198,9 @@ impl PubsubService<'_> {
                 let key = node_count_key(self.engine.own_slot(), &address.service);
                 let mut count = match restored.counts.remove(&address.service) {
                     Some((_, count)) => count,
-                    None => self.decoded(&key, io)?.unwrap_or_default(),
+                    None => self
+                        .decoded(&key, io)?
+                        .unwrap_or_else(|| NodeCountRow::new(&self.engine.config().map)),
                 };
                 count.nodes += 1;
                 count.states += u64::from(row.is_state);

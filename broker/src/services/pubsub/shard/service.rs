@@ -59,13 +59,21 @@ impl Service for PubsubService<'_> {
     type Collector = Box<Answers>;
 
     fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+        self.inherit_counts(io);
         self.resume_notifying(io);
     }
 
     fn tick(&mut self, io: &mut Io<'_>) {
         self.tick_pubsub(io);
         self.retry_parked_publishes(io);
+        self.drop_inherited_routes(io);
         self.pubsub.topics.watches.expire(io.elapsed);
+    }
+
+    /// The closing of a node goes on with each commit, and causes durable effects. Successors replay the notifications.
+    fn drain(&mut self, io: &mut Io<'_>) -> u64 {
+        self.retry_parked_publishes(io);
+        self.pubsub.closing.len() as u64
     }
 
     fn perform(&mut self, task: PubsubTask, io: &mut Io<'_>) {

@@ -120,6 +120,19 @@ impl<V> Index<V> {
         of_filter(map, filter).next().is_some()
     }
 
+    /// The filter of the first key that is not before this text.
+    pub(crate) fn first_filter_from(&self, from: &str) -> Option<&str> {
+        let later = (Bound::Included(from), Bound::Unbounded);
+        let firsts = [&self.exact, &self.wild].map(|map| map.range::<str, _>(later).next());
+        firsts
+            .into_iter()
+            .flatten()
+            .map(|(key, _)| key)
+            .min()?
+            .split('\0')
+            .next()
+    }
+
     /// The keys and values of the filters that match a topic. Those of one filter are adjacent and sorted.
     pub(crate) fn matching(&self, topic: &str) -> Vec<(&str, &V)> {
         let mut found = Vec::new();

@@ -131,7 +131,9 @@ impl Evaluation<'_> {
             .topic
             .topics
             .filter(|topics| !topics.routes.is_empty() && self.has_topic_name());
-        topics.map_or_else(Vec::new, |topics| topics.routes.shards(self.address.entity()))
+        topics.map_or_else(Vec::new, |topics| {
+            topics.routes.shards(self.address.entity(), &self.config.map)
+        })
     }
 
     /// Items have been published.
@@ -209,6 +211,7 @@ impl Evaluation<'_> {
             sequencer: self.topic.sequencer.map(|shard| Sequencer {
                 shard: shard.0.into(),
                 client: self.origin.to_string(),
+                shards: self.config.map.after_split().into(),
             }),
         };
         row.item.at = self.topic.retained_at.unwrap_or(item.at);

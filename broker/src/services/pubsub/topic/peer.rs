@@ -113,6 +113,9 @@ pub(crate) struct Publish {
     /// It is no message, and is only answered, behind the earlier ones for its topic. A lone node sends it to itself.
     #[prost(bool, tag = "9")]
     pub(crate) is_fence: bool,
+    /// The shard in which its connection began, if a split has given that to another. Not below feature level 15.
+    #[prost(uint32, optional, tag = "370")]
+    pub(crate) first_shard: Option<u32>,
 }
 
 impl Publish {
@@ -353,7 +356,7 @@ pub(crate) struct Route {
 /// A durable effect: done exactly once, in order.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MqttEffect {
-    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 4, 5, 30, 270")]
+    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 4, 5, 30, 270, 370")]
     pub(crate) body: Option<EffectBody>,
 }
 
@@ -380,6 +383,9 @@ pub(crate) enum EffectBody {
     /// Not below feature level 14.
     #[prost(message, tag = "270")]
     State(DeviceState),
+    /// The sender has announced all its routes since the last split. Not below feature level 15.
+    #[prost(message, tag = "370")]
+    Announced(()),
 }
 
 impl From<DeviceState> for Durable {

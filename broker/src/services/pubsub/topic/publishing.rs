@@ -143,7 +143,8 @@ impl PubsubService<'_> {
         (from, publish): (ShardId, &Publish),
         io: &mut Io<'_>,
     ) -> Result<Taken, Reason> {
-        let (topic, session, frame) = (&publish.topic, session_id(from, publish.connection), publish.frame);
+        let first = publish.first_shard.map_or(from, |first| ShardId(first as u16));
+        let (topic, session, frame) = (&publish.topic, session_id(first, publish.connection), publish.frame);
         // A leader that has not heard of the level yet may repeat what its predecessor had to deliver.
         let is_outdated = !publish.is_sequenced && self.engine.feature_level() >= crate::levels::SEQUENCER;
         if publish.repeat && !is_outdated && self.engine.executed(topic, session, frame, io).is_some() {

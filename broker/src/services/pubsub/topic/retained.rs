@@ -5,6 +5,7 @@ use std::time::Duration;
 use prost::Message as _;
 
 use super::access::reads;
+use super::rows::shard_of_session;
 use crate::engine::{Io, Transaction};
 use crate::link::ShardId;
 
@@ -98,13 +99,17 @@ impl PubsubService<'_> {
             let (at, here) = (row.item.at, self.engine.id().0.into());
             let is_recent =
                 Duration::from_micros(io.now.0.saturating_sub(at)) < self.engine.config().limits.forward_timeout;
+            let sequencer = row.sequencer.map(|Sequencer { shard, client, shards }| Sequencer {
+                shard: shard_of_session(self.engine.config(), &client, shard, shards),
+                client,
+                shards: 0,
+            });
             // A restored value may name a shard that this cluster does not have.
-            let sequencer = row
-                .sequencer
-                .filter(|sequencer| sequencer.shard < u32::from(self.engine.config().map.shards()));
+            let sequencer =
+                sequencer.filter(|sequencer| sequencer.shard < u32::from(self.engine.config().map.shards()));
             let own = || Sequencer {
                 shard: here,
-                client: String::new(),
+                ..Sequencer::default()
             };
             let sequencer = is_recent.then(|| sequencer.unwrap_or_else(own));
             page.versions.push(Version { at, sequencer });

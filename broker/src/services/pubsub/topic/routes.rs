@@ -2,19 +2,25 @@
 //!
 //! A filter without a wildcard has its route in the shard of its topic. One with a wildcard, and a member of a shared
 //! subscription, has one in every shard.
+//!
+//! A route from before a [split](crate::split) is *inherited*: it leads to all successors of its shard, until all shards
+//! have announced their routes anew. That of a member needs no such care, since its client's name tells the successor.
+
+use std::collections::BTreeSet;
 
 use prost::Message;
 
 use super::access::Access;
 use super::group::Group;
 use super::peer::{Audience, HandOn, Member, Publication, Publish, Route, Routing, Share, account_of};
-use super::rows::RouteRow;
+use super::rows::{RouteRow, SplitRow, shard_of_session};
 use crate::engine::{Io, Loss, RefusalReason, Transaction};
 use crate::levels;
 use crate::link::ShardId;
 use crate::pubsub::PubsubService;
 use crate::pubsub::topic::index::Index;
 use crate::rows::for_each_row;
+use crate::shard_map::ShardMap;
 use crate::tables::{Table, shard_key};
 use heronry_rows::RowsError;
 
@@ -25,12 +31,19 @@ const MEMBERS_BYTES_MAX: usize = 96 << 10;
 /// Members of a group that are offered one message and may not read it. Beyond: the message is lost for the group.
 const DECLINED_MAX: usize = 64;
 
+/// Inherited routes that are dropped in one tick.
+const DROPPED: usize = 512;
+
 #[derive(Debug, Default)]
 pub(crate) struct Routes {
-    /// By filter and shard.
-    plain: Index<ShardId>,
+    /// By filter and shard, each with the number of shards when it was made.
+    plain: Index<(ShardId, u16)>,
     /// By filter and group.
     shared: Index<Group>,
+    /// The keys of the inherited routes.
+    inherited: Vec<String>,
+    /// The shards that have announced all their routes since the last split.
+    heard: BTreeSet<ShardId>,
 }
 
 impl Routes {
@@ -40,12 +53,17 @@ impl Routes {
 
     /// The key is a filter and a shard, or a filter, a group and a client, with zero bytes between them.
     pub(crate) fn set(&mut self, key: &str, row: Option<RouteRow>) {
-        let Some((name, client)) = key.rsplit_once('\0').filter(|(name, _)| name.contains('\0')) else {
-            return self.plain.set(key, row.as_ref().map(RouteRow::target));
+        let Some((name, client)) = group_and_client(key) else {
+            return self.plain.set(key, row.map(|row| (row.target(), row.shards as u16)));
         };
         let mut group = self.shared.get_mut(name).map(std::mem::take).unwrap_or_default();
         group.set(client, row);
         self.shared.set(name, Some(group).filter(|group| !group.is_empty()));
+    }
+
+    /// Whether a shard has announced all its routes since the last split.
+    pub(crate) fn has_heard(&self, shard: ShardId) -> bool {
+        self.heard.contains(&shard)
     }
 
     /// The members of the shared subscriptions that match a topic, each with the key of its group.
@@ -66,10 +84,21 @@ impl Routes {
     }
 
     /// The shards that may get a topic's messages, perhaps repeated.
-    pub(super) fn shards(&self, topic: &str) -> Vec<ShardId> {
-        let plain = self.plain.matching(topic).into_iter().map(|(_, shard)| *shard);
-        let groups = self.shared.matching(topic).into_iter();
-        plain.chain(groups.flat_map(|(_, group)| group.shards())).collect()
+    pub(super) fn shards(&self, topic: &str, map: &ShardMap) -> Vec<ShardId> {
+        let (mut shards, groups) = (self.plain_shards(topic, map), self.shared.matching(topic).into_iter());
+        shards.extend(groups.flat_map(|(_, group)| group.shards()));
+        shards
+    }
+
+    /// The same without shared subscriptions.
+    fn plain_shards(&self, topic: &str, map: &ShardMap) -> Vec<ShardId> {
+        let routes = self.plain.matching(topic).into_iter();
+        match self.inherited.is_empty() {
+            true => routes.map(|(_, (shard, _))| *shard).collect(),
+            false => routes
+                .flat_map(|(_, (shard, then))| map.successors(*shard, *then))
+                .collect(),
+        }
     }
 }
 
@@ -89,15 +118,49 @@ impl PubsubService<'_> {
     /// When a row cannot be read.
     pub(crate) fn load_routes(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
         let routes = shard_key(Table::MqttRoute, self.engine.own_slot(), &[]);
+        let (config, known) = (self.engine.config(), &mut self.pubsub.topics.routes);
         for_each_row(io.rows, &routes, |key, value| {
             let name = std::str::from_utf8(key.get(routes.len()..)?).ok()?;
-            self.pubsub
-                .topics
-                .routes
-                .set(name, Some(RouteRow::decode(&value[..]).ok()?));
+            let mut row = RouteRow::decode(&value[..]).ok()?;
+            match group_and_client(name) {
+                Some((_, client)) => row.shard = shard_of_session(config, client, row.shard, row.shards),
+                None if row.shards != u32::from(config.map.after_split()) => known.inherited.push(name.to_owned()),
+                None => {}
+            }
+            known.set(name, Some(row));
             Some(())
         })?;
+        if config.map.after_split() > 0 {
+            let prefix = SplitRow::Announced.key(self.engine.own_slot(), None);
+            for_each_row(io.rows, &prefix, |key, _| {
+                known.heard.insert(ShardId(u16::from_be_bytes(*key.last_chunk()?)));
+                Some(())
+            })?;
+        }
         Ok(())
+    }
+
+    /// Notes that a shard has announced all its routes since the last split.
+    pub(crate) fn routes_announced(&mut self, transaction: &mut Transaction, by: ShardId) {
+        self.pubsub.topics.routes.heard.insert(by);
+        transaction.put(SplitRow::Announced.key(self.engine.own_slot(), Some(by.0)), &());
+    }
+
+    /// Drops the next inherited routes, once all shards have announced theirs.
+    pub(crate) fn drop_inherited_routes(&mut self, io: &mut Io<'_>) {
+        let Routes { inherited, heard, .. } = &mut self.pubsub.topics.routes;
+        if inherited.is_empty() || heard.len() < self.engine.config().map.shards().into() {
+            return;
+        }
+        let dropped = inherited.split_off(inherited.len().saturating_sub(DROPPED));
+        if inherited.is_empty() {
+            inherited.shrink_to_fit();
+        }
+        let mut transaction = Transaction::of_shard();
+        for key in dropped {
+            self.set_route(&mut transaction, Route { key, row: None });
+        }
+        self.engine.finish(transaction, io);
     }
 
     /// Where a message goes that its topic has taken at this stamp.
@@ -131,8 +194,7 @@ impl PubsubService<'_> {
             let lost = (left_out * acknowledged) as u64;
             self.engine.count_loss(Loss::MqttSharedGroups, topic, lost, io);
         }
-        let plain = self.pubsub.topics.routes.plain.matching(topic).into_iter();
-        let mut shards: Vec<ShardId> = plain.map(|(_, shard)| *shard).collect();
+        let mut shards = self.pubsub.topics.routes.plain_shards(topic, &self.engine.config().map);
         shards.extend(members.iter().map(|(shard, _)| *shard));
         shards.sort_unstable();
         shards.dedup();
@@ -219,6 +281,11 @@ impl PubsubService<'_> {
         );
         self.send_to_members(transaction, publication, to, vec![member], io);
     }
+}
+
+/// The group and the client in the key of a route, if that is a member's.
+fn group_and_client(key: &str) -> Option<(&str, &str)> {
+    key.rsplit_once('\0').filter(|(name, _)| name.contains('\0'))
 }
 
 fn member(client: &str, row: &RouteRow) -> Member {

@@ -1,5 +1,7 @@
 //! Rows of topics: routes and retained values.
 
+use super::peer::account_of;
+use crate::engine::Config;
 use crate::link::mqtt::{Message, Options};
 use crate::pubsub::ItemRow;
 use crate::tables::{OwnSlot, Table, shard_key};
@@ -19,6 +21,9 @@ pub(crate) struct RouteRow {
     /// Whether its window is full. Not below feature level 11.
     #[prost(bool, tag = "4")]
     pub(crate) is_busy: bool,
+    /// The number of shards when it was made; 0 for the founding.
+    #[prost(uint32, tag = "370")]
+    pub(crate) shards: u32,
 }
 
 /// The retained value of a topic, in the form in which it was published.
@@ -45,6 +50,41 @@ pub(crate) struct Sequencer {
     /// A full JID; empty for messages that no client has published.
     #[prost(string, tag = "2")]
     pub(crate) client: String,
+    /// In a row, as [`RouteRow::shards`].
+    #[prost(uint32, tag = "370")]
+    pub(crate) shards: u32,
+}
+
+/// The kinds of rows in [`Table::MqttSplit`]. The numbers are on disk.
+#[derive(Clone, Copy)]
+pub(crate) enum SplitRow {
+    /// (number of shards before it): the stamp of a cut.
+    Cut = 0,
+    /// (shard): it has announced all its routes under the present map.
+    Announced = 1,
+}
+
+impl SplitRow {
+    /// The key of the row with this number; without one, the prefix of the kind.
+    pub(crate) fn key(self, slot: OwnSlot, number: Option<u16>) -> Key {
+        let rest = [self as u8]
+            .into_iter()
+            .chain(number.into_iter().flat_map(u16::to_be_bytes));
+        shard_key(Table::MqttSplit, slot, &Vec::from_iter(rest))
+    }
+}
+
+/// The shard that has the session of a client, which was in `shard` when there were `then` shards. A session has the slot
+/// of its account if it began in that one's shard, and otherwise the slot of its own name.
+pub(super) fn shard_of_session(config: &Config, client: &str, shard: u32, then: u32) -> u32 {
+    let then = then.max(config.map.founded().into());
+    if then >= config.map.shards().into() {
+        return shard;
+    }
+    match u32::from(config.shard_of(account_of(client)).0) {
+        home if home % then == shard => home,
+        _ => config.shard_of(client).0.into(),
+    }
 }
 
 pub(crate) fn retained_key(slot: OwnSlot, topic: &str) -> Key {

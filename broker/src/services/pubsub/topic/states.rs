@@ -9,6 +9,7 @@ use prost::Message as _;
 use super::index::unqualified;
 use super::peer::transaction_of_topic;
 use super::rows::{RetainedRow, retained_key, topic_of_retained};
+use super::usage::counts;
 use crate::devices::events::{Change, ConnectionEvent, EVENTS, account_in, is_event_topic};
 use crate::engine::{Io, Pressure, Transaction, connections};
 use crate::link::mqtt::{DeviceState, Message};
@@ -16,8 +17,7 @@ use crate::policy::Action as Right;
 use crate::pubsub::config::PublishModel;
 use crate::pubsub::payload::NewItem;
 use crate::pubsub::{
-    AccessModel, Action, Affiliation, Answer, Config, Evaluation, Node, NodeAddress, NodeCountRow, PubsubService,
-    Waiver, node_count_key, rules,
+    AccessModel, Action, Affiliation, Answer, Config, Evaluation, Node, NodeAddress, PubsubService, Waiver, rules,
 };
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -229,10 +229,7 @@ fn node_of_state(cx: &mut Evaluation<'_>) -> Result<Node, StanzaError> {
     (node.config, node.row.is_unowned, node.row.is_state) = (config(cx), false, true);
     cx.tracker().uncount_for_creator(&mut node);
     cx.put_node(&node);
-    let key = node_count_key(cx.own_slot(), &cx.address.service);
-    let mut count: NodeCountRow = cx.rows.read(&key)?.unwrap_or_default();
-    count.states += 1;
-    cx.rows.put(key, &count);
+    counts::change(cx, |count| count.states += 1)?;
     Ok(cx.as_ruled(node))
 }
 

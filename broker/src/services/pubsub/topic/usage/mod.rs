@@ -3,8 +3,9 @@
 //! A node's state has its [`UsageRow`], so a publish that is stored writes no further row. `passed` notes the
 //! publishes that are not stored, `spare` removes topics to make room, `expiry` applies a policy's `expire_after`, and
 //! `quota` counts the nodes of each account. `review` walks all nodes after an upgrade or a change of settings.
-//! `domain` checks the quotas of the node's domain.
+//! `domain` checks the quotas of the node's domain, and `counts` has the numbers of a service's nodes.
 
+pub(crate) mod counts;
 mod domain;
 mod expiry;
 mod passed;
@@ -69,6 +70,8 @@ pub(crate) struct Usage {
     heads: spare::Heads,
     quotas: quota::Quotas,
     reviews: review::Reviews,
+    /// The services whose nodes are being counted again.
+    recounts: Vec<BareJid>,
     /// The number of each service's nodes that are not spare.
     needed: BTreeMap<BareJid, u64>,
     /// The largest of these numbers at the last tick, in thousandths of `nodes_per_shard_max`.
@@ -324,7 +327,7 @@ impl Tracker<'_, '_> {
 }
 
 impl Usage {
-    fn set_count(&mut self, service: &BareJid, count: NodeCountRow) {
+    fn set_count(&mut self, service: &BareJid, count: &NodeCountRow) {
         let needed = count.nodes.saturating_sub(count.spare);
         self.needed.insert(service.clone(), needed);
     }
@@ -334,7 +337,7 @@ impl PubsubService<'_> {
     /// Carries out the consequences of a node's evaluation, whose transaction is the next to be finished.
     pub(crate) fn usage_evaluated(&mut self, service: &BareJid, outcome: Outcome, io: &mut Io<'_>) {
         if let Some(count) = outcome.count {
-            self.pubsub.topics.usage.set_count(service, count);
+            self.pubsub.topics.usage.set_count(service, &count);
         }
         for Removed { address, cause, lost } in outcome.removed {
             self.pubsub.topics.cache.remove(address.entity());
@@ -349,6 +352,7 @@ impl PubsubService<'_> {
     pub(crate) fn tick_usage(&mut self, io: &mut Io<'_>) {
         self.note_passed(io);
         self.review_nodes(io);
+        self.recount_nodes(io);
         let usage = &mut self.pubsub.topics.usage;
         usage.quotas.expire(io.elapsed);
         let needed = usage.needed.values().max().copied().unwrap_or_default();

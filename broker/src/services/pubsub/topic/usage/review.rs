@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{Tracker, Usage};
 use crate::engine::{Io, Transaction};
 use crate::levels;
+use crate::pubsub::NodeCountRow;
 use crate::pubsub::index::review_key;
 use crate::pubsub::{NodeAddress, NodeId, PubsubService, node_count_key, nodes_prefix};
 use crate::rows::{read_row, unreadable};
@@ -98,8 +99,8 @@ impl PubsubService<'_> {
     fn review_slice(&mut self, service: &BareJid, max: usize, io: &mut Io<'_>) -> Result<Option<usize>, StanzaError> {
         let (slot, config) = (self.engine.own_slot(), Arc::clone(self.engine.config()));
         let rows = self.engine.rows(io);
-        let count = read_row(&rows, &node_count_key(slot, service))?.unwrap_or_default();
-        self.pubsub.topics.usage.set_count(service, count);
+        let count: NodeCountRow = read_row(&rows, &node_count_key(slot, service))?.unwrap_or_default();
+        self.pubsub.topics.usage.set_count(service, &count);
         let policy = config
             .domain_of(service.domain())
             .and_then(|domain| config.policies.of(domain));

@@ -13,7 +13,7 @@ use super::{FOREVER, Removed, Tracker};
 use crate::engine::Creators;
 use crate::pubsub::index::spare_prefix;
 use crate::pubsub::rows::{affiliation_key, item_key, order_key, order_prefix, read_order};
-use crate::pubsub::{Evaluation, Node, NodeAddress, NodeCountRow, NodeId, entity_key, node_count_key};
+use crate::pubsub::{Evaluation, Node, NodeAddress, NodeId, entity_key};
 use crate::rows::{Deadlines, Due};
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
@@ -145,10 +145,8 @@ impl Tracker<'_, '_> {
             }
         }
         if former.is_some() != entry.is_some() {
-            let key = node_count_key(slot, &address.service);
-            let mut count: NodeCountRow = self.cx.rows.read(&key)?.unwrap_or_default();
-            count.spare = count.spare.saturating_add_signed(if entry.is_some() { 1 } else { -1 });
-            self.cx.rows.put(key, &count);
+            let by = if entry.is_some() { 1 } else { -1 };
+            super::counts::change(self.cx, |count| count.spare = count.spare.saturating_add_signed(by))?;
         }
         Ok(())
     }
