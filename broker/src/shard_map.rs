@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::link::ShardId;
-use crate::tables::{OwnSlot, SHARD_SLOTS};
+use crate::tables::{OwnSlot, SHARD_SLOTS, Table};
 use heronry_rows::{Rows, RowsError};
 
 /// The shard of each slot. Clones share the table.
@@ -72,6 +72,12 @@ impl ShardMap {
     /// The slot of a shard's own rows under this map.
     pub fn own_slot(&self, shard: ShardId) -> OwnSlot {
         OwnSlot::new(shard, self.doublings)
+    }
+
+    /// Whether a row is no shard's under this map: a copy for a future successor, or one that a cut has left behind.
+    pub fn is_spare(&self, key: &[u8]) -> bool {
+        let is_unused = OwnSlot::of_key(key).is_some_and(|slot| slot != self.own_slot(slot.shard()));
+        is_unused && Table::of_key(key).is_some_and(|table| !table.is_lasting())
     }
 
     /// The shards that now have the slots which `shard` had when there were `then` shards; `shard` is the first. A row

@@ -8,6 +8,7 @@
 mod account_file;
 pub mod admin;
 mod backup;
+mod by_shard;
 pub mod cli;
 mod clock;
 pub mod config;

@@ -24,6 +24,7 @@ use heronry_xmpp::{
     xep::sasl2::UserAgent,
 };
 
+use super::Target;
 use crate::{telemetry::AuditTrail, tls::Tls};
 
 /// The broker as the admin port sees it. Answers that say "done" are durable.
@@ -134,11 +135,11 @@ pub trait Broker: Send + Sync + 'static {
         async { Err(not_here()) }
     }
 
-    /// Which shard has which slot.
+    /// Which shard has which slot at present.
     ///
     /// # Errors
     /// When this broker has no shards to ask.
-    fn shard_map(&self) -> Result<&ShardMap, BrokerError> {
+    fn shard_map(&self) -> Result<ShardMap, BrokerError> {
         Err(not_here())
     }
 
@@ -147,10 +148,10 @@ pub trait Broker: Send + Sync + 'static {
         false
     }
 
-    /// Has the leader of a shard carry out a request.
+    /// Has the leader of a shard carry out a request. While a split keeps it from that, the request waits.
     fn ask_shard(
         &self,
-        _shard: ShardId,
+        _shard: impl Into<Target> + Send,
         _request: Administer,
     ) -> impl Future<Output = Result<Administered, BrokerError>> + Send {
         async { Err(not_here()) }
@@ -285,7 +286,7 @@ fn not_here() -> BrokerError {
 /// Where a page of a list of sessions begins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionCursor {
-    /// In which shard.
+    /// In which shard, as a [`ShardOfMap`](super::ShardOfMap).
     pub shard: u16,
     /// At which of its sessions.
     pub from: u32,
@@ -383,6 +384,9 @@ pub enum BrokerError {
     /// Not now: the shard has no leader, or is overloaded. Trying again helps.
     #[error("{0}; try again")]
     Unavailable(String),
+    /// The request was one of several for the shards of a map that has been replaced.
+    #[error("the shards have been split meanwhile: begin again")]
+    Split,
     /// It failed for a reason that trying again does not mend.
     #[error("{0}")]
     Failed(String),

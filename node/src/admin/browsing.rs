@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use heronry_broker::{
     browse::{Browse, Browsed, Browsing, Destruction, Occupant, PageOf, Room, Search, Thing, ThingName},
-    link::ShardId,
     shard::{Administer, Administered, Inspect},
 };
 use heronry_xmpp::{
@@ -17,14 +16,14 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
-    Broker, Role, patiently,
+    Broker, Role, ShardOfMap, Target, patiently,
     service::{AdminService, Replies},
 };
 
 /// How long a search goes on for one page, about. The page then has what is found so far.
 const SEARCH_TIME: Duration = Duration::from_millis(200);
 
-/// Where a page begins: a shard, and a place that only the shard understands.
+/// Where a page begins: a [`ShardOfMap`], and a place that only the shard understands.
 pub(super) type Position = (u16, Vec<u8>);
 
 /// A part of a list, and where the next one begins.
@@ -107,7 +106,7 @@ impl<B: Broker> AdminService<B> {
             room: room.to_string(),
             reason,
         });
-        let found = self.browse(self.shard_of(jid::slot(room.as_str()))?, request).await?;
+        let found = self.browse(Target::Slot(jid::slot(room.as_str())), request).await?;
         found.map(drop).ok_or_else(|| no_room(&room))
     }
 
@@ -128,17 +127,17 @@ impl<B: Broker> AdminService<B> {
     }
 
     /// Asks a shard once. `None`: it has no such topic, thing or room.
-    pub(super) async fn browse(&self, shard: ShardId, request: Browse) -> Result<Option<Browsed>, Status> {
+    pub(super) async fn browse(&self, shard: Target, request: Browse) -> Result<Option<Browsed>, Status> {
         browsed(self.ask_shard(shard, administer(request)).await?)
     }
 
     /// As [`Self::browse`], for a request that may be repeated while the shard has no leader.
-    pub(super) async fn browse_patiently(&self, shard: ShardId, request: Browse) -> Result<Option<Browsed>, Status> {
+    pub(super) async fn browse_patiently(&self, shard: Target, request: Browse) -> Result<Option<Browsed>, Status> {
         browsed(patiently(|| self.broker().ask_shard(shard, administer(request.clone()))).await?)
     }
 
     async fn read_at(&self, entity: &BareJid, request: Browse) -> Result<Option<Browsed>, Status> {
-        let shard = self.shard_of(jid::slot(entity.as_str()))?;
+        let shard = Target::Slot(jid::slot(entity.as_str()));
         self.browse_patiently(shard, request).await
     }
 
@@ -151,12 +150,13 @@ impl<B: Broker> AdminService<B> {
         request: fn(Search) -> Browse,
         items: fn(Browsed) -> Vec<T>,
     ) -> Result<Part<T>, Status> {
-        let (domain, shards) = (self.domain_or_all(&wanted.domain)?, self.shards()?);
-        let ((mut shard, mut from), mut page) = (from.unwrap_or_default(), Vec::new());
+        let (domain, map) = (self.domain_or_all(&wanted.domain)?, self.shard_map()?);
+        let (first, mut from) = from.unwrap_or((ShardOfMap::first(&map).0, Vec::new()));
+        let (mut next, mut page) = (Some(ShardOfMap(first)), Vec::new());
         let until = Instant::now() + SEARCH_TIME;
-        while shard < shards {
+        while let Some(shard) = next {
             if page.len() >= limit || (Instant::now() >= until && !from.is_empty()) {
-                return Ok((page, Some((shard, from))));
+                return Ok((page, Some((shard.0, from))));
             }
             let search = Search {
                 domain: domain.clone(),
@@ -165,9 +165,10 @@ impl<B: Broker> AdminService<B> {
                 from: from.into(),
                 limit: number(limit - page.len()),
             };
-            let found = self.browse_patiently(ShardId(shard), request(search)).await?;
+            let found = self.browse_patiently(shard.into(), request(search)).await?;
             let found = found.unwrap_or_default();
-            (shard, from) = (found.next.as_ref()).map_or((shard + 1, Vec::new()), |next| (shard, next.to_vec()));
+            (next, from) =
+                (found.next.as_ref()).map_or((shard.next(&map), Vec::new()), |at| (Some(shard), at.to_vec()));
             page.extend(items(found));
         }
         Ok((page, None))

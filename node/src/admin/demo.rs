@@ -10,7 +10,7 @@ use heronry_xmpp::{
 };
 use tonic::{Code, Status};
 
-use super::{Broker, credentials, service::AdminService};
+use super::{Broker, Target, credentials, service::AdminService};
 use crate::config::Config;
 
 /// The names that it may have, in the order in which they are tried.
@@ -51,7 +51,7 @@ impl<B: Broker> AdminService<B> {
             account: account.jid.clone(),
             since: account.created,
         };
-        let shard = self.shard_of(jid::slot(account.jid.as_str()))?;
+        let shard = Target::Slot(jid::slot(account.jid.as_str()));
         let has_password = account.keys.first().is_some_and(|keys| keys.verify(password));
         Ok(has_password && self.insist(shard, is_active).await? == Administered::Done)
     }

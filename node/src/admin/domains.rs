@@ -6,14 +6,13 @@ use futures::future::try_join_all;
 use heronry_broker::{
     account::registration::keys::{KeyCommand, operator},
     domains::{DomainChange, DomainRow, DomainState, DomainStep, Purge, Quotas},
-    link::ShardId,
     shard::{Administer, Administered},
 };
 use heronry_proto::admin::{Domain, DomainChangeRequest, DomainQuotas, DomainRemoveReply};
 use heronry_xmpp::jid::{self, BareJid};
 use tonic::{Code, Status};
 
-use super::{Broker, BrokerError, Role, UserFilter, credentials, patiently, service::AdminService};
+use super::{Broker, BrokerError, Role, ShardOfMap, Target, UserFilter, credentials, patiently, service::AdminService};
 
 /// Accounts that are removed at the same time, and so share commits.
 const REMOVED_AT_ONCE: usize = 64;
@@ -132,14 +131,16 @@ impl<B: Broker> AdminService<B> {
         self.end_sessions_of(name).await?;
         // Wills and other last words of its clients could make topics again.
         self.settle().await?;
-        try_join_all((0..self.shards()?).map(|shard| self.purge(ShardId(shard), name))).await?;
+        let purge = |shard: ShardOfMap| self.purge(shard.into(), name);
+        self.on_all_shards(|all| try_join_all(all.into_iter().map(purge)))
+            .await?;
         self.settle().await?;
         Ok(accounts)
     }
 
     /// Revokes the operator's registration keys for accounts of a domain.
     async fn revoke_keys_of(&self, name: &str) -> Result<(), Status> {
-        let (shard, suffix) = (self.shard_of(jid::slot(operator().as_str()))?, format!("@{name}"));
+        let (shard, suffix) = (Target::Slot(jid::slot(operator().as_str())), format!("@{name}"));
         let ask = |command: KeyCommand| self.insist(shard, Administer::Keys(command));
         let mut after = String::new();
         while let Administered::Keys(keys) = ask(KeyCommand::List(after)).await?
@@ -197,7 +198,7 @@ impl<B: Broker> AdminService<B> {
         }
     }
 
-    async fn purge(&self, shard: ShardId, name: &str) -> Result<(), Status> {
+    async fn purge(&self, shard: Target, name: &str) -> Result<(), Status> {
         let mut slot = 0;
         loop {
             let name = name.to_owned();
@@ -213,7 +214,12 @@ impl<B: Broker> AdminService<B> {
         }
     }
 
-    pub(super) async fn insist(&self, shard: ShardId, request: Administer) -> Result<Administered, BrokerError> {
+    pub(super) async fn insist(
+        &self,
+        shard: impl Into<Target> + Send,
+        request: Administer,
+    ) -> Result<Administered, BrokerError> {
+        let shard: Target = shard.into();
         patiently(|| self.broker().ask_shard(shard, request.clone())).await
     }
 

@@ -384,9 +384,19 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
     type BackupShardStream = Replies<BackupShardReply>;
 
     async fn backup_shard(&self, request: Request<BackupShardRequest>) -> Answer<Self::BackupShardStream> {
-        let shard = request.into_inner().shard;
+        let BackupShardRequest { shard, shards } = request.into_inner();
         let shard = u16::try_from(shard).map_err(|_| Status::invalid_argument(format!("there is no shard {shard}")))?;
-        let chunks = self.broker().backup_shard(shard).await?;
+        let chunks = self.broker().backup_shard(shard).await;
+        match self.shards().map(u32::from) {
+            Ok(now) if shards != 0 && now > shards => {
+                return Err(Status::aborted(
+                    "the shards have been split during the backup: make it again",
+                ));
+            }
+            Ok(now) if now < shards => return Err(Status::unavailable("this node has not heard of the split yet")),
+            _ => {}
+        }
+        let chunks = chunks?;
         let replies = chunks.map_ok(|chunk| {
             metrics::backed_up(chunk.len());
             BackupShardReply { chunks: vec![chunk] }

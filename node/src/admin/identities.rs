@@ -9,7 +9,7 @@ use heronry_proto::admin::{UserCountReply, UserListRequest, UserSetRequest};
 use heronry_xmpp::jid::{self, BareJid};
 use tonic::Status;
 
-use super::{Broker, BrokerError, credentials, import, service::AdminService};
+use super::{Broker, BrokerError, Target, credentials, import, service::AdminService};
 
 /// Names of attributes that a count reports, and so columns of an export.
 const ATTRIBUTE_NAMES_MAX: usize = 400;
@@ -39,7 +39,7 @@ impl<B: Broker> AdminService<B> {
         let change = credentials::change(request.change.unwrap_or_default());
         let change = change.map_err(Status::invalid_argument)?;
         self.audit("set-identity", &audited(&account, &change));
-        let shard = self.broker().shard_map()?.shard_of(jid::slot(account.as_str()));
+        let shard = Target::Slot(jid::slot(account.as_str()));
         let request = Administer::Identify(account.clone(), change);
         match self.broker().ask_shard(shard, request).await? {
             Administered::Done => Ok(account),

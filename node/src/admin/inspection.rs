@@ -2,7 +2,7 @@
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use heronry_broker::{
-    link::{Conn, ShardId},
+    link::Conn,
     shard::{Administer, Administered, Findings, Inspect, SessionInfo, SubscribersOf, Subscription},
 };
 use heronry_proto::admin::{
@@ -13,7 +13,7 @@ use heronry_xmpp::jid::{self, BareJid, Jid};
 use tonic::{Code, Status};
 
 use super::{
-    Broker, BrokerError, SessionCursor,
+    Broker, BrokerError, SessionCursor, ShardOfMap, Target,
     service::{AdminService, Replies},
 };
 
@@ -169,7 +169,7 @@ impl<B: Broker> AdminService<B> {
         };
         if found.is_fleet && found.expiry.is_none() {
             // The account's shard has only the losses of a session that is in another one.
-            let host = self.shard_of(jid::slot(info.full.as_str()))?;
+            let host = Target::Slot(jid::slot(info.full.as_str()));
             found = Findings {
                 lost: found.lost,
                 lost_by_account: found.lost_by_account,
@@ -211,13 +211,11 @@ impl<B: Broker> AdminService<B> {
         request: &PubsubSubscribersRequest,
     ) -> Result<Replies<PubsubSubscribersReply>, Status> {
         let topic = format!("{}/{}", self.pubsub_service(&request.service)?, request.node);
-        let (admin, shards) = (self.clone(), self.shards()?);
-        let pages = stream::try_unfold((0, 0), move |(shard, from)| {
+        let (admin, first) = (self.clone(), ShardOfMap::first(&self.shard_map()?).0);
+        let pages = stream::try_unfold(Some((first, 0)), move |position| {
             let (admin, topic) = (admin.clone(), topic.clone());
             async move {
-                if shard == shards {
-                    return Ok(None);
-                }
+                let Some((shard, from)) = position else { return Ok(None) };
                 let (subscriptions, next) = admin.subscriber_page(topic, shard, from).await?;
                 Ok(Some((PubsubSubscribersReply { subscriptions }, next)))
             }
@@ -225,34 +223,32 @@ impl<B: Broker> AdminService<B> {
         Ok(pages.boxed())
     }
 
-    /// One such page for `SERVICE/NODE`, and the shard and the place in it at which the next begins.
+    /// One such page for `SERVICE/NODE`, and the [`ShardOfMap`] and the place in it at which the next begins.
     pub(super) async fn subscriber_page(
         &self,
         topic: String,
         shard: u16,
         from: u32,
-    ) -> Result<(Vec<MqttSubscription>, (u16, u32)), Status> {
+    ) -> Result<(Vec<MqttSubscription>, Option<(u16, u32)>), Status> {
         let question = Inspect::Subscribers(SubscribersOf { topic, from });
-        let found = self.inspect(ShardId(shard), question).await?;
-        let next = found.next.map_or((shard + 1, 0), |from| (shard, from));
+        let found = self.inspect(ShardOfMap(shard), question).await?;
+        let following = ShardOfMap(shard).next(&self.shard_map()?).map(|next| (next.0, 0));
+        let next = found.next.map(|from| (shard, from)).or(following);
         Ok((found.subscriptions.into_iter().map(subscription).collect(), next))
     }
 
     /// Asks the shard of an account; `None` while the cluster's feature level is too low.
     pub(super) async fn inspect_account(&self, account: &str, question: Inspect) -> Result<Option<Findings>, Status> {
-        match self.inspect(self.shard_of(jid::slot(account))?, question).await {
+        match self.inspect(Target::Slot(jid::slot(account)), question).await {
             Err(error) if error.code() == Code::FailedPrecondition => Ok(None),
             found => found.map(Some),
         }
     }
 
-    pub(super) async fn inspect(&self, shard: ShardId, question: Inspect) -> Result<Findings, Status> {
+    pub(super) async fn inspect(&self, shard: impl Into<Target> + Send, question: Inspect) -> Result<Findings, Status> {
         match self.ask_shard(shard, Administer::Inspect(question)).await? {
             Administered::Findings(found) => Ok(*found),
-            _ => Err(Status::internal(format!(
-                "shard {} has not answered what it was asked",
-                shard.0
-            ))),
+            _ => Err(Status::internal("a shard has not answered what it was asked")),
         }
     }
 }

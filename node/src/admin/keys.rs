@@ -14,7 +14,7 @@ use heronry_xmpp::{
 };
 use tonic::Status;
 
-use super::{Broker, Role, service::AdminService};
+use super::{Broker, Role, Target, service::AdminService};
 use crate::{
     config::{Inviters, Registration},
     wire,
@@ -41,7 +41,7 @@ impl<B: Broker> AdminService<B> {
             KeyCommand::SetQuota(id, _) => self.audit("change-key", id),
             KeyCommand::List(_) => {}
         }
-        let shard = self.shard_of(jid::slot(operator().as_str()))?;
+        let shard = Target::Slot(jid::slot(operator().as_str()));
         match self.ask_shard(shard, Administer::Keys(command)).await? {
             Administered::Keys(keys) => Ok(wire::keys::encode_list(&keys)),
             _ => Err(Status::internal("the shard has not answered with keys")),

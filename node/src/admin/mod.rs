@@ -42,6 +42,7 @@ mod service;
 mod settling;
 mod stanzas;
 pub(crate) mod streams;
+mod target;
 pub mod token;
 mod topics;
 mod transport;
@@ -52,6 +53,7 @@ pub(crate) use self::bans::BANS_AT_ONCE_MAX;
 pub(crate) use self::devices::sentence as incident_sentence;
 pub(crate) use self::metrics::METRICS;
 pub(crate) use self::patience::patiently;
+pub(crate) use self::target::by_one_map;
 pub use heronry_cluster::bans::{Change as BanChange, Until};
 
 pub use crate::edge::{Network, NoNetwork};
@@ -63,5 +65,6 @@ pub use self::{
     },
     caller::{Caller, Role},
     server::{Admin, AdminAddress, AdminOptions},
+    target::{ShardOfMap, Target},
     token::Token,
 };

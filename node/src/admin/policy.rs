@@ -1,8 +1,7 @@
 //! Policies in the Admin service: a file is checked and audited here, and then brought to every shard.
 
-use futures::future::join_all;
+use futures::{FutureExt as _, future::join_all};
 use heronry_broker::{
-    link::ShardId,
     policy::{FIRST_SHARD, PolicyRequest, PolicyRow},
     shard::{Administer, Administered},
 };
@@ -13,7 +12,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
-    Broker,
+    Broker, ShardOfMap, Target,
     patience::{PATIENCE, patiently_until},
     service::AdminService,
 };
@@ -130,12 +129,21 @@ impl<B: Broker> AdminService<B> {
     }
 
     async fn ask_other_shards(&self, request: &PolicyRequest, until: Instant) -> Result<Vec<Held>, Status> {
-        let others = (0..self.shards()?).map(ShardId).filter(|shard| *shard != FIRST_SHARD);
-        Ok(join_all(others.map(|shard| self.ask_about_policy(shard, request, until))).await)
+        let ask = |all: Vec<ShardOfMap>| {
+            let others = all.into_iter().filter(|shard| shard.shard() != FIRST_SHARD);
+            join_all(others.map(|shard| self.ask_about_policy(shard, request, until))).map(Ok)
+        };
+        self.on_all_shards(ask).await
     }
 
     /// Repeats the request until that time while the shard is unavailable.
-    pub(super) async fn ask_about_policy(&self, shard: ShardId, request: &PolicyRequest, until: Instant) -> Held {
+    pub(super) async fn ask_about_policy(
+        &self,
+        shard: impl Into<Target> + Send,
+        request: &PolicyRequest,
+        until: Instant,
+    ) -> Held {
+        let shard: Target = shard.into();
         let ask = || self.broker().ask_shard(shard, Administer::Policy(request.clone()));
         match patiently_until(until, ask).await? {
             Administered::Policy { version, text } => Ok((version, text)),

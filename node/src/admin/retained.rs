@@ -16,7 +16,7 @@ use heronry_xmpp::{jid::BareJid, xml::are_chars};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::{Broker, service::AdminService};
+use super::{Broker, Target, service::AdminService};
 
 /// The most values in one request. They are offered at the same time, and so share commits.
 pub(crate) const VALUES_MAX: usize = 256;
@@ -65,7 +65,7 @@ impl<B: Broker> AdminService<B> {
             node: node.entity().to_owned(),
             message,
         }));
-        let (shard, until) = (self.shard_of(node.slot())?, Instant::now() + PATIENCE);
+        let (shard, until) = (Target::Slot(node.slot()), Instant::now() + PATIENCE);
         loop {
             match self.ask_shard(shard, request.clone()).await {
                 Ok(Administered::Reply(reply)) => {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures::{StreamExt as _, future::join_all};
 use heronry_broker::{
     identity::{self, Identity},
-    link::ShardId,
     mqtt::{is_private, is_topic, link::ANONYMOUS},
     policy::{Action, Explanation, PolicyRequest, Question, RuleRow, RulesAnswer, RulesQuery, RulesRequest, Trial},
     shard::{Administer, Administered},
@@ -20,7 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::{
-    Broker,
+    Broker, ShardOfMap, Target,
     service::{AdminService, Replies},
     stanzas::random,
 };
@@ -153,7 +152,9 @@ impl<B: Broker> AdminService<B> {
     }
 
     async fn step_everywhere(&self, run: &DryRun, ends: bool) -> Result<PolicyDryRunReply, Status> {
-        let steps = (0..self.shards()?).map(|shard| self.step(ShardId(shard), run, ends));
+        let steps = ShardOfMap::all(&self.shard_map()?)
+            .into_iter()
+            .map(|shard| self.step(shard, run, ends));
         let mut reply = PolicyDryRunReply {
             domain: run.domain.clone(),
             ..PolicyDryRunReply::default()
@@ -178,7 +179,7 @@ impl<B: Broker> AdminService<B> {
     }
 
     /// The new counts of one shard; `None` if it has not been counting. A shard that needs the rules gets them.
-    async fn step(&self, shard: ShardId, run: &DryRun, ends: bool) -> Result<Option<RulesAnswer>, Status> {
+    async fn step(&self, shard: ShardOfMap, run: &DryRun, ends: bool) -> Result<Option<RulesAnswer>, Status> {
         let with_rules = |rules: &[RuleRow]| {
             let (id, rules) = (run.id, rules.to_vec());
             request(&run.domain, RulesQuery::Trial(Trial { id, rules, ends }))
@@ -200,7 +201,7 @@ impl<B: Broker> AdminService<B> {
     }
 
     async fn ask_account(&self, account: &BareJid, domain: &str, question: Question) -> Result<Explanation, Status> {
-        let shard = self.shard_of(jid::slot(account.as_str()))?;
+        let shard = Target::Slot(jid::slot(account.as_str()));
         let explanation = match self
             .ask_shard(shard, request(domain, RulesQuery::Explain(question)))
             .await?
@@ -221,7 +222,7 @@ impl<B: Broker> AdminService<B> {
             policy: None,
             wants_text: true,
         };
-        let shard = self.shard_of(jid::slot(account.as_str()))?;
+        let shard = Target::Slot(jid::slot(account.as_str()));
         let (_, text) = self.ask_about_policy(shard, &request, Instant::now()).await?;
         let mut lines = text.lines().skip(before).map(str::trim_end).take(RULE_LINES_MAX);
         let first = lines.next();

@@ -205,6 +205,7 @@ impl From<BrokerError> for Status {
             BrokerError::AlreadyExists(_) => Self::already_exists(sentence),
             BrokerError::NotFound(_) => Self::not_found(sentence),
             BrokerError::NoNode(_) => Self::invalid_argument(sentence),
+            BrokerError::Split => Self::aborted(sentence),
             BrokerError::Refused(_) => Self::failed_precondition(sentence),
             BrokerError::Unavailable(_) => Self::unavailable(sentence),
             BrokerError::Failed(_) => Self::internal(sentence),

@@ -4,14 +4,11 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use heronry_broker::{
-    link::ShardId,
-    shard::{Findings, HOPS_MAX, Inspect, Lane},
-};
+use heronry_broker::shard::{Findings, HOPS_MAX, Inspect, Lane};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
-use super::{Broker, service::AdminService};
+use super::{Broker, ShardOfMap, service::AdminService};
 
 /// How long a shard may have no leader, or pass nothing on.
 const STUCK_MAX: Duration = Duration::from_secs(60);
@@ -23,11 +20,14 @@ impl<B: Broker> AdminService<B> {
     /// Returns when every message that was acknowledged before the call is in a row of its recipient, or has been
     /// delivered.
     pub(super) async fn settle(&self) -> Result<(), Status> {
-        let shards = self.shards()?;
+        self.on_all_shards(|all| self.settle_shards(all)).await
+    }
+
+    async fn settle_shards(&self, shards: Vec<ShardOfMap>) -> Result<(), Status> {
         for _ in 0..HOPS_MAX {
-            try_join_all((0..shards).map(|shard| self.pass_backlog(ShardId(shard)))).await?;
+            try_join_all(shards.clone().into_iter().map(|shard| self.pass_backlog(shard))).await?;
         }
-        for shard in (0..shards).map(ShardId) {
+        for shard in shards {
             let mut next = Some(0);
             while let Some(from) = next {
                 let found = self.inspect_patiently(shard, Inspect::KeepUnconfirmed(from)).await?;
@@ -38,7 +38,7 @@ impl<B: Broker> AdminService<B> {
     }
 
     /// Waits until a shard has passed on what it has now.
-    async fn pass_backlog(&self, shard: ShardId) -> Result<(), Status> {
+    async fn pass_backlog(&self, shard: ShardOfMap) -> Result<(), Status> {
         let awaited = self.inspect_patiently(shard, Inspect::Backlog(())).await?.lanes;
         let left = |lanes: &[Lane]| -> Vec<u64> {
             let pairs = lanes.iter().zip(&awaited);
@@ -49,7 +49,7 @@ impl<B: Broker> AdminService<B> {
             if moved.elapsed() >= STUCK_MAX {
                 return Err(Status::unavailable(format!(
                     "shard {} has passed no message on for a minute: see `heronry cluster status`, or add --no-wait",
-                    shard.0
+                    shard.shard().0
                 )));
             }
             sleep(LOOK_EVERY).await;
@@ -63,7 +63,7 @@ impl<B: Broker> AdminService<B> {
     }
 
     /// A shard whose leader has died is asked again.
-    async fn inspect_patiently(&self, shard: ShardId, question: Inspect) -> Result<Findings, Status> {
+    async fn inspect_patiently(&self, shard: ShardOfMap, question: Inspect) -> Result<Findings, Status> {
         let until = Instant::now() + STUCK_MAX;
         loop {
             match self.inspect(shard, question.clone()).await {

@@ -4,9 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, future, stream};
 use heronry_broker::{
-    link::ShardId,
     pubsub::address::{NodeAddress, NodeId},
-    shard::{Administer, Administered, OPERATOR_RESOURCE},
+    shard::{Administer, Administered, OPERATOR_RESOURCE, ShardMap},
 };
 use heronry_proto::admin::{
     PubsubListReply, PubsubNode, PubsubQueryRequest, SendMessageRequest, TraceReply, TraceStep,
@@ -20,7 +19,7 @@ use heronry_xmpp::{
 use tonic::Status;
 
 use super::{
-    Broker, BrokerError, Role,
+    Broker, BrokerError, Role, ShardOfMap, Target, by_one_map,
     service::{AdminService, Replies},
 };
 
@@ -47,7 +46,7 @@ impl<B: Broker> AdminService<B> {
             .with_from(address(account.domain())?)
             .with_to(to);
         self.audit("send-message", account.as_str());
-        let shard = self.shard_of(jid::slot(account.as_str()))?;
+        let shard = Target::Slot(jid::slot(account.as_str()));
         match self.ask_shard(shard, Administer::Send(Arc::new(message))).await? {
             Administered::Done => Ok(id),
             Administered::Full => Err(Status::failed_precondition(format!(
@@ -77,23 +76,22 @@ impl<B: Broker> AdminService<B> {
             false => (IqType::Get, "read-pubsub-node"),
         };
         self.audit(act, node.entity());
-        self.ask_pubsub(self.shard_of(node.slot())?, &service, type_, &query)
+        self.ask_pubsub(Target::Slot(node.slot()), &service, type_, &query)
             .await
     }
 
     /// The nodes of a service, shard by shard; a page is asked for when the one before has been sent.
     pub(super) fn node_pages(&self, service: &str) -> Result<Replies<PubsubListReply>, Status> {
-        let (admin, service, shards) = (self.clone(), self.pubsub_service(service)?, self.shards()?);
-        let pages = stream::try_unfold((0, Position::First), move |(shard, position)| {
+        let (admin, service) = (self.clone(), self.pubsub_service(service)?);
+        let first = Some(ShardOfMap::first(&self.shard_map()?));
+        let pages = stream::try_unfold((first, Position::First), move |(shard, position)| {
             let (admin, service) = (admin.clone(), service.clone());
             async move {
-                if shard == shards {
-                    return Ok(None);
-                }
-                let nodes = admin.node_page(ShardId(shard), &service, position).await?;
+                let Some(shard) = shard else { return Ok(None) };
+                let nodes = admin.node_page(shard, &service, position).await?;
                 let next = match nodes.last() {
-                    Some(last) => (shard, Position::After(last.node.clone())),
-                    None => (shard + 1, Position::First),
+                    Some(last) => (Some(shard), Position::After(last.node.clone())),
+                    None => (shard.next(&admin.shard_map()?), Position::First),
                 };
                 Ok(Some((PubsubListReply { nodes }, next)))
             }
@@ -117,7 +115,9 @@ impl<B: Broker> AdminService<B> {
     }
 
     async fn poll_trace(&self, request: &Administer) -> Result<TraceReply, Status> {
-        let polls = (0..self.shards()?).map(|shard| self.ask_shard(ShardId(shard), request.clone()));
+        let polls = ShardOfMap::all(&self.shard_map()?)
+            .into_iter()
+            .map(|shard| self.ask_shard(shard, request.clone()));
         let mut reply = TraceReply::default();
         for (shard, polled) in (0..).zip(future::join_all(polls).await) {
             match polled {
@@ -141,7 +141,7 @@ impl<B: Broker> AdminService<B> {
     /// The nodes of a service in one shard, from a position on.
     pub(super) async fn node_page(
         &self,
-        shard: ShardId,
+        shard: ShardOfMap,
         service: &BareJid,
         position: Position,
     ) -> Result<Vec<PubsubNode>, Status> {
@@ -150,7 +150,7 @@ impl<B: Broker> AdminService<B> {
             position,
         };
         let query = Element::new("query", NS_DISCO_ITEMS).with_child(page.to_element());
-        let list = self.ask_pubsub(shard, service, IqType::Get, &query).await?;
+        let list = self.ask_pubsub(shard.into(), service, IqType::Get, &query).await?;
         let items = list.iter().flat_map(Element::children);
         let nodes = items.filter(|item| item.is("item", NS_DISCO_ITEMS)).filter_map(|item| {
             Some(PubsubNode {
@@ -163,7 +163,7 @@ impl<B: Broker> AdminService<B> {
 
     pub(super) async fn ask_pubsub(
         &self,
-        shard: ShardId,
+        shard: Target,
         service: &BareJid,
         type_: IqType,
         query: &Element,
@@ -217,16 +217,29 @@ impl<B: Broker> AdminService<B> {
         }
     }
 
-    pub(super) async fn ask_shard(&self, shard: ShardId, request: Administer) -> Result<Administered, Status> {
+    pub(super) async fn ask_shard(
+        &self,
+        shard: impl Into<Target> + Send,
+        request: Administer,
+    ) -> Result<Administered, Status> {
         Ok(self.broker().ask_shard(shard, request).await?)
     }
 
-    pub(super) fn shard_of(&self, slot: u16) -> Result<ShardId, Status> {
-        Ok(self.broker().shard_map()?.shard_of(slot))
+    pub(super) fn shard_map(&self) -> Result<ShardMap, Status> {
+        Ok(self.broker().shard_map()?)
+    }
+
+    /// Runs an operation on all shards, as [`by_one_map`] does.
+    pub(super) async fn on_all_shards<T, F>(&self, operation: impl FnMut(Vec<ShardOfMap>) -> F) -> Result<T, Status>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        let first = self.shard_map()?;
+        by_one_map(|| self.shard_map().unwrap_or_else(|_| first.clone()), operation).await
     }
 
     pub(super) fn shards(&self) -> Result<u16, Status> {
-        Ok(self.broker().shard_map()?.shards())
+        Ok(self.shard_map()?.shards())
     }
 }
 

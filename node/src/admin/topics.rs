@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use futures::{StreamExt as _, future, stream};
 use heronry_broker::{
     browse::{self, Browse, Browsed, Level, Names, Publication, Publish, TopicNode, View},
-    link::{ShardId, mqtt::Message},
+    link::mqtt::Message,
     mqtt::is_topic,
     pubsub::address::{ID_BYTES_MAX, NodeAddress, NodeId},
     shard::{Inspect, SubscribersOf, Subscription},
@@ -19,7 +19,7 @@ use heronry_xmpp::{
 use tonic::{Code, Status};
 
 use super::{
-    Broker, Role,
+    Broker, Role, ShardOfMap, Target,
     browsing::{Part, Position, number, page_of},
     service::{AdminService, Replies},
     stanzas::random,
@@ -137,7 +137,7 @@ impl<B: Broker> AdminService<B> {
     ) -> Result<Part<Publication>, Status> {
         let topic = address(service, name)?;
         let request = Browse::Items(page_of(topic.entity(), from, limit));
-        let found = self.browse_patiently(self.shard_of(topic.slot())?, request).await?;
+        let found = self.browse_patiently(Target::Slot(topic.slot()), request).await?;
         let found = found.unwrap_or_default();
         Ok((found.publications, found.next.map(|next| (0, next.to_vec()))))
     }
@@ -150,12 +150,14 @@ impl<B: Broker> AdminService<B> {
         from: Option<Position>,
         limit: usize,
     ) -> Result<Part<Subscriber>, Status> {
-        let (topic, shards) = (address(service, name)?, self.shards()?);
-        let Some((shard, from)) = from.clone().filter(|(shard, _)| *shard < shards) else {
+        let (topic, map) = (address(service, name)?, self.shard_map()?);
+        let Some((shard, from)) = from.clone().filter(|(shard, _)| *shard != OF_XMPP) else {
             let request = Browse::Subscribers(page_of(topic.entity(), from, limit));
-            let found = self.browse_patiently(self.shard_of(topic.slot())?, request).await?;
+            let found = self.browse_patiently(Target::Slot(topic.slot()), request).await?;
             let found = found.unwrap_or_default();
-            let next = found.next.map_or((0, Vec::new()), |next| (OF_XMPP, next.to_vec()));
+            let next = found
+                .next
+                .map_or((ShardOfMap::first(&map).0, Vec::new()), |next| (OF_XMPP, next.to_vec()));
             return Ok((
                 found.subscribers.into_iter().map(Subscriber::Xmpp).collect(),
                 Some(next),
@@ -166,10 +168,10 @@ impl<B: Broker> AdminService<B> {
             from.first_chunk().map_or(0, |from| u32::from_be_bytes(*from)),
         );
         let question = Inspect::Subscribers(SubscribersOf { topic, from });
-        let found = self.inspect(ShardId(shard), question).await?;
+        let found = self.inspect(ShardOfMap(shard), question).await?;
         let rest = (found.subscriptions.len() > limit).then(|| from.saturating_add(number(limit)));
         let next = rest.or(found.next).map(|next| (shard, next.to_be_bytes().to_vec()));
-        let next = next.or_else(|| (shard + 1 < shards).then(|| (shard + 1, Vec::new())));
+        let next = next.or_else(|| ShardOfMap(shard).next(&map).map(|next| (next.0, Vec::new())));
         let subscriptions = found.subscriptions.into_iter().take(limit);
         Ok((subscriptions.map(Subscriber::Mqtt).collect(), next))
     }
@@ -185,20 +187,17 @@ impl<B: Broker> AdminService<B> {
         }
         let qualified = format!("{service}/{filter}");
         self.audit("watch-topics", &qualified);
-        let shards: Vec<ShardId> = match is_name(filter) {
-            true => vec![self.shard_of(jid::slot(&qualified))?],
-            false => (0..self.shards()?).map(ShardId).collect(),
-        };
+        let slot = is_name(filter).then(|| jid::slot(&qualified));
         let view = View {
             id: random()?,
             filter: qualified,
-            publications_max: number(POLLED_PER_SHARD.max(POLLED_MAX / shards.len().max(1))),
+            publications_max: 0,
         };
-        let first = self.poll_view(&view, &shards, true).await?;
-        let later = stream::try_unfold((self.clone(), view, shards), |(admin, view, shards)| async move {
+        let first = self.poll_view(&view, slot, true).await?;
+        let later = stream::try_unfold((self.clone(), view), move |(admin, view)| async move {
             tokio::time::sleep(POLL_EVERY).await;
-            let watched = admin.poll_view(&view, &shards, false).await?;
-            Ok(Some((watched, (admin, view, shards))))
+            let watched = admin.poll_view(&view, slot, false).await?;
+            Ok(Some((watched, (admin, view))))
         });
         Ok(stream::iter([Ok(first)]).chain(later).boxed())
     }
@@ -238,7 +237,7 @@ impl<B: Broker> AdminService<B> {
     ) -> Result<(), Status> {
         self.audit(act, topic.entity());
         let request = request(topic.entity().to_owned());
-        let found = self.browse(self.shard_of(topic.slot())?, request).await?;
+        let found = self.browse(Target::Slot(topic.slot()), request).await?;
         found.map(drop).ok_or_else(|| no_topic(topic.node.as_str()))
     }
 
@@ -264,12 +263,23 @@ impl<B: Broker> AdminService<B> {
     }
 
     async fn browse_all(&self, request: Browse) -> Result<Vec<Browsed>, Status> {
-        let asked = (0..self.shards()?).map(|shard| self.browse_patiently(ShardId(shard), request.clone()));
-        Ok(future::try_join_all(asked).await?.into_iter().flatten().collect())
+        let ask = |shard: ShardOfMap| self.browse_patiently(shard.into(), request.clone());
+        let found = self.on_all_shards(|all| future::try_join_all(all.into_iter().map(ask)));
+        Ok(found.await?.into_iter().flatten().collect())
     }
 
-    async fn poll_view(&self, view: &View, shards: &[ShardId], is_first: bool) -> Result<Watched, Status> {
-        let poll = |shard| tokio::time::timeout(POLL_TIMEOUT, self.browse(shard, Browse::View(view.clone())));
+    /// Asks the shard of a slot, or all shards.
+    async fn poll_view(&self, view: &View, slot: Option<u16>, is_first: bool) -> Result<Watched, Status> {
+        let map = self.shard_map()?;
+        let one = |slot| vec![ShardOfMap::new(map.shard_of(slot), &map)];
+        let shards = slot.map_or_else(|| ShardOfMap::all(&map), one);
+        let view = View {
+            publications_max: number(POLLED_PER_SHARD.max(POLLED_MAX / shards.len())),
+            ..view.clone()
+        };
+        let poll = |shard: ShardOfMap| {
+            tokio::time::timeout(POLL_TIMEOUT, self.browse(shard.into(), Browse::View(view.clone())))
+        };
         let polled = future::join_all(shards.iter().copied().map(poll)).await;
         let mut watched = Watched::default();
         for (shard, polled) in shards.iter().zip(polled) {
@@ -279,7 +289,7 @@ impl<B: Broker> AdminService<B> {
                     watched.publications.extend(found.publications);
                 }
                 Ok(Err(refusal)) if refusal.code() == Code::FailedPrecondition => return Err(refusal),
-                _ => watched.interrupted_shards.push(shard.0),
+                _ => watched.interrupted_shards.push(shard.shard().0),
             }
         }
         watched.publications.sort_by_key(|publication| publication.at);

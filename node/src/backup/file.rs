@@ -137,12 +137,13 @@ pub(crate) enum Unread {
 }
 
 /// Reads all rows of a file; each that is restored goes to `each` with its place. Of that only phase and order are
-/// asked for.
+/// asked for. `of` is the map of the backup.
 ///
 /// # Errors
 /// See [`Unread`].
 pub(crate) fn look(
     path: &Path,
+    of: &ShardMap,
     mut each: impl FnMut(RestorePlace, (Key, Value)) -> Result<(), String>,
 ) -> Result<Looked, Unread> {
     let ended = Arc::new(AtomicBool::new(false));
@@ -161,6 +162,9 @@ pub(crate) fn look(
     while let Some(rows) = reader.rows().map_err(unread)? {
         for row in rows {
             looked.rows += 1;
+            if of.is_spare(&row.key) {
+                continue;
+            }
             let place = place_of(&row.key, &row.value, &map).map_err(|error| match error {
                 UnknownRow::Table(_) => Unread::Newer(error.to_string()),
                 UnknownRow::Damaged(_) => Unread::Damaged(error.to_string()),

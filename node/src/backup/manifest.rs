@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use heronry_broker::shard::ShardMap;
 use heronry_xmpp::hex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -49,6 +50,9 @@ pub(crate) struct Manifest {
     pub(crate) added_domains: Vec<String>,
     /// All shards, by number.
     pub(crate) shards: Vec<Shard>,
+    /// Their number before any split; absent when there has been none. From feature level 15 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shards_founded: Option<u32>,
     /// The networks that the cluster bans; absent when there are none. From form 2 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bans: Option<Bans>,
@@ -103,7 +107,19 @@ pub(crate) enum Unreadable {
     Damaged(String),
 }
 
+/// The map of a backup with so many shards, which tells the rows in use from the copies of a split.
+pub(super) fn map_of(founded: Option<u32>, shards: usize) -> ShardMap {
+    let shards = u16::try_from(shards).unwrap_or(u16::MAX);
+    let first = ShardMap::even(founded.and_then(|it| it.try_into().ok()).unwrap_or(shards));
+    first.with_shards(shards).unwrap_or(first)
+}
+
 impl Manifest {
+    /// The map of its shards.
+    pub(super) fn map(&self) -> ShardMap {
+        map_of(self.shards_founded, self.shards.len())
+    }
+
     /// Makes the directory a backup: all or nothing.
     pub(super) fn write(&self, directory: &Path) -> io::Result<()> {
         let sealed = Self {
@@ -198,6 +214,7 @@ mod tests {
             domains: vec!["localhost".to_owned()],
             added_domains: Vec::new(),
             shards: Vec::new(),
+            shards_founded: None,
             bans: None,
             sha256: String::new(),
         }

@@ -66,7 +66,7 @@ pub(crate) fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) ->
             return Err(differs("its checksum is wrong"));
         }
         // Whole, and yet not understood: then by this version.
-        let looked = file::look(&path, |_, _| Ok(())).map_err(|problem| {
+        let looked = file::look(&path, &manifest.map(), |_, _| Ok(())).map_err(|problem| {
             let sentence = format!("{} cannot be read by this version: {problem}", path.display());
             BackupError::Newer(sentence)
         })?;
@@ -171,7 +171,7 @@ impl Reading {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for shard in &self.manifest.shards {
             let path = self.directory.join(file::name(shard.shard));
-            let looked = file::look(&path, |place, (key, value)| {
+            let looked = file::look(&path, &self.manifest.map(), |place, (key, value)| {
                 if (place.phase, place.first) != (self.phase, self.first) {
                     return Ok(());
                 }

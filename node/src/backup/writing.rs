@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
+use heronry_broker::shard::ShardMap;
 use heronry_proto::admin::{
     BackupReply, BackupRequest, BackupSettleRequest, BackupShardRequest, admin_client::AdminClient,
 };
@@ -18,7 +19,7 @@ use tonic::{Code, Status};
 use super::{
     BackupError, Transport, bans,
     file::{self, ShardFile, Unread},
-    manifest::{Bans, MANIFEST, Manifest, Shard},
+    manifest::{Bans, MANIFEST, Manifest, Shard, map_of},
     unwritable,
 };
 
@@ -41,11 +42,12 @@ pub(crate) async fn write(
     prepare(directory)?;
     let is_unsettled = waits && !settle(admin).await?;
     bar.set_length(of.shards.into());
+    let map = map_of(founded(&of), of.shards as usize);
     let mut shards: Vec<Shard> = Vec::new();
     for shard in 0..of.shards {
         let before: u64 = shards.iter().map(|shard| shard.bytes).sum();
         let progress = |bytes: u64| bar.set_message(format!("{} KiB", (before + bytes) >> 10));
-        shards.push(back_up(admin, directory, shard, &progress).await?);
+        shards.push(back_up(admin, directory, shard, &map, &progress).await?);
         bar.inc(1);
     }
     let manifest = manifest(of, shards, bans::back_up(admin, directory).await?)?;
@@ -95,11 +97,12 @@ async fn back_up(
     admin: &mut AdminClient<impl Transport>,
     directory: &Path,
     shard: u32,
+    map: &ShardMap,
     progress: &impl Fn(u64),
 ) -> Result<Shard, BackupError> {
     let until = Instant::now() + UNAVAILABLE_MAX;
     loop {
-        match write_shard(admin, directory, shard, progress).await {
+        match write_shard(admin, directory, shard, map, progress).await {
             Err(BackupError::Broker(status)) if status.code() == Code::Unavailable && Instant::now() < until => {
                 tokio::time::sleep(TRY_AGAIN).await;
             }
@@ -113,11 +116,16 @@ async fn write_shard(
     admin: &mut AdminClient<impl Transport>,
     directory: &Path,
     shard: u32,
+    map: &ShardMap,
     progress: &impl Fn(u64),
 ) -> Result<Shard, BackupError> {
     let path = directory.join(file::name(shard));
     let failed = |error: io::Error| unwritable(&path, &error);
-    let mut chunks = admin.backup_shard(BackupShardRequest { shard }).await?.into_inner();
+    let shards = map.shards().into();
+    let mut chunks = admin
+        .backup_shard(BackupShardRequest { shard, shards })
+        .await?
+        .into_inner();
     let mut file = ShardFile::create(&path).map_err(failed)?;
     while let Some(reply) = chunks.message().await? {
         for chunk in &reply.chunks {
@@ -126,7 +134,7 @@ async fn write_shard(
         progress(file.bytes());
     }
     let sum = file.finish().map_err(failed)?;
-    let looked = file::look(&path, |_, _| Ok(())).map_err(|problem| unread(shard, problem))?;
+    let looked = file::look(&path, map, |_, _| Ok(())).map_err(|problem| unread(shard, problem))?;
     Ok(Shard {
         shard,
         file: file::name(shard),
@@ -158,12 +166,18 @@ fn unread(shard: u32, problem: Unread) -> BackupError {
     }
 }
 
+/// The number of shards at the founding, if they have been split since. Older nodes say 0.
+fn founded(of: &BackupReply) -> Option<u32> {
+    Some(of.shards_founded).filter(|founded| (1..of.shards).contains(founded))
+}
+
 fn manifest(of: BackupReply, shards: Vec<Shard>, bans: Option<Bans>) -> Result<Manifest, BackupError> {
     let mut name = [0; 16];
     getrandom::fill(&mut name)
         .map_err(|error| Status::internal(format!("the system gives no random bytes: {error}")))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Ok(Manifest {
+        shards_founded: founded(&of),
         form: Manifest::form_with(bans.as_ref()),
         backup: hex::encode(&name),
         made: now.as_secs(),

@@ -1,6 +1,7 @@
 //! Session attachment: what an edge holds of a shard, collected from its connections when a new term begins, and sent
 //! in parts.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use heronry_broker::{
@@ -28,6 +29,7 @@ const SEEN_MAX: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct Attaching {
     shard: ShardId,
+    slots: Range<u16>,
     term: Term,
     registry: Arc<ConnectionRegistry>,
     part: Mutex<Part>,
@@ -41,9 +43,10 @@ struct Part {
 }
 
 impl Attaching {
-    pub(crate) fn new(shard: ShardId, term: Term, registry: Arc<ConnectionRegistry>) -> Self {
+    pub(crate) fn new(shard: ShardId, slots: Range<u16>, term: Term, registry: Arc<ConnectionRegistry>) -> Self {
         Self {
             shard,
+            slots,
             term,
             registry,
             part: Mutex::default(),
@@ -52,6 +55,10 @@ impl Attaching {
 
     pub(super) fn shard(&self) -> ShardId {
         self.shard
+    }
+
+    pub(super) fn slots(&self) -> &Range<u16> {
+        &self.slots
     }
 
     pub(super) fn term(&self) -> Term {

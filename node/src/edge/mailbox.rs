@@ -1,6 +1,7 @@
 //! Connection mailbox: where others leave messages for one connection. An idle connection's port holds nothing.
 
 use std::net::IpAddr;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
@@ -33,8 +34,8 @@ struct Mail {
     wants_accepted: bool,
     /// The time has come that the connection waits for.
     tick: bool,
-    /// The shard the connection has to do with.
-    shard: Option<ShardId>,
+    /// The slot that the connection has to do with.
+    slot: Option<u16>,
 }
 
 /// A message for a connection.
@@ -46,6 +47,8 @@ pub(crate) enum ToConnection {
     Lead(Arc<Attaching>),
     /// Its shard's new term has caught up.
     Leading(ShardId, Term),
+    /// That term of its shard takes nothing more.
+    Resigned(ShardId, Term),
     /// Nobody has led its shard for so long, which is too long.
     Orphaned(Duration),
     /// There is room in its shard's inbox again.
@@ -109,16 +112,24 @@ impl ConnectionMailbox {
         mail.is_to_wake()
     }
 
-    /// Leaves a message if the connection has to do with that shard.
-    pub(super) fn send_if_of(&self, shard: ShardId, message: impl FnOnce() -> ToConnection) {
+    /// Leaves a message if the connection has to do with one of these slots.
+    pub(super) fn send_if_in(&self, slots: &Range<u16>, message: impl FnOnce() -> ToConnection) {
         let mut mail = self.mail();
-        if mail.shard != Some(shard) {
+        if !mail.slot.is_some_and(|slot| slots.contains(&slot)) {
             return;
         }
         mail.messages.push(message());
         if mail.is_to_wake() {
             drop(mail);
             self.wake();
+        }
+    }
+
+    /// As [`Self::send_if_in`], for a message that can wait until the connection wakes for something else.
+    pub(super) fn leave_if_in(&self, slots: &Range<u16>, message: ToConnection) {
+        let mut mail = self.mail();
+        if mail.slot.is_some_and(|slot| slots.contains(&slot)) {
+            mail.messages.push(message);
         }
     }
 
@@ -170,11 +181,11 @@ impl ConnectionMailbox {
         mail.accepted > 0
     }
 
-    /// From now on the connection has to do with `shard`. `read` sees that shard's standing, and no change of it is
+    /// From now on the connection has to do with `slot`. `read` sees its shard's standing, and no change of it is
     /// missed.
-    pub(super) fn has_to_do_with<R>(&self, shard: ShardId, read: impl FnOnce() -> R) -> R {
+    pub(super) fn has_to_do_with<R>(&self, slot: u16, read: impl FnOnce() -> R) -> R {
         let mut mail = self.mail();
-        mail.shard = Some(shard);
+        mail.slot = Some(slot);
         read()
     }
 

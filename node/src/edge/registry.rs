@@ -1,7 +1,7 @@
 //! The middle of an edge: its connections, and what is known of the shards.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
 
 use heronry_broker::{
@@ -21,6 +21,7 @@ use super::{
     metrics,
 };
 use crate::{
+    by_shard::ByShard,
     incidents::Incidents,
     links::Outboxes,
     quotas::Ledger,
@@ -36,13 +37,14 @@ const FEW_RECIPIENTS: usize = 16;
 #[derive(Debug)]
 pub(crate) struct ConnectionRegistry {
     id: EdgeId,
-    map: ShardMap,
+    /// The node's present map. It is locked before a shard's state, which is always of this map.
+    map: RwLock<ShardMap>,
     inboxes: Arc<Inboxes>,
     outboxes: Arc<Outboxes>,
     traces: Traces,
     ledger: Arc<Ledger>,
     incidents: Arc<Incidents>,
-    shards: Box<[Known]>,
+    shards: ByShard<Known>,
     pub(super) connections: Connections,
     /// Set when this edge federates.
     pub(super) federation: OnceLock<Weak<Federation>>,
@@ -64,6 +66,14 @@ pub(super) struct ShardLeadership {
     pub(super) elsewhere: bool,
 }
 
+/// A connection's slot, the shard that has it, and what the connection has been told of that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct SlotLeadership {
+    pub(super) slot: u16,
+    pub(super) shard: ShardId,
+    pub(super) known: ShardLeadership,
+}
+
 /// A shard, as this edge knows it.
 #[derive(Debug, Default)]
 struct Known {
@@ -77,6 +87,8 @@ struct State {
     leadership: ShardLeadership,
     /// Where that term is.
     node: NodeId,
+    /// It has led, and its link has not broken. Connections that have not heard of a resignation still reach it.
+    is_reached: bool,
     /// What its leader on another node was sent in this term and has not said it has taken.
     messages: u64,
     bytes: u64,
@@ -96,16 +108,15 @@ impl ConnectionRegistry {
         outboxes: Arc<Outboxes>,
         traces: Traces,
     ) -> Self {
-        let shards = inboxes.iter().map(|_| Known::default()).collect();
         Self {
             id,
-            map,
+            map: RwLock::new(map),
             inboxes,
             outboxes,
             traces,
             ledger: Arc::default(),
             incidents: Arc::default(),
-            shards,
+            shards: ByShard::default(),
             connections: Connections::new(),
             federation: OnceLock::new(),
             read: AtomicU64::new(0),
@@ -140,8 +151,39 @@ impl ConnectionRegistry {
         self.federation.get()?.upgrade()
     }
 
-    pub(super) fn shard_of(&self, bare: &str) -> ShardId {
-        self.map.shard_of(heronry_xmpp::jid::slot(bare))
+    /// Which shard has each slot, as far as this node has heard.
+    pub(crate) fn map(&self) -> ShardMap {
+        self.read_map().clone()
+    }
+
+    fn read_map(&self) -> RwLockReadGuard<'_, ShardMap> {
+        self.map.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A split into so many shards is decided. If that is news, no shard is heard until it begins a term under that map.
+    pub(crate) fn grow(&self, shards: u16) {
+        if shards <= self.read_map().shards() {
+            return;
+        }
+        let mut map = self.map.write().unwrap_or_else(PoisonError::into_inner);
+        let Some(grown) = map.with_shards(shards).filter(|_| shards > map.shards()) else {
+            return;
+        };
+        *map = grown;
+        let mut held = Vec::new();
+        for known in self.shards.values() {
+            held.append(&mut std::mem::take(&mut *lock(&known.state)).held);
+        }
+        drop(map);
+        self.has_room(&mut held);
+    }
+
+    /// The shard that has a slot, and what is known of it now.
+    pub(super) fn leadership_of(&self, slot: u16) -> SlotLeadership {
+        let map = self.read_map();
+        let shard = map.shard_of(slot);
+        let known = self.leadership(shard);
+        SlotLeadership { slot, shard, known }
     }
 
     /// What is known of a shard now.
@@ -152,7 +194,7 @@ impl ConnectionRegistry {
 
     /// Whether every shard is led by somebody, as far as is known here: then devices can log in.
     pub(crate) fn all_led(&self) -> bool {
-        self.shards.iter().all(|known| lock(&known.state).leadership.leads)
+        (0..self.read_map().shards()).all(|shard| self.leadership(ShardId(shard)).leads)
     }
 
     /// The node that leads a shard and serves, as far as is known here.
@@ -170,7 +212,7 @@ impl ConnectionRegistry {
     }
 
     fn known(&self, shard: ShardId) -> Option<&Known> {
-        self.shards.get(usize::from(shard.0))
+        self.shards.of(shard)
     }
 
     /// Takes what a connection has for a shard, and empties `messages`. Says whether there is room for more; if not,
@@ -193,9 +235,9 @@ impl ConnectionRegistry {
         let (messages_max, bytes_max) = self.inboxes.bounds();
         // Held meanwhile: once the link is said to have broken, nothing more of this term is sent.
         let mut state = lock(&known.state);
-        let (ShardLeadership { term, leads, .. }, node) = (state.leadership, state.node);
+        let (term, node) = (state.leadership.term, state.node);
         for (of, message) in messages.drain(..) {
-            if of != term || !leads {
+            if of != term || !state.is_reached {
                 // It is said again when somebody leads.
                 continue;
             }
@@ -320,7 +362,7 @@ impl ConnectionRegistry {
             | ToEdge::Close { conn, .. } => *conn,
             ToEdge::Dial(pair) => return federation::dial(self, shard, term, (**pair).clone()),
             // These are announced.
-            ToEdge::Lead | ToEdge::Leading => return,
+            ToEdge::Lead { .. } | ToEdge::Leading => return,
         };
         // A connection that is gone has nothing of the shard's any more.
         if let Some(mailbox) = self.connections.mailbox(conn)
@@ -364,67 +406,72 @@ impl ConnectionRegistry {
         }
     }
 
-    /// A shard begins a new term on that node, or has caught up in it. Connections that have to do with it hear of it
-    /// in its turn.
-    pub(crate) fn announce(self: &Arc<Self>, shard: ShardId, node: NodeId, term: Term, leads: bool) {
+    /// A shard begins a new term on that node, under a map of so many shards as [`ToEdge::Lead`] says. The connections
+    /// in its slots attach in their turn.
+    pub(crate) fn lead(self: &Arc<Self>, shard: ShardId, node: NodeId, term: Term, shards: u16) {
         let Some(known) = self.known(shard) else { return };
-        let mut held = {
+        self.grow(shards);
+        let (slots, mut held) = {
+            let map = self.read_map();
             let mut state = lock(&known.state);
-            let expected = if leads {
-                state.leadership.term == term
-            } else {
-                state.leadership.term < term
-            };
-            if !expected {
+            if shards != map.after_split() || term <= state.leadership.term {
                 return metrics::fenced();
             }
-            let elsewhere = node != self.id.node;
-            state.node = node;
+            let (leads, elsewhere) = (false, node != self.id.node);
+            (state.node, state.is_reached, state.messages, state.bytes) = (node, false, 0, 0);
             state.leadership = ShardLeadership { term, leads, elsewhere };
             known.elsewhere.store(elsewhere, Ordering::Release);
-            if leads {
-                Vec::new()
-            } else {
-                (state.messages, state.bytes) = (0, 0);
-                std::mem::take(&mut state.held)
-            }
+            (map.slots_of(shard), std::mem::take(&mut state.held))
         };
         self.has_room(&mut held);
-        if leads {
-            return self
-                .connections
-                .for_each(|mailbox| mailbox.send_if_of(shard, || ToConnection::Leading(shard, term)));
-        }
-        let attaching = Arc::new(Attaching::new(shard, term, Arc::clone(self)));
+        let attaching = Arc::new(Attaching::new(shard, slots.clone(), term, Arc::clone(self)));
         self.connections
-            .for_each(|mailbox| mailbox.send_if_of(shard, || ToConnection::Lead(Arc::clone(&attaching))));
+            .for_each(|mailbox| mailbox.send_if_in(&slots, || ToConnection::Lead(Arc::clone(&attaching))));
     }
 
-    /// Who led a shard in this term does so no more, and nobody is known who does. Nothing is sent to it until somebody
-    /// says so in a higher term.
-    pub(crate) fn resigned(&self, shard: ShardId, term: Term) {
-        let known = self.known(shard);
-        let Some(known) = known.filter(|known| lock(&known.state).leadership.term == term) else {
-            return;
+    /// A shard has caught up in its term. The connections in its slots hear of it in their turn.
+    pub(crate) fn leading(&self, shard: ShardId, term: Term) {
+        let Some(known) = self.known(shard) else { return };
+        let slots = {
+            let map = self.read_map();
+            let mut state = lock(&known.state);
+            if state.leadership.term != term {
+                return metrics::fenced();
+            }
+            (state.leadership.leads, state.is_reached) = (true, true);
+            map.slots_of(shard)
         };
-        self.suspend(known);
+        self.connections
+            .for_each(|mailbox| mailbox.send_if_in(&slots, || ToConnection::Leading(shard, term)));
+    }
+
+    /// Who led a shard in this term does so no more, or pauses for a split. Connections keep what they read until a
+    /// higher term leads.
+    pub(crate) fn resigned(&self, shard: ShardId, term: Term) {
+        let Some(known) = self.known(shard) else { return };
+        let (slots, mut held) = {
+            let map = self.read_map();
+            let mut state = lock(&known.state);
+            if state.leadership.term != term || !std::mem::take(&mut state.leadership.leads) {
+                return;
+            }
+            (map.slots_of(shard), std::mem::take(&mut state.held))
+        };
+        self.connections
+            .for_each(|mailbox| mailbox.leave_if_in(&slots, ToConnection::Resigned(shard, term)));
+        self.has_room(&mut held);
     }
 
     /// There is no link to that node any more: nobody is known to lead what it led.
     pub(crate) fn unreachable(&self, node: NodeId) {
-        for known in &self.shards {
-            if lock(&known.state).node == node {
-                self.suspend(known);
+        let mut held = Vec::new();
+        for known in self.shards.values() {
+            let mut state = lock(&known.state);
+            if state.node == node {
+                (state.leadership.leads, state.is_reached) = (false, false);
+                held.append(&mut state.held);
             }
         }
-    }
-
-    fn suspend(&self, known: &Known) {
-        let mut held = {
-            let mut state = lock(&known.state);
-            state.leadership.leads = false;
-            std::mem::take(&mut state.held)
-        };
         // What they read they keep, within their own bounds.
         self.has_room(&mut held);
     }
@@ -432,7 +479,9 @@ impl ConnectionRegistry {
     /// Tells connections of shards that have had no leader for `timeout`, and again whenever that has passed: their
     /// devices may be better off at another edge.
     pub(super) fn tell_orphans(&self, elapsed: Duration, timeout: Duration) {
-        for (known, shard) in self.shards.iter().zip(0..) {
+        let map = self.map();
+        for shard in (0..map.shards()).map(ShardId) {
+            let Some(known) = self.known(shard) else { continue };
             let time = {
                 let mut state = lock(&known.state);
                 if state.leadership.leads {
@@ -446,8 +495,9 @@ impl ConnectionRegistry {
                 state.told_orphans = elapsed;
                 elapsed.saturating_sub(since)
             };
+            let slots = map.slots_of(shard);
             self.connections
-                .for_each(|mailbox| mailbox.send_if_of(ShardId(shard), || ToConnection::Orphaned(time)));
+                .for_each(|mailbox| mailbox.send_if_in(&slots, || ToConnection::Orphaned(time)));
         }
     }
 
@@ -499,7 +549,7 @@ mod tests {
             node: NodeId(1),
             start: 2,
         };
-        let inboxes = Arc::new(Inboxes::new(2, &ShardLimits::default()));
+        let inboxes = Arc::new(Inboxes::new(&ShardLimits::default()));
         let outboxes = Arc::new(Outboxes::default());
         Arc::new(ConnectionRegistry::new(
             id,
@@ -514,10 +564,10 @@ mod tests {
     fn a_lower_term_is_not_heard_any_more() {
         let registry = registry();
         let (shard, one, two) = (ShardId(1), Term { term: 1, round: 0 }, Term { term: 2, round: 0 });
-        registry.announce(shard, NodeId(1), one, false);
-        registry.announce(shard, NodeId(1), one, true);
-        registry.announce(shard, NodeId(1), two, false);
-        registry.announce(shard, NodeId(1), one, true);
+        registry.lead(shard, NodeId(1), one, 0);
+        registry.leading(shard, one);
+        registry.lead(shard, NodeId(1), two, 0);
+        registry.leading(shard, one);
         assert_eq!(
             registry.leadership(shard),
             ShardLeadership {
@@ -532,5 +582,36 @@ mod tests {
         assert!(mailbox.take(waker).messages.is_empty());
         registry.take_from(shard, two, ToEdge::Detached { conn }, &mut Vec::new());
         assert_eq!(mailbox.take(waker).messages.len(), 1);
+    }
+
+    #[test]
+    fn a_lead_with_more_shards_silences_the_former_map_and_reaches_only_its_slots() {
+        let registry = registry();
+        let term = |term| Term { term, round: 0 };
+        for shard in [0, 1].map(ShardId) {
+            registry.lead(shard, NodeId(1), term(1), 0);
+            registry.leading(shard, term(1));
+        }
+        let [stays, moves] = [2048, 4095].map(|slot| {
+            let mailbox = registry.connections.open(HERE);
+            mailbox.has_to_do_with(slot, || ());
+            mailbox
+        });
+        registry.lead(ShardId(3), NodeId(1), term(2), 4);
+        registry.leading(ShardId(3), term(2));
+        assert_eq!(registry.leadership_of(4095).shard, ShardId(3));
+        assert!(!registry.leadership_of(0).known.leads);
+
+        let (conn, waker) = (stays.conn(), std::task::Waker::noop());
+        registry.take_from(ShardId(1), term(1), ToEdge::Detached { conn }, &mut Vec::new());
+        registry.lead(ShardId(1), NodeId(1), term(2), 0);
+        registry.leading(ShardId(1), term(2));
+        assert!(stays.take(waker).messages.is_empty());
+        let told = moves.take(waker).messages;
+        assert!(matches!(told[..], [ToConnection::Lead(_), ToConnection::Leading(..)]));
+
+        registry.lead(ShardId(1), NodeId(1), term(3), 4);
+        assert_eq!(stays.take(waker).messages.len(), 1);
+        assert!(moves.take(waker).messages.is_empty());
     }
 }

@@ -12,6 +12,7 @@ use heronry_broker::link::{EdgeId, NodeId, ShardId, Term, ToEdge, ToPeer, ToRepl
 
 use super::{Links, Outboxes, flush_now, metrics};
 use crate::{
+    by_shard::ByShard,
     edge::{ConnectionMailbox, ConnectionRegistry},
     shard::{Control, Inbox, Inboxes, Traffic, tell_now},
     wire::{self, Item},
@@ -26,7 +27,7 @@ pub(crate) struct Router {
     /// The shards this node leads. Locked while something is said to all nodes, and while a link comes up, so that no
     /// node hears of a term too late or never.
     led: Mutex<BTreeMap<ShardId, Led>>,
-    leaders: Box<[Leader]>,
+    leaders: ByShard<Leader>,
     /// Of each node the process heard of last.
     lives: Mutex<BTreeMap<NodeId, Life>>,
     alone: AtomicBool,
@@ -40,7 +41,11 @@ pub(crate) struct Router {
 #[derive(Clone, Copy, Debug)]
 struct Led {
     term: Term,
+    /// As in [`ToEdge::Lead`]; `None` while it pauses for a split, and edges are told nothing.
+    shards: Option<u16>,
     leads: bool,
+    /// Other shards have been told that it leads, which after a cut is earlier than edges are.
+    is_peer: bool,
 }
 
 /// Who leads a shard, as far as other shards are concerned.
@@ -71,13 +76,12 @@ struct Life {
 
 impl Router {
     pub(crate) fn new(registry: Arc<ConnectionRegistry>, inboxes: Arc<Inboxes>, outboxes: Arc<Outboxes>) -> Arc<Self> {
-        let leaders = inboxes.iter().map(|_| Leader::default()).collect();
         Arc::new(Self {
             registry,
             inboxes,
             outboxes,
             led: Mutex::default(),
-            leaders,
+            leaders: ByShard::default(),
             lives: Mutex::default(),
             alone: AtomicBool::new(true),
             feature_level: Arc::default(),
@@ -98,13 +102,12 @@ impl Router {
 
     /// Whether every shard is led by somebody, as far as shards of this node know.
     pub(crate) fn all_led(&self) -> bool {
-        let known = |leader: &Leader| leader.place.load(Ordering::Acquire) != UNKNOWN;
-        self.leaders.iter().all(known)
+        (0..self.shards()).all(|shard| self.leader(ShardId(shard)).is_some())
     }
 
     /// How many shards there are.
     pub(crate) fn shards(&self) -> u16 {
-        u16::try_from(self.leaders.len()).unwrap_or(u16::MAX)
+        self.registry.map().shards()
     }
 
     /// From now on there may be links to other nodes.
@@ -156,22 +159,52 @@ impl Router {
 
     // --- what shards of this node say ---
 
-    /// A shard of this node begins a term, or has caught up in it: all edges hear of it.
-    pub(crate) fn announce(&self, shard: ShardId, term: Term, leads: bool) {
+    /// A shard of this node begins a term under a map of so many shards, or has caught up in it: all edges hear of it.
+    pub(crate) fn announce(&self, shard: ShardId, term: Term, shards: u16, leads: bool) {
         let mut led = lock(&self.led);
-        led.insert(shard, Led { term, leads });
-        self.outboxes.send_to_all(true, &announcement(shard, term, leads));
+        led.insert(
+            shard,
+            Led {
+                term,
+                shards: Some(shards),
+                leads,
+                is_peer: leads,
+            },
+        );
+        self.outboxes
+            .send_to_all(true, &announcement(shard, term, shards, leads));
         drop(led);
-        self.registry.announce(shard, self.own().node, term, leads);
+        match leads {
+            true => self.registry.leading(shard, term),
+            false => self.registry.lead(shard, self.own().node, term, shards),
+        }
     }
 
     /// A shard of this node has caught up: all other shards hear of it.
     pub(crate) fn leads(&self, shard: ShardId, term: Term) {
-        let led = lock(&self.led);
+        let mut led = lock(&self.led);
+        led.entry(shard).and_modify(|led| led.is_peer |= led.term == term);
         self.outboxes.send_to_all(false, &leading(shard, term));
         drop(led);
         self.peer_leads(shard, term, self.own().node);
         self.to_all_here(shard, term);
+    }
+
+    /// A shard of this node pauses for a split: edges keep what they read, while shards and operators still reach it.
+    pub(crate) fn pause(&self, shard: ShardId, term: Term) {
+        let mut led = lock(&self.led);
+        led.insert(
+            shard,
+            Led {
+                term,
+                shards: None,
+                leads: false,
+                is_peer: true,
+            },
+        );
+        self.outboxes.send_to_all(true, &Item::Resigned { shard, term });
+        drop(led);
+        self.registry.resigned(shard, term);
     }
 
     /// A shard of this node is led by it no more.
@@ -183,7 +216,7 @@ impl Router {
         self.outboxes.send_to_all(true, &Item::Resigned { shard, term });
         drop(led);
         self.registry.resigned(shard, term);
-        if let Some(leader) = self.leaders.get(usize::from(shard.0)) {
+        if let Some(leader) = self.leaders.of(shard) {
             let said = lock(&leader.said);
             if said.node == self.own().node {
                 leader.place.store(UNKNOWN, Ordering::Release);
@@ -234,7 +267,7 @@ impl Router {
         message: ToPeer,
         put: impl FnOnce(&Inbox, Traffic),
     ) {
-        let Some(leader) = self.leaders.get(usize::from(to.0)) else {
+        let Some(leader) = self.leaders.of(to) else {
             return;
         };
         match leader.place.load(Ordering::Acquire) {
@@ -279,7 +312,7 @@ impl Router {
 
     /// The node that leads a shard, as far as it has said so; whether it still does, it knows itself.
     pub(crate) fn leader(&self, shard: ShardId) -> Option<NodeId> {
-        let leader = self.leaders.get(usize::from(shard.0))?;
+        let leader = self.leaders.of(shard)?;
         let said = lock(&leader.said);
         (leader.place.load(Ordering::Acquire) != UNKNOWN).then_some(said.node)
     }
@@ -332,7 +365,7 @@ impl Router {
     /// A shard is on this node from now on, or its actor is a new one: it hears who leads the others.
     pub(crate) fn introduce(&self, shard: ShardId) {
         let Some(inbox) = self.inboxes.of(shard) else { return };
-        for (leader, peer) in self.leaders.iter().zip((0..).map(ShardId)) {
+        for (peer, leader) in self.leaders.iter() {
             let said = lock(&leader.said);
             if peer != shard && leader.place.load(Ordering::Acquire) != UNKNOWN {
                 inbox.traffic(Traffic::PeerLeads { peer, term: said.term });
@@ -361,14 +394,23 @@ impl Router {
                 self.control(*shard, Control::Again(*term));
             }
         } else {
-            for (shard, Led { term, leads }) in led.iter() {
-                if outbox.has_edge() {
-                    outbox.add(&announcement(*shard, *term, false));
+            for (
+                shard,
+                Led {
+                    term,
+                    shards,
+                    leads,
+                    is_peer,
+                },
+            ) in led.iter()
+            {
+                if let Some(shards) = shards.filter(|_| outbox.has_edge()) {
+                    outbox.add(&announcement(*shard, *term, shards, false));
                     if *leads {
-                        outbox.add(&announcement(*shard, *term, true));
+                        outbox.add(&announcement(*shard, *term, shards, true));
                     }
                 }
-                if *leads {
+                if *is_peer {
                     outbox.add(&leading(*shard, *term));
                 }
                 if self.feature_level() >= heronry_broker::levels::SUCCESSION {
@@ -459,11 +501,13 @@ impl Router {
             Item::ToEdge {
                 from: shard,
                 term,
-                message: message @ (ToEdge::Lead | ToEdge::Leading),
-            } => {
-                let leads = matches!(message, ToEdge::Leading);
-                self.registry.announce(shard, from.node, term, leads);
-            }
+                message: ToEdge::Lead { shards },
+            } => self.registry.lead(shard, from.node, term, shards),
+            Item::ToEdge {
+                from: shard,
+                term,
+                message: ToEdge::Leading,
+            } => self.registry.leading(shard, term),
             Item::ToEdge {
                 from: shard,
                 term,
@@ -510,7 +554,7 @@ impl Router {
 
     /// Notes who leads a shard, unless somebody has said so in a higher term.
     fn peer_leads(&self, shard: ShardId, term: Term, node: NodeId) {
-        let Some(leader) = self.leaders.get(usize::from(shard.0)) else {
+        let Some(leader) = self.leaders.of(shard) else {
             return;
         };
         let mut said = lock(&leader.said);
@@ -539,8 +583,12 @@ impl Router {
     }
 }
 
-fn announcement(from: ShardId, term: Term, leads: bool) -> Item {
-    let message = if leads { ToEdge::Leading } else { ToEdge::Lead };
+fn announcement(from: ShardId, term: Term, shards: u16, leads: bool) -> Item {
+    let message = if leads {
+        ToEdge::Leading
+    } else {
+        ToEdge::Lead { shards }
+    };
     Item::ToEdge { from, term, message }
 }
 

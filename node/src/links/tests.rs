@@ -63,7 +63,7 @@ impl Noted {
             Item::ToShard { term, .. } => format!("to shard in {}.{}", term.term, term.round),
             Item::ToEdge {
                 term,
-                message: ToEdge::Lead,
+                message: ToEdge::Lead { .. },
                 ..
             } => format!("lead {}.{}", term.term, term.round),
             Item::ToEdge {
@@ -110,7 +110,7 @@ fn stand() -> Stand {
         inbox_messages_max: 8,
         ..ShardLimits::default()
     };
-    let inboxes = Arc::new(Inboxes::new(2, &limits));
+    let inboxes = Arc::new(Inboxes::new(&limits));
     let outboxes = Arc::new(Outboxes::default());
     let registry = ConnectionRegistry::new(
         HERE,
@@ -161,8 +161,8 @@ fn progress(of: Term) -> (Term, ToShard) {
 #[test]
 fn a_node_hears_first_who_leads_and_nothing_of_before_when_it_comes_back() {
     let Stand { links, router, .. } = stand();
-    router.announce(SHARD, term(5, 0), false);
-    router.announce(SHARD, term(5, 0), true);
+    router.announce(SHARD, term(5, 0), 0, false);
+    router.announce(SHARD, term(5, 0), 0, true);
     router.leads(SHARD, term(5, 0));
     assert!(links.said().is_empty(), "there is no link");
 
@@ -172,18 +172,31 @@ fn a_node_hears_first_who_leads_and_nothing_of_before_when_it_comes_back() {
     // The link breaks and comes back: until another round begins, nothing more is said.
     router.down(THERE);
     router.up(THERE, true);
-    router.announce(SHARD, term(5, 0), true);
+    router.announce(SHARD, term(5, 0), 0, true);
     let conn = Conn(1);
     router.to_edge(THERE, SHARD, term(5, 0), ToEdge::Detached { conn }, &mut Vec::new());
     assert!(links.said().is_empty(), "what was interrupted goes on");
-    router.announce(SHARD, term(5, 1), false);
-    router.announce(SHARD, term(5, 1), true);
+    router.announce(SHARD, term(5, 1), 0, false);
+    router.announce(SHARD, term(5, 1), 0, true);
     assert_eq!(links.said(), ["lead 5.1", "leading 5.1"]);
     router.resigns(SHARD);
     assert_eq!(links.said(), ["resigned 5.1"]);
     router.down(THERE);
     router.up(THERE, false);
     assert!(links.said().is_empty(), "it leads nothing");
+}
+
+#[test]
+fn a_shard_that_pauses_is_announced_to_shards_and_not_to_edges() {
+    let Stand { links, router, .. } = stand();
+    router.announce(SHARD, term(5, 0), 0, false);
+    router.announce(SHARD, term(5, 0), 0, true);
+    router.leads(SHARD, term(5, 0));
+    router.pause(SHARD, term(5, 0));
+    router.up(THERE, false);
+    assert_eq!(links.said(), ["peers: leading 5.0"]);
+    assert_eq!(router.leader(SHARD), Some(HERE.node));
+    assert_eq!(router.registry().leader(SHARD), None);
 }
 
 #[test]
@@ -216,7 +229,7 @@ fn a_connection_is_held_when_a_shard_elsewhere_does_not_keep_up_and_goes_on_when
         router,
     } = stand();
     router.up(THERE, false);
-    let leads = [ToEdge::Lead, ToEdge::Leading].map(|message| from_there(term(2, 0), message));
+    let leads = [ToEdge::Lead { shards: 0 }, ToEdge::Leading].map(|message| from_there(term(2, 0), message));
     router.message(THERE, frame(HERE, &leads));
     let attached = links.said();
     assert_eq!(attached, ["to shard in 2.0"], "it says what it holds");
@@ -243,14 +256,14 @@ fn after_a_link_has_broken_nothing_is_said_in_the_term_it_broke_in() {
         router,
     } = stand();
     router.up(THERE, false);
-    let leads = [ToEdge::Lead, ToEdge::Leading].map(|message| from_there(term(2, 0), message));
+    let leads = [ToEdge::Lead { shards: 0 }, ToEdge::Leading].map(|message| from_there(term(2, 0), message));
     router.message(THERE, frame(HERE, &leads));
     links.items();
     router.down(THERE);
     router.up(THERE, true);
     assert!(registry.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0))]));
     assert!(links.items().is_empty());
-    let leads = [ToEdge::Lead, ToEdge::Leading].map(|message| from_there(term(2, 1), message));
+    let leads = [ToEdge::Lead { shards: 0 }, ToEdge::Leading].map(|message| from_there(term(2, 1), message));
     router.message(THERE, frame(HERE, &leads));
     links.items();
     assert!(registry.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0)), progress(term(2, 1))]));
@@ -268,9 +281,15 @@ fn what_makes_no_sense_breaks_the_link_and_what_is_for_a_former_process_is_refus
     router.message(THERE, Bytes::from_static(b"\xff\xff\xff"));
     assert_eq!(*links.broken.lock().unwrap(), [THERE.node]);
     let former = EdgeId { start: 9, ..HERE };
-    router.message(THERE, frame(former, &[from_there(term(2, 0), ToEdge::Lead)]));
+    router.message(
+        THERE,
+        frame(former, &[from_there(term(2, 0), ToEdge::Lead { shards: 0 })]),
+    );
     let other = EdgeId { start: 19, ..THERE };
-    router.message(other, frame(HERE, &[from_there(term(2, 0), ToEdge::Lead)]));
+    router.message(
+        other,
+        frame(HERE, &[from_there(term(2, 0), ToEdge::Lead { shards: 0 })]),
+    );
     assert!(links.items().is_empty(), "it has attached");
     assert!(registry.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0))]));
     assert!(links.items().is_empty());
@@ -316,10 +335,10 @@ fn what_an_edge_holds_leaves_in_parts_that_are_frames() {
         router,
     } = stand();
     router.up(THERE, false);
-    let lead = from_there(term(2, 0), ToEdge::Lead);
+    let lead = from_there(term(2, 0), ToEdge::Lead { shards: 0 });
     router.message(THERE, frame(HERE, std::slice::from_ref(&lead)));
     links.items();
-    let attaching = crate::edge::Attaching::new(SHARD, term(2, 0), registry);
+    let attaching = crate::edge::Attaching::new(SHARD, 0..2048, term(2, 0), registry);
     for conn in 0..8 {
         attaching.add(Attach::Session(Box::new(large(conn))));
     }

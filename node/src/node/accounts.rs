@@ -20,7 +20,7 @@ use heronry_cluster::{
 };
 use heronry_proto::administer::Connection;
 use heronry_xmpp::jid;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     backup::Exports,
@@ -29,10 +29,10 @@ use super::{
     waiting_reads::{self, WaitingReads},
 };
 use crate::{
-    admin::{BrokerError, Cursor, UserFilter, UserPage},
+    admin::{BrokerError, Cursor, Target, UserFilter, UserPage},
     config::Config,
     links::Router,
-    shard::{Control, Inboxes},
+    shard::{Control, Inboxes, Statuses},
     wire::administer::{Answer, Ask, Listing, Page, Position, listed_bytes},
 };
 
@@ -48,13 +48,19 @@ const FLEET_TIMEOUT: Duration = Duration::from_secs(20);
 /// How much longer a node waits for another's answer than that waits for its shard.
 const WAY_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a request waits for the shards of a split.
+const SPLIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause before it is offered to them again.
+const SPLIT_PAUSE: Duration = Duration::from_millis(25);
+
 /// Accounts after which a page of a list ends with its slot, whether or not the filter admits them.
 const LOOKED_AT_MAX: usize = 8192;
 
 /// Accounts of all shards, for operators and for other nodes.
 pub(super) struct Accounts {
     own: NodeId,
-    pub(super) map: ShardMap,
+    statuses: Arc<Statuses>,
     inboxes: Arc<Inboxes>,
     pub(super) router: Arc<Router>,
     /// Bytes of one page of a shard: fits with its last account into an answer to another node.
@@ -75,7 +81,7 @@ impl Accounts {
     pub(super) fn new(config: &Config, routing: &Routing, directory: Directory) -> Self {
         Self {
             own: routing.router.own().node,
-            map: routing.map.clone(),
+            statuses: Arc::clone(&routing.statuses),
             inboxes: Arc::clone(&routing.inboxes),
             router: Arc::clone(&routing.router),
             // A node below feature level 10 takes 8 MiB.
@@ -96,8 +102,67 @@ impl Accounts {
     }
 
     /// Has a shard do what an operator wants.
-    pub(super) async fn administer(&self, shard: ShardId, request: Administer) -> Result<Administered, BrokerError> {
-        if let Administer::Send(stanza) | Administer::Pubsub(stanza) = &request
+    pub(super) async fn administer(
+        &self,
+        target: impl Into<Target>,
+        request: Administer,
+    ) -> Result<Administered, BrokerError> {
+        let target = target.into();
+        self.admit(target.shard(&self.map())?, &request)?;
+        // A split must not wait for itself.
+        let waits = !matches!(request, Administer::Split(_));
+        let offer = |shard, map| self.offer(shard, map, request.clone());
+        let (map, answer) = self.routed(target, waits, offer).await?;
+        let shard = target.shard(&map)?;
+        match answer {
+            Answer::Administered(Administered::Unavailable) => Err(unavailable(shard, "cannot do it at present")),
+            Answer::Administered(administered) => Ok(administered),
+            answer => Err(refused(shard, answer)),
+        }
+    }
+
+    /// Which shard has each slot, as far as this node has heard.
+    pub(super) fn map(&self) -> ShardMap {
+        self.router.registry().map()
+    }
+
+    /// Offers a request to its shard under the present map. If it `waits`, and a split keeps the shard from taking it,
+    /// it is routed and offered again for a while. Returns the last answer with its map.
+    async fn routed<F>(
+        &self,
+        target: Target,
+        waits: bool,
+        offer: impl Fn(ShardId, ShardMap) -> F,
+    ) -> Result<(ShardMap, Answer), BrokerError>
+    where
+        F: Future<Output = Result<Answer, BrokerError>>,
+    {
+        let (until, mut meets_split) = (Instant::now() + SPLIT_TIMEOUT, false);
+        loop {
+            meets_split |= self.is_splitting();
+            let map = self.map();
+            let answer = offer(target.shard(&map)?, map.clone()).await?;
+            meets_split |= self.map().shards() != map.shards();
+            let is_untouched = matches!(
+                answer,
+                Answer::NotLed { .. } | Answer::Administered(Administered::Unavailable)
+            );
+            if !(waits && is_untouched && meets_split && Instant::now() < until) {
+                return Ok((map, answer));
+            }
+            tokio::time::sleep(SPLIT_PAUSE).await;
+        }
+    }
+
+    fn is_splitting(&self) -> bool {
+        let Ok(member) = self.member() else { return false };
+        let map = member.map();
+        map.borrow().as_ref().is_some_and(|map| map.split().is_some())
+    }
+
+    /// Refuses a request that is too large, or that the cluster's feature level lacks.
+    fn admit(&self, shard: ShardId, request: &Administer) -> Result<(), BrokerError> {
+        if let Administer::Send(stanza) | Administer::Pubsub(stanza) = request
             && let bound = self.limits.stanza_bound(self.router.feature_level())
             && stanza.size() > bound.bytes
         {
@@ -120,7 +185,7 @@ impl Accounts {
             });
         }
         let has_rules = |request: &PolicyRequest| request.policy.as_ref().is_some_and(|row| !row.rules.is_empty());
-        if (matches!(&request, Administer::Policy(request) if has_rules(request))
+        if (matches!(request, Administer::Policy(request) if has_rules(request))
             || matches!(request, Administer::Rules(_)))
             && self.router.feature_level() < levels::RULES
         {
@@ -129,7 +194,7 @@ impl Accounts {
                 levels::RULES
             )));
         }
-        if needs_identities(&request) && self.router.feature_level() < levels::IDENTITIES {
+        if needs_identities(request) && self.router.feature_level() < levels::IDENTITIES {
             return Err(match self.router.feature_level() {
                 0 => unavailable(shard, "is not known to this node yet"),
                 level => BrokerError::Refused(format!(
@@ -148,30 +213,30 @@ impl Accounts {
         if matches!(request, Administer::Streams(_)) {
             self.require_level(levels::STREAMS, "a stream", shard)?;
         }
-        if let Administer::Inspect(question) = &request
+        if let Administer::Inspect(question) = request
             && question.level() > levels::INSPECTION
         {
             self.require_level(question.level(), "that", shard)?;
         }
+        Ok(())
+    }
+
+    /// Gives a request to the leader of a shard, once.
+    async fn offer(&self, shard: ShardId, map: ShardMap, request: Administer) -> Result<Answer, BrokerError> {
         let timeout = timeout_of(&request);
-        let answer = match self.led_elsewhere(shard) {
+        match self.led_elsewhere(shard) {
             Some(_) if matches!(request, Administer::Inspect(_)) && !self.are_others_inspected() => {
-                return Err(BrokerError::Refused(format!(
+                Err(BrokerError::Refused(format!(
                     "that needs feature level {}: see `heronry cluster upgrade`",
                     levels::INSPECTION
-                )));
+                )))
             }
             Some(node) => {
                 let (request, _place) = self.waiting_reads.admit(request).await;
-                let ask = Ask::Administer(shard, request);
-                self.ask(node, shard, &ask, timeout + WAY_TIMEOUT).await?
+                let ask = Ask::Administer(shard, request).routed_by(map.after_split());
+                self.ask(node, shard, ask, timeout + WAY_TIMEOUT).await
             }
-            None => self.carry_out(shard, request, timeout).await,
-        };
-        match answer {
-            Answer::Administered(Administered::Unavailable) => Err(unavailable(shard, "cannot do it at present")),
-            Answer::Administered(administered) => Ok(administered),
-            answer => Err(refused(shard, answer)),
+            None => Ok(self.carry_out(shard, map.shards(), request, timeout).await),
         }
     }
 
@@ -211,18 +276,13 @@ impl Accounts {
         self.router.feature_level() >= levels::INSPECTION
     }
 
-    /// The shard that holds an account.
-    pub(super) fn shard_of(&self, account: &jid::BareJid) -> ShardId {
-        self.map.shard_of(jid::slot(account.as_str()))
-    }
-
     /// Whether an account may have MQTT sessions in all shards.
     pub(super) async fn is_fleet(&self, account: &jid::BareJid) -> Result<bool, BrokerError> {
         if self.router.feature_level() < levels::FLEETS {
             return Ok(false);
         }
         let question = Administer::Inspect(heronry_broker::shard::Inspect::Account(account.to_string()));
-        let answer = self.administer(self.shard_of(account), question).await?;
+        let answer = self.administer(home_of(account), question).await?;
         Ok(matches!(answer, Administered::Findings(found) if found.is_fleet))
     }
 
@@ -242,11 +302,11 @@ impl Accounts {
                 count: count - accounts.len(),
                 looked_at_max: LOOKED_AT_MAX - looked_at,
             };
-            let listing = self.page(page).await?;
+            let (listing, map) = self.page(page).await?;
             let broke_off = listing.next.is_some();
             accounts.extend(listing.accounts);
             looked_at += listing.looked_at;
-            let Some(next) = listing.next.or_else(|| self.next_shard(from.slot)) else {
+            let Some(next) = listing.next.or_else(|| next_shard(&map, from.slot)) else {
                 return Ok(UserPage { accounts, next: None });
             };
             if broke_off || accounts.len() >= count || looked_at >= LOOKED_AT_MAX {
@@ -257,38 +317,43 @@ impl Accounts {
         }
     }
 
-    /// A part of the accounts of one shard, from whoever leads it.
-    async fn page(&self, page: Page) -> Result<Listing, BrokerError> {
-        let shard = self.map.shard_of(page.from.slot);
+    /// A part of the accounts of one shard, from whoever leads it, and the map by which it ends.
+    async fn page(&self, page: Page) -> Result<(Listing, ShardMap), BrokerError> {
         let (count, slot) = (page.count, page.from.slot);
+        let offer = |shard, map: ShardMap| {
+            let page = page.clone();
+            async move {
+                let Some(node) = self.led_elsewhere(shard) else {
+                    return Ok(self.page_here(page, map.shards()).await);
+                };
+                let ask = Ask::Page(page).routed_by(map.after_split());
+                self.ask(node, shard, ask, ANSWER_TIMEOUT + WAY_TIMEOUT).await
+            }
+        };
+        let (map, answer) = self.routed(Target::Slot(slot), true, offer).await?;
+        let shard = map.shard_of(slot);
         // Whatever another node says, a list comes to its end.
         let goes_on = |listing: &Listing| {
             let next = listing.next.as_ref();
-            next.is_none_or(|next| next.slot >= slot && self.map.shard_of(next.slot) == shard)
-        };
-        let answer = match self.led_elsewhere(shard) {
-            Some(node) => {
-                self.ask(node, shard, &Ask::Page(page), ANSWER_TIMEOUT + WAY_TIMEOUT)
-                    .await?
-            }
-            None => self.page_here(page).await,
+            next.is_none_or(|next| next.slot >= slot && map.shard_of(next.slot) == shard)
         };
         match answer {
-            Answer::Listing(listing) if listing.accounts.len() <= count && goes_on(&listing) => Ok(listing),
+            Answer::Listing(listing) if listing.accounts.len() <= count && goes_on(&listing) => Ok((listing, map)),
             answer => Err(refused(shard, answer)),
         }
     }
 
     /// Another node asks. An error is a sentence for it.
     pub(super) async fn answer(&self, from: PeerId, request: Bytes) -> Result<Bytes, String> {
-        let ask = Ask::decode(request).map_err(|error| {
+        let (ask, shards) = Ask::decode(request).map_err(|error| {
             tracing::warn!(node = %from.node, %error, "what a node asks makes no sense");
             error.to_string()
         })?;
+        let shards = shards.max(self.map().founded());
         let answer = match ask {
             Ask::Administer(shard, request) if self.led_elsewhere(shard).is_none() => {
                 let timeout = timeout_of(&request);
-                self.carry_out(shard, request, timeout).await
+                self.carry_out(shard, shards, request, timeout).await
             }
             Ask::Administer(..) => Answer::NotLed { elsewhere: true },
             Ask::Connection(conn) => self
@@ -301,8 +366,8 @@ impl Accounts {
             },
             Ask::Figures(domain) => Answer::Figures(self.own_figures(&domain).await),
             Ask::Incidents(query) => Answer::Incidents(self.incidents_here(&query)),
-            Ask::Page(page) => self.page_here(page).await,
-            Ask::Backup(shard, ticket) => self.send_backup(from, shard, ticket).await,
+            Ask::Page(page) => self.page_here(page, shards).await,
+            Ask::Backup(shard, ticket) => self.send_backup(from, shard, shards, ticket).await,
         };
         Ok(answer.encode())
     }
@@ -316,13 +381,13 @@ impl Accounts {
         &self,
         node: NodeId,
         shard: ShardId,
-        ask: &Ask,
+        ask: Bytes,
         timeout: Duration,
     ) -> Result<Answer, BrokerError> {
         let member = self.member()?;
         let to = heronry_cluster::NodeId(node.0);
         // It may have been done.
-        let answer = member.ask(to, ask.encode(), timeout).await.map_err(|error| {
+        let answer = member.ask(to, ask, timeout).await.map_err(|error| {
             BrokerError::Unavailable(format!(
                 "shard {} is led by node {to}, and asking it failed: {error}",
                 shard.0
@@ -337,8 +402,8 @@ impl Accounts {
         member.ok_or_else(|| BrokerError::Unavailable("this node is starting or stopping".to_owned()))
     }
 
-    /// Has a shard of this node do it.
-    async fn carry_out(&self, shard: ShardId, request: Administer, timeout: Duration) -> Answer {
+    /// Has a shard of this node do it, if its map has so many shards. The steps of a split are for any map.
+    async fn carry_out(&self, shard: ShardId, shards: u16, request: Administer, timeout: Duration) -> Answer {
         let Some(inbox) = self.inboxes.of(shard) else {
             return Answer::NotLed { elsewhere: false };
         };
@@ -347,6 +412,7 @@ impl Accounts {
         }
         let (answer, answered) = oneshot::channel();
         inbox.control(Control::Administer {
+            shards: (!matches!(request, Administer::Split(_))).then_some(shards),
             request: Box::new(request),
             answer,
         });
@@ -357,16 +423,17 @@ impl Accounts {
         }
     }
 
-    /// A page of a shard that this node leads.
-    async fn page_here(&self, page: Page) -> Answer {
-        let shard = self.map.shard_of(page.from.slot);
-        let Some(group) = self.led_here(shard) else {
+    /// A page of a shard that this node leads, under a map of so many shards.
+    async fn page_here(&self, page: Page, shards: u16) -> Answer {
+        let (map, bytes) = (self.map(), self.page_bytes);
+        let shard = map.shard_of(page.from.slot);
+        let Some(group) = self.led_under(shard, shards) else {
             return self.not_led(shard);
         };
-        let (map, bytes) = (self.map.clone(), self.page_bytes);
         // It reads from the disk.
         let read = blocking(move || read(&group, &map, shard, &page, bytes)).await;
         match read {
+            _ if self.map().shards() != shards => self.not_led(shard),
             Ok(Ok(listing)) => Answer::Listing(listing),
             Ok(Err(sentence)) => Answer::Failed(sentence),
             Err(error) => Answer::Failed(format!("accounts cannot be listed: {error}")),
@@ -393,12 +460,26 @@ impl Accounts {
         leads.then_some(group)
     }
 
-    /// The first slot after this one that is another shard's.
-    fn next_shard(&self, slot: u16) -> Option<Position> {
-        let shard = self.map.shard_of(slot);
-        let slot = (slot..SHARD_SLOTS).find(|slot| self.map.shard_of(*slot) != shard)?;
-        Some(Position { slot, after: None })
+    /// As [`Self::led_here`], if both the shard and the node have a map of so many shards. The node's map grows before
+    /// a shard is cut here, so rows that have been read are whole if it is still the same afterwards.
+    pub(super) fn led_under(&self, shard: ShardId, shards: u16) -> Option<Group> {
+        let group = self.led_here(shard).filter(|_| self.map().shards() == shards)?;
+        let Leadership::Leader { term } = *group.leadership().borrow() else {
+            return None;
+        };
+        self.statuses.has_begun(shard, term.0, shards).then_some(group)
     }
+}
+
+/// The shard that holds an account.
+pub(super) fn home_of(account: &jid::BareJid) -> Target {
+    Target::Slot(jid::slot(account.as_str()))
+}
+
+/// The first slot after this one that is another shard's.
+fn next_shard(map: &ShardMap, slot: u16) -> Option<Position> {
+    let slot = map.slots_of(map.shard_of(slot)).end;
+    (slot < SHARD_SLOTS).then_some(Position { slot, after: None })
 }
 
 fn needs_identities(request: &Administer) -> bool {
@@ -416,6 +497,7 @@ fn timeout_of(request: &Administer) -> Duration {
             FLEET_TIMEOUT
         }
         Administer::Add(_)
+        | Administer::Split(_)
         | Administer::Keys(_)
         | Administer::Access(_)
         | Administer::Enable(_)

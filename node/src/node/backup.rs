@@ -96,8 +96,12 @@ impl Accounts {
     pub(super) async fn export(&self, shard: ShardId) -> Result<Rows, BrokerError> {
         let busy = || BrokerError::Unavailable("too many shards are being backed up at present".to_owned());
         let place = self.exports.place().ok_or_else(busy)?;
+        let map = self.map();
         let Some(node) = self.led_elsewhere(shard) else {
-            let rows = self.export_here(shard).await.map_err(|answer| refused(shard, answer))?;
+            let rows = self
+                .export_here(shard, map.shards())
+                .await
+                .map_err(|answer| refused(shard, answer))?;
             return Ok(Held { rows, _place: place }.boxed());
         };
         let mut ticket = [0; 8];
@@ -110,7 +114,8 @@ impl Accounts {
             waiting: Arc::clone(&self.exports.waiting),
             ticket,
         };
-        let answer = self.ask(node, shard, &Ask::Backup(shard, ticket), ASK_TIMEOUT).await?;
+        let ask = Ask::Backup(shard, ticket).routed_by(map.after_split());
+        let answer = self.ask(node, shard, ask, ASK_TIMEOUT).await?;
         if !matches!(answer, Answer::Coming) {
             return Err(refused(shard, answer));
         }
@@ -127,25 +132,28 @@ impl Accounts {
         Ok(Held { rows, _place: place }.boxed())
     }
 
-    async fn export_here(&self, shard: ShardId) -> Result<Rows, Answer> {
-        let Some(group) = self.led_here(shard) else {
+    async fn export_here(&self, shard: ShardId, shards: u16) -> Result<Rows, Answer> {
+        let Some(group) = self.led_under(shard, shards) else {
             return Err(self.not_led(shard));
         };
         let exported = group.export().await.map_err(|error| match error {
             ExportError::NotLed => self.not_led(shard),
             ExportError::Store(error) => Answer::Failed(error.to_string()),
         })?;
+        if self.map().shards() != shards {
+            return Err(self.not_led(shard));
+        }
         Ok(exported
             .map(|chunk| chunk.map_err(|error| BrokerError::Failed(error.to_string())))
             .boxed())
     }
 
     /// Another node makes a backup and wants a shard of this one.
-    pub(super) async fn send_backup(&self, to: PeerId, shard: ShardId, ticket: u64) -> Answer {
+    pub(super) async fn send_backup(&self, to: PeerId, shard: ShardId, shards: u16, ticket: u64) -> Answer {
         let Some(place) = self.exports.place() else {
             return Answer::Silent;
         };
-        let (member, rows) = match (self.member(), self.export_here(shard).await) {
+        let (member, rows) = match (self.member(), self.export_here(shard, shards).await) {
             (Ok(member), Ok(rows)) => (member, rows),
             (Err(error), _) => return Answer::Failed(error.to_string()),
             (_, Err(answer)) => return answer,

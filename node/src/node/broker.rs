@@ -13,7 +13,7 @@ use heronry_broker::{
     domains::{DomainChange, DomainRow},
     federation::Pair,
     link::{Conn, NodeId, ShardId},
-    shard::{Account, Administer, Administered, Existing, HeldToken, Imported, SessionInfo, ShardMap},
+    shard::{Account, Administer, Administered, Existing, HeldToken, Imported, ImportedAccount, SessionInfo, ShardMap},
 };
 use heronry_cluster::{
     Group, GroupsHandle, Leadership, Store,
@@ -27,21 +27,21 @@ use heronry_proto::admin::{
 };
 use heronry_proto::federation::{StatusReply, TestReply};
 use heronry_xmpp::{
-    jid::{BareJid, FullJid},
+    jid::{self, BareJid, FullJid},
     sasl::ScramKeys,
     xep::sasl2::UserAgent,
 };
 
 use super::{
-    accounts::Accounts,
+    accounts::{Accounts, home_of},
     cluster,
     metrics::{self, Space},
     restore,
 };
 use crate::{
     admin::{
-        BackupRows, BanChange, Broker, BrokerError, BrokerStatus, Cursor, Probed, Recorded, SessionCursor, UserFilter,
-        UserPage,
+        BackupRows, BanChange, Broker, BrokerError, BrokerStatus, Cursor, Probed, Recorded, SessionCursor, ShardOfMap,
+        Target, UserFilter, UserPage,
     },
     edge::{ConnectionRegistry, Edge, Network},
     health,
@@ -111,12 +111,13 @@ impl LocalBroker {
     }
 
     async fn administer(&self, account: &BareJid, request: Administer) -> Result<(), BrokerError> {
-        let shard = self.accounts.shard_of(account);
+        let shard = home_of(account);
         match self.accounts.administer(shard, request).await? {
             Administered::Done | Administered::Imported(_) | Administered::Tokens(_) => Ok(()),
             Administered::Exists => Err(BrokerError::AlreadyExists(account.clone())),
             Administered::Unknown => Err(BrokerError::NotFound(account.clone())),
             Administered::Unavailable
+            | Administered::Split(_)
             | Administered::Sessions { .. }
             | Administered::Messages { .. }
             | Administered::Full
@@ -133,16 +134,48 @@ impl LocalBroker {
             | Administered::Rules(_)
             | Administered::Streams(_)
             | Administered::OtherRestore
-            | Administered::NotRows => Err(cannot(shard)),
+            | Administered::NotRows => Err(self.cannot(shard)),
         }
     }
 
     async fn tokens(&self, account: BareJid, request: Administer) -> Result<Vec<HeldToken>, BrokerError> {
-        let shard = self.accounts.shard_of(&account);
+        let shard = home_of(&account);
         match self.accounts.administer(shard, request).await? {
             Administered::Tokens(tokens) => Ok(tokens),
             Administered::Unknown => Err(BrokerError::NotFound(account)),
-            _ => Err(cannot(shard)),
+            _ => Err(self.cannot(shard)),
+        }
+    }
+
+    fn cannot(&self, target: impl Into<Target>) -> BrokerError {
+        match target.into().shard(&self.accounts.map()) {
+            Ok(shard) => super::accounts::unavailable(shard, "cannot do it at present"),
+            Err(error) => error,
+        }
+    }
+
+    /// Imports those of some accounts that one shard has, and notes the result of each.
+    async fn import_into(
+        &self,
+        shard: ShardOfMap,
+        accounts: Vec<(&ImportedAccount, &mut Option<Imported>)>,
+        existing: Existing,
+    ) -> Result<(), BrokerError> {
+        let request = Administer::Import {
+            accounts: accounts
+                .iter()
+                .map(|(account, _)| ImportedAccount::clone(account))
+                .collect(),
+            existing,
+        };
+        match self.accounts.administer(shard, request).await? {
+            Administered::Imported(results) if results.len() == accounts.len() => {
+                for ((_, noted), result) in accounts.into_iter().zip(results) {
+                    *noted = Some(result);
+                }
+                Ok(())
+            }
+            _ => Err(self.cannot(shard)),
         }
     }
 
@@ -325,22 +358,32 @@ impl Broker for LocalBroker {
     }
 
     fn import_lane(&self, account: &BareJid) -> usize {
-        usize::from(self.accounts.shard_of(account).0)
+        usize::from(self.accounts.map().shard_of(jid::slot(account.as_str())).0)
     }
 
     async fn user_import(
         &self,
-        lane: usize,
-        accounts: Arc<[heronry_broker::shard::ImportedAccount]>,
+        _: usize,
+        accounts: Arc<[ImportedAccount]>,
         existing: Existing,
     ) -> Result<Vec<Imported>, BrokerError> {
-        let shard = ShardId(u16::try_from(lane).unwrap_or(u16::MAX));
-        let written = accounts.len();
-        let request = Administer::Import { accounts, existing };
-        match self.accounts.administer(shard, request).await? {
-            Administered::Imported(results) if results.len() == written => Ok(results),
-            _ => Err(cannot(shard)),
+        // After a split the accounts of a lane are in several shards.
+        let mut results = vec![None; accounts.len()];
+        while let Some(first) = results.iter().position(Option::is_none) {
+            let map = self.accounts.map();
+            let shard_of = |account: &ImportedAccount| map.shard_of(jid::slot(account.jid.as_str()));
+            let (shard, mut part) = (shard_of(&accounts[first]), Vec::new());
+            for (account, result) in accounts.iter().zip(&mut results) {
+                if result.is_none() && shard_of(account) == shard {
+                    part.push((account, result));
+                }
+            }
+            match self.import_into(ShardOfMap::new(shard, &map), part, existing).await {
+                Ok(()) | Err(BrokerError::Split) => {}
+                Err(error) => return Err(error),
+            }
         }
+        Ok(results.into_iter().flatten().collect())
     }
 
     async fn user_delete(&self, account: BareJid) -> Result<(), BrokerError> {
@@ -369,7 +412,7 @@ impl Broker for LocalBroker {
     }
 
     async fn user_messages(&self, account: BareJid, drop: bool) -> Result<(u64, u64), BrokerError> {
-        let shard = self.accounts.shard_of(&account);
+        let shard = home_of(&account);
         let request = Administer::Messages {
             account: account.clone(),
             drop,
@@ -377,7 +420,7 @@ impl Broker for LocalBroker {
         match self.accounts.administer(shard, request).await? {
             Administered::Messages { messages, bytes } => Ok((messages.into(), bytes)),
             Administered::Unknown => Err(BrokerError::NotFound(account)),
-            _ => Err(cannot(shard)),
+            _ => Err(self.cannot(shard)),
         }
     }
 
@@ -386,13 +429,13 @@ impl Broker for LocalBroker {
         account: Option<BareJid>,
         after: Option<SessionCursor>,
     ) -> Result<(Vec<SessionInfo>, Option<SessionCursor>), BrokerError> {
-        let first = account
-            .as_ref()
-            .map_or(ShardId(0), |account| self.accounts.shard_of(account));
-        let (shard, from) = after.map_or((first, 0), |after| (ShardId(after.shard), after.from));
-        let following = (shard.0 + 1) % self.accounts.map.shards();
+        let map = self.accounts.map();
+        let first = account.as_ref().map_or(0, |account| jid::slot(account.as_str()));
+        let first = ShardOfMap::new(map.shard_of(first), &map);
+        let (shard, from) = after.map_or((first, 0), |after| (ShardOfMap(after.shard), after.from));
+        let following = shard.next(&map).unwrap_or_else(|| ShardOfMap::first(&map));
         let is_last = match &account {
-            _ if following == first.0 => true,
+            _ if following == first => true,
             Some(account) if shard == first => !self.accounts.is_fleet(account).await?,
             _ => false,
         };
@@ -401,24 +444,24 @@ impl Broker for LocalBroker {
             Administered::Sessions { sessions, next } => {
                 let next = next.map(|from| SessionCursor { shard: shard.0, from });
                 let next_shard = || SessionCursor {
-                    shard: following,
+                    shard: following.0,
                     from: 0,
                 };
                 Ok((sessions, next.or_else(|| (!is_last).then(next_shard))))
             }
-            _ => Err(cannot(shard)),
+            _ => Err(self.cannot(shard)),
         }
     }
 
     async fn session_end(&self, session: FullJid) -> Result<bool, BrokerError> {
         let account = session.bare();
-        let shard = self.accounts.shard_of(&account);
+        let shard = home_of(&account);
         let resource = session.resource().to_owned();
         let request = Administer::EndSession { account, resource };
         match self.accounts.administer(shard, request).await? {
             Administered::Done => Ok(true),
             Administered::Unknown => Ok(false),
-            _ => Err(cannot(shard)),
+            _ => Err(self.cannot(shard)),
         }
     }
 
@@ -430,8 +473,8 @@ impl Broker for LocalBroker {
         self.tokens(account, request).await
     }
 
-    fn shard_map(&self) -> Result<&ShardMap, BrokerError> {
-        Ok(&self.accounts.map)
+    fn shard_map(&self) -> Result<ShardMap, BrokerError> {
+        Ok(self.accounts.map())
     }
 
     fn added_domains(&self) -> heronry_xmpp::stream::AddedDomains {
@@ -470,8 +513,13 @@ impl Broker for LocalBroker {
         self.accounts.led_here(shard).is_some()
     }
 
-    async fn ask_shard(&self, shard: ShardId, request: Administer) -> Result<Administered, BrokerError> {
-        self.accounts.administer(shard, request).await
+    async fn ask_shard(
+        &self,
+        shard: impl Into<Target> + Send,
+        request: Administer,
+    ) -> Result<Administered, BrokerError> {
+        let target: Target = shard.into();
+        self.accounts.administer(target, request).await
     }
 
     async fn connection(&self, edge: NodeId, conn: Conn) -> Option<heronry_proto::administer::Connection> {
@@ -513,7 +561,8 @@ impl Broker for LocalBroker {
             name: map.name.clone(),
             map_version: map.version,
             feature_level: map.feature_level,
-            shards: u32::try_from(map.shards_count()).unwrap_or(u32::MAX),
+            shards: self.accounts.map().shards().max(map.shards_now()).into(),
+            shards_founded: map.shards_founded().into(),
             domains: self.accounts.domains.clone(),
             added_domains: self.accounts.added_domains().await?,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -588,8 +637,4 @@ impl Broker for LocalBroker {
     async fn cluster_rebalance(&self) -> Result<(), BrokerError> {
         cluster::rebalance(&self.member()?).await
     }
-}
-
-fn cannot(shard: ShardId) -> BrokerError {
-    BrokerError::Unavailable(format!("shard {} cannot do it at present", shard.0))
 }

@@ -33,7 +33,7 @@ impl CorePart {
         let cores = available_parallelism().map_or(1, usize::from);
         let threads = Threads::of_shards(routing.threads, config.core.threads.map_or(cores, usize::from))?;
         let shard_config = Arc::new(shard::Config {
-            map: routing.map.clone(),
+            map: routing.founding_map.clone(),
             node: routing.registry.id().node,
             alone: routing.router.is_alone(),
             feature_level: routing.router.feature_level(),

@@ -9,7 +9,7 @@ use futures::future::{join_all, try_join_all};
 use heronry_broker::{
     domains::{DomainAnswer, DomainChange, DomainRow, DomainState, DomainStep},
     levels,
-    link::{NodeId, ShardId},
+    link::NodeId,
     policy::FIRST_SHARD,
     shard::{self, Administer, Administered},
 };
@@ -22,7 +22,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::accounts::{Accounts, refused};
 use crate::{
-    admin::{BrokerError, patiently},
+    admin::{BrokerError, ShardOfMap, Target, by_one_map, patiently},
     clock::SystemRandom,
     wire::administer::{Answer, Ask},
 };
@@ -100,7 +100,9 @@ impl Accounts {
     pub(super) async fn domain_rows(&self) -> Result<Vec<DomainRow>, BrokerError> {
         let (mut rows, mut after) = (Vec::new(), String::new());
         while !self.is_below(levels::TENANTS) {
-            let page = self.ask_about_domains(FIRST_SHARD, DomainStep::List(after)).await?;
+            let page = self
+                .ask_about_domains(FIRST_SHARD.into(), DomainStep::List(after))
+                .await?;
             after = page.rows.last().map(|row| row.name.clone()).unwrap_or_default();
             rows.extend(page.rows.into_iter().filter(|row| !row.is_blank()));
             if !page.has_more {
@@ -165,13 +167,14 @@ impl Accounts {
 
     /// Has the first shard decide on a change, and gives the row to the others.
     async fn spread_domain(&self, change: DomainChange) -> Result<DomainRow, BrokerError> {
-        let ask = |shard, step: DomainStep| patiently(move || self.ask_about_domains(shard, step.clone()));
-        let row = ask(FIRST_SHARD, DomainStep::Change(change)).await?.rows.pop();
+        let ask = |shard: Target, step: DomainStep| patiently(move || self.ask_about_domains(shard, step.clone()));
+        let row = ask(FIRST_SHARD.into(), DomainStep::Change(change)).await?.rows.pop();
         let row = row.ok_or_else(|| refused(FIRST_SHARD, Answer::Silent))?;
-        let others = (0..self.map.shards())
-            .map(ShardId)
-            .filter(|shard| *shard != FIRST_SHARD);
-        let answers = join_all(others.map(|shard| ask(shard, DomainStep::Put(row.clone())))).await;
+        let put = |all: Vec<ShardOfMap>| {
+            let others = all.into_iter().filter(|shard| shard.shard() != FIRST_SHARD);
+            join_all(others.map(|shard| ask(shard.into(), DomainStep::Put(row.clone()))))
+        };
+        let answers = by_one_map(|| self.map(), put).await;
         answers.into_iter().try_for_each(|answer| answer.map(drop))?;
         Ok(row)
     }
@@ -203,7 +206,9 @@ impl Accounts {
         if !member.is_alive(node) {
             return Ok(());
         }
-        let answer = self.ask(NodeId(node.0), FIRST_SHARD, &Ask::Domains, READ_TIMEOUT).await;
+        let answer = self
+            .ask(NodeId(node.0), FIRST_SHARD, Ask::Domains.encode(), READ_TIMEOUT)
+            .await;
         match answer {
             Ok(Answer::Administered(Administered::Done)) => Ok(()),
             _ => Err(BrokerError::Unavailable(format!(
@@ -212,14 +217,14 @@ impl Accounts {
         }
     }
 
-    async fn ask_about_domains(&self, shard: ShardId, step: DomainStep) -> Result<DomainAnswer, BrokerError> {
+    async fn ask_about_domains(&self, shard: Target, step: DomainStep) -> Result<DomainAnswer, BrokerError> {
         match self.administer(shard, Administer::Domain(step.into())).await? {
             Administered::Domains(DomainAnswer {
                 refusal: Some(sentence),
                 ..
             }) => Err(BrokerError::Refused(sentence)),
             Administered::Domains(answer) => Ok(answer),
-            other => Err(refused(shard, Answer::Administered(other))),
+            other => Err(refused(shard.shard(&self.map())?, Answer::Administered(other))),
         }
     }
 }

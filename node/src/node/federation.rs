@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use heronry_broker::federation::{Pair, stream::Settings};
-use heronry_broker::link::ShardId;
 use heronry_broker::shard::{Administer, Administered};
 use heronry_cluster::member::Member;
 use heronry_proto::federation::{StatusReply, TestReply, test_reply::Line};
 use heronry_xmpp::{jid::BareJid, xep::dialback::Secret};
 
 use super::{LocalBroker, Node, secret};
-use crate::admin::BrokerError;
+use crate::admin::{BrokerError, ShardOfMap, by_one_map};
 use crate::config::{Config, Loaded, Sources};
 use crate::edge::federation::Federation;
 use crate::wire::federation::{failure_of, status_of};
@@ -92,9 +91,11 @@ impl LocalBroker {
                 "federation needs a higher feature level: run `heronry cluster upgrade`".to_owned(),
             ));
         }
+        let ask = |shard: ShardOfMap| self.accounts.administer(shard, Administer::Federation);
+        let ask_all = |all: Vec<ShardOfMap>| futures::future::try_join_all(all.into_iter().map(ask));
         let mut pairs = Vec::new();
-        for shard in (0..self.router.shards()).map(ShardId) {
-            if let Administered::Federation(of_shard) = self.accounts.administer(shard, Administer::Federation).await? {
+        for answer in by_one_map(|| self.accounts.map(), ask_all).await? {
+            if let Administered::Federation(of_shard) = answer {
                 pairs.extend(of_shard);
             }
         }

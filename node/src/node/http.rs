@@ -56,7 +56,7 @@ fn uploads(config: &Config, routing: &Routing, accounts: Arc<Accounts>) -> Resul
 
 /// Asks the account's shard until it answers.
 async fn is_active(accounts: Arc<Accounts>, account: BareJid, since: Timestamp) -> bool {
-    let shard = accounts.shard_of(&account);
+    let shard = super::accounts::home_of(&account);
     let request = Administer::IsActive { account, since };
     loop {
         match accounts.administer(shard, request.clone()).await {

@@ -324,12 +324,13 @@ async fn follow(weak: WeakMember, peering: Peering) {
     loop {
         let Some(member) = weak.upgrade() else { return };
         groups.borrow_and_update();
-        let (others, level) = match &*map.borrow_and_update() {
-            Some(map) => (Some(map.members().count()), map.feature_level),
-            None => (None, 0),
+        let (others, level, shards) = match &*map.borrow_and_update() {
+            Some(map) => (Some(map.members().count()), map.feature_level, map.shards_now()),
+            None => (None, 0, 0),
         };
         peering.set_alone(others.is_none_or(|members| members <= 1));
         peering.set_feature_level(level);
+        peering.set_shards(shards);
         let mut here = member.groups().list();
         here.retain(|group| group.shard() != METADATA);
         let now: BTreeSet<_> = here.iter().map(|group| group.shard()).collect();

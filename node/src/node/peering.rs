@@ -53,6 +53,11 @@ impl Peering {
         self.router.set_feature_level(level);
     }
 
+    /// The cluster has so many shards.
+    pub fn set_shards(&self, shards: u16) {
+        self.router.registry().grow(shards);
+    }
+
     /// The link with that process works; `again`: it worked before, and what was under way then may be lost.
     pub fn up(&self, peer: EdgeId, again: bool) {
         self.router.up(peer, again);

@@ -5,9 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use futures::future::try_join_all;
 use heronry_broker::{
     levels,
-    link::ShardId,
     shard::{Administer, Administered, Phase, Restore, place_of},
-    tables::SHARD_SLOTS,
 };
 use heronry_cluster::map::{ClusterMap, Stage};
 use heronry_proto::admin::{RestoreBeginRequest, RestorePhase};
@@ -15,7 +13,7 @@ use heronry_rows::{Key, Timestamp, Value};
 use tokio::time::Instant;
 
 use super::accounts::{Accounts, unavailable};
-use crate::admin::BrokerError;
+use crate::admin::{BrokerError, ShardOfMap};
 
 /// How long a shard may be unavailable before a step fails.
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(60);
@@ -47,15 +45,17 @@ impl Accounts {
         phase: Phase,
         rows: Vec<(Key, Value)>,
     ) -> Result<(), BrokerError> {
-        let mut batches = BTreeMap::<ShardId, (usize, Vec<(Key, Value)>)>::new();
-        let all: Vec<_> = self.shards().collect();
+        let mut batches = BTreeMap::<ShardOfMap, (usize, Vec<(Key, Value)>)>::new();
+        let map = self.map();
+        let all = ShardOfMap::all(&map);
         for (key, value) in rows {
-            let place = place_of(&key, &value, &self.map).map_err(|error| BrokerError::Refused(error.to_string()))?;
+            let place = place_of(&key, &value, &map).map_err(|error| BrokerError::Refused(error.to_string()))?;
             let Some(place) = place.filter(|place| place.phase == phase) else {
                 return Err(not_rows(phase));
             };
             let bytes = key.len() + value.len();
-            let shards = place.shard.as_ref().map_or(&all[..], std::slice::from_ref);
+            let one = place.shard.map(|shard| ShardOfMap::new(shard, &map));
+            let shards = one.as_ref().map_or(&all[..], std::slice::from_ref);
             for shard in shards.iter().copied() {
                 let batch = batches.entry(shard).or_default();
                 if batch.0 > 0 && batch.0 + bytes > self.batch_bytes {
@@ -74,7 +74,7 @@ impl Accounts {
 
     async fn restore_batch(
         &self,
-        shard: ShardId,
+        shard: ShardOfMap,
         backup: u128,
         phase: Phase,
         rows: Vec<(Key, Value)>,
@@ -93,7 +93,7 @@ impl Accounts {
         try_join_all(self.shards().map(advance)).await.map(drop)
     }
 
-    async fn restore_step(&self, shard: ShardId, step: Restore) -> Result<Phase, BrokerError> {
+    async fn restore_step(&self, shard: ShardOfMap, step: Restore) -> Result<Phase, BrokerError> {
         let until = Instant::now() + UNAVAILABLE_MAX;
         loop {
             let done = self.administer(shard, Administer::Restore(step.clone())).await;
@@ -112,9 +112,9 @@ impl Accounts {
                 )),
                 Ok(Administered::NotRows) => Err(BrokerError::Refused(format!(
                     "rows of the backup are none of shard {}",
-                    shard.0
+                    shard.shard().0
                 ))),
-                Ok(_) => Err(unavailable(shard, "has not answered what it was asked")),
+                Ok(_) => Err(unavailable(shard.shard(), "has not answered what it was asked")),
             };
         }
     }
@@ -157,11 +157,8 @@ impl Accounts {
     }
 
     /// All shards, by number.
-    fn shards(&self) -> impl Iterator<Item = ShardId> {
-        let mut shards: Vec<_> = (0..SHARD_SLOTS).map(|slot| self.map.shard_of(slot)).collect();
-        shards.sort_unstable();
-        shards.dedup();
-        shards.into_iter()
+    fn shards(&self) -> std::vec::IntoIter<ShardOfMap> {
+        ShardOfMap::all(&self.map()).into_iter()
     }
 }
 

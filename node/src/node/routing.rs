@@ -20,7 +20,8 @@ use crate::{
 pub(super) struct Routing {
     pub(super) clock: Clock,
     pub(super) threads: Run,
-    pub(super) map: ShardMap,
+    /// The map of the cluster's founding. The registry has the present one.
+    pub(super) founding_map: ShardMap,
     /// Shards sign upload tickets with it, and the edge checks them.
     pub(super) upload_key: SigningKey,
     pub(super) inboxes: Arc<Inboxes>,
@@ -34,7 +35,7 @@ impl Routing {
     pub(super) fn new(config: &Config, own: EdgeId, clock: Clock, threads: Run, traces: Traces) -> Self {
         let shards = config.limits.group_options().shards;
         let map = ShardMap::even(shards);
-        let inboxes = Arc::new(Inboxes::new(shards, &(&config.limits.shard).into()));
+        let inboxes = Arc::new(Inboxes::new(&(&config.limits.shard).into()));
         let outboxes = Arc::new(Outboxes::default());
         let registry = ConnectionRegistry::new(own, map.clone(), Arc::clone(&inboxes), Arc::clone(&outboxes), traces);
         registry.incidents().keep(config.limits.incident_bytes_max);
@@ -42,12 +43,12 @@ impl Routing {
         Self {
             clock,
             threads,
-            map,
+            founding_map: map,
             upload_key: SigningKey::default(),
             router: Router::new(Arc::clone(&registry), Arc::clone(&inboxes), outboxes),
             inboxes,
             registry,
-            statuses: Arc::new(Statuses::new(shards)),
+            statuses: Arc::new(Statuses::new()),
         }
     }
 }

@@ -351,6 +351,7 @@ async fn user(half: &Half, shards: &[u16], prefix: &str) -> String {
     };
     let inbox = half.routing.inboxes.of(shard_of(half, &jid)).unwrap();
     inbox.control(Control::Administer {
+        shards: None,
         request: Box::new(Administer::Add(account)),
         answer,
     });
@@ -359,7 +360,10 @@ async fn user(half: &Half, shards: &[u16], prefix: &str) -> String {
 }
 
 fn shard_of(half: &Half, jid: &BareJid) -> ShardId {
-    half.routing.map.shard_of(heronry_xmpp::jid::slot(jid.as_str()))
+    half.routing
+        .registry
+        .map()
+        .shard_of(heronry_xmpp::jid::slot(jid.as_str()))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {

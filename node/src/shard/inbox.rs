@@ -18,6 +18,7 @@ use super::{
     entity_actor::Report,
     inline::{Offers, SharedEvaluator},
 };
+use crate::by_shard::ByShard;
 
 /// Messages of one shard that are evaluated inline at once. More are worth a change of threads.
 const INLINE_MAX: usize = 256;
@@ -25,8 +26,10 @@ const INLINE_MAX: usize = 256;
 /// The inboxes of all shards there are, by number; those of shards that are not on this node take nothing.
 #[derive(Debug)]
 pub(crate) struct Inboxes {
-    by_shard: Box<[Inbox]>,
+    by_shard: ByShard<Inbox>,
     offers: Arc<Offers>,
+    messages_max: usize,
+    bytes_max: usize,
 }
 
 /// The inbox of one shard.
@@ -189,6 +192,8 @@ pub(crate) enum Control {
     Administer {
         /// What.
         request: Box<Administer>,
+        /// The number of shards by which it was routed. A shard with another map is unavailable for it.
+        shards: Option<u16>,
         /// Who is to hear of it; dropped when nobody can say.
         answer: oneshot::Sender<Administered>,
     },
@@ -209,19 +214,13 @@ pub(crate) struct Run {
 }
 
 impl Inboxes {
-    /// Empty inboxes for `shards` shards.
-    pub(crate) fn new(shards: u16, limits: &ShardLimits) -> Self {
-        let offers = Arc::default();
-        let inbox = |shard| Inbox {
-            shard: ShardId(shard),
-            offers: Arc::clone(&offers),
-            queue: Mutex::default(),
+    /// Empty inboxes.
+    pub(crate) fn new(limits: &ShardLimits) -> Self {
+        Self {
+            by_shard: ByShard::default(),
+            offers: Arc::default(),
             messages_max: limits.inbox_messages_max,
             bytes_max: limits.inbox_bytes_max,
-        };
-        Self {
-            by_shard: (0..shards).map(inbox).collect(),
-            offers,
         }
     }
 
@@ -229,16 +228,20 @@ impl Inboxes {
         &self.offers
     }
 
-    /// The inbox of a shard; `None` when there is no such shard.
+    /// The inbox of a shard; `None` for a number that no map has.
     pub(crate) fn of(&self, shard: ShardId) -> Option<&Inbox> {
-        self.by_shard.get(usize::from(shard.0))
+        self.by_shard.of_or(shard, |shard| Inbox {
+            shard,
+            offers: Arc::clone(&self.offers),
+            queue: Mutex::default(),
+            messages_max: self.messages_max,
+            bytes_max: self.bytes_max,
+        })
     }
 
     /// How many messages and bytes wait for one shard, about.
     pub(crate) fn bounds(&self) -> (usize, usize) {
-        self.by_shard
-            .first()
-            .map_or((usize::MAX, usize::MAX), |inbox| (inbox.messages_max, inbox.bytes_max))
+        (self.messages_max, self.bytes_max)
     }
 
     /// Gives a shard a message of an edge that belongs to no connection, or to several.
@@ -253,9 +256,9 @@ impl Inboxes {
         self.iter().filter(|(_, inbox)| inbox.is_here())
     }
 
-    /// All of them, with their shards.
+    /// All that have been used, with their shards.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (ShardId, &Inbox)> {
-        (0..).map(ShardId).zip(self.by_shard.iter())
+        self.by_shard.iter()
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use heronry_broker::{
     link::{ShardId, Term},
     shard::BatchNo,
+    split::Cut,
 };
 use heronry_cluster::{Group, ProposeError, Round, Term as RaftTerm};
 use heronry_rows::{Batch, Write};
@@ -37,6 +38,8 @@ pub(super) struct Proposer {
     waiting_bytes: usize,
     /// An entry that the group had no room for.
     refused: Option<(BatchNo, Vec<Batch>)>,
+    /// The last entry of the round, which waits until all others have ended.
+    cut: Option<Box<Cut>>,
     /// Entries proposed and not ended.
     in_flight: usize,
     /// Of those of former terms and rounds that have not ended: which, and how many.
@@ -62,6 +65,7 @@ impl Proposer {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             refused: None,
+            cut: None,
             in_flight: 0,
             former: Vec::new(),
             failed: false,
@@ -80,6 +84,7 @@ impl Proposer {
         self.waiting.clear();
         self.waiting_bytes = 0;
         self.refused = None;
+        self.cut = None;
         self.in_flight = 0;
         self.failed = false;
         self.overdue = BatchNo(0);
@@ -111,14 +116,10 @@ impl Proposer {
             }
             self.due = None;
             let Some((no, batches)) = self.refused.take().or_else(|| self.next_entry()) else {
-                return;
+                return self.propose_cut();
             };
             let count = batches.len();
-            let round = Round {
-                term: RaftTerm(self.term.term),
-                round: self.term.round,
-            };
-            match self.group.try_propose(round, batches) {
+            match self.group.try_propose(self.round(), batches) {
                 Ok(proposal) => {
                     metrics::proposed(count);
                     self.in_flight += 1;
@@ -134,6 +135,33 @@ impl Proposer {
                     self.fail();
                 }
             }
+        }
+    }
+
+    /// Takes a cut; [`Self::propose`] sends it after all batches. The round ends with it, as after a failure.
+    pub(super) fn cut(&mut self, cut: Box<Cut>) {
+        self.cut = Some(cut);
+    }
+
+    fn propose_cut(&mut self) {
+        let Some(cut) = self.cut.take_if(|_| self.in_flight == 0) else {
+            return;
+        };
+        let Cut { batch, successors } = *cut;
+        match self.group.try_cut(self.round(), batch, successors) {
+            Ok(proposal) => {
+                self.in_flight += 1;
+                self.watch(BatchNo(0), 0, proposal);
+            }
+            Err(refused) => tracing::warn!(shard = self.shard.0, error = %refused.error, "a cut was refused"),
+        }
+        self.fail();
+    }
+
+    fn round(&self) -> Round {
+        Round {
+            term: RaftTerm(self.term.term),
+            round: self.term.round,
         }
     }
 

@@ -13,7 +13,7 @@ use heronry_broker::{
 use tokio::sync::watch;
 
 use super::metrics;
-use crate::telemetry::AuditTrail;
+use crate::{by_shard::ByShard, telemetry::AuditTrail};
 
 /// Slow subscribers that are named.
 const SLOWEST: usize = 8;
@@ -24,7 +24,7 @@ const BUSIEST: usize = 10;
 /// The states of all shards of this node.
 #[derive(Debug)]
 pub(crate) struct Statuses {
-    shards: Box<[Status]>,
+    shards: ByShard<Status>,
     /// What accounts have done in these shards, and callers at the admin port.
     pub(crate) audit: Arc<AuditTrail>,
     /// How many shards are on this node, and how many of them lead.
@@ -55,15 +55,17 @@ struct Status {
     here: AtomicBool,
     /// The term in which it leads; 0: it does not.
     term: AtomicU64,
+    /// The last term that it has begun, and the number of shards in it.
+    begun: Mutex<(u64, u16)>,
     stats: Mutex<Stats>,
     slow: Mutex<Vec<SlowSubscriber>>,
     busy: Mutex<Vec<BusyEntity>>,
 }
 
 impl Statuses {
-    pub(crate) fn new(shards: u16) -> Self {
+    pub(crate) fn new() -> Self {
         Self {
-            shards: (0..shards).map(|_| Status::default()).collect(),
+            shards: ByShard::default(),
             audit: Arc::default(),
             counts: watch::Sender::new(Counts::default()),
             has_sinks: watch::Sender::new(false),
@@ -74,7 +76,7 @@ impl Statuses {
 
     /// A shard is on this node, or it is not any more.
     pub(super) fn is_here(&self, shard: ShardId, here: bool) {
-        let Some(status) = self.shards.get(usize::from(shard.0)) else {
+        let Some(status) = self.shards.of(shard) else {
             return;
         };
         match (status.here.swap(here, Ordering::AcqRel), here) {
@@ -92,7 +94,7 @@ impl Statuses {
 
     /// A shard leads in this term and evaluates, or it does not.
     pub(super) fn leads(&self, shard: ShardId, term: Option<Term>) {
-        let Some(status) = self.shards.get(usize::from(shard.0)) else {
+        let Some(status) = self.shards.of(shard) else {
             return;
         };
         let term = term.map_or(0, |term| term.term);
@@ -105,15 +107,28 @@ impl Statuses {
         }
     }
 
+    /// A shard has begun a term or a round under a map of so many shards.
+    pub(super) fn begins(&self, shard: ShardId, term: Term, shards: u16) {
+        if let Some(status) = self.shards.of(shard) {
+            *status.begun.lock().unwrap_or_else(PoisonError::into_inner) = (term.term, shards);
+        }
+    }
+
+    /// Whether a shard has begun this term under a map of so many shards.
+    pub(crate) fn has_begun(&self, shard: ShardId, term: u64, shards: u16) -> bool {
+        let status = self.shards.of(shard);
+        status.is_some_and(|it| *it.begun.lock().unwrap_or_else(PoisonError::into_inner) == (term, shards))
+    }
+
     /// What is going on in a shard.
     pub(super) fn stats(&self, shard: ShardId, stats: Stats) {
-        if let Some(status) = self.shards.get(usize::from(shard.0)) {
+        if let Some(status) = self.shards.of(shard) {
             *status.stats.lock().unwrap_or_else(PoisonError::into_inner) = stats;
         }
         if stats.has_sinks != *self.has_sinks.borrow() {
             let knows = |status: &Status| status.stats.lock().unwrap_or_else(PoisonError::into_inner).has_sinks;
             self.has_sinks
-                .send_modify(|has_sinks| *has_sinks = self.shards.iter().any(knows));
+                .send_modify(|has_sinks| *has_sinks = self.shards.values().any(knows));
         }
     }
 
@@ -124,7 +139,7 @@ impl Statuses {
 
     /// Who is slowest to take notifications in a shard.
     pub(super) fn slow_subscribers(&self, shard: ShardId, slow: Vec<SlowSubscriber>) {
-        if let Some(status) = self.shards.get(usize::from(shard.0)) {
+        if let Some(status) = self.shards.of(shard) {
             *status.slow.lock().unwrap_or_else(PoisonError::into_inner) = slow;
         }
     }
@@ -132,7 +147,7 @@ impl Statuses {
     /// The few who are slowest to take notifications in all shards, the slowest first.
     pub(crate) fn slowest_subscribers(&self) -> Vec<SlowSubscriber> {
         let of = |status: &Status| status.slow.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let mut slowest: Vec<SlowSubscriber> = self.shards.iter().flat_map(of).collect();
+        let mut slowest: Vec<SlowSubscriber> = self.shards.values().flat_map(of).collect();
         slowest.sort_by_key(|slow| std::cmp::Reverse(slow.notifications));
         slowest.truncate(SLOWEST);
         slowest
@@ -140,7 +155,7 @@ impl Statuses {
 
     /// The busiest entities of a shard.
     pub(super) fn busy_entities(&self, shard: ShardId, busy: Vec<BusyEntity>) {
-        if let Some(status) = self.shards.get(usize::from(shard.0)) {
+        if let Some(status) = self.shards.of(shard) {
             *status.busy.lock().unwrap_or_else(PoisonError::into_inner) = busy;
         }
     }
@@ -149,7 +164,7 @@ impl Statuses {
     /// together.
     pub(crate) fn busiest_entities(&self) -> Vec<BusyEntity> {
         let of = |status: &Status| status.busy.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let mut busiest: Vec<BusyEntity> = self.shards.iter().flat_map(of).collect();
+        let mut busiest: Vec<BusyEntity> = self.shards.values().flat_map(of).collect();
         busiest.sort_by(|one, other| (one.kind, &one.name).cmp(&(other.kind, &other.name)));
         busiest.dedup_by(|next, sum| {
             let is_same = (next.kind, &next.name) == (sum.kind, &sum.name);
@@ -178,7 +193,7 @@ impl Statuses {
 
     /// The term in which a shard leads and evaluates.
     pub(crate) fn term(&self, shard: ShardId) -> Option<u64> {
-        let status = self.shards.get(usize::from(shard.0))?;
+        let status = self.shards.of(shard)?;
         Some(status.term.load(Ordering::Acquire)).filter(|term| *term != 0)
     }
 
@@ -198,7 +213,7 @@ impl Statuses {
 
     /// What is going on in a shard, some moments old.
     pub(crate) fn stats_of(&self, shard: ShardId) -> Stats {
-        let status = self.shards.get(usize::from(shard.0));
+        let status = self.shards.of(shard);
         status.map_or_else(Stats::default, |status| {
             *status.stats.lock().unwrap_or_else(PoisonError::into_inner)
         })
@@ -207,7 +222,7 @@ impl Statuses {
     /// Sums over all shards, some moments old.
     pub(crate) fn sums(&self) -> Stats {
         let mut sums = Stats::default();
-        for status in &self.shards {
+        for status in self.shards.values() {
             let stats = *status.stats.lock().unwrap_or_else(PoisonError::into_inner);
             sums.attached += stats.attached;
             sums.detached += stats.detached;

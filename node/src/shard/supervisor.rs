@@ -103,7 +103,11 @@ impl Shards {
         for (_, inbox) in self.inboxes.iter() {
             let (request, (answer, answered)) =
                 (Box::new(Administer::Inspect(Inspect::Backlog(()))), oneshot::channel());
-            inbox.control(Control::Administer { request, answer });
+            inbox.control(Control::Administer {
+                request,
+                shards: None,
+                answer,
+            });
             answers.push(answered);
         }
         let _ = tokio::time::timeout(STOP_TIMEOUT, futures::future::join_all(answers)).await;

@@ -28,7 +28,7 @@ use heronry_xmpp::{
 };
 use prost::Message;
 
-use super::{Read, WireError, decode, encode, federation, form, keys, no};
+use super::{Read, WireError, decode, encode, federation, form, keys, no, split};
 use crate::admin::UserFilter;
 
 /// What a node asks.
@@ -110,8 +110,13 @@ pub(crate) struct Listing {
 }
 
 impl Ask {
-    /// As it is sent.
+    /// As it is sent, if it is for no shard.
     pub(crate) fn encode(&self) -> Bytes {
+        self.routed_by(0)
+    }
+
+    /// As it is sent by a map of so many shards; 0 before the first split.
+    pub(crate) fn routed_by(&self, shards: u16) -> Bytes {
         let what = match self {
             Self::Administer(shard, request) => ask::What::Administer(proto::Administer {
                 shard: shard.0.into(),
@@ -134,13 +139,18 @@ impl Ask {
                 ticket: *ticket,
             }),
         };
-        proto::Ask { what: Some(what) }.encode_to_vec().into()
+        proto::Ask {
+            what: Some(what),
+            shards: shards.into(),
+        }
+        .encode_to_vec()
+        .into()
     }
 
-    /// Reads what [`Self::encode`] wrote.
-    pub(crate) fn decode(bytes: Bytes) -> Read<Self> {
+    /// Reads what [`Self::routed_by`] wrote.
+    pub(crate) fn decode(bytes: Bytes) -> Read<(Self, u16)> {
         let ask = proto::Ask::decode(bytes).map_err(form)?;
-        Ok(match ask.what {
+        let what = match ask.what {
             Some(ask::What::Administer(request)) => Self::Administer(shard(request.shard)?, administer(request.what)?),
             Some(ask::What::Backup(backup)) => Self::Backup(shard(backup.shard)?, backup.ticket),
             Some(ask::What::Figures(domain)) => Self::Figures(domain),
@@ -158,7 +168,8 @@ impl Ask {
                 looked_at_max: page.looked_at_max as usize,
             }),
             None => return no("a question that asks nothing"),
-        })
+        };
+        Ok((what, split::shards(ask.shards)?))
     }
 }
 
@@ -226,6 +237,7 @@ impl Answer {
                 Administered::Rules(Box::new(RulesAnswer::decode(answer).map_err(form)?))
             }
             Some(answer::What::Streams(answer)) => Administered::Streams(prost::Message::decode(answer).map_err(form)?),
+            Some(answer::What::Split(progress)) => Administered::Split(split::progress(progress)?),
             Some(answer::What::Restoring(number)) => Administered::Restoring(phase(number)?),
             // The others are answers of the node, not of a shard.
             Some(answer::What::Connection(connection)) => return Ok(Self::Connection(connection)),
@@ -320,6 +332,7 @@ fn administered_of(administered: &Administered) -> answer::What {
         Administered::HasAccounts => outcome(proto::Outcome::HasAccounts),
         Administered::OtherRestore => outcome(proto::Outcome::OtherRestore),
         Administered::NotRows => outcome(proto::Outcome::NotRows),
+        Administered::Split(progress) => answer::What::Split(split::progress_of(*progress)),
         Administered::Restoring(phase) => answer::What::Restoring(*phase as u32),
         Administered::Federation(pairs) => answer::What::Federation(federation::status_of(pairs)),
         Administered::Keys(list) => answer::What::Keys(keys::encode_list(list)),
@@ -404,6 +417,7 @@ fn administer_of(request: &Administer) -> administer::What {
         Administer::Policy(request) => administer::What::Policy(request.encode_to_vec().into()),
         Administer::Rules(request) => administer::What::Rules(request.encode_to_vec().into()),
         Administer::Streams(request) => administer::What::Streams(request.encode_to_vec().into()),
+        Administer::Split(step) => administer::What::Split(split::step_of(*step)),
         Administer::Restore(step) => administer::What::Restore(restore_of(step)),
         Administer::Sessions { account, from } => administer::What::Sessions(proto::SessionsOf {
             jid: account.as_ref().map(|account| account.as_str().to_owned()),
@@ -467,6 +481,7 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
             Administer::Rules(Box::new(RulesRequest::decode(request).map_err(form)?))
         }
         Some(administer::What::Streams(request)) => Administer::Streams(prost::Message::decode(request).map_err(form)?),
+        Some(administer::What::Split(step)) => Administer::Split(split::step(step)?),
         Some(administer::What::Restore(step)) => Administer::Restore(restore(step)?),
         Some(administer::What::Sessions(asked)) => Administer::Sessions {
             account: asked.jid.as_deref().map(address).transpose()?,

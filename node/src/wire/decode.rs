@@ -274,7 +274,9 @@ fn granted(granted: to_edge::token::Granted) -> Read<Granted> {
 fn to_edge(message: proto::ToEdge) -> Read<ToEdge> {
     let conn = Conn(message.conn);
     Ok(match message.message {
-        Some(to_edge::Message::Lead(_)) => ToEdge::Lead,
+        Some(to_edge::Message::Lead(lead)) => ToEdge::Lead {
+            shards: super::split::shards(lead.shards)?,
+        },
         Some(to_edge::Message::Leading(_)) => ToEdge::Leading,
         Some(to_edge::Message::Credentials(is)) => {
             use to_edge::credentials::Credentials as Is;

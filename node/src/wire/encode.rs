@@ -278,7 +278,12 @@ fn token_binding(binding: Option<BindingType>) -> proto::TokenBinding {
 
 fn to_edge(message: &ToEdge) -> proto::ToEdge {
     let (conn, message) = match message {
-        ToEdge::Lead => (0, to_edge::Message::Lead(proto::Empty {})),
+        ToEdge::Lead { shards } => (
+            0,
+            to_edge::Message::Lead(proto::Lead {
+                shards: (*shards).into(),
+            }),
+        ),
         ToEdge::Leading => (0, to_edge::Message::Leading(proto::Empty {})),
         ToEdge::Credentials { conn, credentials } => {
             use to_edge::credentials::{Credentials as Is, Known};

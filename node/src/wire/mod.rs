@@ -11,6 +11,7 @@ mod encode;
 pub(crate) mod federation;
 pub(crate) mod keys;
 mod mqtt;
+mod split;
 #[cfg(test)]
 mod tests;
 

@@ -458,7 +458,7 @@ fn to_edge() -> BoxedStrategy<ToEdge> {
     ];
     let refused = (error(), any::<Option<u32>>()).prop_map(|(error, h)| ResumeRefused { error, h });
     prop_oneof![
-        Just(ToEdge::Lead),
+        any::<u16>().prop_map(|shards| ToEdge::Lead { shards }),
         Just(ToEdge::Leading),
         (conn(), credentials).prop_map(|(conn, credentials)| {
             let credentials = Box::new(credentials);
@@ -967,7 +967,7 @@ mod administer {
         #[test]
         fn what_is_asked_for_an_operator_is_read_as_it_was_written(ask in ask()) {
             let bytes = ask.encode();
-            let read = Ask::decode(bytes.clone()).expect("a question");
+            let (read, _) = Ask::decode(bytes.clone()).expect("a question");
             same(&bytes, &read.encode(), format!("{ask:?}"), format!("{read:?}"))?;
         }
 
@@ -1009,6 +1009,6 @@ mod administer {
             ..proto::Page::default()
         };
         let what = Some(proto::ask::What::Page(page));
-        proto::Ask { what }.encode_to_vec().into()
+        proto::Ask { what, shards: 0 }.encode_to_vec().into()
     }
 }

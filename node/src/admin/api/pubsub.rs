@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use heronry_broker::{link::ShardId, mqtt::is_topic};
+use heronry_broker::mqtt::is_topic;
 use heronry_proto::admin::{MqttSubscription, RetainedImportRequest, RetainedValue};
 use heronry_xmpp::{
     xep::{
@@ -20,6 +20,7 @@ use super::{Created, Json, Object, Operation, Page, Paging, Problem, Query, non_
 use crate::admin::{
     Broker,
     Role::{Operator, Reader},
+    ShardOfMap,
     node_requests::{self as requests, attribute, entries},
     service::AdminService,
 };
@@ -230,16 +231,14 @@ async fn list<B: Broker>(
     Query(at): Query<Service>,
     paging: Paging,
 ) -> Result<Page<PubsubNode>, Problem> {
-    let (admin, service, shards) = (&admin, &admin.pubsub_service(&at.service)?, admin.shards()?);
+    let (admin, service, map) = (&admin, &admin.pubsub_service(&at.service)?, &admin.shard_map()?);
     let fetch = |position: Option<(u16, Option<String>)>, count: usize| async move {
-        let (shard, after) = position.unwrap_or_default();
-        let (shard, position) = (shard % shards, after.map_or(Position::First, Position::After));
-        let mut nodes = admin.node_page(ShardId(shard), service, position).await?;
+        let (shard, after) = position.unwrap_or((ShardOfMap::first(map).0, None));
+        let (shard, position) = (ShardOfMap(shard), after.map_or(Position::First, Position::After));
+        let mut nodes = admin.node_page(shard, service, position).await?;
         nodes.truncate(count);
-        let next = nodes
-            .last()
-            .map_or((shard + 1, None), |last| (shard, Some(last.node.clone())));
-        Ok((nodes, Some(next).filter(|(shard, _)| *shard < shards)))
+        let next = nodes.last().map(|last| (shard.0, Some(last.node.clone())));
+        Ok((nodes, next.or_else(|| shard.next(map).map(|next| (next.0, None)))))
     };
     Ok(paging.gather(fetch).await?.map(|node| PubsubNode {
         node: node.node,
@@ -285,11 +284,10 @@ async fn subscribers<B: Broker>(
     paging: Paging,
 ) -> Result<Page<MqttSubscriber>, Problem> {
     let topic = &format!("{}/{}", admin.pubsub_service(&node.service)?, node.node);
-    let (admin, shards) = (&admin, admin.shards()?);
+    let (admin, first) = (&admin, ShardOfMap::first(&admin.shard_map()?).0);
     let fetch = |position: Option<((u16, u32), String)>, count: usize| async move {
-        let ((shard, from), after) = position.unwrap_or_default();
-        let (found, next) = admin.subscriber_page(topic.clone(), shard % shards, from).await?;
-        let next = Some(next).filter(|(shard, _)| *shard < shards);
+        let ((shard, from), after) = position.unwrap_or(((first, 0), String::new()));
+        let (found, next) = admin.subscriber_page(topic.clone(), shard, from).await?;
         let key = |one: &MqttSubscription| format!("{}\0{}", one.jid, one.filter);
         Ok(page_of(found, key, ((shard, from), after), next, count))
     };

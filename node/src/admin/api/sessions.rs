@@ -175,13 +175,10 @@ async fn list<B: Broker>(
         Some(jid) => Some(admin.address(jid).await?),
         None => None,
     };
-    let (admin, at, shards) = (&admin, at.as_ref(), admin.shards()?);
+    let (admin, at) = (&admin, at.as_ref());
     let fetch = |position: Option<(Option<(u16, u32)>, String)>, count: usize| async move {
         let (from, after) = position.unwrap_or_default();
-        let cursor = from.map(|(shard, from)| SessionCursor {
-            shard: shard % shards,
-            from,
-        });
+        let cursor = from.map(|(shard, from)| SessionCursor { shard, from });
         let (sessions, next) = admin.session_page(at, cursor).await?;
         let next = next.map(|next| Some((next.shard, next.from)));
         Ok(page_of(

@@ -9,7 +9,6 @@ mod why_not;
 use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all};
 use heronry_broker::{
     identity,
-    link::ShardId,
     mqtt::link::ANONYMOUS,
     shard::{Administer, Administered, Findings, Inspect, SessionInfo},
 };
@@ -22,7 +21,7 @@ use tonic::Status;
 
 pub(crate) use self::verdict::sentence;
 use super::{
-    Broker, Role,
+    Broker, Role, ShardOfMap, Target,
     service::{AdminService, Replies},
 };
 
@@ -50,13 +49,14 @@ impl<B: Broker> AdminService<B> {
     /// The sessions with a full JID: in the shard of its account or, of a fleet, in that of the JID.
     pub(super) async fn sessions_at(&self, full: &str) -> Result<Vec<SessionInfo>, Status> {
         let account = crate::incidents::split(full).0;
-        let mut shards = vec![self.shard_of(jid::slot(account))?, self.shard_of(jid::slot(full))?];
-        shards.dedup();
         let mut found = Vec::new();
-        for shard in shards {
-            let question = Administer::Inspect(Inspect::SessionsAt(full.to_owned()));
-            if let Administered::Sessions { sessions, .. } = self.ask_shard(shard, question).await? {
-                found.extend(sessions);
+        for (name, is_home) in [(account, true), (full, false)] {
+            let (shard, question) = (Target::Slot(jid::slot(name)), Inspect::SessionsAt(full.to_owned()));
+            if let Administered::Sessions { sessions, .. } =
+                self.ask_shard(shard, Administer::Inspect(question)).await?
+            {
+                // Both slots may be in one shard.
+                found.extend(sessions.into_iter().filter(|session| is_home || session.is_mqtt));
             }
             if found.iter().any(|session| session.is_mqtt) {
                 break;
@@ -135,7 +135,7 @@ impl<B: Broker> AdminService<B> {
     }
 
     async fn facts_of(&self, account: &BareJid) -> Result<Findings, Status> {
-        let shard = self.shard_of(jid::slot(account.as_str()))?;
+        let shard = Target::Slot(jid::slot(account.as_str()));
         self.inspect(shard, Inspect::Facts(account.to_string())).await
     }
 
@@ -174,8 +174,8 @@ impl<B: Broker> AdminService<B> {
     }
 
     async fn xmpp_subscriptions(&self, account: &BareJid) -> Result<Vec<TopicSubscriber>, Status> {
-        let ask = |shard| self.inspect(ShardId(shard), Inspect::Subscriptions(account.to_string()));
-        let found = try_join_all((0..self.shards()?).map(ask)).await?;
+        let ask = |shard: ShardOfMap| self.inspect(shard, Inspect::Subscriptions(account.to_string()));
+        let found = self.on_all_shards(|all| try_join_all(all.into_iter().map(ask))).await?;
         let subscriptions = found.into_iter().flat_map(|found| found.subscriptions);
         let subscriptions = subscriptions.map(|subscription| TopicSubscriber {
             address: subscription.client,

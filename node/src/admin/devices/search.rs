@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::{
-    admin::{Broker, Role, service::AdminService},
+    admin::{Broker, Role, ShardOfMap, service::AdminService},
     incidents::split,
 };
 
@@ -148,13 +148,25 @@ impl<B: Broker> AdminService<B> {
 
     /// Has a shard read on, at most up to a slot of another shard or to the `first` of the search.
     async fn next_slice(&self, search: &mut Search, first: u16) -> Result<Found, Status> {
-        let map = self.broker().shard_map()?;
         let slot = Search::slot_of(&search.from).unwrap_or(first);
-        let shard = map.shard_of(slot);
-        let until = (slot + 1..SHARD_SLOTS).find(|later| *later == first || map.shard_of(*later) != shard);
-        let until = until.unwrap_or(SHARD_SLOTS);
+        let from = &*search;
+        let slice = |_: Vec<ShardOfMap>| async move {
+            let map = self.shard_map()?;
+            let shard = map.shard_of(slot);
+            let end = map.slots_of(shard).end;
+            let until = if (slot + 1..end).contains(&first) { first } else { end };
+            let question = Inspect::Devices(Search {
+                until: until.into(),
+                ..from.clone()
+            });
+            Ok((
+                shard,
+                until,
+                self.inspect(ShardOfMap::new(shard, &map), question).await?.found,
+            ))
+        };
+        let (shard, until, found) = self.on_all_shards(slice).await?;
         search.until = until.into();
-        let found = self.inspect(shard, Inspect::Devices(search.clone())).await?.found;
         // Whatever another node says, a search comes to its end.
         let goes_on = |found: &Found| found.next > search.from && found.next[..] <= until.to_be_bytes()[..];
         let found = found.filter(goes_on);

@@ -26,7 +26,7 @@ use tonic::{Code, Status};
 
 use super::verdict::{is_of_device, verdict};
 use crate::{
-    admin::{Broker, Recorded, Role, service::AdminService},
+    admin::{Broker, Recorded, Role, Target, service::AdminService},
     incidents::{ANSWER_MAX, split},
 };
 
@@ -167,7 +167,7 @@ impl<B: Broker> AdminService<B> {
 
     async fn xmpp_subscribers(&self, of: &PubsubSubscribersRequest) -> Result<Vec<TopicSubscriber>, Status> {
         let service = self.pubsub_service(&of.service)?;
-        let shard = self.shard_of(heronry_xmpp::jid::slot(&format!("{service}/{}", of.node)))?;
+        let shard = Target::Slot(heronry_xmpp::jid::slot(&format!("{service}/{}", of.node)));
         let page = Page {
             max: Some(SUBSCRIBERS_MAX + 1),
             position: Position::First,

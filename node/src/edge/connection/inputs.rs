@@ -14,7 +14,7 @@ use crate::edge::{
     Begins,
     mailbox::{Taken, ToConnection},
     metrics,
-    registry::ShardLeadership,
+    registry::{ShardLeadership, SlotLeadership},
     socket::Socket,
     tick::{TICK, Tick},
 };
@@ -52,30 +52,32 @@ impl Task {
                 self.is_established(scratch.elapsed);
             }
             ToConnection::Lead(attaching) => {
-                let leadership = ShardLeadership {
+                let known = ShardLeadership {
                     term: attaching.term(),
-                    leads: false,
                     ..ShardLeadership::default()
                 };
                 // The connection may have gone on to another shard since.
-                if self
-                    .leadership
-                    .get()
-                    .is_none_or(|(shard, _)| shard == attaching.shard())
-                {
-                    self.leadership.set(Some((attaching.shard(), leadership)));
+                if let Some(told) = self.leadership.get().filter(|it| attaching.slots().contains(&it.slot)) {
+                    let shard = attaching.shard();
+                    self.leadership.set(Some(SlotLeadership { shard, known, ..told }));
                 }
-                attaching.add(self.connection.attach(attaching.shard()));
+                attaching.add(self.connection.attach(attaching.slots()));
             }
             ToConnection::Leading(shard, term) => {
-                let Some((_, known)) = self.leadership.get().filter(|(of, _)| *of == shard) else {
-                    return;
-                };
-                let leads = self.edge.registry.leadership(shard);
+                let Some(told) = self.leadership.get() else { return };
+                let now = self.edge.registry.leadership_of(told.slot);
                 // A later term says so itself.
-                if leads.term == term && known != leads {
-                    self.leadership.set(Some((shard, leads)));
-                    self.step(scratch, |connection, io| connection.leading(shard, io));
+                if (now.shard, now.known.term) == (shard, term) && now.known.leads && now != told {
+                    self.leadership.set(Some(now));
+                    let slots = now.slot..now.slot + 1;
+                    self.step(scratch, |connection, io| connection.leading(&slots, io));
+                }
+            }
+            ToConnection::Resigned(shard, term) => {
+                if let Some(told) = self.leadership.get_mut()
+                    && (told.shard, told.known.term) == (shard, term)
+                {
+                    told.known.leads = false;
                 }
             }
             ToConnection::Orphaned(time) => self.step(scratch, |connection, io| connection.orphaned(time, io)),

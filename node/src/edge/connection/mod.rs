@@ -37,7 +37,7 @@ use super::{
     listener::Begins,
     mailbox::{ConnectionMailbox, ToConnection},
     metrics::{self, Phase},
-    registry::{ConnectionRegistry, ShardLeadership},
+    registry::{ConnectionRegistry, SlotLeadership},
     socket::Socket,
     tcp::Tcp,
     tick::Tick,
@@ -65,7 +65,7 @@ pub(super) struct Task {
     socket: Socket,
     framer: Framer,
     /// The shard it has to do with, as it knows it.
-    leadership: Cell<Option<(ShardId, ShardLeadership)>>,
+    leadership: Cell<Option<SlotLeadership>>,
     /// Read from the socket, and not yet wanted.
     unread: Box<[u8]>,
     /// Not yet taken by the socket.
@@ -169,30 +169,25 @@ thread_local! {
 struct View<'a> {
     registry: &'a ConnectionRegistry,
     mailbox: &'a ConnectionMailbox,
-    leadership: &'a Cell<Option<(ShardId, ShardLeadership)>>,
+    leadership: &'a Cell<Option<SlotLeadership>>,
 }
 
 impl Shards for View<'_> {
-    fn shard_of(&self, bare: &str) -> ShardId {
-        self.registry.shard_of(bare)
-    }
-
-    fn leading(&self, shard: ShardId) -> Option<Term> {
-        let leadership = match self.leadership.get() {
-            Some((known, leadership)) if known == shard => leadership,
+    fn leading(&self, slot: u16) -> Option<(ShardId, Term)> {
+        let SlotLeadership { shard, known, .. } = match self.leadership.get() {
+            Some(leadership) if leadership.slot == slot => leadership,
             _ => {
-                let leadership = self.mailbox.has_to_do_with(shard, || self.registry.leadership(shard));
-                self.leadership.set(Some((shard, leadership)));
+                let leadership = self.mailbox.has_to_do_with(slot, || self.registry.leadership_of(slot));
+                self.leadership.set(Some(leadership));
                 leadership
             }
         };
-        leadership.leads.then_some(leadership.term)
+        known.leads.then_some((shard, known.term))
     }
 
-    fn is_elsewhere(&self, shard: ShardId) -> bool {
-        self.leadership
-            .get()
-            .is_some_and(|(known, leadership)| known == shard && leadership.elsewhere)
+    fn is_elsewhere(&self, slot: u16) -> bool {
+        let leadership = self.leadership.get();
+        leadership.is_some_and(|it| it.slot == slot && it.known.elsewhere)
     }
 }
 
@@ -337,7 +332,7 @@ impl Task {
     /// What was traced has been given to the socket, as far as that took it.
     fn end_deliveries(&self, scratch: &mut Scratch) {
         let written = scratch.bytes.is_empty();
-        let shard = self.connection.shard();
+        let shard = self.leadership.get().map(|it| it.shard);
         for (trace, began) in scratch.delivering.drain(..) {
             if let Some(shard) = shard {
                 trace.delivered(self.mailbox.conn(), shard, began, written);

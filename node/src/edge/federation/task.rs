@@ -301,12 +301,17 @@ impl Task {
                 self.step(|stream, io| stream.from_shard(message, io));
             }
             (ToConnection::Lead(attaching), Some(authenticated)) => {
-                authenticated.term = None;
+                // Messages of the former term are repeated, and a successor must not get them.
+                self.to_shard.clear();
+                (authenticated.shard, authenticated.term) = (attaching.shard(), None);
                 attaching.add(self.stream.attach());
             }
-            (ToConnection::Leading(_, term), Some(authenticated)) if authenticated.term != Some(term) => {
-                authenticated.term = Some(term);
+            (ToConnection::Leading(shard, term), Some(authenticated)) if authenticated.term != Some(term) => {
+                (authenticated.shard, authenticated.term) = (shard, Some(term));
                 self.step(ServerStream::leading);
+            }
+            (ToConnection::Resigned(_, term), Some(authenticated)) => {
+                authenticated.term.take_if(|known| *known == term);
             }
             (ToConnection::Orphaned(_), _) => self.shut_down(StreamError::reset()),
             (ToConnection::End(_) | ToConnection::GoTo(_), _) => self.shut_down(StreamError::system_shutdown()),
@@ -410,11 +415,11 @@ impl Task {
             return self.step(|stream, io| stream.abort(error, io));
         }
         let registry = &self.federation.edge.registry;
-        let shard = registry.shard_of(remote.as_str());
-        let leadership = self.mailbox.has_to_do_with(shard, || registry.leadership(shard));
+        let slot = heronry_xmpp::jid::slot(remote.as_str());
+        let leadership = self.mailbox.has_to_do_with(slot, || registry.leadership_of(slot));
         self.authenticated = Some(Authenticated {
-            shard,
-            term: leadership.leads.then_some(leadership.term),
+            shard: leadership.shard,
+            term: leadership.known.leads.then_some(leadership.known.term),
             allowance: self.federation.traffic.allowance(remote, ()),
             counted: OpenStream::new(direction),
             _permit: permit.flatten(),

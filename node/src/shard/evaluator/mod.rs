@@ -308,7 +308,8 @@ impl Evaluator {
                 result,
             } => {
                 self.proposer.ended(term, &result);
-                if term == self.proposer.term() && result.is_ok() {
+                // A cut has no batch of the shard's.
+                if term == self.proposer.term() && result.is_ok() && batches > 0 {
                     self.around.statuses.has_committed(batches);
                     let id = self.id;
                     for (_, trace, began) in self.committing.extract_if(.., |(of, ..)| *of <= no) {
@@ -337,7 +338,11 @@ impl Evaluator {
                     self.step(|shard, io| shard.scanned(scan, io));
                 }
             }
-            Control::Administer { request, answer } => {
+            Control::Administer { shards, answer, .. } if shards.is_some_and(|it| it != self.shard.map().shards()) => {
+                // The operator may have gone.
+                let _ = answer.send(Administered::Unavailable);
+            }
+            Control::Administer { request, answer, .. } => {
                 self.last_ticket += 1;
                 let ticket = self.last_ticket;
                 self.tickets.insert(ticket, answer);
@@ -404,8 +409,17 @@ impl Evaluator {
         self.entities.clear();
         self.taken.clear();
         self.unleased = None;
+        let former = self.shard.map().shards();
         let begun = self.step(begin);
         self.proposer.begin(self.shard.term());
+        let shards = self.shard.map().shards();
+        if begun.is_ok() {
+            self.around.statuses.begins(self.id, self.shard.term(), shards);
+        }
+        if shards != former {
+            // Successors may have said that they lead before this shard knew of them.
+            self.around.router.introduce(self.id);
+        }
         if let Err(error) = &begun {
             tracing::error!(shard = self.id.0, %error, "the shard cannot begin its term");
             self.follow();
@@ -479,6 +493,13 @@ impl Evaluator {
     fn perform_one(&mut self, output: Output) {
         match output {
             Output::Propose { no, batch } => self.proposer.push(no, batch),
+            Output::Cut(cut) => {
+                // A reader of the shard's rows sees by the node's map that some of them may be gone.
+                let factor = u16::try_from(cut.successors.len() + 1).unwrap_or(u16::MAX);
+                let shards = self.shard.map().shards().saturating_mul(factor);
+                self.around.router.registry().grow(shards);
+                self.proposer.cut(cut);
+            }
             Output::Edge { to, term, message } => {
                 match &message {
                     ToEdge::Deliver { delivery, .. } => self.outcomes.delivered(delivery.origin, &delivery.stanza),
@@ -489,8 +510,11 @@ impl Evaluator {
             }
             Output::AllEdges { term, message } => {
                 let leads = matches!(message, ToEdge::Leading);
-                self.around.router.announce(self.id, term, leads);
+                let shards = self.shard.map().after_split();
+                self.around.router.announce(self.id, term, shards, leads);
             }
+            Output::Pause { term } => self.around.router.pause(self.id, term),
+            Output::StartOver => self.proposer.give_up(),
             Output::Dial { term, pair } => self.around.router.dial(self.id, term, pair),
             Output::Await(edges) => self.await_edges(&edges),
             Output::Peer {
