@@ -20,7 +20,7 @@ use super::{
     Origin, State,
     chain::{Chain, Link},
     convert::{self, Applied},
-    decode, encode,
+    cut, decode, encode,
     log::Log,
     machine::Machine,
     server,
@@ -408,4 +408,35 @@ fn batch() -> impl Strategy<Value = Batch> {
         at: Timestamp(at),
         writes,
     })
+}
+
+#[tokio::test]
+async fn a_cut_takes_effect_between_its_neighbours_unless_its_chain_passes_it_over() {
+    for (number, fits) in [(1, true), (2, false)] {
+        let store = MemoryStore::new(NodeId(1));
+        let (_, mut machine) = on(Arc::new(store.clone()), &short());
+        let members = Entry {
+            log_id: log_id(1, 1),
+            payload: EntryPayload::Membership(Membership::new_with_defaults(vec![BTreeSet::from([1])], [])),
+        };
+        let successor = heronry_storage::Successor {
+            shard: 9,
+            slots: vec![0..2, 5..6],
+        };
+        let entry = cut::encode(vec![successor], encode(Vec::new(), Link { round: 0, number }));
+        let cutting = Entry {
+            log_id: log_id(1, 3),
+            payload: EntryPayload::Normal(Normal(entry)),
+        };
+        let entries = vec![members, normal(2, 1), cutting, normal(4, 1)];
+        assert_eq!(
+            Vec::from_iter(entries.iter().map(cut::is_cut)),
+            [false, false, true, false]
+        );
+        machine.apply(to_apply(entries)).await.unwrap();
+        let has = |shard, index| store.rows(shard).row(&key(index)).unwrap().is_some();
+        assert_eq!([has(SHARD, 2), has(SHARD, 4)], [!fits, true]);
+        assert_eq!([has(ShardId(9), 2), has(ShardId(9), 4)], [fits, false]);
+        assert_eq!(store.present().unwrap().contains(&ShardId(9)), fits);
+    }
 }

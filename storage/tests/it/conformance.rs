@@ -13,7 +13,7 @@ const A: ShardId = ShardId(0);
 const B: ShardId = ShardId(1);
 
 /// Runs `write` on an empty store, and `read` on it before and after a restart.
-fn on_both(write: impl Fn(&dyn Store), read: impl Fn(&dyn Store)) {
+pub(super) fn on_both(write: impl Fn(&dyn Store), read: impl Fn(&dyn Store)) {
     let memory = MemoryStore::new(NodeId(9));
     write(&memory);
     read(&memory);

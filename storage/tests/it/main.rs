@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod conformance;
+mod cuts;
 mod damage;
 mod disk_full;
 mod disk_hangs;

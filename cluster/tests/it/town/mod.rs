@@ -1,6 +1,7 @@
 //! Several nodes in one process, in virtual time, on disks that forget what was not synced, with a network that does as
 //! it is told.
 
+mod cuts;
 mod replicated;
 mod slow_disks;
 mod storm;
