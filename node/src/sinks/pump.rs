@@ -88,7 +88,17 @@ impl Pump {
         let Some(opened) = self.stop.run_until_cancelled(self.open()).await else {
             return Ok(());
         };
-        let (mut target, committed, settings) = opened?;
+        let (target, committed, settings) = opened?;
+        self.feed(target, committed, settings).await
+    }
+
+    /// Gives an open target the records after the position that it has, or else after the cluster's.
+    async fn feed(
+        &self,
+        mut target: Box<dyn Target>,
+        committed: Position,
+        settings: Arc<Settings>,
+    ) -> Result<(), Problem> {
         let mut batch = Batch {
             through: committed.clone(),
             ..Batch::default()
@@ -247,5 +257,128 @@ async fn until(due: Option<Instant>) {
     match due {
         Some(due) => sleep_until(due).await,
         None => pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use heronry_broker::link::{
+        mqtt::Message,
+        streams::{self, Answer, Era, Request, SinkDefinition, Stream},
+    };
+    use tokio::sync::mpsc;
+
+    use super::*;
+    use crate::{config::Config, sinks::Shards};
+
+    /// The times in each part of a stream that was made in one shard. Part 3 descends from 1, and all from 0.
+    const TIMES: [&[u64]; 4] = [&[1, 2, 3, 20], &[4, 5, 6], &[], &[7, 8]];
+
+    /// Shards that answer with one record a page, the lower ones more slowly. They note the parts that are committed.
+    #[derive(Default)]
+    struct Split(Mutex<Vec<u32>>);
+
+    impl Shards for Split {
+        fn ask(&self, shard: u32, request: Request) -> BoxFuture<'_, Result<Answer, Problem>> {
+            Box::pin(async move {
+                sleep(Duration::from_millis(4 - u64::from(shard))).await;
+                let Some(What::Read(read)) = request.what else {
+                    self.0.lock().unwrap().push(shard);
+                    return Ok(Answer::default());
+                };
+                let mut later = TIMES[shard as usize].iter().filter(|at| **at > read.after);
+                let next = later.next().map(|&at| streams::Record {
+                    at,
+                    part: read.part,
+                    ..streams::Record::default()
+                });
+                if next.is_none() && read.wait > 0 {
+                    return pending().await;
+                }
+                let page = streams::Page {
+                    through: next.as_ref().map_or(read.after, |record| record.at),
+                    records: Vec::from_iter(next),
+                    has_more: later.next().is_some(),
+                    parts: 4,
+                };
+                Ok(Answer {
+                    page: Some(page),
+                    ..Answer::default()
+                })
+            })
+        }
+
+        fn publish(&self, _: String, _: String, _: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>> {
+            unreachable!("the target is no bridge")
+        }
+    }
+
+    /// A target that may hold a position, and passes the times of its records on.
+    struct Database(Option<Position>, mpsc::UnboundedSender<u64>);
+
+    impl Target for Database {
+        fn resumed(&mut self) -> Option<Written> {
+            let (through, rejected) = (self.0.take()?, Vec::new());
+            Some(Written { through, rejected })
+        }
+
+        fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
+            batch
+                .records
+                .iter()
+                .for_each(|record| self.1.send(record.id.at).unwrap());
+            let (through, rejected) = (batch.through.clone(), Vec::new());
+            Box::pin(async { Ok(Written { through, rejected }) })
+        }
+    }
+
+    /// The times that the target gets, and the parts that are committed, each in their order.
+    async fn pumped(of_cluster: [u64; 4], of_target: Option<Position>) -> (Vec<u64>, Vec<u32>) {
+        let (shards, (written, mut got)) = (Arc::new(Split::default()), mpsc::unbounded_channel());
+        let stream = Stream {
+            parts: 4,
+            eras: vec![Era { parts: 1, shards: 1 }],
+            ..Stream::default()
+        };
+        let pump = Pump {
+            parts: Parts {
+                shards: shards.clone(),
+                domain: "example.org".into(),
+                definition: Arc::new(SinkDefinition {
+                    stream,
+                    ..SinkDefinition::default()
+                }),
+            },
+            runner: 1,
+            access: crate::sinks::access(&Config::default(), false),
+            trouble: watch::Sender::new(None),
+            stop: CancellationToken::new(),
+        };
+        let target = Box::new(Database(of_target, written));
+        let feeding = pump.feed(target, (0..).zip(of_cluster).collect(), Arc::default());
+        // The clock is paused, so this ends when nothing else can happen.
+        assert!(tokio::time::timeout(Duration::from_secs(60), feeding).await.is_err());
+        let commits = shards.0.lock().unwrap().clone();
+        (std::iter::from_fn(|| got.try_recv().ok()).collect(), commits)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_parts_of_a_split_are_written_and_committed_after_their_ancestors() {
+        let (mut got, commits) = pumped([0; 4], None).await;
+        assert_eq!(got.len(), 9, "{got:?}");
+        // That record is later than the split.
+        got.retain(|at| *at != 20);
+        assert_eq!(got, [1, 2, 3, 4, 5, 6, 7, 8]);
+        let first = |part| commits.iter().position(|other| *other == part).unwrap();
+        assert!(first(0) < first(1) && first(1) < first(3), "{commits:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_database_that_is_restored_from_before_a_split_gets_all_of_the_new_parts() {
+        let (mut got, _) = pumped([20, 6, 0, 8], Some(Position::from([(0, 2)]))).await;
+        got.sort_unstable();
+        assert_eq!(got, [3, 4, 5, 6, 7, 8, 20]);
     }
 }

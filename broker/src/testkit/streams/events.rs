@@ -70,7 +70,7 @@ impl World {
 
     /// Each state is the last event of its device. Returns the topics of those that are connected.
     #[track_caller]
-    fn connected_devices(&mut self) -> Vec<String> {
+    pub(super) fn connected_devices(&mut self) -> Vec<String> {
         let mut last = BTreeMap::new();
         for (topic, mut events) in self.events_in("events") {
             last.extend(events.pop().map(|event| (topic, (event.event, event.number))));

@@ -1,5 +1,5 @@
 //! Streams in the world: `catalog` for their definitions, `recording` for publishes of every kind while leaders fail,
-//! `reading`, `retention`, and `backups`.
+//! `reading`, `retention`, `backups`, and `split`.
 
 mod backups;
 mod bridging;
@@ -12,6 +12,7 @@ mod reading;
 mod recording;
 mod resent;
 mod retention;
+mod split;
 mod xmpp;
 
 use super::World;

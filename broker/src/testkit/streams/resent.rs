@@ -21,7 +21,7 @@ fn packet(topic: &str, id: u16, payload: &str) -> Packet {
 
 impl World {
     /// Publishes the payload `on` with these identifiers, one after the other.
-    fn send_alike(&mut self, client: usize, ids: &[u16]) {
+    pub(super) fn send_alike(&mut self, client: usize, ids: &[u16]) {
         for id in ids {
             self.mqtt_send(client, packet("t", *id, "on"));
             self.drain();
@@ -29,7 +29,7 @@ impl World {
     }
 
     /// The client connects again, and believes that the messages with these identifiers are not acknowledged.
-    fn resend_alike(&mut self, client: usize, ids: &[u16]) {
+    pub(super) fn resend_alike(&mut self, client: usize, ids: &[u16]) {
         self.leave_silently(client);
         self.clients[client].unanswered = ids.iter().map(|id| (*id, packet("t", *id, "on"))).collect();
         self.reconnect(client);

@@ -28,7 +28,7 @@ fn iq(payload: &str) -> String {
     format!("<iq type='set' id='1' to='streams.example.org'>{payload}</iq>")
 }
 
-fn ours(name: &str, attributes: &str) -> String {
+pub(super) fn ours(name: &str, attributes: &str) -> String {
     iq(&format!("<{name} xmlns='{NS}' {attributes}/>"))
 }
 
@@ -37,12 +37,12 @@ fn parsed(xml: &str) -> Element {
 }
 
 /// The page in the one answer that was heard.
-fn page(heard: &str) -> Page {
+pub(super) fn page(heard: &str) -> Page {
     let page = parsed(heard).child("records", NS).and_then(Page::parse);
     page.unwrap_or_else(|| panic!("{heard}"))
 }
 
-fn texts(records: &[Record]) -> Vec<&str> {
+pub(super) fn texts(records: &[Record]) -> Vec<&str> {
     records.iter().map(|record| record.payload.text().unwrap()).collect()
 }
 
