@@ -61,3 +61,22 @@ fn slot_of_node(service: Option<&str>, node: Option<&[u8]>) -> Option<u16> {
 fn slot_of_entity(entity: &[u8]) -> Option<u16> {
     Some(NodeAddress::of_entity(std::str::from_utf8(entity).ok()?)?.slot())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::link::ShardId;
+    use crate::pubsub::subscriber_key;
+
+    #[test]
+    fn a_subscriber_goes_with_its_account_or_with_its_foreign_domain() {
+        let config = Config::alone("example.org", 3);
+        let address = NodeAddress::of_entity("pubsub.example.org/n").expect("an address");
+        for (subscriber, entity) in [("ann@example.org/a", "ann@example.org"), ("ann@far.example/a", "far.example")] {
+            let jid = Jid::parse(subscriber).expect("an address");
+            let key = subscriber_key(config.map.own_slot(ShardId(0)), &address, 1, &jid, "s");
+            let heirs = heirs(&config, Table::PubsubSubscriber, &key[3..], None);
+            assert_eq!(heirs, Heirs::OfSlot(jid::slot(entity)));
+        }
+    }
+}

@@ -21,6 +21,8 @@ pub(super) mod rules;
 mod rules_in_xmpp;
 mod sessions;
 mod sparkplug;
+mod splits;
+mod splits_in_xmpp;
 mod topics;
 mod usage;
 mod values;
