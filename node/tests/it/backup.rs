@@ -61,7 +61,7 @@ async fn contact(client: &Client, name: &str) -> Option<Subscription> {
 }
 
 /// Two accounts that see each other and one that has messages waiting.
-async fn populate(place: &Place) {
+pub(crate) async fn populate(place: &Place) {
     for name in ["romeo", "juliet", "nurse"] {
         let jid = format!("{name}@localhost");
         place.run(&["user", "add", &jid, "--password", PASSWORD]).ok();
@@ -88,7 +88,7 @@ async fn populate(place: &Place) {
 }
 
 /// What [`populate`] has made is there, and works.
-async fn check(place: &Place) {
+pub(crate) async fn check(place: &Place) {
     let (_nurse, mut events) = connect(place, "nurse").await;
     let expected: Vec<_> = (0..STORED).map(|number| number.to_string()).collect();
     assert_eq!(bodies(&mut events, STORED).await, expected);

@@ -261,23 +261,12 @@ impl Fleet {
 
     /// The same, with so much talk.
     pub(crate) async fn load_of(&self, devices: usize, plan: Plan) -> Load {
-        let mut accounts = tempfile::NamedTempFile::new().unwrap();
-        writeln!(accounts, "jid,password").unwrap();
-        for device in 0..devices {
-            writeln!(accounts, "d{device}@localhost,{PASSWORD}").unwrap();
-        }
-        self.run(&["user", "import", accounts.path().to_str().unwrap()]);
-        let options = (0..devices).map(|device| {
-            let account = BareJid::parse(&format!("d{device}@localhost")).unwrap();
-            let mut edges = [CORES, CORES + 1];
-            edges.rotate_left(device % EDGES);
-            let servers = edges.map(|edge| Server::Address((self.nodes[edge].place.ip, 5222).into()));
-            Options::new(account, Password::new(PASSWORD).unwrap())
-                .servers(servers)
-                .tls(Tls::Any(Trust::dangerous_accept_any()))
-        });
-        let steady = Steady::start(options.collect(), plan, Recorder::memory());
-        Load(steady.await.unwrap())
+        Load::start(self.edges(), devices, plan, |import| self.run(import)).await
+    }
+
+    /// The places of the edges.
+    pub(crate) fn edges(&self) -> [&Place; EDGES] {
+        [CORES, CORES + 1].map(|edge| &self.nodes[edge].place)
     }
 }
 
@@ -295,6 +284,32 @@ pub(crate) fn until(what: &str, mut is_true: impl FnMut() -> bool) {
 pub(crate) struct Load(Steady);
 
 impl Load {
+    /// Makes accounts by a command that `run` runs, and has their devices talk at these edges.
+    pub(crate) async fn start(
+        edges: [&Place; EDGES],
+        devices: usize,
+        plan: Plan,
+        run: impl FnOnce(&[&str]) -> Ended,
+    ) -> Self {
+        let mut accounts = tempfile::NamedTempFile::new().unwrap();
+        writeln!(accounts, "jid,password").unwrap();
+        for device in 0..devices {
+            writeln!(accounts, "d{device}@localhost,{PASSWORD}").unwrap();
+        }
+        run(&["user", "import", accounts.path().to_str().unwrap()]);
+        let options = (0..devices).map(|device| {
+            let account = BareJid::parse(&format!("d{device}@localhost")).unwrap();
+            let mut edges = edges;
+            edges.rotate_left(device % EDGES);
+            let servers = edges.map(|edge| Server::Address((edge.ip, 5222).into()));
+            Options::new(account, Password::new(PASSWORD).unwrap())
+                .servers(servers)
+                .tls(Tls::Any(Trust::dangerous_accept_any()))
+        });
+        let steady = Steady::start(options.collect(), plan, Recorder::memory());
+        Self(steady.await.unwrap())
+    }
+
     /// What the devices have seen so far.
     pub(crate) fn seen(&self) -> Seen {
         self.0.seen()

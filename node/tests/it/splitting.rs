@@ -1,11 +1,14 @@
-//! `heronry cluster split`: what the command says, and what the configuration says afterwards.
+//! `heronry cluster split`: what the command and the configuration say, and what devices and backups keep.
 
 use std::time::Duration;
 
+use heronry_loadtest::steady::Plan;
 use serde_json::{Value, json};
 
 use crate::{
-    fleet::{Fleet, until},
+    backup,
+    fleet::{CORES, EDGES, Fleet, Load, SHARDS, until},
+    gateways::mqtt::{self, Flow},
     process::Place,
 };
 
@@ -85,4 +88,57 @@ fn five_cores_are_advised_to_split_and_share_the_successors_without_another_comm
         cores.iter().all(|core| (5..=7).contains(&fleet.shards(*core).0))
     });
     assert_eq!(fleet.status()["sharding"]["advice"], Value::Null);
+}
+
+/// Splits while XMPP devices and MQTT clients talk at these edges, and fails if one of them notices more than a wait.
+async fn split_under_load(edges: [&Place; EDGES], shards: usize) {
+    let users = ["tybalt", "paris", "benvolio"];
+    backup::populate(edges[0]).await;
+    mqtt::add_users(edges[0], &users);
+    let load = Load::start(edges, 8, Plan::default(), |import| edges[0].run(import).ok()).await;
+    let mut flow = Flow::between(edges, "mqtt_load.py", &users);
+    load.goes_on(10).await;
+    flow.goes_on();
+    let said = split(edges[0], &[&format!("--shards={shards}")]);
+    assert_eq!(said, format!("the cluster has {shards} shards now\n"));
+    load.catches_up().await;
+    flow.goes_on();
+    flow.judge();
+    load.judge_unnoticed().await;
+}
+
+/// Backs a split cluster up, and finds its accounts and messages in it and in a new node with five shards.
+async fn restores_into_five_shards(place: &Place, shards: usize) {
+    let directory = place.directory.path().join("backup").display().to_string();
+    let made: Value = serde_json::from_str(&place.run(&["backup", &directory, "--json"]).ok().stdout).unwrap();
+    assert_eq!(made["shards"], shards);
+    let other = Place::new().with(&["--set=limits.group.shards=5"]);
+    let _broker = other.start();
+    other.run(&["restore", &directory]).ok();
+    let [before, after] = [place, &other].map(|place| place.run(&["user", "list"]).ok().stdout);
+    assert_eq!(before, after);
+    backup::check(&other).await;
+    backup::check(place).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_node_splits_under_load_starts_again_and_is_restored() {
+    let place = mqtt::place().with(&["--set=limits.group.shards=2"]);
+    let broker = place.start();
+    split_under_load([&place; EDGES], 8).await;
+    broker.end_with("KILL", Duration::from_secs(60));
+    let _broker = place.start();
+    restores_into_five_shards(&place, 8).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_cores_split_under_load_start_again_and_are_restored() {
+    let mut fleet = Fleet::start_at((0..CORES + EDGES).map(|_| mqtt::place()).collect());
+    split_under_load(fleet.edges(), 2 * SHARDS).await;
+    for node in 0..=CORES {
+        fleet.end(node, "KILL");
+        fleet.restart(node);
+    }
+    (0..CORES).for_each(|core| fleet.holds(core, 2 * SHARDS));
+    restores_into_five_shards(fleet.edges()[0], 2 * SHARDS).await;
 }

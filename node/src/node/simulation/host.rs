@@ -14,7 +14,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use heronry_cluster::{MemoryStore, NodeId, transport::Net as _};
+use heronry_cluster::{MemoryStore, NodeId, map::ClusterMap, transport::Net as _};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, RngSeed, Runtime};
 
@@ -195,6 +195,12 @@ impl Host {
 
     pub(super) fn node(&self) -> Option<Arc<Node>> {
         self.process.as_ref()?.node.get().cloned()
+    }
+
+    /// The cluster's map, as its process has it.
+    pub(super) fn map(&self) -> Option<Arc<ClusterMap>> {
+        let map = self.node()?.member()?.map();
+        map.borrow().clone()
     }
 
     pub(super) fn store(&self) -> &MemoryStore {

@@ -18,6 +18,8 @@
 //! | `ending.rs` | the one whose items and subscriptions end by themselves |
 //! | `mqtt.rs` | an MQTT connection, and a client that keeps its first one |
 //! | `roamer.rs` | an MQTT client that comes back, and writes down what it sees |
+//! | `plant.rs` | a world for stories, with clients that keep their connections |
+//! | `splits.rs` | stories of splits |
 //! | `cuts.rs` | stories of single links that are cut for long |
 //! | `weather.rs` | what goes wrong, when |
 //! | `world.rs` | all of them |
@@ -29,7 +31,9 @@ mod ending;
 mod host;
 mod mqtt;
 mod net;
+mod plant;
 mod roamer;
+mod splits;
 mod weather;
 mod world;
 

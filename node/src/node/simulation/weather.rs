@@ -6,10 +6,17 @@ use std::sync::atomic::Ordering;
 
 use heronry_loadtest::history::What;
 
-use super::{net::HostId, world::World};
+use super::{
+    host::Host,
+    net::HostId,
+    world::{SHARDS, World},
+};
 
 /// How long the weather is bad, milliseconds.
 const STORM: u64 = 25_000;
+
+/// How long a split takes when nothing else goes wrong, milliseconds, about.
+const SPLIT_TAKES: u64 = 800;
 
 /// The feature level of a newer program than the one that is installed at first.
 const NEWER: u32 = heronry_broker::levels::HIGHEST + 1;
@@ -48,14 +55,16 @@ pub(super) enum Trouble {
     Upgraded,
     /// An edge is drained, and another machine takes its place.
     Drained,
+    /// The shards are doubled, twice at most. The next trouble follows so soon that it falls into some step of that.
+    Split,
 }
 
 use Trouble::{
-    Broken, Dark, Deaf, Drained, Drift, FullDisk, HungDisk, Isolated, Killed, Mute, Parted, PartedOneWay, Slow,
+    Broken, Dark, Deaf, Drained, Drift, FullDisk, HungDisk, Isolated, Killed, Mute, Parted, PartedOneWay, Slow, Split,
     Stopped, Upgraded, WrongClock,
 };
 
-const ALL: [Trouble; 16] = [
+const ALL: [Trouble; 17] = [
     Killed,
     Dark,
     Isolated,
@@ -72,6 +81,7 @@ const ALL: [Trouble; 16] = [
     Drift,
     Upgraded,
     Drained,
+    Split,
 ];
 
 /// What is wrong just now.
@@ -144,6 +154,15 @@ impl Weather {
             other: hosts[world.random.usize(..hosts.len())],
             until: world.now + world.random.u64(100..6000),
         };
+        if wrong.trouble == Split {
+            let maps = world.hosts.values().filter_map(Host::map);
+            let shards = maps.map(|map| map.shards_now()).max().unwrap_or(SHARDS);
+            if shards < 4 * SHARDS {
+                world.split(2 * shards);
+                self.next = world.now + world.random.u64(..SPLIT_TAKES);
+            }
+            return;
+        }
         let is_core = |host: HostId| world.hosts[&host].is_core;
         let afflicted = self
             .wrong
@@ -186,7 +205,7 @@ impl Weather {
                 host.crash(false);
                 host.feature_level = NEWER;
             }
-            Slow | Isolated | Mute | Deaf | Parted | PartedOneWay | Drained => {}
+            Slow | Isolated | Mute | Deaf | Parted | PartedOneWay | Drained | Split => {}
         }
         self.wrong.push(wrong);
     }
@@ -233,6 +252,6 @@ fn end(wrong: &Wrong, world: &mut World) {
         Stopped => host.go_on(),
         WrongClock => host.skew = 0,
         Drift => host.drift = 0,
-        Isolated | Mute | Deaf | Parted | PartedOneWay | Broken | Slow => {}
+        Isolated | Mute | Deaf | Parted | PartedOneWay | Broken | Slow | Split => {}
     }
 }

@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use heronry_cluster::{Leadership, Store as _, map::METADATA};
+use heronry_cluster::{
+    Leadership, Store as _,
+    map::{Command, METADATA, SplitCommand},
+};
 use heronry_loadtest::history::{History, What};
 use heronry_xmpp::jid::BareJid;
 use tokio::runtime::Runtime;
@@ -142,6 +145,10 @@ impl World {
         while weather.goes_on(self) {
             self.step();
         }
+        self.until("no split is under way", |world| {
+            let mut maps = world.hosts.values().filter(|host| host.is_core).map(Host::map);
+            maps.all(|map| map.is_some_and(|map| map.split().is_none()))
+        });
         self.end()
     }
 
@@ -314,6 +321,26 @@ impl World {
                 }
             });
         }
+    }
+
+    /// Has the shards split into so many, by the first core that can be asked.
+    pub(super) fn split(&self, shards: u16) {
+        let mut cores = self
+            .hosts
+            .values()
+            .filter(|host| host.is_core && host.stopped.is_none());
+        let Some((member, runtime)) = cores.find_map(|host| host.node()?.member().zip(host.runtime())) else {
+            return;
+        };
+        let devices = Arc::clone(&self.devices);
+        runtime.spawn(async move {
+            let said = member
+                .command(&Command::Split(SplitCommand::Begin(shards.into())))
+                .await;
+            if devices.aloud {
+                println!("       splitting into {shards}: {:?}", said.map(drop));
+            }
+        });
     }
 
     /// The machines that take connections of devices.

@@ -46,7 +46,7 @@ pub(crate) fn place() -> Place {
     place
 }
 
-fn add_users(place: &Place, users: &[&str]) {
+pub(crate) fn add_users(place: &Place, users: &[&str]) {
     for user in users {
         place
             .run(&["user", "add", &format!("{user}@localhost"), "--password", "wherefore"])
@@ -80,8 +80,13 @@ pub(crate) struct Flow(Child, Lines<BufReader<ChildStdout>>);
 impl Flow {
     /// Starts a script with these accounts, which must exist.
     pub(crate) fn start(fleet: &Fleet, name: &str, users: &[&str]) -> Self {
-        let mut load = script(&python(), name, &fleet.nodes[CORES].place);
-        load.arg(fleet.nodes[CORES + 1].place.ip.to_string()).args(users);
+        Self::between(fleet.edges(), name, users)
+    }
+
+    /// The same, with the publishers at one node and the subscribers at another or the same.
+    pub(crate) fn between([from, to]: [&Place; EDGES], name: &str, users: &[&str]) -> Self {
+        let mut load = script(&python(), name, from);
+        load.arg(to.ip.to_string()).args(users);
         let mut load = load.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let answers = BufReader::new(load.stdout.take().unwrap()).lines();
         Self(load, answers)
