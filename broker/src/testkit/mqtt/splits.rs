@@ -68,8 +68,8 @@ impl World {
     }
 
     /// Gives all shards new leaders.
-    pub(super) fn replace_leaders(&mut self) {
-        for shard in 0..self.map().shards().into() {
+    pub(super) fn replace_all_leaders(&mut self) {
+        for shard in 0..usize::from(self.map().shards()) {
             self.fault(Fault::Leader {
                 shard,
                 keep_messages: false,
@@ -95,7 +95,9 @@ fn numbered(number: usize, qos: u8) -> Publish {
 }
 
 fn as_got(numbers: std::ops::Range<usize>) -> Vec<String> {
-    numbers.map(|number| format!("t/{} {number}", number % TOPICS)).collect()
+    numbers
+        .map(|number| format!("t/{} {number}", number % TOPICS))
+        .collect()
 }
 
 #[test]
@@ -182,7 +184,7 @@ fn a_publish_goes_only_to_the_shards_of_subscribers_after_splits() {
         let clients = clients.map(|(name, filter)| (world.subscriber(name, filter, 1), filter));
         let publisher = world.client("ann/pub");
         splits.iter().for_each(|shards| world.split(*shards));
-        world.replace_leaders();
+        world.replace_all_leaders();
         world.get_over_split();
 
         let shards = BTreeSet::from(["bob", "cy", "dan"].map(|user| world.shard_of(&desk(user).bare())));
@@ -190,7 +192,11 @@ fn a_publish_goes_only_to_the_shards_of_subscribers_after_splits() {
             let effects = world.effects_of(|world| world.publish(publisher, message("t", "x", 1)));
             assert_eq!(effects, shards.len() as u64, "{splits:?}");
             assert_eq!(clients.map(|(client, _)| world.got(client)), [["t x"]; 3]);
-            assert_eq!(world.effects_of(World::replace_leaders), 12, "only the member says again that it is connected");
+            assert_eq!(
+                world.effects_of(World::replace_all_leaders),
+                12,
+                "only the member says again that it is connected"
+            );
         }
         for (client, filter) in clients {
             world.stop_subscribing(client, filter);
@@ -236,7 +242,11 @@ fn retained_values_and_wills_outlast_a_split() {
         world.get_over_split();
         let mut got = world.got(late);
         got.sort();
-        assert_eq!(got, Vec::from_iter((0..12).map(|number| format!("r/{number:02} x"))), "seed {seed}");
+        assert_eq!(
+            got,
+            Vec::from_iter((0..12).map(|number| format!("r/{number:02} x"))),
+            "seed {seed}"
+        );
         assert_eq!(world.got(watcher), ["will gone"; 6], "seed {seed}");
     }
 }
@@ -276,7 +286,10 @@ fn a_fleet_keeps_its_sessions_across_a_split_and_ends_with_its_account() {
         world.across_split((12, seed), (10, seed % 2 == 1), |world, number| {
             world.send_publish(publisher, numbered(number, 1));
         });
-        fleet.iter().step_by(2).for_each(|client| assert!(world.reconnect(*client)));
+        fleet
+            .iter()
+            .step_by(2)
+            .for_each(|client| assert!(world.reconnect(*client)));
         (10..40).for_each(|number| world.publish(publisher, numbered(number, 1)));
         for client in &fleet {
             assert_eq!(world.got(*client), as_got(0..40), "seed {seed}, client {client}");
@@ -285,10 +298,16 @@ fn a_fleet_keeps_its_sessions_across_a_split_and_ends_with_its_account() {
         assert_eq!(got, BTreeSet::from_iter(as_got(0..40)), "seed {seed}");
         assert_eq!(world.rows_in(Table::MqttSession), 41, "seed {seed}");
 
-        assert_eq!(world.ask_of_bob(Administer::Delete(desk("bob").bare())), Administered::Done);
+        assert_eq!(
+            world.ask_of_bob(Administer::Delete(desk("bob").bare())),
+            Administered::Done
+        );
         world.get_over_split();
         assert!(fleet.iter().all(|client| world.clients[*client].edge.is_none()));
-        assert_eq!([Table::MqttSession, Table::MqttMember].map(|table| world.rows_in(table)), [1, 0]);
+        assert_eq!(
+            [Table::MqttSession, Table::MqttMember].map(|table| world.rows_in(table)),
+            [1, 0]
+        );
         for table in [Table::MqttFleet, Table::MqttRoute] {
             assert_eq!(world.own_rows(table).concat(), [], "seed {seed}: {table:?}");
         }

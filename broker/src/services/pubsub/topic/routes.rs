@@ -149,7 +149,7 @@ impl PubsubService<'_> {
     /// Drops the next inherited routes, once all shards have announced theirs.
     pub(crate) fn drop_inherited_routes(&mut self, io: &mut Io<'_>) {
         let Routes { inherited, heard, .. } = &mut self.pubsub.topics.routes;
-        if inherited.is_empty() || heard.len() < self.engine.config().map.shards().into() {
+        if inherited.is_empty() || heard.len() < usize::from(self.engine.config().map.shards()) {
             return;
         }
         let dropped = inherited.split_off(inherited.len().saturating_sub(DROPPED));

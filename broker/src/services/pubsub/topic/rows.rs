@@ -78,7 +78,7 @@ impl SplitRow {
 /// of its account if it began in that one's shard, and otherwise the slot of its own name.
 pub(super) fn shard_of_session(config: &Config, client: &str, shard: u32, then: u32) -> u32 {
     let then = then.max(config.map.founded().into());
-    if then >= config.map.shards().into() {
+    if then >= u32::from(config.map.shards()) {
         return shard;
     }
     match u32::from(config.shard_of(account_of(client)).0) {

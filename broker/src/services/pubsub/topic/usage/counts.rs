@@ -4,6 +4,7 @@
 //! then walks its nodes, a slice in each tick, and its own counts replace the share.
 
 use bytes::Bytes;
+use heronry_rows::Rows;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 
