@@ -13,7 +13,7 @@ use crate::{shard::Traffic, telemetry::Trace};
 impl Evaluator {
     /// The trace of the stanza in a message, when there is one and it is traced. A repeat has been traced before.
     pub(super) fn trace_of(&self, message: &Traffic) -> Option<Trace> {
-        let (session, frame) = match message {
+        let (session, frame, sender) = match message {
             Traffic::Edge {
                 message:
                     ToShard::Submit {
@@ -23,14 +23,16 @@ impl Evaluator {
                         ..
                     },
                 ..
-            } => (*session, *frame),
+            } => (*session, *frame, self.id),
             Traffic::Peer {
+                from,
                 message: ToPeer::Forward(forward),
                 ..
-            } if !forward.repeat => (forward.session, forward.frame),
+            } if !forward.repeat => (forward.session, forward.frame, *from),
             _ => return None,
         };
-        self.around.router.registry().traces().of(session, frame)
+        let trace = self.around.router.registry().traces().of(session, frame)?;
+        Some(trace.sent_in(sender))
     }
 
     /// Shows operators' live traces a message that is about to be evaluated.

@@ -133,6 +133,11 @@ impl Tracer {
 }
 
 impl Trace {
+    /// Names the shard that has the sender's session now. After a split that need not be the one that has bound it.
+    pub(crate) fn sent_in(self, sender: ShardId) -> Self {
+        Self { sender, ..self }
+    }
+
     /// An edge has read the stanza since `began`, and given it to its shard now.
     pub(crate) fn read(&self, began: SystemTime, stanza: &Stanza) {
         let attributes = vec![
