@@ -1,13 +1,17 @@
-//! Minimum-cost flow: successive shortest paths (Ahuja, Magnanti, Orlin: *Network Flows*, §9.7), with paths found by
-//! Bellman and Ford's algorithm with a queue. The networks here have some thousand edges.
+//! Minimum-cost flow: successive shortest paths (Ahuja, Magnanti, Orlin: *Network Flows*, §9.7), with distances
+//! found by Bellman and Ford's algorithm with a queue. All paths of one distance are filled at once, as in Dinic's
+//! algorithm. A large cluster has 300 000 edges and thousands of units, but few different distances.
 //!
 //! Costs may not be negative. Of several cheapest flows the same one is found each time, by the order in which edges
 //! were added.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// What a unit of flow costs. Sums of a few thousand of the largest costs used here fit.
 pub(super) type Cost = i128;
+
+/// The cost of a path, and then its number of edges, so that the shortest paths form no cycle.
+type Distance = (Cost, u32);
 
 /// A place in the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +32,8 @@ struct Half {
 pub(super) struct Flow {
     halves: Vec<Half>,
     out: Vec<Vec<usize>>,
+    /// By how much each unit makes edge `2 n` dearer, if at all.
+    rises: BTreeMap<usize, Cost>,
 }
 
 impl Flow {
@@ -53,14 +59,21 @@ impl Flow {
         Edge(edge)
     }
 
+    /// An edge without a bound, over which each unit costs `rise` more than the one before.
+    pub(super) fn rising_edge(&mut self, from: Vertex, to: Vertex, first: Cost, rise: Cost) {
+        let Edge(edge) = self.edge(from, to, u32::MAX, first);
+        self.halves[edge + 1].cost += rise;
+        self.rises.insert(edge / 2, rise);
+    }
+
     /// Lets as much flow as possible, as cheaply as that can be had.
     pub(super) fn run(&mut self, source: Vertex, sink: Vertex) {
-        while let Some(path) = self.cheapest_path(source.0, sink.0) {
-            let amount = path.iter().map(|half| self.halves[*half].left).min().unwrap_or(0);
-            for half in path {
-                self.halves[half].left -= amount;
-                self.halves[half ^ 1].left += amount;
+        loop {
+            let distances = self.distances(source.0);
+            if distances[sink.0].is_none() {
+                return;
             }
+            self.fill_shortest_paths(source.0, sink.0, &distances);
         }
     }
 
@@ -69,36 +82,59 @@ impl Flow {
         self.halves[edge.0 ^ 1].left > 0
     }
 
-    /// The edges of a cheapest path on which more can flow, last first.
-    fn cheapest_path(&self, source: usize, sink: usize) -> Option<Vec<usize>> {
-        let mut cost: Vec<Option<Cost>> = vec![None; self.out.len()];
-        let mut by = vec![usize::MAX; self.out.len()];
+    /// The distance of each vertex over edges on which more can flow.
+    fn distances(&self, source: usize) -> Vec<Option<Distance>> {
+        let mut distances: Vec<Option<Distance>> = vec![None; self.out.len()];
         let mut queued = vec![false; self.out.len()];
         let mut queue = VecDeque::from([source]);
-        cost[source] = Some(0);
+        distances[source] = Some((0, 0));
         while let Some(vertex) = queue.pop_front() {
             queued[vertex] = false;
-            let Some(here) = cost[vertex] else { continue };
-            for half in self.out[vertex].iter().copied() {
-                let Half { to, left, cost: step } = self.halves[half];
-                if left == 0 || cost[to].is_some_and(|there| there <= here + step) {
+            let Some((cost, edges)) = distances[vertex] else {
+                continue;
+            };
+            for half in &self.out[vertex] {
+                let Half { to, left, cost: step } = self.halves[*half];
+                if left == 0 || distances[to].is_some_and(|there| there <= (cost + step, edges + 1)) {
                     continue;
                 }
-                (cost[to], by[to]) = (Some(here + step), half);
+                distances[to] = Some((cost + step, edges + 1));
                 if !queued[to] {
                     queued[to] = true;
                     queue.push_back(to);
                 }
             }
         }
-        cost[sink]?;
-        let mut path = Vec::new();
-        let mut vertex = sink;
-        while vertex != source {
-            path.push(by[vertex]);
-            vertex = self.halves[by[vertex] ^ 1].to;
+        distances
+    }
+
+    /// Sends one unit after the other until no path of the sink's distance is left. An edge that has led nowhere is not
+    /// tried again.
+    fn fill_shortest_paths(&mut self, source: usize, sink: usize, distances: &[Option<Distance>]) {
+        let (mut tried, mut path) = (vec![0; self.out.len()], Vec::<usize>::new());
+        loop {
+            let vertex = path.last().map_or(source, |half| self.halves[*half].to);
+            if vertex == sink {
+                path.drain(..).for_each(|half| self.send(half));
+            } else if let Some(&half) = self.out[vertex].get(tried[vertex]) {
+                let Half { to, left, cost: step } = self.halves[half];
+                match left > 0 && distances[to] == distances[vertex].map(|(cost, edges)| (cost + step, edges + 1)) {
+                    true => path.push(half),
+                    false => tried[vertex] += 1,
+                }
+            } else {
+                let Some(half) = path.pop() else { return };
+                tried[self.halves[half ^ 1].to] += 1;
+            }
         }
-        Some(path)
+    }
+
+    fn send(&mut self, half: usize) {
+        let rise = self.rises.get(&(half / 2)).copied().unwrap_or(0);
+        self.halves[half].left -= 1;
+        self.halves[half].cost += rise;
+        self.halves[half ^ 1].left += 1;
+        self.halves[half ^ 1].cost -= rise;
     }
 }
 

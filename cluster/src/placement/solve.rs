@@ -157,9 +157,7 @@ fn place(problem: &Problem, wanted: &[Wanted]) -> Vec<BTreeSet<NodeId>> {
     for (node, vertex) in &nodes {
         let weight = Cost::from(problem.nodes[node].weight.clamp(1, WEIGHT_MAX));
         // Each further replica costs more than the one before, so the sum is least where loads are most even.
-        for nth in 0..wanted.len() {
-            flow.edge(*vertex, sink, 1, (2 * nth as Cost + 1) * load_unit / weight);
-        }
+        flow.rising_edge(*vertex, sink, load_unit / weight, 2 * load_unit / weight);
     }
     flow.run(source, sink);
     let mut voters: BTreeMap<ShardId, BTreeSet<NodeId>> = BTreeMap::new();
@@ -195,9 +193,7 @@ fn lead(problem: &Problem, wanted: &[Wanted], voters: &[BTreeSet<NodeId>]) -> Ve
         }
     }
     for vertex in nodes.values() {
-        for nth in 0..wanted.len() {
-            flow.edge(*vertex, sink, 1, (2 * nth as Cost + 1) * FIRST);
-        }
+        flow.rising_edge(*vertex, sink, FIRST, 2 * FIRST);
     }
     flow.run(source, sink);
     let mut leaders = vec![None; wanted.len()];
