@@ -43,6 +43,9 @@ const RECONNECT_SPREAD: Duration = Duration::from_secs(2);
 /// With fewer cores than this no third core can be a witness, and so many edges are asked as well.
 const WITNESSES_MIN: usize = 3;
 
+/// Cores that one node asks. With all of them, one dead node would cost a large cluster a call for each pair and look.
+const WITNESSES_MAX: usize = 8;
+
 /// A link that does not work between two nodes that live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
@@ -184,7 +187,7 @@ async fn look(inner: &Inner, transport: &Transport, map: &ClusterMap) {
         .filter(|node| *node != inner.id.node)
         .partition(|node| hears(inner, *node).is_some() && transport.relay_of(*node).is_none());
     let cuts: Vec<_> = inner.reach().own_cuts(Instant::now()).collect();
-    let witnesses = witnesses(map, &reached);
+    let witnesses = witnesses(map, inner.id.node, &reached);
     let is_asked = |node: &&NodeId| !missed.is_empty() && (!cuts.is_empty() || witnesses.contains(node));
     let asked = reached.iter().filter(is_asked).map(|node| {
         let wanted = if witnesses.contains(node) { &missed[..] } else { &[] };
@@ -204,12 +207,16 @@ async fn look(inner: &Inner, transport: &Transport, map: &ClusterMap) {
     inner.reach().note(missed, is_in_majority, Instant::now());
 }
 
-/// The cores among `reached`; in a small cluster some edges, too.
-fn witnesses(map: &ClusterMap, reached: &[NodeId]) -> BTreeSet<NodeId> {
+/// The cores among `reached`, in a large cluster those whose ids follow the asker's; in a small one some edges, too.
+pub(crate) fn witnesses(map: &ClusterMap, asker: NodeId, reached: &[NodeId]) -> BTreeSet<NodeId> {
     let cores: BTreeSet<NodeId> = cores(map).collect();
     let edges = if cores.len() < WITNESSES_MIN { WITNESSES_MIN } else { 0 };
-    let (near, far): (Vec<NodeId>, Vec<NodeId>) = reached.iter().partition(|node| cores.contains(node));
-    near.into_iter().chain(far.into_iter().take(edges)).collect()
+    let (mut near, far): (Vec<NodeId>, Vec<NodeId>) = reached.iter().partition(|node| cores.contains(node));
+    near.sort_by_key(|node| node.0.wrapping_sub(asker.0));
+    near.into_iter()
+        .take(WITNESSES_MAX)
+        .chain(far.into_iter().take(edges))
+        .collect()
 }
 
 fn cores(map: &ClusterMap) -> impl Iterator<Item = NodeId> {
