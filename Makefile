@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup build pgo package run cluster cluster-demo bikes bench million scale-out simulate fuzz instructions deny docs book clean
+.PHONY: help setup build pgo package run cluster cluster-demo bikes bench million scale-out simulate control-plane fuzz instructions deny docs book clean
 .PHONY: console-at-scale pipeline test-quick test-api test-upgrade test-kubernetes
 .PHONY: check lint clippy rustdoc test test-rust test-clients test-build test-built test-doc test-measuring test-operations test-operations-tools test-install
 .NOTPARALLEL:
@@ -30,6 +30,7 @@ help:
 	@echo 'make console-at-scale  the time of each page at 100 000 sessions (SESSIONS=), and what ten open consoles cost'
 	@echo 'make package  a Debian package of what make build leaves, in target/package'
 	@echo 'make simulate whole nodes in virtual time, SEEDS=1000 of them'
+	@echo 'make control-plane  map, placement and controller of 300 nodes with 1 024 shards, and what they cost'
 	@echo 'make fuzz     search for input that breaks something: TIME=60 seconds for each target, or TARGET=sasl'
 	@echo 'make test     formatting, lints, licences, and every test'
 	@echo 'make test-quick  the Rust tests that need no other process'
@@ -103,6 +104,9 @@ console-at-scale:
 simulate: setup
 	@export HERON_SEEDS=$(or $(SEEDS),1000) HERON_FIRST=$(or $(FIRST),1) $(if $(TROUBLES),HERON_TROUBLES=$(TROUBLES)); \
 	  $(CARGO) test --quiet -p heronry-node --lib node::simulation::seeds -- --nocapture --test-threads $$(nproc)
+
+control-plane: setup
+	@$(CARGO) test --quiet -p heronry-cluster --lib controller::tests::large -- --ignored --nocapture
 
 # Stable Rust; what is found is tried again by `make test`.
 fuzz: setup

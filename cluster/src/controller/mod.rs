@@ -129,7 +129,7 @@ pub struct Controller {
     in_progress: BTreeMap<ShardId, InProgress>,
     /// Since when a first placement waits.
     held_since: Option<Instant>,
-    /// The last problem and plan that had nothing to change: as long as they are the same, nothing has.
+    /// The [essence] of the last problem, and its solution. While both are the same, nothing is to be planned.
     solved: Option<(Problem, Plan)>,
 }
 
@@ -234,16 +234,13 @@ impl Controller {
     fn targets(&mut self, view: &View<'_>, problem: &Problem) -> Vec<Command> {
         let before = planned(view.map);
         if let Some((same, plan)) = &self.solved
-            && same == problem
+            && *same == essence(problem, &before)
             && *plan == before
         {
             return Vec::new();
         }
         let mut after = solve(problem, &before);
-        if after == before {
-            self.solved = Some((problem.clone(), after));
-            return Vec::new();
-        }
+        self.solved = Some((essence(problem, &after), after.clone()));
         after.retain(|shard, target| before.get(shard) != Some(target));
         let commands = after
             .into_iter()
@@ -320,6 +317,32 @@ fn planned(map: &ClusterMap) -> Plan {
         .iter()
         .map(|(shard, placement)| (*shard, placement.target.clone()))
         .collect()
+}
+
+/// A problem without what changes while shards move towards a plan. The plan stays a solution all that time, unless a
+/// node that it keeps only for being a voter is none any more.
+fn essence(problem: &Problem, plan: &Plan) -> Problem {
+    let is_steady = |node: &NodeId| {
+        problem
+            .nodes
+            .get(node)
+            .is_some_and(|node| node.health == Health::Steady)
+    };
+    let shards = problem.shards.iter().map(|(shard, present)| {
+        let planned = plan.get(shard).into_iter().flatten();
+        let kept = planned.filter(|node| !is_steady(*node) && present.voters.contains(*node));
+        let essence = Present {
+            wished: present.wished,
+            voters: kept.copied().collect(),
+            ..Present::default()
+        };
+        (*shard, essence)
+    });
+    Problem {
+        nodes: problem.nodes.clone(),
+        shards: shards.collect(),
+        effort: problem.effort,
+    }
 }
 
 /// What placement is asked.
@@ -440,7 +463,7 @@ fn leaving(view: &View<'_>, now: Instant) -> Vec<Command> {
         let is_in_use = |report: &NodeReport| {
             report.accepts_streams || (report.alive && (!report.holds.is_empty() || report.streams > 0))
         };
-        let has_nothing = view.map.shards_of(*node).is_empty() && !report.is_some_and(is_in_use);
+        let has_nothing = || view.map.shards_of(*node).is_empty() && !report.is_some_and(is_in_use);
         let dead_for = report
             .filter(|_| !is_alive)
             .map(|report| now.duration_since(report.since));
@@ -448,7 +471,7 @@ fn leaving(view: &View<'_>, now: Instant) -> Vec<Command> {
             (Some(dead_for), Some(after)) => !member.roles.core && dead_for >= after,
             _ => false,
         };
-        has_nothing && (member.state == MemberState::Draining || forgotten || superseded.contains(node))
+        (member.state == MemberState::Draining || forgotten || superseded.contains(node)) && has_nothing()
     });
     let state = MemberState::Left;
     gone.map(|(node, _)| Command::SetState { node, state }).collect()

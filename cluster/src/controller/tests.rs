@@ -1,3 +1,5 @@
+mod large;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -35,14 +37,22 @@ fn newcomer(node: u64, core: bool) -> Newcomer {
 impl Colony {
     /// Nodes 1, 2, …, of which the first has founded the cluster.
     fn new(nodes: u64, shards: u16) -> Self {
-        let map = ClusterMap::founded(ClusterId(1), "colony", &newcomer(1, true), shards);
+        let mut colony = Self::founded_by(newcomer(1, true), shards);
+        for node in 2..=nodes {
+            colony.join(newcomer(node, true));
+        }
+        colony
+    }
+
+    fn founded_by(founder: Newcomer, shards: u16) -> Self {
+        let map = ClusterMap::founded(ClusterId(1), "colony", &founder, shards);
         let now = Instant::now();
         let alone = ShardReport {
-            leader: NodeId(1),
+            leader: founder.node,
             term: 1,
-            voters: [NodeId(1)].into(),
+            voters: [founder.node].into(),
             learners: BTreeSet::new(),
-            caught_up: [NodeId(1)].into(),
+            caught_up: [founder.node].into(),
             changing: false,
         };
         let mut colony = Self {
@@ -54,9 +64,7 @@ impl Colony {
             orders: Vec::new(),
             failing: 0,
         };
-        for node in 1..=nodes {
-            colony.join(newcomer(node, true));
-        }
+        colony.join(founder);
         colony
     }
 
@@ -74,9 +82,13 @@ impl Colony {
     }
 
     fn command(&mut self, command: &Command) {
-        let writes = command
-            .evaluate(&self.map)
-            .unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        self.commit(std::slice::from_ref(command));
+    }
+
+    /// Makes one entry of commands.
+    fn commit(&mut self, commands: &[Command]) {
+        let (writes, refusals) = Command::evaluate_all(commands, &self.map).unwrap();
+        assert_eq!(refusals, [], "{commands:?}");
         self.map = self.map.with(&writes, self.map.version + 1).unwrap();
     }
 
@@ -103,12 +115,10 @@ impl Colony {
 
     fn view(&self) -> View<'_> {
         let mut nodes = self.nodes.clone();
-        for (node, report) in &mut nodes {
-            let held = self
-                .groups
-                .iter()
-                .filter(|(_, group)| group.voters.contains(node) || group.learners.contains(node));
-            report.holds.extend(held.map(|(shard, _)| *shard));
+        for (shard, group) in &self.groups {
+            for node in group.voters.iter().chain(&group.learners) {
+                nodes.get_mut(node).unwrap().holds.insert(*shard);
+            }
         }
         let led = self.groups.iter().filter(|(_, group)| self.is_led(group));
         View {
@@ -133,12 +143,17 @@ impl Colony {
         let actions = controller.next(&self.view(), self.now);
         self.controller = controller;
         let acts = !actions.is_empty();
+        let (mut commands, mut orders) = (Vec::new(), Vec::new());
         for action in actions {
             match action {
-                Action::Propose(command) => self.command(&command),
-                Action::Order(order) => self.carry_out(order),
+                Action::Propose(command) => commands.push(command),
+                Action::Order(order) => orders.push(order),
             }
         }
+        if !commands.is_empty() {
+            self.commit(&commands);
+        }
+        orders.into_iter().for_each(|order| self.carry_out(order));
         let learning = self.groups.values().any(|group| !group.learners.is_empty());
         acts || learning || self.controller.in_progress().next().is_some()
     }

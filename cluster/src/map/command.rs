@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use heronry_storage::{NodeId, ShardId, Write};
 
 use super::{
-    ClusterMap, MEMBERS_MAX, METADATA, Member, MemberState, Placement, REPLICAS_MAX, Roles, SERVICES_MAX, Services,
-    SplitCommand, TEXT_BYTES_MAX, rows,
+    ClusterMap, MEMBERS_MAX, METADATA, MapError, Member, MemberState, Placement, REPLICAS_MAX, Roles, SERVICES_MAX,
+    Services, SplitCommand, TEXT_BYTES_MAX, rows,
     settings::{self, SETTINGS_KEPT, SETTINGS_MAX},
 };
 
@@ -186,6 +186,21 @@ impl Command {
                 value: Some(value.to_owned()),
             }),
         }
+    }
+
+    /// The writes that make these changes in their order, for one entry, and why the others among them are refused.
+    pub(crate) fn evaluate_all(commands: &[Self], map: &ClusterMap) -> Result<(Vec<Write>, Vec<Refused>), MapError> {
+        let (mut map, mut all, mut refusals) = (map.clone(), Vec::new(), Vec::new());
+        for command in commands {
+            match command.evaluate(&map) {
+                Ok(writes) => {
+                    writes.iter().try_for_each(|write| rows::make(&mut map, write))?;
+                    all.extend(writes);
+                }
+                Err(refused) => refusals.push(refused),
+            }
+        }
+        Ok((all, refusals))
     }
 
     /// The writes that make this change; none when it is made already.

@@ -9,6 +9,7 @@
 
 mod codec;
 mod command;
+mod news;
 mod rows;
 mod settings;
 mod split;

@@ -38,6 +38,7 @@ impl Handler for Answers {
                     map::heard(&inner, map);
                     Ok(Bytes::new())
                 }
+                Some(Request::MapNews(news)) => map::news_heard(&inner, &news).map(|()| Bytes::new()),
                 Some(Request::Ask(ask)) => Ok(command::admit(&inner, &ask).await.encode()),
                 Some(Request::Command(command)) => command::asked(&inner, from.node, &command).await,
                 Some(Request::ChangeBans(changes)) => bans::asked_to_change(&inner, from.node, &changes).await,

@@ -15,10 +15,9 @@ use tokio::{
 
 use super::{Change, CommandError, Inner, Member, Report, bans, command};
 use crate::{
-    Leadership, Term,
+    Leadership, Term, blocking,
     controller::{Action, Controller, NoDrain, NoEvict, NodeReport, Order, Progress, ShardReport, View, drain, evict},
-    joining::Leads,
-    map::{ClusterMap, METADATA},
+    map::{ClusterMap, Command, METADATA},
     placement::Step,
 };
 
@@ -79,31 +78,56 @@ pub(super) async fn run(inner: Arc<Inner>) {
         }
         let Some(seen) = see(&inner, since).await else { continue };
         let now = Instant::now();
-        for action in controller.next(&seen.view(), now) {
+        // Placing a thousand shards takes long enough to hold up the links of this thread.
+        let mut lent = std::mem::replace(controller, Controller::new(now));
+        let deciding = blocking(move || {
+            let actions = lent.next(&seen.view(), now);
+            (actions, lent, seen)
+        });
+        let Ok((actions, lent, seen)) = deciding.await else {
+            continue;
+        };
+        *controller = lent;
+        let (mut commands, mut orders) = (Vec::new(), Vec::new());
+        for action in actions {
             match action {
-                Action::Propose(wanted) => {
-                    if let (Leads::Here, Some(group)) = command::leads(&inner)
-                        && let Err(error) = command::here(&inner, &group, &wanted).await
-                    {
-                        tracing::info!(?wanted, %error, "the map could not be changed");
-                    }
-                }
-                Action::Order(order) => {
-                    let (inner, failing) = (Arc::clone(&inner), failing.clone());
-                    let leader = seen.shards.get(&order.step.shard()).map(|report| report.leader);
-                    tokio::spawn(async move {
-                        let shard = order.step.shard();
-                        tracing::info!(step = ?order.step, to = %order.to, "a step of the cluster");
-                        if let Err(error) = carry_out(&inner, order, leader).await {
-                            tracing::info!(%shard, %error, "a step could not be taken");
-                            // Full: it is asked for again after a while anyway.
-                            let _ = failing.try_send(shard);
-                        }
-                    });
-                }
+                Action::Propose(command) => commands.push(command),
+                Action::Order(order) => orders.push(order),
             }
         }
+        if let Err(error) = propose_all(&inner, &commands).await {
+            tracing::info!(%error, "the map could not be changed");
+        }
+        for order in orders {
+            let (inner, failing) = (Arc::clone(&inner), failing.clone());
+            let leader = seen.shards.get(&order.step.shard()).map(|report| report.leader);
+            tokio::spawn(async move {
+                let shard = order.step.shard();
+                tracing::info!(step = ?order.step, to = %order.to, "a step of the cluster");
+                if let Err(error) = carry_out(&inner, order, leader).await {
+                    tracing::info!(%shard, %error, "a step could not be taken");
+                    // Full: it is asked for again after a while anyway.
+                    let _ = failing.try_send(shard);
+                }
+            });
+        }
     }
+}
+
+/// Proposes the commands of one look as one entry, so that a new plan is one version of the map.
+async fn propose_all(inner: &Inner, commands: &[Command]) -> Result<(), CommandError> {
+    let Some(group) = inner.groups.group(METADATA).filter(|_| !commands.is_empty()) else {
+        return Ok(());
+    };
+    let proposed = command::propose(inner, &group, |map, _| {
+        let evaluated = Command::evaluate_all(commands, map);
+        let (writes, refusals) = evaluated.map_err(|error| CommandError::Unavailable(error.to_string()))?;
+        for error in refusals {
+            tracing::info!(%error, "the map could not be changed");
+        }
+        Ok(writes)
+    });
+    proposed.await.map(drop)
 }
 
 /// The term in which this node leads the metadata group, with its lease.
@@ -217,7 +241,9 @@ impl Member {
     /// See [`OperatorError`].
     pub async fn drain(&self, node: NodeId) -> Result<Option<String>, OperatorError> {
         let seen = self.see().await?;
-        let drained = drain(&seen.view(), node, seen.settled())?;
+        let settled = seen.settled();
+        let drained = blocking(move || drain(&seen.view(), node, settled)).await;
+        let drained = drained.map_err(|error| CommandError::Unavailable(error.to_string()))??;
         self.command(&drained.command).await?;
         Ok(drained.notice)
     }

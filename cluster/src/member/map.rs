@@ -3,12 +3,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use heronry_proto::group::MapNews;
 use heronry_storage::NodeId;
 use tokio::time::MissedTickBehavior;
 
 use super::{Inner, joining};
 use crate::{
-    Group, blocking,
+    Group, Leadership, blocking,
     joining::JoinState,
     map::{ClusterMap, METADATA},
     message::{self, Request},
@@ -37,6 +38,21 @@ pub(super) fn heard(inner: &Inner, map: ClusterMap) -> bool {
         }
         newer
     })
+}
+
+/// Takes what has changed in the map.
+///
+/// # Errors
+/// A sentence, when this node lacks the map that precedes the news.
+pub(super) fn news_heard(inner: &Inner, news: &MapNews) -> Result<(), String> {
+    let changed = ClusterMap::decode(&news.changed).map_err(|error| error.to_string())?;
+    let known = inner.map.borrow().clone();
+    match known {
+        Some(known) if known.version >= changed.version => {}
+        Some(known) if known.version == news.since => _ = heard(inner, changed.added_to(&known)),
+        _ => return Err("this node needs the whole map".to_owned()),
+    }
+    Ok(())
 }
 
 /// Does what newer maps say, in their order, for ever: links and groups hear who is a member, and the next start finds
@@ -93,6 +109,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
     let mut ticks = tokio::time::interval(LOOK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut seen, mut looks) = (0, 0u32);
+    let mut told: Option<ClusterMap> = None;
     loop {
         ticks.tick().await;
         looks = looks.wrapping_add(1);
@@ -105,9 +122,12 @@ pub(super) async fn run(inner: Arc<Inner>) {
             match read(&group) {
                 Ok(Some(map)) => {
                     seen = map.version;
-                    if heard(&inner, map) {
-                        tell(&inner);
+                    let leads = matches!(*group.leadership().borrow(), Leadership::Leader { .. });
+                    if leads {
+                        tell(&inner, &map, told.as_ref());
                     }
+                    told = leads.then(|| map.clone());
+                    heard(&inner, map);
                 }
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, "the cluster's map cannot be read"),
@@ -119,14 +139,23 @@ pub(super) async fn run(inner: Arc<Inner>) {
     }
 }
 
-/// Tells all others the newest map.
-fn tell(inner: &Arc<Inner>) {
-    let Some(map) = inner.map.borrow().clone() else { return };
-    let request = message::encode(Request::NewMap(map.encode()));
+/// Tells all others what has changed since the map that they were `told` last. One that has another gets the whole map.
+fn tell(inner: &Arc<Inner>, map: &ClusterMap, told: Option<&ClusterMap>) {
+    let whole = message::encode(Request::NewMap(map.encode()));
+    let news = told.and_then(|told| {
+        let (since, changed) = (told.version, map.news_since(told)?.encode());
+        Some(message::encode(Request::MapNews(MapNews { since, changed })))
+    });
     for (node, _) in map.members().filter(|(node, _)| *node != inner.id.node) {
-        let (inner, request) = (Arc::clone(inner), request.clone());
-        // Who does not hear it asks.
-        tokio::spawn(async move { inner.call(node, request, CALL_TIMEOUT).await });
+        let (inner, requests) = (Arc::clone(inner), [news.clone(), Some(whole.clone())]);
+        // A member that hears neither asks.
+        tokio::spawn(async move {
+            for request in requests.into_iter().flatten() {
+                if inner.call(node, request, CALL_TIMEOUT).await.is_ok() {
+                    break;
+                }
+            }
+        });
     }
 }
 

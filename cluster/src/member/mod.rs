@@ -44,6 +44,8 @@ use tokio::{
     time::Instant,
 };
 
+#[cfg(test)]
+pub(crate) use self::reach::witnesses;
 pub use self::{
     change::{Change, GroupReport, Report},
     control::{OperatorError, Overview},

@@ -215,6 +215,39 @@ async fn a_member_that_restarts_has_no_link_before_its_neighbours_are_ready() {
 }
 
 #[tokio::test]
+async fn an_edge_follows_the_map_by_its_news_and_catches_up_after_a_stop() {
+    let mut one = Machine::new(1);
+    let mut two = Machine::new(2).seeds(&[one.address]);
+    two.options.me.roles.core = false;
+    for machine in [&mut one, &mut two] {
+        machine.options.me.feature_level = heronry_cluster::map::SPLIT_LEVEL;
+    }
+    let core = one.start().await;
+    for rounds in [1..4, 5..8] {
+        let edge = two.start().await;
+        until("it is a member", || nodes(&edge).len() == 2).await;
+        for round in rounds {
+            let (node, address) = (NodeId(9), format!("{}:{round}", two.address.ip()));
+            let absent = Newcomer {
+                node,
+                address,
+                ..two.options.me.clone()
+            };
+            command(&core, &Command::Admit(absent)).await;
+            let state = MemberState::Left;
+            command(&core, &Command::SetState { node, state }).await;
+            until("both have the same map", || {
+                *edge.map().borrow() == *core.map().borrow()
+            })
+            .await;
+        }
+        drop(edge);
+        two.stop().await;
+        command(&core, &Command::assignment("moves_max=7").unwrap()).await;
+    }
+}
+
+#[tokio::test]
 async fn who_has_seeds_waits_until_a_cluster_begins_and_is_let_in() {
     let (mut one, two, three) = (Machine::new(1), Machine::new(2), Machine::new(3));
     let seeds = [one.address, two.address];
