@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures::future::try_join_all;
 use heronry_broker::{
     browse::{BRIDGED_MAX, Bridged, Browse, Browsed, Browsing, Publish},
-    link::{ShardId, mqtt::Message},
+    link::mqtt::Message,
     mqtt::is_topic,
     pubsub::address::{NodeAddress, NodeId},
     shard::{Administer, Administered, Inspect},
@@ -16,7 +16,7 @@ use heronry_xmpp::{jid::BareJid, xml::are_chars};
 use prost::Message as _;
 
 use crate::{
-    admin::{Broker, BrokerError, patiently},
+    admin::{Broker, BrokerError, ShardOfMap, patiently},
     config::Config,
 };
 
@@ -72,7 +72,7 @@ pub(super) async fn publish<B: Broker>(
     }
     let mut work = Vec::new();
     for (shard, (_, publishes)) in &shards {
-        work.push(in_order(broker, *shard, sink, publishes));
+        work.push(in_order(broker, ShardOfMap::new(*shard, &map), sink, publishes));
     }
     let outcomes = try_join_all(work).await?.into_iter().flatten();
     for (index, outcome) in shards.into_values().flat_map(|(indexes, _)| indexes).zip(outcomes) {
@@ -96,7 +96,7 @@ fn node_of(message: &Message, config: &Config) -> Result<NodeId, String> {
 /// Gives a shard its messages, as many at a time as it takes. A message that has to wait is offered again for a while.
 async fn in_order<B: Broker>(
     broker: &B,
-    shard: ShardId,
+    shard: ShardOfMap,
     sink: &str,
     publishes: &[Publish],
 ) -> Result<Vec<String>, BrokerError> {
@@ -111,7 +111,7 @@ async fn in_order<B: Broker>(
 /// The outcomes of the first messages, of one at least.
 async fn offer<B: Broker>(
     broker: &B,
-    shard: ShardId,
+    shard: ShardOfMap,
     sink: &str,
     publishes: &[Publish],
 ) -> Result<Vec<String>, BrokerError> {
