@@ -50,6 +50,8 @@ pub(crate) struct Streams {
 pub(crate) enum Task {
     /// A scan has read a page.
     Read(Box<reading::Reading>),
+    /// A scan has read the next records of a consumer in a part, or has failed.
+    Backlog(consumers::CursorId, Option<Box<consumers::BacklogPage>>),
     /// The row of a consumer in a part is committed, with this position.
     Saved(consumers::CursorId, u64),
     /// A change of the stream with this domain and name, or of its consumers, is committed.

@@ -119,6 +119,7 @@ impl Service for StreamsService<'_> {
     fn perform(&mut self, task: Task, io: &mut Io<'_>) {
         match task {
             Task::Read(reading) => self.page_is_read(reading, io),
+            Task::Backlog(cursor, page) => self.backlog_is_read(cursor, page, io),
             Task::Saved(cursor, position) => self.position_is_saved(cursor, position, io),
             Task::Changed(stream) => self.members_follow(&stream.0, &stream.1, io),
             Task::Pump(member) => self.pump(member, io),

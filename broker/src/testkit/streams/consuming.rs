@@ -185,6 +185,19 @@ fn a_back_end_of_3_1_1_gets_thousands_before_it_acknowledges_and_qos_0_needs_no_
 }
 
 #[test]
+fn a_backlog_is_read_beside_the_shard() {
+    let mut world = queue(|_| {});
+    world.fill("ann/p", 0..700);
+    world.calm();
+    let member = world.client("bob/m");
+    world.send_subscribe(member, QUEUE, options(1), &[]);
+    assert!(world.until(1, World::is_scanning));
+    assert_eq!(world.clients[member].messages, []);
+    world.calm();
+    assert_eq!(world.got(member), numbers(0..700));
+}
+
+#[test]
 fn members_with_a_window_of_one_share_all_parts_and_their_queue_shares_the_window() {
     let mut world = queue(|_| {});
     let members = ["bob/m", "cy/m"].map(|name| world.manual_member(name, connect_with(Property::ReceiveMaximum(1))));

@@ -38,6 +38,11 @@ pub(super) struct Host {
 }
 
 impl World {
+    /// Whether a shard waits for a scan.
+    pub(in crate::testkit) fn is_scanning(&self) -> bool {
+        self.hosts.iter().any(|host| host.scan.is_some())
+    }
+
     pub(super) fn found_shard(&mut self, shard: usize) {
         let node = self.node_of_shard(shard);
         let id = ShardId(shard as u16);

@@ -1,8 +1,9 @@
 //! The cursor of a consumer in one part: it reads records and deals them to members. `settling` takes them back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::backlog::{Backlog, is_backlog, records_of_read};
 use super::ledger::{Entry, Holder, Ledger, Place};
 use super::row::{self, Counts, PositionRow};
 use super::seats::Seats;
@@ -18,9 +19,6 @@ const OPEN_MAX: usize = 16_384;
 /// The work of one step: records that are read, and their bytes.
 const STEP: (usize, u64) = (512, 1 << 20);
 
-/// One read: records, and their bytes if they have the mean size of those that wait.
-const READ: (usize, u64) = (128, 256 << 10);
-
 /// A consumer in one part.
 #[derive(Debug)]
 pub(super) struct Cursor {
@@ -28,6 +26,7 @@ pub(super) struct Cursor {
     pub(super) consumer: Consumer,
     /// The last record that it has read.
     pub(super) through: Mark,
+    pub(super) backlog: Backlog,
     pub(super) ledger: Ledger,
     /// Later records that a former leader has given out, each with the member that has it; `None` if it is done.
     pub(super) ahead: BTreeMap<u64, Option<Holder>>,
@@ -99,6 +98,7 @@ impl Cursor {
             consumer,
             through: row.through,
             saved: ledger.first().map_or(row.through.at, |first| first.saturating_sub(1)),
+            backlog: Backlog::default(),
             ledger,
             ahead: row::from_steps(&row.done).map(|at| (at, None)).collect(),
             inherited: part.head.at,
@@ -220,30 +220,37 @@ impl Cursor {
                 }
             }
         }
-        let mut count = self.seats.credit(READ.0).max(1);
         while self.wants_records() && self.through.at < part.committed.at {
             if budget.is_spent() {
                 return Ok(true);
             }
-            let waiting = part.committed.records.saturating_sub(self.through.records).max(1);
-            let mean = part.committed.bytes.saturating_sub(self.through.bytes) / waiting;
-            let page = part.read(
-                rows,
-                self.through.at,
-                count.min(waiting.min(READ.1 / mean.max(1)).max(1) as usize),
-            )?;
-            if page.is_empty() {
-                self.pass_over(part.committed, true);
-            }
-            for stored in page {
+            if let Some(stored) = self.backlog.records.pop_front() {
                 budget.spend(&stored.record);
-                if self.wants_records() {
+                if stored.mark.at > self.through.at {
                     self.read(stored, now);
                 }
+            } else if self.backlog.is_awaited || is_backlog(part, self.through) {
+                break;
+            } else {
+                self.backlog.records = part
+                    .read(rows, self.through.at, records_of_read(part, self.through))?
+                    .into();
+                if self.backlog.records.is_empty() {
+                    self.pass_over(part.committed, true);
+                }
             }
-            count = (2 * count).min(READ.0);
+        }
+        if self.seats.len() == 0 || self.through.at >= part.committed.at {
+            self.backlog.records = VecDeque::new();
         }
         Ok(false)
+    }
+
+    /// Whether it would read on, if a scan were started for that.
+    pub(super) fn lacks_backlog(&self, part: &Part) -> bool {
+        let is_dealing = !self.is_yielding && self.paused_until.is_none() && self.succession.is_over();
+        let has_none = self.backlog.records.is_empty() && !self.backlog.is_awaited;
+        is_dealing && has_none && self.wants_records() && is_backlog(part, self.through)
     }
 
     /// Takes the record after the last one.

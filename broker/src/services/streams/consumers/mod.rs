@@ -3,8 +3,9 @@
 //! A `cursor` reads a part and deals its records to the members in their `seats`, and its `ledger` has those that are
 //! not done. `settling` takes them back or makes `dead_letters` of them. The `row` of a cursor is written once a tick,
 //! unless an answer or a dead letter depends on it. `requests` are those of sinks, operators and retention.
-//! `succession` holds a part back that a split has added.
+//! `backlog` reads old records, and `succession` holds a part back that a split has added.
 
+mod backlog;
 mod cursor;
 mod dead_letters;
 mod ledger;
@@ -25,6 +26,7 @@ use crate::engine::{Effect, Event, Io, Output, Transaction};
 use crate::link::ShardId;
 use crate::link::streams::{Consumer, MemberBody, MemberMessage, Offer, Position, Pull, Stream};
 use crate::rows::damaged_row;
+pub(crate) use backlog::BacklogPage;
 use cursor::Cursor;
 use heronry_rows::{Rows, RowsError};
 use ledger::{Holder, Place};
@@ -225,7 +227,10 @@ impl StreamsService<'_> {
             cursor.paused_until = Some(io.elapsed + GRACE);
         }
         cursor.is_yielding |= dealt.unwrap_or_default();
-        let (saved, is_searching) = (cursor.saved, cursor.is_yielding || cursor.is_about_to_begin(part));
+        let lacking = cursor.lacks_backlog(part).then(|| (part.clone(), cursor.through));
+        cursor.backlog.is_awaited |= lacking.is_some();
+        let is_searching = cursor.is_yielding || cursor.backlog.is_awaited || cursor.is_about_to_begin(part);
+        let saved = cursor.saved;
         if cursor.is_held_back(part) {
             let first_at = part.first_at;
             cursor.ask_ancestors(self.engine, first_at, io.elapsed);
@@ -246,6 +251,9 @@ impl StreamsService<'_> {
             let mut transaction = Transaction::of_shard();
             self.save(&mut transaction, id);
             self.engine.finish(transaction, io);
+        }
+        if let Some((part, after)) = lacking {
+            backlog::read(self.engine, id, part, after, io);
         }
     }
 

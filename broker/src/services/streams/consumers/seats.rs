@@ -28,15 +28,6 @@ impl Seats {
         !self.turns.is_empty()
     }
 
-    /// How many records the members take, up to `most`.
-    pub(super) fn credit(&self, most: usize) -> usize {
-        let credits = self.turns.iter().take(most).filter_map(|holder| self.all.get(holder));
-        credits
-            .map(|(_, credit)| credit.records as usize)
-            .sum::<usize>()
-            .min(most)
-    }
-
     pub(super) fn enter(&mut self, holder: Holder, term: Term) {
         self.all.entry(holder).or_insert_with(|| (term, Credit::default()));
     }
