@@ -210,6 +210,11 @@ impl Config {
     pub fn shard_of(&self, bare: &str) -> ShardId {
         self.map.shard_of(jid::slot(bare))
     }
+
+    /// The own slot of the shard that an address belongs to.
+    pub(crate) fn own_slot_of(&self, bare: &str) -> crate::tables::OwnSlot {
+        self.map.own_slot(self.shard_of(bare))
+    }
 }
 
 /// `[limits.shard]`: what a shard keeps for accounts and their sessions.

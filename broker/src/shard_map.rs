@@ -87,6 +87,26 @@ impl ShardMap {
         (shard.0..self.shards()).step_by(then.into()).map(ShardId)
     }
 
+    /// The name of a shard in an id or a cursor that may outlive this map: `5`, or `5-32` once there are 32 after a split.
+    pub(crate) fn label(&self, shard: ShardId) -> String {
+        match self.after_split() {
+            0 => shard.0.to_string(),
+            shards => format!("{}-{shards}", shard.0),
+        }
+    }
+
+    /// The [successors](Self::successors) of the shard that a label of this map or of an earlier one names. `None` if
+    /// the cluster has never had such a shard.
+    pub(crate) fn labelled(&self, label: &str) -> Option<impl Iterator<Item = ShardId> + use<>> {
+        let (shard, then) = match label.split_once('-') {
+            Some((shard, then)) => (shard, then.parse().ok()?),
+            None => (label, self.founded),
+        };
+        let shard = shard.parse::<u16>().ok().filter(|shard| *shard < then)?;
+        let is_earlier = self.shards().is_multiple_of(then) && then.is_multiple_of(self.founded);
+        is_earlier.then(|| self.successors(ShardId(shard), then))
+    }
+
     /// The slots of a shard that have a row, found by one scan each.
     pub(crate) fn slots_with_rows(&self, shard: ShardId, rows: &dyn Rows) -> Result<Vec<u16>, RowsError> {
         let mut slots = Vec::new();
@@ -128,6 +148,18 @@ mod tests {
                     assert_eq!(slots, Vec::from_iter(former.slots_of(shard)));
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_label_names_the_successors_of_its_shard() {
+        let [founded, once, twice] = [3, 6, 12].map(|shards| ShardMap::even(3).with_shards(shards).unwrap());
+        let named = |label: &str| Some(Vec::from_iter(twice.labelled(label)?.map(|shard| shard.0)));
+        assert_eq!(named(&founded.label(ShardId(1))), Some(vec![1, 4, 7, 10]));
+        assert_eq!(named(&once.label(ShardId(4))), Some(vec![4, 10]));
+        assert_eq!(named(&twice.label(ShardId(4))), Some(vec![4]));
+        for label in ["", "3", "6-6", "1-4", "1-24", "0-0", "1-", "x"] {
+            assert_eq!(named(label), None, "{label}");
         }
     }
 

@@ -184,12 +184,15 @@ fn services_form_no_cycle() {
 }
 
 #[test]
-fn rooms_are_named_only_by_the_configuration_and_the_list_of_services() {
+fn rooms_are_named_only_by_the_configuration_and_the_lists_of_services_and_heirs() {
     let sources = sources();
     let outside = sources
         .iter()
         .filter(|(file, code)| !file.starts_with("services/") && named(file, code).contains("muc"));
-    assert_eq!(Vec::from_iter(outside.map(|(file, _)| file)), ["config.rs"]);
+    assert_eq!(
+        Vec::from_iter(outside.map(|(file, _)| file)),
+        ["config.rs", "tables/split.rs"]
+    );
 }
 
 #[test]

@@ -11,7 +11,7 @@ use prost::Message;
 use super::endings::Subject;
 use super::former_leader::FormerLeaders;
 use super::hooks::{ClientIndex, Clients};
-use super::{Effect, Engine, Hooks, Io, Output, Role, Router, Service, SessionIndex, Transaction, connections};
+use super::{Effect, Engine, Hooks, Io, Output, Role, Router, Service, SessionIndex, Transaction, connections, split};
 use crate::devices::events::Arrival;
 use crate::engine::account::presence;
 use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, SessionRow, session_key};
@@ -115,11 +115,16 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.carried_over.is_succeeded(self.engine.term) {
             self.engine.carried_over.forget_sessions();
         }
+        split::load(self.engine, io)?;
         self.read_domains(io)?;
         self.read_policies(io)?;
         super::streams::load(self.engine, io)?;
         connections::load(self.engine, io)?;
         self.engine.restoring = self.read_restoring(io)?;
+        if self.engine.split.is_sealed() {
+            split::cutting::stay_sealed(self.engine, term, io);
+            return Ok(());
+        }
         self.engine.read_federation_queues(io)?;
         let slots = self.engine.config.map.slots_with_rows(self.engine.id, io.rows)?;
         self.clients().load(&slots, io)?;
@@ -158,7 +163,8 @@ impl<H: Hooks> Router<'_, H> {
             former_leaders: FormerLeaders::at(io.elapsed),
             regained: Vec::new(),
         }));
-        let message = ToEdge::Lead;
+        let shards = self.engine.config.map.after_split();
+        let message = ToEdge::Lead { shards };
         io.out.push(Output::AllEdges { term, message });
         if self.engine.feature_level >= crate::levels::SUCCESSION {
             io.send_to_replica(None, term, ToReplica::NewLeader);
@@ -259,7 +265,8 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Takes up the sessions that no edge has attached and the unfinished work of former terms.
     fn take_over(&mut self, mut caught_up: CatchingUp, io: &mut Io<'_>) {
-        let (term, limits) = (self.engine.term, &self.engine.config.limits);
+        split::copying::take_over(self.engine, io);
+        let limits = &self.engine.config.limits;
         let mut lost = Vec::new();
         let grace = io.now.0 + u64::try_from(limits.asking_timeout.as_micros()).unwrap_or(u64::MAX / 2);
         for (id, mut found) in caught_up.rows {
@@ -286,9 +293,7 @@ impl<H: Hooks> Router<'_, H> {
         self.administration().read_notices(io);
         self.engine.read_access_lists(io);
         self.begin_metering(io);
-        let message = ToEdge::Leading;
-        io.out.push(Output::AllEdges { term, message });
-        io.out.push(Output::AllPeers { term });
+        split::cutting::announce(self.engine, io);
         for index in lost {
             let Some(session) = self.engine.sessions.get(index) else {
                 continue;

@@ -9,7 +9,7 @@ use crate::domains::{DomainAnswer, DomainChange, DomainRequest, DomainRow, Domai
 use crate::levels;
 use crate::policy::FIRST_SHARD;
 use crate::rows::for_each_row;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, Rows as _, RowsError, Value};
 use heronry_xmpp::jid::BareJid;
 
@@ -58,7 +58,7 @@ impl<H: Hooks> Router<'_, H> {
     /// one that was removed has no part in it. `None`: the row is damaged.
     pub(super) fn restore_domain(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
         let mut row = DomainRow::decode(value.clone()).ok()?;
-        if !row.is_blank() && *key == shard_key(Table::Domain, FIRST_SHARD.0, row.name.as_bytes()) {
+        if !row.is_blank() && OwnSlot::of_key(key).is_some_and(|slot| slot.shard() == FIRST_SHARD) {
             let held = self.engine.config.tenants.of(&row.name);
             row.version = row.version.max(held.map_or(0, |held| held.version));
             self.put_domain(transaction, row);

@@ -95,6 +95,11 @@ impl Endings {
         }
     }
 
+    /// Whether any ending has not been carried out.
+    pub(super) fn are_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
     fn is_full(&self) -> bool {
         self.work >= SLICE
     }

@@ -11,7 +11,7 @@ use super::{Engine, Io, Transaction};
 use crate::engine::session::FRAMES_MAX;
 use crate::link::{Forward, FrameId, Origin, SessionId};
 use crate::rows::Deadlines;
-use crate::tables::{Table, account_key, shard_key};
+use crate::tables::{OwnSlot, Table, account_key, shard_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
@@ -195,7 +195,7 @@ impl Engine {
     }
 
     fn deadline_key(&self, due: u64, key: &[u8]) -> Key {
-        Deadlines::key(Table::Deadline, self.id.0, due, key)
+        Deadlines::key(Table::Deadline, self.own_slot(), due, key)
     }
 
     /// Removes expired notes, and postpones the deadline of those that have been extended.
@@ -208,7 +208,9 @@ impl Engine {
         }
         let mut transaction = Transaction::of_shard();
         for due in deadlines {
-            let (key, keep) = (due.name, self.executed_keep_micros());
+            // A split has moved the note of a part to another own slot.
+            let moved = OwnSlot::of_key(&due.name).map(|_| self.own_slot().rebase(&due.name));
+            let (key, keep) = (moved.unwrap_or(due.name), self.executed_keep_micros());
             match self.executed_row(&key, io) {
                 Some(row) if row.at.saturating_add(keep) > now => {
                     transaction.put_bytes(self.deadline_key(row.at + keep, &key), Bytes::new());

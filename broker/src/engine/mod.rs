@@ -27,6 +27,7 @@
 //! - The admin port: [`admin_access`] keeps its keys, sessions and audit entries.
 //! - Other shards: [`peers`] keeps unanswered messages, [`durable`] has exactly-once effects, [`gathering`] collects
 //!   the answers of several shards, and [`revocations`] holds answers until a roster change is applied.
+//! - More shards: [`split`] copies the shard's own rows, drains it, and cuts it into its successors.
 //! - Streams: [`streams`] has the catalogs and the ends of the parts, and appends records. [`connections`] gives
 //!   them the events of devices.
 //! - Other domains: [`foreign`] routes to [`component`] connections and to the queues of [`federation`].
@@ -90,6 +91,7 @@ mod senders;
 mod service;
 pub(crate) mod session;
 mod sessions;
+mod split;
 pub(crate) mod streams;
 mod trace;
 mod transaction;
@@ -119,7 +121,6 @@ use scans::Scans;
 use session::Session;
 
 pub use crate::config::{Config, Conflict, Creators, IqFromStrangers, Limits};
-pub use crate::shard_map::ShardMap;
 pub use crate::engine::account::commands::administration::{Stop, access_lists::AccessLists};
 pub use crate::engine::account::management::{
     Account, Administer, Administered, Existing, Imported, ImportedAccount, Listed, SessionInfo, accounts_beginning,
@@ -127,6 +128,7 @@ pub use crate::engine::account::management::{
 };
 pub use crate::engine::account::tokens::HeldToken;
 pub use crate::levels::{HIGHEST as FEATURE_LEVEL, INSPECTION as INSPECTION_LEVEL, SUCCESSION as SUCCESSION_LEVEL};
+pub use crate::shard_map::ShardMap;
 
 pub use actors::BusyEntity;
 pub use audit::{Act, Audit};
@@ -158,6 +160,8 @@ enum Role {
     Following,
     CatchingUp(Box<CatchingUp>),
     Leading,
+    /// It has the term, and evaluates nothing before its split is cut or given up.
+    Sealed,
 }
 
 /// The state of a shard without that of its services, and all methods that a service may call.
@@ -229,6 +233,8 @@ pub(crate) struct Engine {
     notices: Notices,
     /// Deliveries that were in flight when the last round ended.
     carried_over: CarriedOver,
+    /// How far a split is.
+    split: split::Splitting,
     /// The cluster's feature level, which decides whether rows and messages that older versions do not know may be
     /// used.
     feature_level: u32,
@@ -278,6 +284,7 @@ impl Engine {
             actors: actors::Actors::default(),
             notices: Notices::default(),
             carried_over: CarriedOver::default(),
+            split: split::Splitting::default(),
             feature_level,
         }
     }

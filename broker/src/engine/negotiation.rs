@@ -213,8 +213,9 @@ impl<H: Hooks> Router<'_, H> {
                 .with_text("too many resources are bound to this account (limits.shard.sessions_per_account_max)"));
         }
         self.engine.sessions_bound += 1;
+        let term = self.engine.split.terms_before() + self.engine.term.term;
         let id = SessionId {
-            term: self.engine.term.term << 16 | u64::from(self.engine.term.round & 0xffff),
+            term: term << 16 | u64::from(self.engine.term.round & 0xffff),
             counter: self.engine.sessions_bound,
             shard: self.engine.id.0,
         };

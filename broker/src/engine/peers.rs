@@ -159,6 +159,11 @@ impl Peers {
         peer.map(|peer| peer.outbox.pressure(elapsed)).unwrap_or_default()
     }
 
+    /// Forgets the numbers of durable effects, which begin anew under another map.
+    pub(super) fn forget_numbers(&mut self) {
+        self.known.values_mut().for_each(|peer| peer.inbox = Inbox::default());
+    }
+
     /// Starts over: forgets all but the peers' terms, and the progress of their durable effects that no row records.
     pub(super) fn forget(&mut self) {
         self.unreported.clear();

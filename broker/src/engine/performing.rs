@@ -6,9 +6,9 @@ use super::durable::unconfirmed;
 use super::hooks::Clients;
 use super::session::Receipt;
 use super::transaction::{Effect, Entity, Transaction};
-use super::{Administered, Engine, Hooks, Io, Output, Router, Service, operator};
+use super::{Administered, BatchNo, Engine, Hooks, Io, Output, Router, Service, operator};
 use crate::link::{ToPeer, ToReplica};
-use heronry_rows::Batch;
+use heronry_rows::{Batch, Write};
 use heronry_xmpp::stanza::Stanza;
 
 impl Engine {
@@ -23,23 +23,25 @@ impl Engine {
             ..
         } = transaction;
         super::streams::seal(self, &mut writes, io);
-        let wrote = !writes.is_empty();
-        if wrote {
-            let at = self.stamp(io);
-            let upcoming = self.pipeline.upcoming();
+        let entity = entity.as_ref().map(Entity::name);
+        if !writes.is_empty() {
+            debug_assert!(!self.split.is_sealed(), "a sealed shard writes");
+            let (upcoming, mut copies) = (self.pipeline.upcoming(), Vec::new());
             for write in &writes {
-                self.meter
-                    .note(&self.config, write, &self.overlay.over(io.rows), io.now);
+                let rows = self.overlay.over(io.rows);
+                self.meter.note(&self.config, write, &rows, io.now);
+                if let Some(successors) = &self.split.successors {
+                    successors.mirror(&self.config, write, &rows, &mut copies);
+                }
                 self.overlay.write(upcoming.0, write);
             }
-            let no = self.pipeline.evaluated(entity.as_ref().map(Entity::name));
-            self.overload.evaluated(no, self.pipeline.uncommitted(), io.elapsed);
-            io.out.push(Output::Propose {
-                no,
-                batch: Batch { at, writes },
-            });
+            if copies.is_empty() {
+                propose(self, entity, writes, io);
+            } else {
+                super::split::copying::propose_mirrored(self, entity, writes, copies, io);
+            }
         }
-        let after = self.pipeline.waits_for(entity.as_ref().map(Entity::name));
+        let after = self.pipeline.waits_for(entity);
         for effect in effects {
             if self.pipeline.is_committed(after) {
                 self.ready.push_back(effect);
@@ -68,6 +70,16 @@ impl Engine {
         transaction.reply(receipt, reply);
         self.finish(transaction, io);
     }
+}
+
+/// Proposes writes as the next batch of an entity, or of the shard. They are not put into the overlay.
+#[inline]
+pub(super) fn propose(engine: &mut Engine, entity: Option<&str>, writes: Vec<Write>, io: &mut Io<'_>) -> BatchNo {
+    let (at, no) = (engine.stamp(io), engine.pipeline.evaluated(entity));
+    engine.overload.evaluated(no, engine.pipeline.uncommitted(), io.elapsed);
+    let batch = Batch { at, writes };
+    io.out.push(Output::Propose { no, batch });
+    no
 }
 
 impl<H: Hooks> Router<'_, H> {

@@ -17,7 +17,7 @@ use super::overload::Overload;
 use super::pipeline::Pipeline;
 use super::revocations::Revocations;
 use super::scans::Scans;
-use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Role, Service, Sessions, streams};
+use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Role, Service, Sessions, split, streams};
 use crate::actors::{Activation, Answer, Entity, Reply};
 use crate::component::Components;
 use crate::extensions::{self, ServiceCollector, ServiceTask};
@@ -92,7 +92,10 @@ impl<H: Hooks> Router<'_, H> {
             (Role::CatchingUp(_), ToShard::Attach { sessions, asking, last }) => {
                 self.attach(edge, sessions, &asking, last, io);
             }
-            (Role::Leading, message) => self.edge_message(edge, message, io),
+            (Role::Leading, message) => {
+                self.engine.split.taken += 1;
+                self.edge_message(edge, message, io);
+            }
             // An edge sends nothing else before the shard has announced that it leads.
             _ => {}
         }
@@ -232,6 +235,7 @@ impl<H: Hooks> Router<'_, H> {
             self.send_again(peer, io);
             self.clients().peer_leads(peer);
             self.streams().peer_leads(peer, io);
+            split::cutting::announce_to_edges(self.engine, io);
         }
     }
 
@@ -240,6 +244,7 @@ impl<H: Hooks> Router<'_, H> {
         if !self.engine.peers.admits(peer, term) || known != self.engine.term || !self.engine.is_leading() {
             return io.out.push(Output::Count(Event::Fenced));
         }
+        self.engine.split.taken += 1;
         self.peer_message(peer, message, io);
     }
 
@@ -306,6 +311,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         self.perform_ready(io);
         self.endings_committed(io);
+        self.split_committed(io);
     }
 
     /// See [`Shard::from_actor`](crate::shard::Shard::from_actor).
@@ -325,7 +331,7 @@ impl<H: Hooks> Router<'_, H> {
     /// See [`Shard::edge_died`](crate::shard::Shard::edge_died).
     pub(crate) fn edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
         match &mut self.engine.role {
-            Role::Following => {}
+            Role::Following | Role::Sealed => {}
             Role::CatchingUp(catching_up) => {
                 catching_up.edge_died(edge);
                 self.try_to_lead(io);
@@ -343,14 +349,17 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn tick(&mut self, io: &mut Io<'_>) {
         self.end_forgotten_trials(io.elapsed);
         match &mut self.engine.role {
-            Role::Following => {}
+            Role::Following | Role::Sealed => {}
             Role::CatchingUp(catching_up) => {
                 if catching_up.is_late(io.elapsed) {
                     catching_up.give_up();
                 }
                 self.try_to_lead(io);
             }
+            Role::Leading if self.engine.split.is_draining() => self.tick_drain(io),
             Role::Leading => {
+                split::cutting::announce_to_edges(self.engine, io);
+                split::copying::copy_slice(self.engine, io);
                 self.expire_forwards(io);
                 self.engine.tick_federation(io);
                 self.commit_overdue_notifications(io);
@@ -386,6 +395,9 @@ impl<H: Hooks> Router<'_, H> {
 
     /// See [`Shard::flush`](crate::shard::Shard::flush).
     pub(crate) fn flush(&mut self, io: &mut Io<'_>) {
+        if self.engine.split.is_draining() {
+            self.drain_effects(io);
+        }
         self.report_done(io);
         self.perform_ready(io);
         if self.engine.accepted.is_empty() {
@@ -411,7 +423,9 @@ impl<H: Hooks> Router<'_, H> {
     /// Becomes a follower, and forgets everything but the deliveries in flight.
     pub(super) fn forget(&mut self) {
         if !matches!(self.engine.role, Role::Following) {
-            let led = self.engine.is_leading();
+            // A shard that has begun its term sealed has no sessions, and keeps those of the round before.
+            let was_sealed = matches!(self.engine.role, Role::Sealed) && self.engine.sessions.len() > 0;
+            let led = self.engine.is_leading() || was_sealed;
             let sessions = std::mem::take(&mut self.engine.sessions);
             let uncommitted = self.engine.pipeline.held().filter_map(|effect| match effect {
                 Effect::InRows(session, under_way) => Some((*session, &under_way[..])),
@@ -442,6 +456,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.streams = streams::State::default();
         self.engine.connections = super::connections::Connections::default();
         self.engine.actors.forget();
+        self.engine.split = split::Splitting::default();
         self.engine.meter = crate::quotas::Meter::new(&self.engine.config);
         *self.hooks = H::default();
     }

@@ -59,7 +59,7 @@ impl Engine {
 
     /// See [`Shard::flush_may_read`](crate::shard::Shard::flush_may_read).
     pub(crate) fn flush_may_read(&self) -> bool {
-        self.peers.unreported.contains_key(&self.id)
+        self.peers.unreported.contains_key(&self.id) || self.split.is_draining()
     }
 
     fn is_routine_to_send<H: Hooks>(&self, hooks: &H, sender: &Session, stanza: &Stanza) -> bool {

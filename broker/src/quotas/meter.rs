@@ -122,7 +122,7 @@ impl Meter {
             .pubsub_services()
             .filter_map(|service| BareJid::parse(&service).ok())
         {
-            match rows.row(&node_count_key(shard, &service)) {
+            match rows.row(&node_count_key(config.map.own_slot(shard), &service)) {
                 Ok(row) => self.set_topics(config, service.as_str(), row.as_ref()),
                 Err(error) => tracing::error!(%error, "a number of topics cannot be read"),
             }

@@ -13,7 +13,7 @@ use super::survey::{Section, Size, Sizes, Survey, TABLES, name_in};
 use crate::config::Config;
 use crate::engine::Io;
 use crate::link::ShardId;
-use crate::tables::{SHARD_SLOTS, Table};
+use crate::tables::Table;
 use heronry_rows::{Key, Rows, Timestamp, Value, Write};
 
 /// Sections of one survey at most.
@@ -50,7 +50,7 @@ pub(super) struct Stored {
 
 impl Stored {
     pub(super) fn begin_term(&mut self, config: &Config, shard: ShardId) {
-        self.mark(section(SHARD_SLOTS + shard.0, Table::MqttRetained));
+        self.mark(section(config.map.own_slot(shard).number(), Table::MqttRetained));
         for slot in config.map.slots_of(shard) {
             TABLES.iter().for_each(|table| self.mark(section(slot, *table)));
         }

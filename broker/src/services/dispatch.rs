@@ -154,6 +154,20 @@ macro_rules! services {
                 $(self.services.$module(self.engine).account_wakes(account, io);)*
             }
 
+            fn drain(&mut self, io: &mut Io<'_>) -> u64 {
+                0$(+ self.services.$module(self.engine).drain(io))*
+            }
+
+            fn cut(
+                &mut self,
+                transaction: &mut Transaction,
+                map: &crate::engine::ShardMap,
+                io: &mut Io<'_>,
+            ) -> Result<(), heronry_rows::RowsError> {
+                $(self.services.$module(self.engine).cut(transaction, map, io)?;)*
+                Ok(())
+            }
+
             fn removing_account(
                 &mut self,
                 transaction: &mut Transaction,

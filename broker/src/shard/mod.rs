@@ -9,13 +9,14 @@
 //! - changes in the cluster: [`Shard::peer_leads`] and [`Shard::edge_died`];
 //! - the time: [`Shard::tick`], several times a second.
 //!
-//! The caller performs the outputs in order. Most are messages to send or events to count. Three need an answer:
+//! The caller performs the outputs in order. Most are messages to send or events to count. These need an answer:
 //!
 //! | Output | The caller | Then calls |
 //! |---|---|---|
 //! | [`Output::Propose`] | makes a batch durable and applies it | [`Shard::committed`] |
 //! | [`Output::Actor`] | drives an [actor](crate::actors) | [`Shard::from_actor`] |
 //! | [`Output::Scan`] | calls [`Scan::read`] | [`Shard::scanned`] |
+//! | [`Output::Cut`], [`Output::StartOver`] | commits the cut of a [split](crate::split), if any | [`Shard::failed`] |
 //!
 //! The shard goes on evaluating while batches are in flight. It holds back the replies and deliveries of an entity
 //! until that entity's batches are committed, so no reply reports a state that a failure undoes. Messages carry a
@@ -77,7 +78,7 @@ impl Shard {
         self.engine.term()
     }
 
-    /// Whether the shard evaluates stanzas: it leads, and all its edges have attached.
+    /// Whether the shard evaluates stanzas: it leads, all its edges have attached, and it is not sealed for a split.
     pub fn is_leading(&self) -> bool {
         self.engine.is_leading()
     }

@@ -6,8 +6,10 @@ pub(crate) mod split;
 
 pub use lifecycle::{Afterwards, LeftOut, OnRemoval, OnRestore, not_restored};
 
+use std::ops::Range;
+
 use crate::link::ShardId;
-use heronry_rows::Key;
+use heronry_rows::{Key, Write};
 use heronry_xmpp::jid;
 
 /// The number of slots of addresses. The slots from this one on hold shards' [own rows](OwnSlot).
@@ -45,6 +47,19 @@ impl OwnSlot {
     /// Its number, with which its keys begin.
     pub const fn number(self) -> u16 {
         self.0
+    }
+
+    /// The key in this slot that equals one of another slot.
+    pub(crate) fn rebase(self, key: &[u8]) -> Key {
+        [&self.0.to_be_bytes(), key.get(2..).unwrap_or_default()]
+            .concat()
+            .into()
+    }
+
+    /// The deletion of its rows in the tables with these numbers.
+    pub(crate) fn deletion(self, tables: Range<u8>) -> Write {
+        let [high, low] = self.0.to_be_bytes();
+        Write::DeleteRange(vec![high, low, tables.start].into(), vec![high, low, tables.end].into())
     }
 }
 

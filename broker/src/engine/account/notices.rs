@@ -41,7 +41,11 @@ impl<H: Hooks> Administration<'_, H> {
     /// Reads the notices at the start of a term.
     pub(crate) fn read_notices(&mut self, io: &Io<'_>) {
         for notice in [Notice::OfTheDay, Notice::Welcome] {
-            let row = self.engine.overlay.over(io.rows).row(&notice.key(self.engine.id.0));
+            let row = self
+                .engine
+                .overlay
+                .over(io.rows)
+                .row(&notice.key(self.engine.own_slot()));
             let row = row.inspect_err(|error| tracing::error!(%error, "a notice cannot be read"));
             let row = row.ok().flatten().and_then(|row| NoticeRow::decode(row).ok());
             *self.engine.notices.of(notice) = row;
@@ -59,7 +63,7 @@ impl<H: Hooks> Administration<'_, H> {
             since,
         };
         let mut transaction = Transaction::of_shard();
-        transaction.put(notice.key(self.engine.id.0), &row);
+        transaction.put(notice.key(self.engine.own_slot()), &row);
         *self.engine.notices.of(notice) = Some(row);
         self.router().finish(transaction, io);
         (since, since == now)
@@ -80,7 +84,7 @@ impl<H: Hooks> Administration<'_, H> {
         };
         if known.as_ref().is_none_or(is_better) {
             *known = Some(row.clone());
-            transaction.put(notice.key(self.engine.id.0), &row);
+            transaction.put(notice.key(self.engine.own_slot()), &row);
         }
         Some(())
     }
@@ -95,7 +99,7 @@ impl<H: Hooks> Administration<'_, H> {
     pub(super) fn delete_notice(&mut self, notice: Notice, io: &mut Io<'_>) {
         if self.engine.notices.of(notice).take().is_some() {
             let mut transaction = Transaction::of_shard();
-            transaction.delete(notice.key(self.engine.id.0));
+            transaction.delete(notice.key(self.engine.own_slot()));
             self.router().finish(transaction, io);
         }
     }

@@ -9,7 +9,7 @@ use super::{Administered, Config, Effect, Hooks, Io, Router, Transaction};
 use crate::admin_access::{AccessAnswer, AccessRequest, AccessStep, Credential};
 use crate::levels;
 use crate::policy::FIRST_SHARD;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 
 /// The rows during one step.
 struct AccessRows<'a> {
@@ -103,7 +103,7 @@ fn found(credential: Option<Credential>) -> AccessAnswer {
 }
 
 fn row_key(table: Table, parts: &[&[u8]]) -> Key {
-    shard_key(table, FIRST_SHARD.0, &parts.concat())
+    shard_key(table, OwnSlot::lasting(FIRST_SHARD), &parts.concat())
 }
 
 fn decode<M: prost::Message + Default>(row: Value) -> Result<M, RowsError> {

@@ -6,8 +6,7 @@ use super::{Component, relay};
 use crate::engine::Config;
 use crate::engine::account::disco::{NS_INFO, NS_ITEMS};
 use crate::feature::{Context, Target};
-use crate::link::ShardId;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::spec::Spec;
@@ -138,14 +137,14 @@ pub(super) fn nodes(component: &Component) -> impl Iterator<Item = String> {
 }
 
 /// The key of what a component has answered for one of those nodes.
-pub(super) fn info_key(shard: ShardId, component: &str, node: &str) -> Key {
-    shard_key(Table::DelegatedInfo, shard.0, [component, node].join("\0").as_bytes())
+pub(super) fn info_key(own: OwnSlot, component: &str, node: &str) -> Key {
+    shard_key(Table::DelegatedInfo, own, [component, node].join("\0").as_bytes())
 }
 
 /// disco#info of `host` or of an account there, with what managing components offer in place of what the broker would
 /// (§7.2).
 pub(crate) fn nested(context: &Context<'_>, host: &str, target: Target, info: Element) -> Element {
-    let shard = context.config.shard_of(context.account.as_str());
+    let own = context.config.own_slot_of(context.account.as_str());
     let mut children: Vec<Element> = info.into_children().collect();
     let mut added = Vec::new();
     for component in context.config.components_of(host) {
@@ -154,7 +153,7 @@ pub(crate) fn nested(context: &Context<'_>, host: &str, target: Target, info: El
             added.extend((target == Target::Host).then(|| Element::new("feature", NS_INFO).with_attr("var", NS)));
             let key = delegation
                 .node(target)
-                .map(|node| info_key(shard, component.domain.as_str(), &node));
+                .map(|node| info_key(own, component.domain.as_str(), &node));
             let offered = key.and_then(|key| Element::parse(context.row(&key).ok()??, &Limits::trusted()).ok());
             added.extend(offered.into_iter().flat_map(Element::into_children));
         }

@@ -126,6 +126,13 @@ pub(crate) struct Components {
     presence_cursors: BTreeMap<BareJid, u32>,
 }
 
+impl Components {
+    /// How many components have yet to get the presence of some sessions.
+    pub(crate) fn presence_walks(&self) -> usize {
+        self.presence_cursors.len()
+    }
+}
+
 impl Config {
     /// The component that serves a domain.
     pub fn component(&self, domain: &str) -> Option<&Component> {

@@ -89,7 +89,7 @@ impl Engine {
                 self.components.presence_cursors.insert(component.domain.clone(), 0);
             }
             (Kind::Iq(IqType::Result), Some(node), Ok(info)) => {
-                let key = delegation::info_key(self.id, component.domain.as_str(), node);
+                let key = delegation::info_key(self.own_slot(), component.domain.as_str(), node);
                 transaction.put_bytes(key, info.to_bytes());
             }
             _ => {}

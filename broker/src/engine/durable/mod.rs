@@ -16,7 +16,7 @@ use super::{Engine, Io};
 use heronry_rows::{Key, Rows};
 
 pub(super) use inbox::Inbox;
-pub(super) use outbox::Outbox;
+pub(super) use outbox::{Outbox, read_outbox_ends};
 
 /// The number of the last durable effect in the outbox for a shard, or of the last one from a shard that was done here.
 #[derive(Clone, Copy, PartialEq, prost::Message)]

@@ -12,7 +12,7 @@ use crate::engine::hooks::Clients;
 use crate::engine::peers::Peers;
 use crate::engine::{Engine, Hooks, Pressure, Router, Service};
 use crate::link::{Durable, ShardId, ToPeer};
-use crate::tables::{SHARD_SLOTS, Table, key, shard_key};
+use crate::tables::{OwnSlot, Table, key, shard_key};
 use crate::{extensions, levels};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::Jid;
@@ -125,13 +125,13 @@ impl Engine {
         outbox.deliveries_from = is_delivery.then(|| outbox.deliveries_from.unwrap_or(number));
         let has_many = outbox.done >= outbox.removed + RIDING.0;
         if is_delivery && (has_many || io.elapsed >= self.peers.removed_at + RIDING.1) {
-            self.peers
-                .remove_done(transaction, self.id, self.feature_level, io.elapsed);
+            let own = self.own_slot();
+            self.peers.remove_done(transaction, own, self.feature_level, io.elapsed);
         }
         if self.feature_level < levels::UNNOTED_ENDS {
-            transaction.put(outbox_last_key(self.id, to), &LastRow { number });
+            transaction.put(outbox_last_key(self.own_slot(), to), &LastRow { number });
         }
-        transaction.put_bytes(outbox_key(self.id, to, number), row);
+        transaction.put_bytes(outbox_key(self.own_slot(), to, number), row);
         transaction.cause(Effect::Durable { to, number, effect });
     }
 
@@ -166,19 +166,23 @@ impl Engine {
 
     /// The number of the last effect for that shard: that of the newest row, or the noted number if the row is removed.
     fn last_in_outbox(&self, to: ShardId, io: &Io<'_>) -> u64 {
-        let (prefix, end) = (outbox_prefix(self.id, to), outbox_key(self.id, to, u64::MAX));
+        let (prefix, end) = (
+            outbox_prefix(self.own_slot(), to),
+            outbox_key(self.own_slot(), to, u64::MAX),
+        );
         let newest = self.overlay.over(io.rows).scan_back(&prefix, &end, 1);
         let newest = newest.ok().and_then(|rows| rows.first().map(|(key, _)| number_of(key)));
         newest
             .unwrap_or_default()
-            .max(self.last_number(&outbox_last_key(self.id, to), io))
+            .max(self.last_number(&outbox_last_key(self.own_slot(), to), io))
     }
 
     /// Removes the rows of durable effects that are done.
     pub(in super::super) fn forget_done_effects(&mut self, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
+        let own = self.own_slot();
         self.peers
-            .remove_done(&mut transaction, self.id, self.feature_level, io.elapsed);
+            .remove_done(&mut transaction, own, self.feature_level, io.elapsed);
         if !transaction.writes.is_empty() {
             self.finish(transaction, io);
         }
@@ -187,9 +191,9 @@ impl Engine {
     /// The first rows of each shard's outbox, and whether there may be more; `None` when they cannot be read.
     pub(crate) fn outbox_pages(&self, io: &Io<'_>) -> Option<Vec<(Vec<Bytes>, bool)>> {
         let page = |shard: u16| {
-            let prefix = outbox_prefix(self.id, ShardId(shard));
+            let prefix = outbox_prefix(self.own_slot(), ShardId(shard));
             // A scan from the prefix would step over the tombstones of all removed rows.
-            let from = outbox_key(self.id, ShardId(shard), self.last_removed(ShardId(shard)) + 1);
+            let from = outbox_key(self.own_slot(), ShardId(shard), self.last_removed(ShardId(shard)) + 1);
             let rows = self.overlay.over(io.rows).scan(&prefix, &from, OUTBOX_ROWS).ok()?;
             let full = rows.len() == OUTBOX_ROWS;
             Some((rows.into_iter().map(|(_, row)| row).collect(), full))
@@ -198,7 +202,29 @@ impl Engine {
     }
 }
 
+/// Reads the end of each outbox, so that [`Peers::backlog`] counts the effects of former terms, too.
+pub(in super::super) fn read_outbox_ends(engine: &mut Engine, io: &Io<'_>) {
+    for to in (0..engine.config.map.shards()).map(ShardId) {
+        let last = engine.last_durable(to, io);
+        engine.peers.entry(to).outbox.last = Some(last);
+    }
+}
+
 impl Peers {
+    /// The durable effects to and from this shard that are not done, or not acknowledged.
+    pub(in super::super) fn backlog(&self) -> u64 {
+        let of_peers = self.known.values().map(|peer| {
+            let waiting = peer.inbox.unconfirmed.len() + peer.inbox.postponed.len();
+            peer.outbox.pressure(Duration::ZERO).owed + waiting as u64
+        });
+        of_peers.sum::<u64>() + self.unreported.len() as u64
+    }
+
+    /// A number that grows with each durable effect of this shard.
+    pub(in super::super) fn effects_sent(&self) -> u64 {
+        self.known.values().filter_map(|peer| peer.outbox.last).sum()
+    }
+
     /// Whether rows of effects that are done should be removed now, in a batch of their own.
     pub(in super::super) fn should_remove_done(&self, elapsed: Duration) -> bool {
         let may_ride = |outbox: &Outbox| outbox.deliveries_from.is_some_and(|first| first <= outbox.removed + 1);
@@ -207,8 +233,8 @@ impl Peers {
         with_done_rows.any(|outbox| !may_ride(outbox) || elapsed >= self.removed_at + RIDE_TIMEOUT)
     }
 
-    /// Removes the rows of the durable effects that are done, from the outboxes of the shard `from`.
-    fn remove_done(&mut self, transaction: &mut Transaction, from: ShardId, feature_level: u32, elapsed: Duration) {
+    /// Removes the rows of the durable effects that are done, from the outboxes in the slot `from`.
+    fn remove_done(&mut self, transaction: &mut Transaction, from: OwnSlot, feature_level: u32, elapsed: Duration) {
         self.removed_at = elapsed;
         let outboxes = self.known.iter_mut().map(|(to, peer)| (*to, &mut peer.outbox));
         let mut outboxes: Vec<_> = outboxes.filter(|(_, outbox)| outbox.done > outbox.removed).collect();
@@ -282,11 +308,11 @@ impl<H: Hooks> Router<'_, H> {
     /// A term begins: sends every durable effect that is not done, to every shard that leads.
     pub(in super::super) fn send_outboxes(&mut self, io: &mut Io<'_>) {
         for shard in (0..self.engine.config.map.shards()).map(ShardId) {
-            let prefix = outbox_prefix(self.engine.id, shard);
+            let prefix = outbox_prefix(self.engine.own_slot(), shard);
             let first = io.rows.scan(&prefix, &prefix, 1).unwrap_or_default().pop();
             let done = match first {
                 Some((key, _)) => number_of(&key).saturating_sub(1),
-                None => last_number(io.rows, &outbox_last_key(self.engine.id, shard)),
+                None => last_number(io.rows, &outbox_last_key(self.engine.own_slot(), shard)),
             };
             let peer = self.engine.peers.entry(shard);
             (peer.outbox.done, peer.outbox.removed) = (done, done);
@@ -306,8 +332,8 @@ impl<H: Hooks> Router<'_, H> {
     /// Sends durable effects from their rows, as many as the window allows. It reads only applied rows: an uncommitted
     /// effect is sent when it is committed.
     fn send_rest(&mut self, to: ShardId, io: &mut Io<'_>) {
-        let window = self.window();
-        let (prefix, mut bytes) = (outbox_prefix(self.engine.id, to), 0);
+        let (window, slot) = (self.window(), self.engine.own_slot());
+        let (prefix, mut bytes) = (outbox_prefix(slot, to), 0);
         loop {
             let outbox = &mut self.engine.peers.entry(to).outbox;
             let room = (outbox.done + window).saturating_sub(outbox.sent);
@@ -316,7 +342,7 @@ impl<H: Hooks> Router<'_, H> {
                 return;
             }
             outbox.unsent = false;
-            let from = outbox_key(self.engine.id, to, outbox.sent + 1);
+            let from = outbox_key(slot, to, outbox.sent + 1);
             let page = match io.rows.scan(&prefix, &from, limit) {
                 Ok(page) => page,
                 Err(error) => return tracing::error!(%error, "durable effects cannot be read"),
@@ -359,15 +385,15 @@ fn number_of(key: &Key) -> u64 {
     key.last_chunk::<8>().map_or(0, |number| u64::from_be_bytes(*number))
 }
 
-fn outbox_last_key(from: ShardId, to: ShardId) -> Key {
-    shard_key(Table::OutboxLast, from.0, &to.0.to_be_bytes())
+fn outbox_last_key(from: OwnSlot, to: ShardId) -> Key {
+    shard_key(Table::OutboxLast, from, &to.0.to_be_bytes())
 }
 
-fn outbox_prefix(from: ShardId, to: ShardId) -> Key {
-    shard_key(Table::Outbox, from.0, &to.0.to_be_bytes())
+fn outbox_prefix(from: OwnSlot, to: ShardId) -> Key {
+    shard_key(Table::Outbox, from, &to.0.to_be_bytes())
 }
 
-fn outbox_key(from: ShardId, to: ShardId, number: u64) -> Key {
+fn outbox_key(from: OwnSlot, to: ShardId, number: u64) -> Key {
     let parts = [&to.0.to_be_bytes()[..], &number.to_be_bytes()];
-    key(SHARD_SLOTS + from.0, Table::Outbox, &parts)
+    key(from.number(), Table::Outbox, &parts)
 }

@@ -150,7 +150,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// An edge that hangs must not keep another shard's window shut.
+    /// An edge that hangs must not keep another shard's window shut. The edges of a shard that drains confirm nothing.
     pub(in super::super) fn commit_overdue_notifications(&mut self, io: &mut Io<'_>) {
         let overdue = self.engine.peers.known.iter().filter_map(|(from, peer)| {
             let first = peer.inbox.unconfirmed.front()?;
@@ -160,7 +160,7 @@ impl<H: Hooks> Router<'_, H> {
                     (first.since.max(peer.inbox.confirmed_at) + CONFIRM_TIMEOUT).min(first.since + BUSY_TIMEOUT)
                 }
             };
-            (deadline < io.elapsed).then_some(*from)
+            (deadline < io.elapsed || self.engine.split.is_draining()).then_some(*from)
         });
         for from in overdue.collect::<Vec<_>>() {
             self.commit_unconfirmed(from, io);

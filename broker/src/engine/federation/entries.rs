@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::engine::Transaction;
 use crate::engine::session::{Item, QueueRow, Receipt};
-use crate::link::{Addressee, Delivery, ShardId};
-use crate::tables::{Table, shard_key};
+use crate::link::{Addressee, Delivery};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::stanza::Stanza;
 
@@ -47,14 +47,14 @@ pub(super) fn weight(stanza: &Stanza) -> usize {
 }
 
 impl Entry {
-    pub(super) fn key(&self, shard: ShardId) -> Key {
-        shard_key(Table::FederationQueue, shard.0, &self.item.at.0.to_be_bytes())
+    pub(super) fn key(&self, own: OwnSlot) -> Key {
+        shard_key(Table::FederationQueue, own, &self.item.at.0.to_be_bytes())
     }
 
     /// Writes its row. Its sender may forget it once that is committed.
-    pub(super) fn store(&mut self, transaction: &mut Transaction, shard: ShardId) {
+    pub(super) fn store(&mut self, transaction: &mut Transaction, own: OwnSlot) {
         self.stored = true;
-        transaction.put(self.key(shard), &QueueRow::new(&self.item, false));
+        transaction.put(self.key(own), &QueueRow::new(&self.item, false));
         if let Some((receipt, _)) = self.owed.take() {
             transaction.answer(receipt, Vec::new());
         }

@@ -186,7 +186,7 @@ impl Engine {
             Ok(pair) => pair,
             Err(error) => return self.return_to_sender(transaction, &stanza, owed, &error, io),
         };
-        let at = self.stamp(io);
+        let (at, own) = (self.stamp(io), self.own_slot());
         let queue = self.federation.pairs.entry(pair.clone()).or_default();
         let needs_row = match owed {
             // A dead domain must not hold up what the sender has for others; a flood is slowed down all the same.
@@ -209,7 +209,7 @@ impl Engine {
             ready: false,
         };
         if needs_row {
-            entry.store(transaction, self.id);
+            entry.store(transaction, own);
         }
         self.federation.push(pair.clone(), entry);
         transaction.cause(Effect::RemoteReady(pair, at));
@@ -266,7 +266,7 @@ impl Engine {
         let mut transaction = Transaction::of(&pair.remote);
         while let Some(entry) = self.federation.pop_if(pair, |entry| entry.item.at.0 <= stamp) {
             if entry.stored {
-                transaction.delete(entry.key(self.id));
+                transaction.delete(entry.key(self.own_slot()));
             }
             if let Some((receipt, _)) = entry.owed {
                 transaction.answer(receipt, Vec::new());
@@ -314,7 +314,7 @@ impl Engine {
             let error = bounce.error(failure, io);
             let mut transaction = Transaction::of(&pair.remote);
             if entry.stored {
-                transaction.delete(entry.key(self.id));
+                transaction.delete(entry.key(self.own_slot()));
             }
             self.return_to_sender(&mut transaction, &entry.item.stanza, entry.owed, &error, io);
             self.finish(transaction, io);
@@ -324,14 +324,21 @@ impl Engine {
     /// Stores up to `count` entries whose senders have waited, oldest first: after a failover, rows come before
     /// repeats.
     fn store_waiting(&mut self, pair: &Pair, count: usize, io: &mut Io<'_>) {
+        // The edges of a shard that drains report no acknowledgement.
+        let patience = if self.split.is_draining() {
+            Duration::ZERO
+        } else {
+            STORE_AFTER
+        };
+        let own = self.own_slot();
         for _ in 0..count {
             let queue = self.federation.pairs.get_mut(pair);
             let entry = queue.and_then(|queue| queue.entries.first_unanswered());
-            let Some(entry) = entry.filter(|entry| io.elapsed >= entry.since + STORE_AFTER) else {
+            let Some(entry) = entry.filter(|entry| io.elapsed >= entry.since + patience) else {
                 return;
             };
             let mut transaction = Transaction::of(&pair.remote);
-            entry.store(&mut transaction, self.id);
+            entry.store(&mut transaction, own);
             self.finish(transaction, io);
         }
     }
@@ -354,6 +361,16 @@ impl Engine {
     /// The state of each domain pair's queue.
     pub(crate) fn federation_status(&self) -> Vec<PairStatus> {
         self.federation.status()
+    }
+}
+
+/// Stores a slice of the entries whose senders wait, for a shard that drains.
+pub(super) fn store_all_waiting(engine: &mut Engine, io: &mut Io<'_>) {
+    let pairs = engine.federation.pairs.iter_mut();
+    let waiting = pairs.filter_map(|(pair, queue)| queue.entries.first_unanswered().map(|_| pair.clone()));
+    let waiting: Vec<Pair> = waiting.take(SLICE).collect();
+    for pair in &waiting {
+        engine.store_waiting(pair, SLICE / waiting.len(), io);
     }
 }
 

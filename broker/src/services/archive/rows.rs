@@ -155,7 +155,7 @@ impl Archive<'_> {
             owner.as_bytes(),
         ]
         .concat();
-        shard_key(Table::ArchiveExpiry, self.config.shard_of(owner).0, &rest)
+        shard_key(Table::ArchiveExpiry, self.config.own_slot_of(owner), &rest)
     }
 
     pub(super) fn row(&self) -> Result<ArchiveRow, StanzaError> {

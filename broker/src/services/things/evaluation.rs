@@ -131,7 +131,7 @@ impl<'a> Evaluation<'a> {
 
     /// Up to `limit` index entries that begin with a term, from the entry `from` on: each with the key of its row.
     pub(super) fn find(&self, term: &IndexTerm, from: &[u8], limit: usize) -> Result<Vec<(Key, Key)>> {
-        self.scan(&term.prefix(self.engine.id()), from, limit)
+        self.scan(&term.prefix(self.engine.own_slot()), from, limit)
     }
 
     pub(super) fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>> {
@@ -234,11 +234,11 @@ impl<'a> Evaluation<'a> {
                 .collect::<BTreeSet<IndexTerm>>()
         });
         for term in old.difference(&new) {
-            self.rows.delete(term.clone().entry(self.engine.id(), key));
+            self.rows.delete(term.clone().entry(self.engine.own_slot(), key));
         }
         for term in new.difference(&old) {
             self.rows
-                .put_bytes(term.clone().entry(self.engine.id(), key), key.clone());
+                .put_bytes(term.clone().entry(self.engine.own_slot(), key), key.clone());
         }
     }
 }

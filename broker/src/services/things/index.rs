@@ -1,8 +1,7 @@
 //! Index of a shard's things: one table whose keys are a term followed by the key of the row that has it, and whose
 //! values are that key.
 
-use crate::link::ShardId;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::Key;
 
 /// What a term finds, with the parts that follow. The numbers are on disk.
@@ -82,13 +81,13 @@ impl IndexTerm {
     }
 
     /// What the keys of its entries begin with.
-    pub(super) fn prefix(&self, shard: ShardId) -> Key {
-        shard_key(Table::ThingIndex, shard.0, &self.0)
+    pub(super) fn prefix(&self, own: OwnSlot) -> Key {
+        shard_key(Table::ThingIndex, own, &self.0)
     }
 
     /// The key of the entry for a row.
-    pub(super) fn entry(self, shard: ShardId, row: &[u8]) -> Key {
-        self.bytes(row).prefix(shard)
+    pub(super) fn entry(self, own: OwnSlot, row: &[u8]) -> Key {
+        self.bytes(row).prefix(own)
     }
 }
 

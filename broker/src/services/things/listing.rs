@@ -19,8 +19,8 @@ use super::Result;
 use super::index::{IndexTerm, after};
 use super::route::Request;
 use crate::engine::Config;
-use crate::link::ShardId;
 use crate::rows::unreadable;
+use crate::tables::OwnSlot;
 use heronry_rows::{Key, Rows, Value};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::malformed;
@@ -94,8 +94,8 @@ impl Candidates {
         Some(self)
     }
 
-    fn plan(sources: &[Vec<Range<IndexTerm>>], shard: ShardId, position: Option<Key>, rows: &dyn Rows) -> Result<Self> {
-        let keys = |range: &Range<IndexTerm>| range.start.prefix(shard)..range.end.prefix(shard);
+    fn plan(sources: &[Vec<Range<IndexTerm>>], own: OwnSlot, position: Option<Key>, rows: &dyn Rows) -> Result<Self> {
+        let keys = |range: &Range<IndexTerm>| range.start.prefix(own)..range.end.prefix(own);
         let unread = |source: &Vec<_>| Self {
             rows: VecDeque::new(),
             unread: source.iter().map(keys).collect(),
@@ -132,7 +132,7 @@ pub(crate) struct Listing {
     request: Request,
     lister: Lister,
     config: Arc<Config>,
-    shard: ShardId,
+    own: OwnSlot,
     /// Made with the first slice: a regular expression is compiled beside the shard's thread, too.
     plan: Option<(Query, Candidates)>,
     items: Vec<Element>,
@@ -151,12 +151,12 @@ impl std::fmt::Debug for Listing {
 }
 
 impl Listing {
-    pub(super) fn new(request: Request, lister: Lister, shard: ShardId, config: Arc<Config>) -> Self {
+    pub(super) fn new(request: Request, lister: Lister, own: OwnSlot, config: Arc<Config>) -> Self {
         Self {
             request,
             lister,
             config,
-            shard,
+            own,
             plan: None,
             items: Vec::new(),
             positions: Vec::new(),
@@ -178,8 +178,13 @@ impl Listing {
                 let position = cursor
                     .filter(|cursor| !cursor.is_empty())
                     .map(|cursor| BASE64_URL.decode(cursor));
-                let position = position.transpose().map_err(|_| unknown_cursor())?.map(Key::from);
-                let candidates = Candidates::plan(&query.sources, self.shard, position, rows)?;
+                let position = position.transpose().map_err(|_| unknown_cursor())?;
+                // An index entry may be of the shard's own slot before a split.
+                let position = position.map(|key| match OwnSlot::of_key(&key) {
+                    Some(_) => self.own.rebase(&key),
+                    None => Key::from(key),
+                });
+                let candidates = Candidates::plan(&query.sources, self.own, position, rows)?;
                 unplanned.insert((query, candidates))
             }
         };

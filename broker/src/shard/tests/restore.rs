@@ -276,7 +276,11 @@ fn an_effect_that_was_not_done_is_done() {
         .with_from(jid("romeo"))
         .with_to(jid("juliet"));
     // It had another number, between shards of other numbers.
-    let key = shard_key(Table::Outbox, 3, &[0, 5, 0, 0, 0, 0, 0, 0, 0, 99]);
+    let key = shard_key(
+        Table::Outbox,
+        crate::tables::OwnSlot::lasting(crate::link::ShardId(3)),
+        &[0, 5, 0, 0, 0, 0, 0, 0, 0, 99],
+    );
     let rows = [(key, stanza.encode())];
     assert_eq!(
         lone.rows(Phase::Effects, &rows),
@@ -302,7 +306,11 @@ fn a_message_for_another_server_is_queued_once_however_often_it_comes() {
             at: Timestamp(at),
             stanza: Arc::new(stanza),
         };
-        let key = shard_key(Table::FederationQueue, 3, &at.to_be_bytes());
+        let key = shard_key(
+            Table::FederationQueue,
+            crate::tables::OwnSlot::lasting(crate::link::ShardId(3)),
+            &at.to_be_bytes(),
+        );
         (key, Value::from(QueueRow::new(&item, false).encode_to_vec()))
     });
     for (sent, queued) in [(1, 1), (1, 1), (2, 2), (2, 2)] {
@@ -363,10 +371,26 @@ fn sessions_and_numbers_of_shards_stay_behind_and_what_is_not_known_is_refused()
         account_key(Table::Executed, juliet.as_str(), &[1; 14]),
         account_key(Table::Unavailable, juliet.as_str(), &[1; 14]),
         stored_count_key(&juliet),
-        shard_key(Table::OutboxLast, 3, &[0, 1]),
-        shard_key(Table::InboxLast, 3, &[0, 1]),
-        shard_key(Table::Deadline, 3, &[1; 20]),
-        shard_key(Table::Restored, 3, &[]),
+        shard_key(
+            Table::OutboxLast,
+            crate::tables::OwnSlot::lasting(crate::link::ShardId(3)),
+            &[0, 1],
+        ),
+        shard_key(
+            Table::InboxLast,
+            crate::tables::OwnSlot::lasting(crate::link::ShardId(3)),
+            &[0, 1],
+        ),
+        shard_key(
+            Table::Deadline,
+            crate::tables::OwnSlot::lasting(crate::link::ShardId(3)),
+            &[1; 20],
+        ),
+        shard_key(
+            Table::Restored,
+            crate::tables::OwnSlot::lasting(crate::link::ShardId(3)),
+            &[],
+        ),
     ];
     for key in behind {
         assert_eq!(place_of(&key, &Value::new(), &map).unwrap(), None, "{key:?}");

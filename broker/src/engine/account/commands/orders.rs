@@ -48,6 +48,13 @@ pub(crate) struct Commands {
     announcements: VecDeque<Announcement>,
 }
 
+impl Commands {
+    /// How many announcements have not reached all sessions.
+    pub(crate) fn announcements(&self) -> usize {
+        self.announcements.len()
+    }
+}
+
 /// A message that is being delivered to all available sessions.
 #[derive(Debug)]
 struct Announcement {

@@ -203,7 +203,7 @@ pub enum Administered {
     Exists,
     /// There is no such account.
     Unknown,
-    /// The shard has no leader here, restores a backup, or its rows cannot be read: try again.
+    /// The shard has no leader here, restores a backup, is being cut, or cannot read its rows: try again.
     Unavailable,
     /// A step of a restore is committed or changes nothing. Holds the shard's phase.
     Restoring(Phase),
@@ -243,6 +243,7 @@ impl Administer {
             Self::Federation => None,
             Self::Sessions { account, .. } => account.as_ref(),
             Self::Import { .. }
+            | Self::Split(_)
             | Self::Keys(_)
             | Self::Access(_)
             | Self::Restore(_)
@@ -262,11 +263,15 @@ impl Administer {
 impl<H: Hooks> Router<'_, H> {
     /// See [`Shard::administer`](crate::shard::Shard::administer).
     pub(crate) fn administer(&mut self, ticket: u64, request: Administer, io: &mut Io<'_>) {
+        if let Administer::Split(step) = request {
+            return self.administer_split(ticket, step, io);
+        }
         let is_part_of_restore = matches!(
             request,
             Administer::Restore(_) | Administer::Domain(_) | Administer::Access(_)
         );
-        if !self.engine.is_leading() || self.engine.restoring && !is_part_of_restore {
+        let is_serving = self.engine.is_leading() && !self.engine.split.is_draining();
+        if !is_serving || self.engine.restoring && !is_part_of_restore {
             let result = Administered::Unavailable;
             return io.out.push(Output::Administered { ticket, result });
         }
@@ -425,6 +430,7 @@ impl<H: Hooks> Router<'_, H> {
                 Ok(_),
                 Administer::Import { .. }
                 | Administer::Identify(..)
+                | Administer::Split(_)
                 | Administer::Keys(_)
                 | Administer::Access(_)
                 | Administer::Restore(_)

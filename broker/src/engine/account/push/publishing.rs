@@ -24,7 +24,7 @@ use heronry_xmpp::random;
 use heronry_xmpp::stanza::{Condition, ErrorType, IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::push::{self, Detail, Summary};
 
-/// The prefix of notification ids. The number of the shard and a dot follow.
+/// The prefix of notification ids. The label of the shard and a dot follow.
 const ID_PREFIX: &str = "wake.";
 
 /// Deadlines that one tick looks at.
@@ -88,11 +88,14 @@ impl Pushes<'_> {
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) -> bool {
-        let Some(shard) = self.shard_of_push_answer(stanza) else {
+        let Some(shards) = self.shards_of_push_answer(stanza) else {
             return false;
         };
         let (effect, row) = (Durable::Stanza(Arc::new(stanza.clone())), stanza.encode());
-        self.engine.enqueue_durable(transaction, shard, effect, row, io);
+        for shard in shards {
+            self.engine
+                .enqueue_durable(transaction, shard, effect.clone(), row.clone(), io);
+        }
         true
     }
 
@@ -111,12 +114,12 @@ impl Pushes<'_> {
         }
     }
 
-    fn shard_of_push_answer(&self, stanza: &Stanza) -> Option<ShardId> {
+    /// The shard that has sent the notification or, after a split, its successors. One of them waits for the answer.
+    fn shards_of_push_answer(&self, stanza: &Stanza) -> Option<impl Iterator<Item = ShardId> + use<>> {
         let (shard, _) = stanza.id.as_deref()?.strip_prefix(ID_PREFIX)?.split_once('.')?;
         let is_answer = matches!(stanza.kind, Kind::Iq(IqType::Result | IqType::Error))
             && self.engine.config.serves(stanza.to.as_ref()?.as_str());
-        let shard = shard.parse().ok()?;
-        (is_answer && shard < self.engine.config.map.shards()).then_some(ShardId(shard))
+        self.engine.config.map.labelled(shard).filter(|_| is_answer)
     }
 
     /// Makes the next attempt of a notification. All its attempts have one id.
@@ -133,7 +136,8 @@ impl Pushes<'_> {
             return;
         };
         if pending.attempts == 0 {
-            registration.notification = format!("{ID_PREFIX}{}.{}", self.engine.id.0, random::token(io.random));
+            let shard = self.engine.config.map.label(self.engine.id);
+            registration.notification = format!("{ID_PREFIX}{shard}.{}", random::token(io.random));
             (pending.account, pending.count) = (account.as_str().to_owned(), registration.count);
         }
         count(if pending.attempts == 0 { "sent" } else { "repeated" }, io);
@@ -234,7 +238,7 @@ impl<H: Hooks> Router<'_, H> {
             return self.engine.pushes().route_push_answer(transaction, &answer, io);
         }
         let mut pushes = self.engine.pushes();
-        let Some((_, id)) = pushes.shard_of_push_answer(stanza).zip(stanza.id.as_deref()) else {
+        let Some((_, id)) = pushes.shards_of_push_answer(stanza).zip(stanza.id.as_deref()) else {
             return false;
         };
         match stanza.stanza_error() {

@@ -18,7 +18,7 @@ impl ThingsService<'_> {
         if self.engine.is_restoring() || !self.engine.config().things.enabled {
             return;
         }
-        let prefix = IndexTerm::new(By::Deadline).prefix(self.engine.id());
+        let prefix = IndexTerm::new(By::Deadline).prefix(self.engine.own_slot());
         let now = io.now.0.max(self.engine.clock());
         // One at a time: a row that expires may delete the deadlines of others, or add some that are due.
         for _ in 0..ROWS {
@@ -58,7 +58,7 @@ impl ThingsService<'_> {
             .filter(|_| is_home)
             .map(|kind| account_key(kind.table, account.as_str(), &[]));
         let mut left = ROWS;
-        for prefix in own.chain([IndexTerm::mention(account.as_str()).prefix(self.engine.id())]) {
+        for prefix in own.chain([IndexTerm::mention(account.as_str()).prefix(self.engine.own_slot())]) {
             let Ok(rows) = self.engine.rows(io).scan(&prefix, &prefix, left) else {
                 return false;
             };
@@ -83,7 +83,7 @@ impl ThingsService<'_> {
         let terms = (Kind::of(key)?.terms)(value.clone(), &home_of(key).ok()?).ok()?;
         let entries = terms
             .into_iter()
-            .map(|term| Write::Put(term.entry(self.engine.id(), key), key.clone()));
+            .map(|term| Write::Put(term.entry(self.engine.own_slot(), key), key.clone()));
         // A batch of its own: with their entries, the rows of a step would not fit into one.
         let mut transaction = Transaction::of_shard();
         transaction

@@ -96,7 +96,12 @@ impl ThingsService<'_> {
                 return Ok(());
             }
             Route::List(lister) => {
-                let listing = Listing::new(request, lister, self.engine.id(), Arc::clone(self.engine.config()));
+                let listing = Listing::new(
+                    request,
+                    lister,
+                    self.engine.own_slot(),
+                    Arc::clone(self.engine.config()),
+                );
                 self.engine.scan(receipt, forward.clone(), Box::new(listing), io);
                 return Ok(());
             }
@@ -162,7 +167,7 @@ impl ThingsService<'_> {
         io: &mut Io<'_>,
     ) -> Result<Option<Element>> {
         for term in terms {
-            let prefix = term.prefix(self.engine.id());
+            let prefix = term.prefix(self.engine.own_slot());
             let entries = self.engine.rows(io).scan(&prefix, &prefix, NAMESAKES);
             for (_, key) in entries.map_err(unreadable)? {
                 let home = home_of(&key)?;
@@ -182,7 +187,7 @@ impl ThingsService<'_> {
         change: Sweeper,
         io: &mut Io<'_>,
     ) -> Result<Option<Element>> {
-        let prefix = term.prefix(self.engine.id());
+        let prefix = term.prefix(self.engine.own_slot());
         let cursor = request
             .payload
             .attr(CURSOR)

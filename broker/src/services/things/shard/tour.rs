@@ -4,8 +4,9 @@
 //! returned. A claim stops at the first thing that it gets. A tour is not stored: after a failover the edge repeats its
 //! frame.
 //!
-//! A cursor is the number of a shard, a dot, and the position of an item in that shard's
-//! [listing](crate::things::listing).
+//! Shards are visited in the order of their slots, which a split keeps. A cursor is the label of a shard, a dot, and the
+//! position of an item in that shard's [listing](crate::things::listing). After a split that position holds in each
+//! successor, so the cursor stays behind a `~` in newer ones until the tour has passed them all.
 
 use std::sync::Arc;
 
@@ -14,9 +15,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 use sha2::{Digest, Sha256};
 
 use super::count_refusal;
-use crate::engine::{Collector, Config, Gathering, Io, Next};
+use crate::engine::{Collector, Config, Gathering, Io, Next, ShardMap};
 use crate::link::{Forward, ShardId};
 use crate::services::ServiceCollector;
+use crate::tables::SHARD_SLOTS;
 use crate::things::listing::{PAGE_BYTES, POSITIONS, unknown_cursor};
 use crate::things::route::{Request, Route};
 use crate::things::{Result, ThingsService};
@@ -25,6 +27,9 @@ use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
 use heronry_xmpp::xep::iot::search::{CURSOR, Page};
 use heronry_xmpp::xep::iot::{self, NS_HERONRY};
 use heronry_xmpp::xml::Element;
+
+/// Positions in one cursor: one for each map that a cluster can have.
+const POSITIONS_MAX: usize = 13;
 
 /// A request on its way through the shards.
 #[derive(Debug)]
@@ -37,7 +42,9 @@ pub(crate) struct Tour {
     question: Request,
     /// Where the request goes afterwards.
     home: Option<BareJid>,
-    shard: u16,
+    /// The shard that is asked.
+    shard: ShardId,
+    map: ShardMap,
     progress: Progress,
     /// Where a page ends so far; empty before the first item of a list. `None`: not all shards know cursors.
     cursor: Option<String>,
@@ -63,8 +70,8 @@ impl Tour {
         let payload = Element::clone(&self.question.payload);
         let payload = match &self.progress {
             Progress::List(page) => match &self.cursor {
-                Some(cursor) => {
-                    let here = split(cursor).filter(|(shard, _)| *shard == self.shard);
+                Some(_) => {
+                    let here = self.positions_here().next();
                     page.onto(payload)
                         .with_attr(CURSOR, here.map_or("", |(_, position)| position))
                 }
@@ -73,7 +80,7 @@ impl Tour {
             Progress::Sweep(cursor) => payload.with_attr(CURSOR, cursor),
             Progress::LookUp | Progress::Home => payload,
         };
-        vec![(ShardId(self.shard), self.forward(&self.question.stanza, payload))]
+        vec![(self.shard, self.forward(&self.question.stanza, payload))]
     }
 
     pub(super) fn new(
@@ -112,12 +119,43 @@ impl Tour {
             request,
             question,
             home,
-            shard: 0,
+            shard: ShardId(0),
+            map: config.map.clone(),
             progress,
             cursor: None,
             bytes: 0,
             result,
         })
+    }
+
+    /// The labels and positions in the cursor that hold in the shard that is asked, the newest first.
+    fn positions_here(&self) -> impl Iterator<Item = (&str, &str)> {
+        let parts = self
+            .cursor
+            .iter()
+            .flat_map(|cursor| cursor.split('~').take(POSITIONS_MAX));
+        parts.filter_map(|part| part.split_once('.')).filter(|(label, _)| {
+            let shards = self.map.labelled(label);
+            shards.is_some_and(|mut shards| shards.any(|shard| shard == self.shard))
+        })
+    }
+
+    /// Moves the cursor to a position in the shard that is asked.
+    fn move_cursor(&mut self, position: &str) {
+        let own = self.map.label(self.shard);
+        let older = self.positions_here().filter(|(label, _)| *label != own);
+        let older: String = older.map(|(label, position)| format!("~{label}.{position}")).collect();
+        self.cursor = Some(format!("{own}.{position}{older}"));
+    }
+
+    /// Turns to the next shard, unless a sweep goes on in this one. Returns whether one is left.
+    fn advance(&mut self) -> bool {
+        if matches!(&self.progress, Progress::Sweep(cursor) if !cursor.is_empty()) {
+            return true;
+        }
+        let next = self.map.slots_of(self.shard).end;
+        self.shard = self.map.shard_of(next);
+        next < SHARD_SLOTS
     }
 
     /// Names the request among those of all brokers, and is the same for a repeat.
@@ -140,7 +178,6 @@ impl Tour {
 
     /// Takes a shard's reply; returns whether the tour has enough.
     fn take(&mut self, reply: &Stanza) -> bool {
-        self.shard += 1;
         if let Some(error) = reply.stanza_error() {
             self.result = Err(error);
             // A page with a gap would be wrong, but another shard may have what is looked up.
@@ -148,7 +185,6 @@ impl Tour {
         }
         match (&mut self.progress, reply.payload_element().ok()) {
             (Progress::Sweep(cursor), next) => {
-                self.shard -= u16::from(next.is_some());
                 *cursor = next.map(|next| next.text()).unwrap_or_default();
                 false
             }
@@ -185,7 +221,7 @@ impl Tour {
             page.max_count = page.max_count.map(|count| count.saturating_sub(1));
             list.push_child(item);
             if let Some(position) = positions.next() {
-                self.cursor = Some(format!("{}.{position}", self.shard - 1));
+                self.move_cursor(position);
             }
         }
         self.progress = Progress::List(page);
@@ -228,10 +264,8 @@ impl ThingsService<'_> {
             }
         };
         if !cursor.is_empty() {
-            let shard = split(&cursor).map(|(shard, _)| shard);
-            tour.shard = shard
-                .filter(|shard| *shard < self.engine.config().map.shards())
-                .ok_or_else(unknown_cursor)?;
+            let shards = cursor.split_once('.').and_then(|(label, _)| tour.map.labelled(label));
+            tour.shard = shards.and_then(|mut shards| shards.next()).ok_or_else(unknown_cursor)?;
         }
         tour.cursor = Some(cursor);
         Ok(())
@@ -260,7 +294,7 @@ impl ThingsService<'_> {
         if matches!(tour.progress, Progress::Home) {
             return Next::Reply(replies);
         }
-        if replies.first().is_some_and(|reply| !tour.take(reply)) && tour.shard < self.engine.config().map.shards() {
+        if replies.first().is_some_and(|reply| !tour.take(reply)) && tour.advance() {
             let requests = tour.visit();
             return Next::Ask(tour.into(), requests);
         }
@@ -284,12 +318,6 @@ impl ThingsService<'_> {
         };
         Next::reply(reply)
     }
-}
-
-/// The shard and the position in a cursor.
-fn split(cursor: &str) -> Option<(u16, &str)> {
-    let (shard, position) = cursor.split_once('.')?;
-    Some((shard.parse().ok()?, position))
 }
 
 impl From<Box<Tour>> for Collector {

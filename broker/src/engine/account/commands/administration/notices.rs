@@ -3,9 +3,9 @@
 use prost::Message;
 
 use crate::feature::Context;
-use crate::tables::{Table, account_key, shard_key};
+use crate::tables::{OwnSlot, Table, account_key, shard_key};
 use heronry_rows::Key;
-use heronry_xmpp::jid::{self, BareJid};
+use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 
 /// The kind of a notice.
@@ -48,8 +48,8 @@ impl Notice {
     }
 
     /// The key of its row in this shard.
-    pub(crate) fn key(self, shard: u16) -> Key {
-        shard_key(Table::Notice, shard, &[self as u8])
+    pub(crate) fn key(self, own: OwnSlot) -> Key {
+        shard_key(Table::Notice, own, &[self as u8])
     }
 
     /// Its lines; none when there is no such notice.
@@ -57,8 +57,8 @@ impl Notice {
     /// # Errors
     /// When rows cannot be read.
     pub(super) fn lines(self, context: &Context<'_>) -> Result<Vec<String>, StanzaError> {
-        let shard = context.config.map.shard_of(jid::slot(context.account.as_str()));
-        let row = context.row(&self.key(shard.0))?;
+        let own = context.config.own_slot_of(context.account.as_str());
+        let row = context.row(&self.key(own))?;
         let row = row.and_then(|row| NoticeRow::decode(row).ok()).unwrap_or_default();
         Ok(row.text.lines().map(str::to_owned).collect())
     }
