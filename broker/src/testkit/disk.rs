@@ -1,7 +1,7 @@
 //! The rows of one shard: what is committed survives everything.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use heronry_rows::{Batch, Key, Rows, RowsError, Value};
 
@@ -14,6 +14,16 @@ impl Disk {
         for write in &batch.writes {
             write.clone().apply_to(&mut self.0);
         }
+    }
+
+    /// Takes the rows of these slots out.
+    pub(super) fn give_away(&mut self, slots: &[Range<u16>]) -> Self {
+        let is_given = |key: &Key| {
+            slots
+                .iter()
+                .any(|slots| slots.contains(&u16::from_be_bytes([key[0], key[1]])))
+        };
+        Self(self.0.extract_if(.., |key, _| is_given(key)).collect())
     }
 
     /// The size of all keys and values.

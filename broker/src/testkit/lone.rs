@@ -477,6 +477,7 @@ impl Lone {
                 Output::Scan(scan) => self.scan = Some(scan),
                 Output::Count(event) => self.counted.push(event),
                 Output::Await(edges) => self.dead.extend(edges.into_iter().filter(|edge| *edge != own)),
+                Output::Cut(_) | Output::Pause { .. } | Output::StartOver => panic!("only a world splits"),
                 Output::Peer { .. }
                 | Output::AllPeers { .. }
                 | Output::Replica { .. }

@@ -55,6 +55,8 @@ mod rights_tests;
 #[cfg(test)]
 mod room_tests;
 #[cfg(test)]
+mod split_tests;
+#[cfg(test)]
 mod streams;
 #[cfg(test)]
 mod tests;

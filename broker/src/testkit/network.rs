@@ -26,6 +26,8 @@ pub(super) enum Parcel {
     End(u32),
     ToShard(Term, ToShard),
     ToEdge(Term, ToEdge),
+    /// An edge hears that the shard takes nothing more in that term.
+    Paused(Term),
     /// The sender's term, and the one in which it knows the receiver.
     ToPeer(Term, Term, ToPeer),
     PeerLeads(Term),

@@ -18,7 +18,7 @@ fn message(jid: &str) -> Act {
 
 /// Two devices on two edges and of two shards: 1:1 messages both ways, to bare and full addresses, requests that write
 /// to the own account and to another, pings between devices, a socket that is lost.
-fn balcony(topology: Topology, seed: u64) -> World {
+pub(super) fn balcony(topology: Topology, seed: u64) -> World {
     let (romeo, juliet) = ("romeo@example.org/orchard", "juliet@example.org/balcony");
     let (romeos, juliets) = scripts(romeo, juliet);
     World::new(topology, seed, vec![(romeo, true, romeos), (juliet, true, juliets)])
@@ -59,13 +59,13 @@ fn scripts(romeo: &str, juliet: &str) -> (Vec<Act>, Vec<Act>) {
 
 type Scene = fn(Topology, u64) -> World;
 
-fn steps_of(scene: Scene, topology: Topology, seed: u64) -> usize {
+pub(super) fn steps_of(scene: Scene, topology: Topology, seed: u64) -> usize {
     let mut world = scene(topology, seed);
     while world.run(1) {}
     world.steps()
 }
 
-fn check(mut world: World, leniency: Leniency, what: &dyn std::fmt::Debug) {
+pub(super) fn check(mut world: World, leniency: Leniency, what: &dyn std::fmt::Debug) {
     world.settle();
     let broken = world.verdict(leniency);
     assert!(broken.is_empty(), "{what:?}: {broken:#?}\n{}", world.situation());
@@ -81,7 +81,7 @@ fn without_a_fault_everything_comes_once_and_in_order() {
     }
 }
 
-fn at_every_step(topology: Topology, seed: u64, leniency: Leniency, faults: &[Fault]) {
+pub(super) fn at_every_step(topology: Topology, seed: u64, leniency: Leniency, faults: &[Fault]) {
     at_every_step_of(balcony, topology, seed, leniency, faults);
 }
 
@@ -364,14 +364,18 @@ fn storm(topology: Topology, seed: u64) {
     for _ in 0..1 + draw.below(4) {
         world.run(draw.below(120));
         let (keep_messages, keep_batches) = (draw.below(2) == 0, draw.below(2) == 0);
-        world.fault(match draw.below(4) {
+        let shards = world.disks().count();
+        world.fault(match draw.below(5) {
             0 => Fault::Leader {
-                shard: draw.below(3),
+                shard: draw.below(shards),
                 keep_messages,
                 keep_batches,
             },
-            1 => Fault::Commit { shard: draw.below(3) },
+            1 => Fault::Commit {
+                shard: draw.below(shards),
+            },
             2 => Fault::Socket { device: draw.below(2) },
+            3 => Fault::Split { factor: 2 },
             _ => Fault::Node {
                 node: draw.below(5),
                 keep_messages,

@@ -62,6 +62,31 @@ fn a_cursor_gives_each_thing_once_while_those_that_were_read_leave() {
     }
 }
 
+#[test]
+fn a_cursor_gives_each_thing_once_across_splits() {
+    let racks = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
+    for (seed, list) in (0..).zip(LISTS) {
+        let mut world = cluster(seed, racks.into_iter().chain(["owner"]));
+        for number in 0..40 {
+            ask(&mut world, racks[number % 10], "set", &change("register", number, ""));
+            ask(&mut world, "owner", "set", &change("mine", number, ""));
+            world.quiet();
+        }
+        let (mut read, mut cursor, mut splits) = (Vec::new(), Some(String::new()), [6, 24].into_iter());
+        while let Some(at) = cursor {
+            let next = request(list, &format!("maxCount='2' cursor='{at}'"));
+            let answer = ask(&mut world, "owner", "get", &next);
+            read.extend(nodes(payload(&answer)));
+            cursor = payload(&answer).attr("cursor").map(str::to_owned);
+            if let Some(shards) = splits.next() {
+                world.split(shards);
+            }
+        }
+        read.sort_unstable();
+        assert_eq!(read, Vec::from_iter(0..40), "{list:?}");
+    }
+}
+
 /// The nodes on a page, and how many rows were examined for it.
 fn page(broker: &mut Lone, conn: Conn, list: (&str, &str, &str), offset: usize) -> (Vec<usize>, usize) {
     broker.counted.clear();

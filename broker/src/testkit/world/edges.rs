@@ -73,7 +73,7 @@ impl World {
             .hosts
             .iter()
             .filter(|host| host.shard.map().shards() == map.shards())
-            .map(|host| (host.shard.id(), (host.shard.term(), host.shard.is_leading())));
+            .map(|host| (host.shard.id(), (host.shard.term(), host.serves())));
         let elsewhere = self.hosts.iter().filter(|host| host.node != place);
         let elsewhere = elsewhere.map(|host| host.shard.id()).collect();
         self.edges[place] = Some(EdgeHost {
@@ -314,6 +314,14 @@ impl World {
                 self.with_connection(place, conn, |connection, io| connection.from_shard(message, io));
                 self.feed(place, conn);
             }
+        }
+    }
+
+    /// An edge hears that a shard takes nothing more in a term.
+    pub(super) fn paused(&mut self, edge: EdgeId, shard: ShardId, term: Term) {
+        let edge = self.edges.iter_mut().flatten().find(|host| host.id == edge);
+        if let Some((known, leads)) = edge.and_then(|edge| edge.terms.get_mut(&shard)) {
+            *leads &= *known != term;
         }
     }
 

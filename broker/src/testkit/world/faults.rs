@@ -1,11 +1,10 @@
 //! What goes wrong.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Topology, World};
 use crate::link::{EdgeId, NodeId, ShardId};
-use crate::shard::{Config, Shard};
+use crate::shard::Shard;
 use crate::testkit::device::Wish;
 use crate::testkit::network::{Parcel, Party};
 use heronry_xmpp::stream::StreamError;
@@ -68,12 +67,19 @@ pub enum Fault {
         /// Which edge.
         edge: usize,
     },
+    /// A split begins, unless one is under way.
+    Split {
+        /// By how much the number of shards is multiplied: a power of two.
+        factor: u16,
+    },
 }
 
 impl World {
     /// Something goes wrong.
     pub fn fault(&mut self, fault: Fault) {
+        self.coordinator.stir();
         match fault {
+            Fault::Split { factor } => self.split_by(factor),
             Fault::Node {
                 node,
                 keep_messages,
@@ -91,8 +97,8 @@ impl World {
                 keep_messages,
                 keep_batches,
             } => {
-                let (node, id) = (self.hosts[shard].node, ShardId(shard as u16));
-                let next = Shard::new(id, Arc::new(self.shard_config.clone()));
+                let node = self.hosts[shard].node;
+                let next = self.new_shard(shard, node);
                 let former = std::mem::replace(&mut self.hosts[shard].shard, next);
                 self.lives += 1;
                 let replica = EdgeId {
@@ -131,7 +137,11 @@ impl World {
     }
 
     fn leader_goes(&mut self, shard: usize, keep_messages: bool, keep_batches: bool) {
+        if let Some(cut) = self.hosts[shard].cut.take().filter(|_| keep_batches) {
+            self.apply_cut(shard, &cut);
+        }
         let host = &mut self.hosts[shard];
+        host.starts_over = false;
         while keep_batches && !host.proposed.is_empty() {
             if let Some((_, batch)) = host.proposed.pop_front() {
                 host.disk.apply(&batch);
@@ -155,17 +165,14 @@ impl World {
         } else {
             others[self.seed.below(others.len())]
         };
-        let config = Arc::new(Config {
-            node: NodeId(host.node as u64),
-            ..self.shard_config.clone()
-        });
-        host.shard = Shard::new(id, config);
+        let node = host.node;
+        self.hosts[shard].shard = self.new_shard(shard, node);
         if !keep_messages {
             self.network.forget_from(Party::Shard(id));
         }
     }
 
-    fn commit_fails(&mut self, shard: usize) {
+    pub(super) fn commit_fails(&mut self, shard: usize) {
         let host = &mut self.hosts[shard];
         host.proposed.clear();
         host.actors.clear();
@@ -174,7 +181,9 @@ impl World {
         while !self.hosts[shard].applied.is_empty() {
             self.hear(shard);
         }
-        self.hosts[shard].proposed.clear();
+        let host = &mut self.hosts[shard];
+        host.proposed.clear();
+        (host.starts_over, host.cut) = (false, None);
         if !self.hosts[shard].vacant {
             self.with_shard(shard, |shard, io| shard.failed(io).expect("readable"));
         }

@@ -4,6 +4,7 @@ mod edges;
 mod faults;
 mod mqtt;
 mod shards;
+mod split;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ pub use self::faults::Fault;
 #[cfg(test)]
 pub(super) use self::mqtt::Stall;
 use self::shards::Host;
+use self::split::Coordinator;
 use super::Seed;
 use super::counter::Counter;
 use super::device::{self, Act, Device};
@@ -49,6 +51,10 @@ enum Event {
     Page(usize),
     Scan(usize),
     Elect(usize),
+    /// The shard begins the round that it has asked for, after its cut if it has one.
+    StartOver(usize),
+    /// The coordinator of a split asks the shard.
+    Split(usize),
     Act(usize),
     Connect(usize),
 }
@@ -61,7 +67,9 @@ pub struct World {
     hosts: Vec<Host>,
     edges: Vec<Option<EdgeHost>>,
     edge_config: Arc<edge::Config>,
+    /// With the map of the last split that is decided.
     shard_config: Config,
+    coordinator: Coordinator,
     pub(super) devices: Vec<Device>,
     pub(super) clients: Vec<mqtt::Client>,
     elapsed: Duration,
@@ -145,6 +153,7 @@ impl World {
                 location: None,
             }),
             shard_config,
+            coordinator: Coordinator::default(),
             devices,
             clients: Vec::new(),
             elapsed: Duration::ZERO,
@@ -234,12 +243,8 @@ impl World {
                 .devices
                 .iter()
                 .all(|device| device.is_online() && device.script.is_empty() && device.is_settled());
-            if done
-                && self
-                    .hosts
-                    .iter()
-                    .all(|host| host.shard.is_leading() && host.shard.stats().forwards == 0)
-            {
+            let is_calm = |host: &Host| host.serves() && host.shard.stats().forwards == 0;
+            if done && self.coordinator.is_done() && self.hosts.iter().all(is_calm) {
                 // A little longer: what was put off until the next tick is done too.
                 for _ in 0..8 {
                     self.pass(Duration::from_millis(250));
@@ -285,6 +290,7 @@ impl World {
 
     pub(super) fn pass(&mut self, time: Duration) {
         self.elapsed += time;
+        self.coordinator.stir();
         for shard in 0..self.hosts.len() {
             self.with_shard(shard, Shard::tick);
         }
@@ -335,15 +341,24 @@ impl World {
         }
     }
 
+    /// The links on which something is under way, and may arrive.
+    fn open_links(&self) -> impl Iterator<Item = (Party, Party)> {
+        let is_open = move |(from, to): &(Party, Party)| !self.stalled.contains(from) && !self.stalled.contains(to);
+        self.network.busy().filter(is_open)
+    }
+
     fn events(&self) -> Vec<Event> {
-        let is_open = |(from, to): &(Party, Party)| !self.stalled.contains(from) && !self.stalled.contains(to);
-        let mut events: Vec<Event> = self.network.busy().filter(is_open).map(Event::Arrive).collect();
+        let mut events: Vec<Event> = self.open_links().map(Event::Arrive).collect();
+        events.extend(self.unasked().map(Event::Split));
         for (shard, host) in self.hosts.iter().enumerate() {
-            if host.vacant && host.powerless <= self.elapsed {
+            if host.vacant && host.exists && host.powerless <= self.elapsed {
                 events.push(Event::Elect(shard));
             }
             if !host.proposed.is_empty() {
                 events.push(Event::Apply(shard));
+            }
+            if host.starts_over {
+                events.push(Event::StartOver(shard));
             }
             if !host.applied.is_empty() {
                 events.push(Event::Hear(shard));
@@ -366,7 +381,17 @@ impl World {
     }
 
     fn happen(&mut self, event: Event) {
+        if !matches!(event, Event::Split(_)) {
+            self.coordinator.stir();
+        }
         match event {
+            Event::Split(shard) => self.ask_to_split(shard),
+            Event::StartOver(shard) => {
+                if let Some(cut) = self.hosts[shard].cut.take() {
+                    self.apply_cut(shard, &cut);
+                }
+                self.commit_fails(shard);
+            }
             Event::Arrive(link) => self.arrive(link),
             Event::Apply(shard) => self.apply(shard),
             Event::Hear(shard) => self.hear(shard),
@@ -456,6 +481,7 @@ impl World {
                     self.from_shard(place, shard, term, message);
                 }
             }
+            ((Party::Shard(shard), Party::Edge(edge)), Parcel::Paused(term)) => self.paused(edge, shard, term),
             ((Party::Shard(peer), Party::Shard(to)), Parcel::PeerLeads(term)) => {
                 self.with_shard(usize::from(to.0), |shard, io| shard.peer_leads(peer, term, io));
             }

@@ -23,6 +23,7 @@ pub(super) const FIRST_CLIENT: usize = 1 << 16;
 pub(in crate::testkit) enum Stall {
     Shard(usize),
     Edge(EdgeId),
+    Device(usize),
 }
 
 #[derive(Default)]
@@ -162,6 +163,7 @@ impl World {
         self.stalled.push(match party {
             Stall::Shard(shard) => Party::Shard(ShardId(shard as u16)),
             Stall::Edge(edge) => Party::Edge(edge),
+            Stall::Device(device) => Party::Device(device),
         });
     }
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::World;
-use crate::link::{EdgeId, NodeId, ShardId, Term};
-use crate::shard::{self, BatchNo, Config, Output, Scan, Shard};
+use crate::link::{EdgeId, NodeId, ShardId, Term, ToEdge};
+use crate::shard::{self, BatchNo, Config, Output, Scan, Shard, ShardMap};
+use crate::split::Cut;
 use crate::testkit::actors::Actors;
 use crate::testkit::disk::Disk;
 use crate::testkit::network::{Parcel, Party};
@@ -35,6 +36,20 @@ pub(super) struct Host {
     pub(super) clock: u64,
     /// Replicas that led once and live.
     pub(super) former: Vec<(EdgeId, Shard)>,
+    /// Unset for a successor until the cut that makes it.
+    pub(super) exists: bool,
+    /// The last word to all edges was that the shard leads.
+    has_announced: bool,
+    /// The shard has asked for another round, after this cut if there is one.
+    pub(super) starts_over: bool,
+    pub(super) cut: Option<Box<Cut>>,
+}
+
+impl Host {
+    /// Whether the shard takes the work of edges.
+    pub(super) fn serves(&self) -> bool {
+        self.shard.is_leading() && self.has_announced
+    }
 }
 
 impl World {
@@ -44,15 +59,28 @@ impl World {
     }
 
     pub(super) fn found_shard(&mut self, shard: usize) {
-        let node = self.node_of_shard(shard);
-        let id = ShardId(shard as u16);
-        let config = Arc::new(Config {
+        self.add_host(shard);
+        self.hosts[shard].exists = true;
+        self.elect(shard);
+    }
+
+    /// A replica that has just started on a node. It knows only the map of the founding.
+    pub(super) fn new_shard(&self, shard: usize, node: usize) -> Shard {
+        let config = Config {
             node: NodeId(node as u64),
+            map: ShardMap::even(self.map().founded()),
             ..self.shard_config.clone()
-        });
+        };
+        Shard::new(ShardId(shard as u16), Arc::new(config))
+    }
+
+    /// Adds the place of a shard that does not exist yet.
+    pub(super) fn add_host(&mut self, shard: usize) {
+        let node = self.node_of_shard(shard);
+        let replica = self.new_shard(shard, node);
         self.hosts.push(Host {
             disk: Disk::default(),
-            shard: Shard::new(id, config),
+            shard: replica,
             term: 0,
             node,
             proposed: VecDeque::new(),
@@ -63,8 +91,11 @@ impl World {
             powerless: Duration::ZERO,
             clock: 0,
             former: Vec::new(),
+            exists: false,
+            has_announced: false,
+            starts_over: false,
+            cut: None,
         });
-        self.elect(shard);
     }
 
     pub(super) fn apply(&mut self, shard: usize) {
@@ -167,7 +198,16 @@ impl World {
                     self.network.send(from, Party::Edge(to), Parcel::ToEdge(term, message));
                 }
             }
+            Output::Cut(cut) => (self.hosts[place].starts_over, self.hosts[place].cut) = (true, Some(cut)),
+            Output::StartOver => self.hosts[place].starts_over = true,
+            Output::Pause { term } => {
+                self.hosts[place].has_announced = false;
+                for edge in self.edges.iter().flatten() {
+                    self.network.send(from, Party::Edge(edge.id), Parcel::Paused(term));
+                }
+            }
             Output::AllEdges { term, message } => {
+                self.hosts[place].has_announced = matches!(message, ToEdge::Leading);
                 let edges: Vec<EdgeId> = self.edges.iter().flatten().map(|edge| edge.id).collect();
                 for edge in edges {
                     self.network
@@ -204,6 +244,9 @@ impl World {
                 }
             }
             Output::Actor(order) => self.hosts[place].actors.push(*order),
+            Output::Administered { ticket, result } if ticket >= super::split::FIRST_TICKET => {
+                self.split_answered(place, ticket, &result);
+            }
             Output::Administered { result, .. } => self.administered.push(result),
             Output::Scan(scan) => self.hosts[place].scan = Some(scan),
             Output::Incident(incident) => self.incidents.push(*incident),
