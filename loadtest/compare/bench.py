@@ -1,10 +1,14 @@
 #!/usr/bin/env python3
-"""Heronry beside mosquitto, RabbitMQ and a bare relay in one run, as Markdown tables: costs, MQTT, overload, a reconnect storm, tenants and streams.
+"""Heronry beside mosquitto, RabbitMQ and a bare relay in one run, as Markdown tables: costs, clusters, MQTT, overload, a reconnect storm, tenants and streams.
 
 Each figure comes from a fresh server that is pinned to one processor, with the generator on another. CPU figures are medians of
 several rounds over all scenarios, so that a machine whose speed drifts treats all servers alike. A measurement during which the hypervisor
 ran other machines is repeated. docs/benchmarks.md has the setup, and the method of the table `manual`. The others add:
 
+cluster   Cores and two edges are processes on all processors, with the generator (`heronry-loadtest run`). Messages are due at a fixed
+          rate, topics have `keep = 0`, and subscribers persistent sessions. CPU is for each delivered message, idle CPU included.
+          The cluster of --old runs at the same time, and the two take turns. cluster-overload is `overload` at three cores.
+          A publish counts for the phase in which it was due, so more than the capacity means a growing queue: see the latency.
 costs     Half load is half of what the slower of Heronry and mosquitto carries with window 1. Idle CPU is the process's with its
           sessions less that without them, so noise can make it negative.
 mqtt      CPU is for each delivered message. RabbitMQ has quorum queues, and so fsyncs before its PUBACK as Heronry does.
@@ -20,29 +24,34 @@ streams   Topics have `keep = 0`. The backlog is filled by `readings` at full sp
           to the last row.
 storm     All connections are reset at once, and return with a full TLS 1.3 handshake, a token and resumption; `limits.rate` is on.
 
+A whole run takes --minutes: `cluster` and `manual` get their rounds first, and the other tables as many as there is time for.
 Exit code 1: a measurement failed. A missed target is only marked in its table.
 """
 
 import argparse
+import itertools
 import json
+import math
 import os
 import statistics
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from functools import cache, cached_property, partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
+import bench_cluster
 import bench_manual
 import bench_streams
 import bench_tables
 import command
 import host
 from cluster import MQTT_PORT, START_SECONDS, Cluster, say, until
-from servers import Heronry, Mosquitto, RabbitMq, keep_nothing
+from servers import Heronry, Mosquitto, RabbitMq, has_policies, keep_nothing
 
 TIMEOUT_SECONDS = 900
 # By default mosquitto saves every 30 minutes. With `saving` it writes and fsyncs its whole database after each change.
@@ -66,6 +75,8 @@ MEASURED_ONCE = ("idle", "mqtt-idle", "storm", "readings")
 MEMORY_SETTLES_SECONDS = 15
 # A measurement is disturbed when the hypervisor has taken more than this part of a processor.
 STOLEN_MAX = 0.02
+# The tables that `--write` puts into the manual, by the names of their places there.
+PUBLISHED = {"manual": "make bench", "cluster": "make bench, cluster", "cluster-overload": "make bench, overload"}
 
 
 @dataclass(frozen=True)
@@ -80,6 +91,7 @@ class Size:
     # Never shorter: Heronry sheds no load in the first ten seconds of a leader, nor in the first second of an overload.
     overload: float = 10
     rounds: int = 1
+    overload_rounds: int = 1
     # How long disturbed measurements may take in all; later ones count.
     patience: float = 0
     pairs: int = 10
@@ -94,13 +106,13 @@ class Size:
     sensors: int = 2000
     bridge_topics: int = 10_000
     # The records of a stream's backlog.
-    records: int = 10_000_000
+    records: int = 1_000_000
     # For how long log entries are counted.
-    quiet: float = 10
+    quiet: float = 4
 
 
-FULL = Size(warm_up=0.5, duration=2.5, settle=35, watch=30, idle_sessions=19_000, rounds=5, patience=240)
-QUICK = Size(warm_up=0.5, duration=2, settle=2, watch=3, idle_sessions=10_000, records=1_000_000)
+FULL = Size(warm_up=0.5, duration=1.5, settle=35, watch=30, idle_sessions=19_000, rounds=3, patience=30)
+QUICK = Size(warm_up=0.5, duration=1.5, settle=2, watch=3, idle_sessions=10_000, records=300_000)
 
 
 class Bench:
@@ -112,15 +124,21 @@ class Bench:
     A result is that of a scenario of `heronry-loadtest`; it is empty if the scenario has failed.
     """
 
-    def __init__(self, options: argparse.Namespace, size: Size, rabbitmq: Path | None = None) -> None:
-        self.programs, self.size, self.rabbitmq = options.bin, size, rabbitmq
+    def __init__(self, options: argparse.Namespace, size: Size, rabbitmq: Path | None = None, rows: bench_cluster.Rows = bench_cluster.Rows()) -> None:
+        self.programs, self.size, self.rabbitmq, self.rows = options.bin, size, rabbitmq, rows
         self.heronry: Path = self.programs / "heronry"
         processors = sorted(os.sched_getaffinity(0))
         self.server_cpu, self.generator_cpu = processors[0], processors[-1]
         self.timing = f"--warm-up {size.warm_up} --duration {size.duration}"
         self.results: dict[str, dict[str, Any]] = {}
         self.rounds: dict[str, list[dict[str, Any]]] = {}
-        self.repeated: dict[str, Callable[[], dict[str, Any]]] = {}
+        # By the table that has asked for them: the measurements that get further rounds.
+        self.repeated: dict[str, dict[str, Callable[[], dict[str, Any]]]] = {}
+        self.table = ""
+        # How long the last round of each measurement took.
+        self.took: dict[str, float] = {}
+        # Whether the CPU of idle sessions is wanted, which takes minutes.
+        self.watches_idle = False
         self.began = time.monotonic()
         self.patience = size.patience
         self.discarded = self.disturbed = 0
@@ -138,10 +156,10 @@ class Bench:
         """Half of the messages a second that the slower of Heronry and mosquitto carries with window 1 in the first round."""
         return max(1, int(min(self.messages(server).get("messages_per_second", 0) for server in ("xmpp", "mosquitto")) / 2))
 
-    def idle(self, server: str, tls: str = "none", watch: bool = True) -> dict[str, Any]:
+    def idle(self, server: str, tls: str = "none") -> dict[str, Any]:
         """With `session_bytes`: the growth after the first fifth of the sessions, which also fill buffers and caches."""
         size, scenario = self.size, "idle" if server == "xmpp" else "mqtt-idle"
-        watched = size.watch if watch and tls == "none" and server != "mqtt" else 0
+        watched = size.watch if self.watches_idle and tls == "none" and server != "mqtt" else 0
         settle = size.settle if watched else min(size.settle, MEMORY_SETTLES_SECONDS)
         flags = f"--steps {size.idle_sessions // 5},{size.idle_sessions} --settle {settle} --watch {watched} --source-addresses 8"
         result = self.result(server, f"{scenario} {flags}", size.idle_sessions, tls)
@@ -152,6 +170,15 @@ class Bench:
         memory = "anonymous_bytes" if "anonymous_bytes" in last["server"] else "rss_bytes"
         growth = last["server"][memory] - first["server"][memory]
         return {**last, "session_bytes": growth / (last["sessions"] - first["sessions"])}
+
+    def idle_together(self, servers: list[str]) -> None:
+        """Measures all idle sessions at the same time, because most of it is waiting. The logins of those of which only memory counts
+        fall between the first and the last count of the others' CPU."""
+        def measure(server: str, tls: str) -> None:
+            time.sleep(self.size.watch if self.watches_idle and (tls != "none" or server == "mqtt") else 0)
+            self.idle(server, tls)
+        with ThreadPoolExecutor(2 * len(servers)) as threads:
+            list(threads.map(measure, 2 * servers, ["none"] * len(servers) + ["direct"] * len(servers)))
 
     def logins(self, tls: str, at_once: int = 32) -> dict[str, Any]:
         users = max(100, 2 * at_once)
@@ -203,28 +230,29 @@ class Bench:
         heronry = self.heronry
         is_other_program = server.startswith(("xmpp", "mqtt")) and heronry != self.programs / "heronry"
         name = f"{server}{f' of {heronry}' if is_other_program else ''}: {scenario.strip()} --tls {tls}"
+        measure = partial(self.measure, heronry, server, scenario, accounts, tls)
         if name not in self.results:
-            measure = partial(self.measure, heronry, server, scenario, accounts, tls)
             self.add_round(name, measure)
-            if not scenario.startswith(MEASURED_ONCE) and "cluster" not in server:
-                self.repeated[name] = measure
+        if not scenario.startswith(MEASURED_ONCE) and "cluster" not in server:
+            self.repeated.setdefault(self.table, {}).setdefault(name, measure)
         return self.results[name]
 
-    def repeat(self) -> None:
-        """Measures the further rounds of all that has been asked for."""
-        for _ in range(1, self.size.rounds):
-            for name, measure in self.repeated.items():
+    def repeat(self, table: str, rounds: int, deadline: float) -> None:
+        """Brings all measurements of a table to so many rounds, unless that would take beyond the deadline."""
+        due = {name: measure for name, measure in self.repeated.get(table, {}).items() if len(self.rounds[name]) < rounds}
+        if time.monotonic() + sum(self.took[name] for name in due) <= deadline:
+            for name, measure in due.items():
                 self.add_round(name, measure)
 
     def add_round(self, name: str, measure: Callable[[], dict[str, Any]]) -> None:
-        rounds = self.rounds.setdefault(name, [])
+        rounds, began = self.rounds.setdefault(name, []), time.monotonic()
         say(f"{time.monotonic() - self.began:4.0f} s  round {len(rounds) + 1}  {name}")
         try:
             rounds.append(self.undisturbed(measure))
         except command.FAILURES as error:
             say(f"        failed: {error}")
             rounds.append({})
-        self.results[name] = median(rounds)
+        self.results[name], self.took[name] = median(rounds), time.monotonic() - began
 
     def undisturbed(self, measure: Callable[[], dict[str, Any]]) -> dict[str, Any]:
         """Measures until the machine had its processors to itself, or patience is over. The result has no say in that."""
@@ -290,6 +318,7 @@ class Bench:
             time.sleep(self.size.quiet)
             entries, messages = (after - first for after, first in zip(counts(), before))
             result = load.result()
+            cluster.kill()
             if not messages:
                 raise RuntimeError("the load was over before log entries were counted")
             return {**result, "entries_per_message": entries / messages}
@@ -319,8 +348,8 @@ class Bench:
                     tenant.kill()
                     server.process.kill()
 
-    def loadtest(self, arguments: str) -> dict[str, Any]:
-        line = [str(self.programs / "heronry-loadtest"), *arguments.split(), "--pin", str(self.generator_cpu), "--json", "-"]
+    def loadtest(self, arguments: str, pinned: bool = True) -> dict[str, Any]:
+        line = [str(self.programs / "heronry-loadtest"), *arguments.split(), *["--pin", str(self.generator_cpu)] * pinned, "--json", "-"]
         done = subprocess.run(line, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
         if done.returncode != 0:
             raise RuntimeError(done.stderr.strip())
@@ -329,11 +358,6 @@ class Bench:
         if result.get("misplaced") or result.get("missing") or any(step["lost"] for step in result.get("steps", [])):
             raise RuntimeError(f"messages were misplaced or missing, or sessions lost: {result}")
         return {**result, "generator": report["generator"]}
-
-
-@cache
-def has_policies(heronry: Path) -> bool:
-    return subprocess.run([heronry, "policy", "--help"], capture_output=True).returncode == 0
 
 
 def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
@@ -354,54 +378,94 @@ def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
 
 
 TABLES: dict[str, Callable[[Bench], str]] = {
+    "cluster": bench_cluster.table, "cluster-overload": bench_cluster.overload_table,
     "costs": bench_tables.costs, "mqtt": bench_tables.mqtt, "overload": bench_tables.overload, "storm": bench_tables.storm,
     "tenants": bench_tables.tenants, "bystander": bench_tables.bystander, "streams": bench_streams.table,
     "manual": bench_manual.tables,
 }
 
 
+def measure_all(bench: Bench, options: argparse.Namespace, tables: dict[str, Callable[[Bench], str]]) -> dict[str, float]:
+    """Gives the seconds that each table took. A measurement that several have counts for the first."""
+    seconds: dict[str, float] = {}
+    deadline = math.inf if options.rounds else bench.began + 60 * options.minutes
+
+    @contextmanager
+    def timed(name: str) -> Iterator[None]:
+        bench.table, began = name, time.monotonic()
+        yield
+        seconds[name] = seconds.get(name, 0) + time.monotonic() - began
+
+    bench.watches_idle = "costs" in tables
+    protocols = {"xmpp": {"costs", "manual"}, "mqtt": {"mqtt", "mqtt-memory", "manual"}}
+    idle = [protocol for protocol, names in protocols.items() if names & set(options.only)]
+    for bench.heronry in [options.bin / "heronry", *options.also]:
+        if idle:
+            with timed("idle sessions"):
+                bench.idle_together([*idle, "mosquitto"])
+        # Making a table measures its first round.
+        for name, make in tables.items():
+            with timed(name):
+                make(bench)
+    for is_published in True, False:
+        for rounds, name in itertools.product(range(2, bench.size.rounds + 1), tables):
+            if (name in PUBLISHED) == is_published:
+                with timed(name):
+                    bench.repeat(name, rounds, deadline)
+    return seconds
+
+
 def main(options: argparse.Namespace) -> bool:
-    if options.write and (options.also or "manual" not in options.only):
-        raise RuntimeError("--write takes the table `manual` of one program")
+    if options.write and (options.also or not PUBLISHED.keys() & set(options.only)):
+        raise RuntimeError(f"--write takes one of the tables {', '.join(PUBLISHED)}, of one program")
     host.raise_open_files()
     size = QUICK if options.quick else FULL
-    bench = Bench(options, replace(size, rounds=options.rounds or size.rounds), options.rabbitmq)
-    rounds = f", rounds: {options.rounds}," if options.rounds else ""
-    setup = f"`make bench{' ARGS=--quick' if options.quick else ''}`{rounds} on {command.this_machine()}"
-    rows = [name for name in options.only if name not in TABLES]
-
-    def tables() -> Iterator[tuple[str, str]]:
-        for heronry in [options.bin / "heronry", *options.also]:
-            bench.heronry, of = heronry, f" of {heronry}" if options.also else ""
-            yield from ((name + of, TABLES[name](bench)) for name in options.only if name in TABLES)
-            if rows:
-                yield "mqtt rows" + of, bench_tables.mqtt(bench, rows)
-
-    # The first pass measures the first round.
-    list(tables())
-    bench.repeat()
+    size = replace(size, rounds=options.rounds, overload_rounds=options.rounds) if options.rounds else size
+    rows = bench_cluster.Rows(tuple(options.cores), tuple(options.rates), options.pairs, options.seconds, options.old, dict(options.settings))
+    bench = Bench(options, size, options.rabbitmq, rows)
+    tables = {name: TABLES[name] for name in options.only if name in TABLES}
+    if mqtt_rows := [name for name in options.only if name not in TABLES]:
+        tables["mqtt rows"] = partial(bench_tables.mqtt, only=mqtt_rows)
+    seconds = measure_all(bench, options, tables)
     measured = sum(map(len, bench.rounds.values()))
     disturbed = f"Other machines disturbed {bench.disturbed} of the run's {measured} measurements; {bench.discarded} more were repeated."
     command.write_json(options.out / "bench.json", bench.results)
     command.write_json(options.out / "bench-rounds.json", bench.rounds)
-    for name, table in tables():
+    for bench.heronry, (name, make) in itertools.product([options.bin / "heronry", *options.also], tables.items()):
+        bench.table = name
+        rounds = min((len(bench.rounds[it]) for it in bench.repeated.get(name, {})),
+                     default={"cluster": size.rounds, "cluster-overload": size.overload_rounds}.get(name, 1))
         beside = f", with mosquitto {Mosquitto().version()}" if name.startswith(("costs", "mqtt", "streams", "manual")) else ""
         if options.rabbitmq and name.startswith("mqtt"):
             beside += f" and RabbitMQ {RabbitMq(options.rabbitmq).version()}"
-        text = f"{table}\n\n{setup}{beside}.\n{disturbed}"
-        print(f"\n## {name}\n\n{text}\n", flush=True)
-        if options.write and name == "manual":
-            command.write_section("make bench", text)
+        text = f"{make(bench)}\n\n`make bench{' ARGS=--quick' * options.quick}`, {rounds} round{'s' * (rounds > 1)} on {command.this_machine()}{beside}."
+        print(f"\n## {name}{f' of {bench.heronry}' if options.also else ''}\n\n{text}\n", flush=True)
+        if options.write and name in PUBLISHED:
+            command.write_section(PUBLISHED[name], text + f"\n{disturbed}" * (name == "manual"))
+    bench.heronry = options.bin / "heronry"
+    if "cluster" in tables and (found := bench_cluster.of_three(bench)):
+        command.write_measurements(options, "load", bench_cluster.measurements(found))
+        if options.write:
+            command.write_section("make bench", bench_cluster.sentence(found), command.README)
+    print(f"{disturbed}\nSeconds: {', '.join(f'{name} {took:.0f}' for name, took in seconds.items())}; {sum(seconds.values()):.0f} in all.")
     return all(bench.results.values())
 
 
 if __name__ == "__main__":
     flags = command.parser(__doc__)
-    flags.add_argument("--quick", action="store_true", help="one round instead of five, and fewer idle sessions")
-    flags.add_argument("--rounds", type=command.at_least(1), help="so many rounds")
+    flags.add_argument("--quick", action="store_true", help="one round instead of three, and fewer idle sessions")
+    flags.add_argument("--rounds", type=command.at_least(1), help="so many rounds, however long they take")
+    flags.add_argument("--minutes", type=command.above_zero, default=14.5, help="no further round begins that would end later (%(default)s)")
     flags.add_argument("--only", nargs="+", choices=[*TABLES, *bench_tables.MQTT_ROWS], default=list(TABLES), metavar="NAME",
                        help=f"these tables ({', '.join(TABLES)}) or rows of mqtt ({', '.join(bench_tables.MQTT_ROWS)})")
     flags.add_argument("--also", nargs="+", type=command.program, default=[], metavar="PROGRAM",
                        help="further builds of heronry, each with its own tables, in the same rounds")
     flags.add_argument("--rabbitmq", type=Path, metavar="DIRECTORY", help="also measure the RabbitMQ there (tools/rabbitmq.sh)")
+    usual = bench_cluster.Rows()
+    flags.add_argument("--old", type=command.program, metavar="PROGRAM", help="an older heronry to compare clusters with; the targets are for commit 8403b22")
+    flags.add_argument("--cores", nargs="+", type=command.at_least(1), default=usual.cores, help="the sizes of `cluster` %(default)s")
+    flags.add_argument("--rates", nargs="+", type=command.at_least(1), default=usual.rates, help="its messages a second %(default)s")
+    flags.add_argument("--pairs", type=command.at_least(1), default=usual.pairs, help="its pairs of clients (%(default)s)")
+    flags.add_argument("--seconds", type=command.above_zero, default=usual.seconds, help="the length of its measurements (%(default)s)")
+    command.add_settings(flags, "the nodes of both cluster tables, but for those of --old")
     command.run(main, flags)

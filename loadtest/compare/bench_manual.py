@@ -44,7 +44,7 @@ def costs(bench: "Bench") -> str:
 
 def memory(bench: "Bench") -> str:
     def line(what: str, tls: str) -> list[str]:
-        results = (bench.idle(server, tls, watch=False) for server in ("mqtt", "xmpp", "mosquitto"))
+        results = (bench.idle(server, tls) for server in ("mqtt", "xmpp", "mosquitto"))
         return [what, *(number(result["session_bytes"] / 1024) if result else FAILED for result in results)]
     return markdown([["idle connection, KiB", "Heronry, MQTT", "Heronry, XMPP", "mosquitto"], line("plain", "none"), line("TLS 1.3", "direct")])
 

@@ -15,6 +15,7 @@ Two related measurements need no cluster of processes:
 """
 
 import argparse
+import itertools
 import json
 import math
 import os
@@ -41,6 +42,9 @@ START_SECONDS, PLACE_SECONDS = 120, 120
 SLOTS = 4096
 # Not the default ports, which a broker on this machine may have taken for all addresses.
 C2S_PORTS, TLS_PORTS, PEER_PORT, ADMIN_PORT, MQTT_PORT = range(25220, 25224), range(25230, 25234), 25269, 25280, 25283
+MQTT_TLS_PORT = 25284
+# Clusters of one process never share a network.
+NETWORKS = itertools.cycle(random.sample(range(256), 256))
 
 
 def say(text):
@@ -51,7 +55,7 @@ class Node:
     def __init__(self, cluster, number, role):
         self.cluster, self.number, self.role, self.process = cluster, number, role, None
         self.address = f"{cluster.network}.{number}"
-        seeds = ",".join(f"{cluster.network}.{core}:{PEER_PORT}" for core in cluster.cores)
+        seeds = ",".join(f"{cluster.network}.{core}:{PEER_PORT}" for core in cluster.founders)
         settings = {
             "roles": role, "admin.listen": f"{self.address}:{ADMIN_PORT}", "edge.c2s": ",".join(self.listeners()),
             "edge.c2s_tls": ",".join(self.listeners(tls=True)), "peer.listen": f"{self.address}:{PEER_PORT}", "peer.seeds": seeds,
@@ -61,10 +65,11 @@ class Node:
             "tls.certificate": cluster.directory / "certificate.pem", "tls.key": cluster.directory / "key.pem",
             **cluster.settings,
         }
-        if role == "core":
-            settings["peer.bootstrap"] = len(cluster.cores)
-        elif cluster.mqtt:
+        if number in cluster.founders:
+            settings["peer.bootstrap"] = len(cluster.founders)
+        if role == "edge" and cluster.mqtt:
             settings["gateway.mqtt.listen"] = f"{self.address}:{MQTT_PORT}"
+            settings["gateway.mqtt.listen_tls"] = f"{self.address}:{MQTT_TLS_PORT}"
         self.flags = ["--data", str(cluster.directory / f"node-{number}")]
         for key, value in settings.items():
             self.flags += ["--set", f"{key}={value}"]
@@ -78,6 +83,10 @@ class Node:
             self.process = subprocess.Popen(
                 [*launcher, self.cluster.binary, "run", *self.flags], stdout=output, stderr=output, stdin=subprocess.DEVNULL)
 
+    @property
+    def pid(self):
+        return self.process.pid
+
     def serves(self):
         """Whether devices can log in."""
         with socket.socket() as probe:
@@ -86,6 +95,13 @@ class Node:
     def ask(self, *arguments):
         done = subprocess.run([self.cluster.binary, *arguments, *self.flags], capture_output=True, text=True)
         return json.loads(done.stdout) if done.returncode == 0 and done.stdout.startswith(("{", "[")) else None
+
+    def tell(self, *arguments):
+        """Gives the output of a command that must succeed."""
+        done = subprocess.run([self.cluster.binary, *arguments, *self.flags], capture_output=True, text=True)
+        if done.returncode != 0:
+            raise RuntimeError(f"heronry {' '.join(arguments)}: {(done.stderr or done.stdout).strip()}")
+        return done.stdout
 
     def metric(self, prefix):
         """The sum of the series that begin so."""
@@ -108,8 +124,9 @@ class Node:
 
 class Cluster:
     def __init__(self, binary, cores=CORES, edges=EDGES, shards=SHARDS, settings=None, mqtt=False):
-        self.network, self.settings, self.mqtt = f"127.81.{random.randrange(256)}", settings or {}, mqtt
-        self.binary, self.cores, self.edges, self.shards = str(pathlib.Path(binary).resolve()), cores, edges, shards
+        self.network, self.settings, self.mqtt = f"127.81.{next(NETWORKS)}", settings or {}, mqtt
+        self.binary, self.cores, self.edges, self.shards = str(pathlib.Path(binary).resolve()), list(cores), edges, shards
+        self.founders = tuple(cores)
 
     def __enter__(self):
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="heronry-figures-"))
@@ -121,9 +138,31 @@ class Cluster:
     def start(self):
         for node in self.nodes.values():
             node.start()
+        self.hurry()
         until(START_SECONDS, lambda: all(node.ask("status", "--json") for node in self.nodes.values()))
         self.is_placed()
         until(START_SECONDS, lambda: all(self.nodes[edge].serves() for edge in self.edges))
+
+    def hurry(self):
+        """Has shards placed at once, and many at a time."""
+        until(START_SECONDS, lambda: (self.nodes[1].ask("cluster", "status", "--json") or {}).get("nodes"))
+        for name, value in ("settle_after", "1s"), ("moves_max", "16"):
+            until(START_SECONDS, lambda: subprocess.run([self.binary, "cluster", "set", name, value, *self.nodes[1].flags], capture_output=True).returncode == 0)
+
+    def of(self, numbers):
+        return [self.nodes[number] for number in numbers]
+
+    def add_core(self):
+        """Gives a further core, which is not started."""
+        number = max(self.nodes) + 1
+        self.cores.append(number)
+        self.nodes[number] = Node(self, number, "core")
+        return self.nodes[number]
+
+    def kill(self):
+        for node in self.nodes.values():
+            if node.process:
+                node.kill()
 
     def __exit__(self, *_):
         for node in self.nodes.values():
@@ -139,7 +178,7 @@ class Cluster:
     def leaders(self):
         """Which core leads which shard."""
         shards = next(filter(None, (self.nodes[edge].ask("cluster", "shards", "--json") for edge in self.edges)), [])
-        ids = {self.nodes[core].ask("cluster", "status", "--json")["node"]: core for core in self.cores if self.alive(core)}
+        ids = {(self.nodes[core].ask("cluster", "status", "--json") or {}).get("node", ""): core for core in self.cores if self.alive(core)}
         numbered = [shard for shard in shards if shard["shard"].isdigit()]
         return {int(shard["shard"]): ids.get(shard["leader"]) for shard in numbered}, shards
 
@@ -147,10 +186,13 @@ class Cluster:
         return self.nodes[number].process.poll() is None
 
     def is_placed(self):
-        """Every core votes in every shard, and leads some."""
+        """Every shard has its voters, every core leads some, and nothing is left to move."""
         def placed():
+            status = self.nodes[1].ask("cluster", "status", "--json")
+            if not status or any(status["to_do"].values()):
+                return False
             leaders, shards = self.leaders()
-            voters = all(len(shard["voters"]) == len(self.cores) for shard in shards)
+            voters = all(len(shard["voters"]) >= min(3, len(self.cores)) for shard in shards)
             return len(leaders) == self.shards and voters and set(leaders.values()) == set(self.cores)
         until(PLACE_SECONDS, placed)
 

@@ -15,11 +15,14 @@ from servers import machine
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/benchmarks.md"
+README = ROOT / "README.md"
 REPORTS = ROOT / "target/reports"
 MEASUREMENTS = ROOT / "loadtest/src/plan/measured.json"
 PASSWORD = "secret"
 # What ends a measurement with a sentence instead of a traceback.
 FAILURES = (RuntimeError, OSError, subprocess.SubprocessError)
+
+Table = list[list[str]]
 
 
 def parser(description: str | None, writes: bool = True) -> argparse.ArgumentParser:
@@ -42,6 +45,20 @@ def program(text: str) -> Path:
     if not shutil.which(Path(text).resolve()):
         raise argparse.ArgumentTypeError(f"{text} is no program")
     return Path(text).resolve()
+
+
+def add_settings(flags: argparse.ArgumentParser, nodes: str = "all nodes") -> None:
+    """`--set KEY=VALUE`, as pairs in `settings`."""
+    def setting(text: str) -> tuple[str, str]:
+        key, value = text.split("=", 1)
+        return key, value
+    flags.add_argument("--set", type=setting, action="append", default=[], dest="settings", metavar="KEY=VALUE", help=f"a key of the configuration of {nodes}")
+
+
+def above_zero(text: str) -> float:
+    if not 0 < float(text) < float("inf"):
+        raise argparse.ArgumentTypeError("must be above zero")
+    return float(text)
 
 
 def at_least(minimum: int) -> Callable[[str], int]:
@@ -100,6 +117,12 @@ def write_report(file: Path, text: str) -> None:
     file.write_text(text + "\n")
 
 
+def write_page(options: argparse.Namespace, file: Path, title: str, parts: list[dict[str, Any]], run: Path | None = None) -> None:
+    """Has the load tool write a `Page` of loadtest/src/html/mod.rs, followed by the plots of a run's result."""
+    subprocess.run([options.bin / "heronry-loadtest", "page", "/dev/stdin", f"--out={file}", *([f"--run={run}"] if run else [])],
+                   input=json.dumps({"title": title, "parts": parts}).encode(), check=True)
+
+
 def write_section(name: str, text: str, page: Path = PAGE) -> None:
     """Replaces what is between the marks of that name in a page."""
     begin, end = f"<!-- written by {name}: begin -->", "<!-- end -->"
@@ -110,6 +133,6 @@ def write_section(name: str, text: str, page: Path = PAGE) -> None:
 
 
 def write_measurements(options: argparse.Namespace, part: str, values: dict[str, Any]) -> None:
-    """Replaces one part of the input of `heronry-loadtest plan`. A new file has the built-in values for the other."""
+    """Replaces one part of the input of `heronry-loadtest plan`. A new file has the built-in values for the others."""
     for file in [options.out / MEASUREMENTS.name] + ([MEASUREMENTS] if options.write else []):
         write_json(file, json.loads((file if file.exists() else MEASUREMENTS).read_text()) | {part: values})

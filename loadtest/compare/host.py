@@ -1,5 +1,6 @@
 """What the machine and its processes use, from /proc, and whether the machine's limits allow a run."""
 
+import itertools
 import os
 import random
 import resource
@@ -10,6 +11,8 @@ from pathlib import Path
 GIB = 1 << 30
 # A run stops when the machine has no more than this left.
 RESERVE_BYTES = GIB // 2
+# Blocks of ten ports, below those that the kernel hands out. Servers that start at the same time get different ones.
+PORTS = itertools.cycle(random.sample(range(20_000, 25_000, 10), 500))
 
 
 def fields(path: str) -> dict[str, int]:
@@ -71,8 +74,8 @@ def raise_open_files() -> int:
 
 
 def free_ports(count: int) -> int:
-    """The first of so many free ports of 127.0.0.1, below those that the kernel hands out."""
-    for first in random.sample(range(20_000, 25_000), 100):
+    """The first of so many free ports of 127.0.0.1, ten at most."""
+    for first in itertools.islice(PORTS, 100):
         try:
             for port in range(first, first + count):
                 socket.create_server(("127.0.0.1", port)).close()

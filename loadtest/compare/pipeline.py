@@ -90,7 +90,7 @@ def main(options: argparse.Namespace) -> bool:
         keep_nothing(cluster.binary, cluster.directory, cluster.nodes[1].flags)
         for line in ("stream add readings --topics devices/#", f"sink add database --stream readings --to {postgres.url}"):
             say(f"  heronry {line}")
-            subprocess.run([cluster.binary, *line.split(), *cluster.nodes[1].flags], check=True, stdout=subprocess.DEVNULL)
+            cluster.nodes[1].tell(*line.split())
         sink = Sink(cluster)
         sink.start()
         running.callback(sink.kill)

@@ -6,6 +6,7 @@ input ends.
 
 import argparse
 import base64
+import functools
 import getpass
 import hashlib
 import hmac
@@ -347,10 +348,15 @@ listen_tls = "127.0.0.1:{self.port_mqtt_tls}"
         return f"{version} ({commit})" if commit else version
 
 
-def keep_nothing(binary, directory, flags):
-    """Applies a policy by which no topic of a Heronry keeps a history."""
+@functools.cache
+def has_policies(binary):
+    return subprocess.run([binary, "policy", "--help"], capture_output=True).returncode == 0
+
+
+def keep_nothing(binary, directory, flags, topics="#"):
+    """Applies a policy by which these topics of a Heronry keep no history."""
     file = directory / "policy.toml"
-    file.write_text('[[topics]]\nfilter = "#"\nkeep = 0\n')
+    file.write_text(f'[[topics]]\nfilter = "{topics}"\nkeep = 0\n')
     subprocess.run([str(binary), "policy", "apply", str(file), *flags], check=True, stdout=subprocess.DEVNULL)
 
 

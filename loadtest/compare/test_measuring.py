@@ -12,14 +12,15 @@ from unittest import mock
 from xml.etree import ElementTree
 
 import bench
+import bench_cluster
 import bench_manual
 import bench_streams
 import bench_tables
 import command
-import million_report
+import million_fleet
 import pipeline
 from bench_tables import Target, row, scaled_row
-from million_result import Result
+from million_cut import Result
 
 BIN = command.ROOT / os.environ.get("BIN", "target/debug")
 
@@ -41,25 +42,35 @@ class Runs(unittest.TestCase):
         return subprocess.check_output([BIN / "heronry-loadtest", "plan", "--devices", "9", "--measurements", self.out / "measured.json"], text=True)
 
     def test_half_of_the_sessions_are_cut_and_get_what_they_missed(self) -> None:
-        self.script("million.py --sessions 240 --per-edge 100 --idle-seconds 0")
+        self.script("million.py --cut --sessions 240 --per-edge 100 --idle-seconds 0")
         result = json.loads((self.out / "million.json").read_text())
         self.assertEqual((result["edges"], result["resumed"], result["waiting"]), (3, 120, 15))
         self.assertEqual((result["counts"]["connected"], result["counts"]["missing"]), (240, 0))
         page = (self.out / "million.html").read_text()
         plot = ElementTree.fromstring(page[page.index("<svg"):page.index("</svg>")] + "</svg>")
-        self.assertGreaterEqual(len(plot.findall("{*}circle")), 3)
+        self.assertGreaterEqual(len(plot.findall(".//circle")), 3)
         self.assertIn("make million, 240 sessions", self.plan())
+
+    def test_the_stream_has_every_reading_although_a_core_is_killed(self) -> None:
+        self.script("million.py --sessions 40 --per-edge 20 --shards 3 --idle-seconds 0 --interval 1 --reports 3")
+        figures = json.loads((self.out / "million.json").read_text())["figures"]
+        self.assertGreaterEqual(int(figures["records in the stream"]), 120)
+        self.assertEqual((figures["records in the stream"], figures["sockets that closed"]), (figures["readings acknowledged"], "0"))
+        self.assertIn("Acknowledgement, ms", (self.out / "million.html").read_text())
+        self.assertIn("record in a stream", self.plan())
 
     def test_a_run_stops_at_its_memory_limit_and_still_reports(self) -> None:
         self.script("million.py --sessions 2 --idle-seconds 0 --memory-gib 0.001", exit_code=1)
         self.assertIn("Stopped early: the run uses", (self.out / "million.html").read_text())
 
-    def test_scale_out_accounts_for_each_process(self) -> None:
-        self.script("scale_out.py --cores 3 --sessions 40")
-        phases = json.loads((self.out / "scale-out.json").read_text())["3"]["phases"]
-        self.assertEqual([(phase["operations"], len(phase["edge_seconds"]), len(phase["core_seconds"])) for phase in phases],
+    def test_scale_out_grows_a_cluster_and_accounts_for_each_process(self) -> None:
+        self.script("scale_out.py --cores 3 4 --sessions 40 --pairs 5 --rate 20 --seconds 1")
+        three, four = json.loads((self.out / "scale-out.json").read_text()).values()
+        self.assertEqual([(phase["operations"], len(phase["edge_seconds"]), len(phase["core_seconds"])) for phase in three["phases"]],
                          [(32, 2, 3), (80, 2, 3), (40, 2, 3)])
-        self.assertIn("3 cores, 40 sessions", self.plan())
+        self.assertEqual([(size["shards"], len(size["paced"]["busy"])) for size in (three, four)], [(9, 3), (18, 4)])
+        for part in ("3 cores, 40 sessions", "MQTT login", "CPU by number of cores"):
+            self.assertIn(part, self.plan())
 
     def test_the_load_for_the_execution_profile_is_carried(self) -> None:
         self.script("train.py --seconds 0.3 --devices 40")
@@ -103,6 +114,12 @@ class Scenarios(unittest.TestCase):
     def test_the_log_entries_of_a_cluster_are_counted(self) -> None:
         self.assertGreater(self.bench.log_entries("mqtt-cluster")["entries_per_message"], 0.5)
 
+    def test_a_cluster_is_measured_beside_an_older_build(self) -> None:
+        self.bench.rows = bench_cluster.Rows(cores=(1,), rates=(100,), pairs=4, seconds=1, old=BIN / "heronry")
+        table = bench_cluster.table(self.bench)
+        self.assertNotIn(bench_tables.FAILED, table)
+        self.assertIn("CPU over that of the older build", table)
+
     def test_every_publish_of_an_overload_is_accounted_for(self) -> None:
         result = self.bench.overload("xmpp-early")
         self.assertEqual([phase["missing"] for phase in result["phases"]], [0] * 5)
@@ -117,7 +134,18 @@ class Verdicts(unittest.TestCase):
         self.assertTrue(Result(2, 1, False, "", counts=counts).passed())
         for count in ("connected", "missing", "misplaced"):
             self.assertFalse(Result(2, 1, False, "", counts=counts | {count: 1}).passed(), count)
-        self.assertIn("&lt;iq&gt;", million_report.page(Result(2, 1, False, "", stopped="<iq>", counts=counts)))
+
+    def test_half_of_the_devices_speak_each_protocol_with_and_without_tls(self) -> None:
+        self.assertEqual([(name, count) for name, _, _, count in million_fleet.groups(10, 4)], [("mqtt-tls", 2), ("xmpp-tls", 2), ("mqtt", 3), ("xmpp", 3)])
+        self.assertEqual([name for name, *_ in million_fleet.groups(10, 0)], ["mqtt", "xmpp"])
+
+    def test_a_round_that_would_end_too_late_is_left_out(self) -> None:
+        run = bench.Bench(argparse.Namespace(bin=BIN), bench.QUICK)
+        run.repeated, run.rounds, run.took = {"costs": {"a": lambda: {"cpu": 1}}}, {"a": [{"cpu": 1}]}, {"a": 3600}
+        run.repeat("costs", 2, deadline=run.began + 1800)
+        self.assertEqual(len(run.rounds["a"]), 1)
+        run.repeat("costs", 2, deadline=run.began + 7200)
+        self.assertEqual(len(run.rounds["a"]), 2)
 
     def test_the_pipeline_counts_each_kind_of_wrong_row(self) -> None:
         self.assertEqual(pipeline.count([2, 1], [(0, 0), (1, 0), (0, 1)]), pipeline.Counts(3, 3, 0, 0, 0, 0))

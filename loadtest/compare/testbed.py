@@ -1,4 +1,4 @@
-"""A cluster on this machine with one generator (`heronry-loadtest crowd`) for each edge, and what their work costs each process."""
+"""A cluster on this machine with its generators (`heronry-loadtest crowd` for each edge, or `run`), and what their work costs each process."""
 
 import json
 import select
@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import host
-from cluster import Cluster, Node, say
+import runs
+from cluster import SHARDS, Cluster, Node, say
 from command import PASSWORD, number
 
 # Many nodes share few processors here: an edge gets one thread, and a node that waits for its turn is not taken for dead.
@@ -28,6 +29,8 @@ SETTINGS = {
 # With SCHED_BATCH a thread that wakes does not preempt the one that woke it, so the processes hand each other larger batches.
 # Each process ends with this one, even at SIGKILL.
 LAUNCHER = ["chrt", "--batch", "0", "setpriv", "--pdeathsig", "KILL"]
+# A core that waits a second for a processor loses its leases, which would not happen on a machine of its own.
+BEHIND_CORES = [*LAUNCHER, "nice", "-n", "5"]
 START_SECONDS, PROGRESS_SECONDS, POLL_SECONDS = 300, 10, 0.25
 EDGES_STARTED_AT_ONCE = 4
 # Nodes are the hosts of one /24 network.
@@ -115,12 +118,16 @@ class Generator:
 class Testbed:
     """A context manager: at its end no process and no data are left. After an error the nodes' logs are kept in `logs`."""
 
-    def __init__(self, programs: Path, cores: int, edges: int, guard: host.MemoryGuard, logs: Path) -> None:
+    def __init__(self, programs: Path, cores: int, edges: int, guard: host.MemoryGuard, logs: Path, shards: int = SHARDS,
+                 settings: Sequence[tuple[str, str]] = ()) -> None:
         if cores + edges > NODES_MAX:
             raise RuntimeError(f"{edges} edges are too many: use fewer sessions, or raise the limit of open files (ulimit -Hn)")
         self.programs, self.guard, self.logs = programs, guard, logs
-        self.cluster = Cluster(programs / "heronry", range(1, cores + 1), range(cores + 1, cores + edges + 1), settings=SETTINGS)
+        self.cluster = Cluster(programs / "heronry", range(1, cores + 1), range(cores + 1, cores + edges + 1), shards,
+                               settings=SETTINGS | dict(settings), mqtt=True)
         self.generators: list[Generator] = []
+        self.runs: list[runs.Run] = []
+        self.shards = shards
         self.began = self.last_said = time.monotonic()
 
     def __enter__(self) -> "Testbed":
@@ -131,7 +138,7 @@ class Testbed:
 
     def __exit__(self, error: object, *_: object) -> None:
         # The data is thrown away, so nothing is shut down in order.
-        processes = self.processes(self.cores + self.edges) + self.processes(self.generators)
+        processes = self.processes([*self.cores, *self.edges, *self.generators, *self.runs])
         for process in processes:
             process.kill()
         for process in processes:
@@ -145,39 +152,70 @@ class Testbed:
 
     @staticmethod
     def processes(owners: Sequence[Any]) -> list[Any]:
-        return [owner.process for owner in owners if owner.process]
+        return [owner.process for owner in owners if owner.process and owner.process.poll() is None]
 
     def start(self, accounts: int, per_edge: int, tls: bool) -> None:
+        self.start_nodes(accounts)
+        self.start_crowds(per_edge, tls)
+
+    def start_nodes(self, accounts: int) -> None:
         self.say(f"starting {len(self.cores)} core and {len(self.edges)} edge nodes, with {number(accounts)} accounts")
         for core in self.cores:
             core.start(LAUNCHER)
         self.start_edges(self.edges[:1])
         host.check_limits(accounts)
+        self.cluster.hurry()
         self.wait("the placement of shards", self.is_placed)
-        self.cluster.create_accounts(accounts, PASSWORD)
+        if accounts:
+            self.cluster.create_accounts(accounts, PASSWORD)
         for first in range(1, len(self.edges), EDGES_STARTED_AT_ONCE):
             self.start_edges(self.edges[first:first + EDGES_STARTED_AT_ONCE])
+
+    def start_crowds(self, per_edge: int, tls: bool) -> None:
         for index, edge in enumerate(self.edges):
             server, *also = edge.listeners(tls)
             self.generators.append(Generator(edge, [
-                *LAUNCHER, str(self.programs / "heronry-loadtest"), "crowd", "--server", server, "--also", ",".join(also),
+                *BEHIND_CORES, str(self.programs / "heronry-loadtest"), "crowd", "--server", server, "--also", ",".join(also),
                 "--tls", "direct" if tls else "none", "--mechanism", "SCRAM-SHA-1", "--password-template", PASSWORD,
                 "--first-user", str(index * per_edge)]))
 
+    def start_run(self, stem: Path, scenario: runs.Scenario, *flags: str) -> runs.Run:
+        self.runs.append(runs.Run([*BEHIND_CORES, self.programs / "heronry-loadtest"], stem, scenario, *flags))
+        return self.runs[-1]
+
+    def grow(self, cores: int, shards: int) -> None:
+        """Splits the shards and adds cores until there are so many. Those get their share by themselves."""
+        self.say(f"growing to {cores} cores and {shards} shards")
+        if shards > self.shards:
+            self.cores[0].tell("cluster", "split", "--shards", str(shards))
+            self.shards = shards
+            self.wait("the split", self.is_placed)
+        self.cores[0].tell("cluster", "set", "rebalance", "always")
+        while len(self.cores) < cores:
+            self.cores.append(self.cluster.add_core())
+            self.cores[-1].start(LAUNCHER)
+        self.wait("the new cores' share", self.is_placed)
+
+    def kill_core(self, core: Node) -> None:
+        self.say(f"kill -9: core {core.number}")
+        self.cores.remove(core)
+        core.kill()
+
     def start_edges(self, edges: list[Node]) -> None:
         for edge in edges:
-            edge.start(LAUNCHER)
+            edge.start(BEHIND_CORES)
         self.wait(f"node {edges[-1].number}", lambda: all(edge.serves() for edge in edges))
 
     def is_placed(self) -> bool:
         status = self.cores[0].ask("cluster", "status", "--json")
-        if not status or any(status["to_do"].values()):
+        if not status or any(status["to_do"].values()) or status["without_leader"]:
             return False
-        # A second core adds no replica, so it gets shards only when that is asked for.
-        if sum(node["leaderships"] > 0 for node in status["nodes"]) < min(len(self.cores), self.cluster.shards):
-            self.cores[0].ask("cluster", "rebalance")
+        # A second founder adds no replica, so it gets shards only when that is asked for.
+        if sum(node["leaderships"] > 0 for node in status["nodes"]) < min(len(self.cores), self.shards):
+            if len(self.cores) == len(self.cluster.founders):
+                self.cores[0].ask("cluster", "rebalance")
             return False
-        return True
+        return bool(sum(node["leaderships"] for node in status["nodes"]) >= self.shards)
 
     def wait(self, what: str, holds: Callable[[], bool]) -> None:
         deadline = time.monotonic() + START_SECONDS
@@ -206,15 +244,16 @@ class Testbed:
     def memory(self) -> Memory:
         def of(owners: Sequence[Any]) -> int:
             return sum(host.private_bytes(process.pid) for process in self.processes(owners))
-        return Memory(of(self.edges), of(self.cores), of(self.generators), self.guard.kernel_bytes())
+        return Memory(of(self.edges), of(self.cores), of([*self.generators, *self.runs]), self.guard.kernel_bytes())
 
-    def idle_cpu(self, seconds: float) -> float:
-        """CPU seconds of all nodes in each second without traffic."""
-        def used() -> float:
-            return sum(host.cpu_seconds(pid(node)) for node in self.cores + self.edges)
-        began, before = time.monotonic(), used()
+    def usage(self) -> runs.Usage:
+        return runs.Usage.now(self.cores, self.edges)
+
+    def idle(self, seconds: float) -> runs.Usage:
+        """What the nodes use in each second without traffic."""
+        before = self.usage()
         time.sleep(seconds)
-        return (used() - before) / (time.monotonic() - began)
+        return self.usage().per_second_since(before)
 
     def total(self, count: str) -> int:
         """A count of the generators' last answers; see `Answer` in loadtest/src/crowd/mod.rs."""

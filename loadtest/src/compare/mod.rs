@@ -159,7 +159,7 @@ fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<Outcome>> {
     let mut runs = Vec::new();
     for path in paths {
         let found = read::<Outcome>(path)?;
-        ensure!(!found.is_empty(), "{} is empty", path.display());
+        ensure!(!found.is_empty(), "{} has no result of `run --json`", path.display());
         let is_known = found.iter().all(|run| run.format == FORMAT);
         ensure!(is_known, "{} is of another version of this tool", path.display());
         runs.extend(found);
@@ -167,10 +167,19 @@ fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<Outcome>> {
     Ok(runs)
 }
 
-/// All values of a file with one or more.
+/// All values of a file with one or more. The log of a pod also has the tool's sentences, which are skipped.
 fn read<T: DeserializeOwned>(path: &Path) -> anyhow::Result<Vec<T>> {
     let bytes = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
-    let values = serde_json::Deserializer::from_slice(&bytes).into_iter::<T>();
+    let lines = bytes.split_inclusive(|&byte| byte == b'\n');
+    let json = lines.map(|line| {
+        if line[0].is_ascii_alphabetic() {
+            &b"\n"[..]
+        } else {
+            line
+        }
+    });
+    let json = json.collect::<Vec<_>>().concat();
+    let values = serde_json::Deserializer::from_slice(&json).into_iter::<T>();
     let values = values.collect::<Result<Vec<T>, _>>();
     values.with_context(|| format!("{} is not what `run --json` writes", path.display()))
 }
