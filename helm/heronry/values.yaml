@@ -31,6 +31,24 @@ apply:
   # How long the job waits for the cluster. Helm waits for the job as long as its --timeout says.
   waitSeconds: 240
 
+# A load test as a job, which `helm test` starts (docs/load-tests.md).
+loadTest:
+  # The name of a scenario that the load tool knows, or the text of one, for example by --set-file. With neither there is no job.
+  scenario: ""
+  file: ""
+  # For each server of the scenario, a port of the Service NAME: mqtt, mqttTls, c2s or c2sTls. Empty: mqtt for all.
+  servers: {}
+  # Pods that share the devices. Each uses one processor, and has some 28,000 ports.
+  parts: 1
+  # Further options of `heronry-loadtest run`. $(KEY) is that key of the secret.
+  args: []
+  existingSecret: ""
+  resources:
+    requests: {cpu: "1", memory: 256Mi}
+    limits: {memory: 2Gi}
+  nodeSelector: {}
+  tolerations: []
+
 # A secret whose files are at /etc/heronry/files, for keys that name files, such as config.tls.client_ca.
 files:
   existingSecret: ""

@@ -153,6 +153,23 @@ def applied_file() -> list[str]:
     return [] if found == expected else [f"the file to apply has become {found}"]
 
 
+def load_test(binary: Path) -> list[str]:
+    """The load tool accepts the job's command line and its scenario, and values without `loadTest` make no job."""
+    unasked = named(render("--set", "loadTest=null"), "Job", "heronry-load")
+    problems = ["there is a load test without values"] if unasked else []
+    for values in sorted((HERE / "accepted").glob("load-test*.yaml")):
+        manifests = render("--values", str(values))
+        job = named(manifests, "Job", "heronry-load")
+        assert job
+        with tempfile.TemporaryDirectory() as directory:
+            pod = Pod("load", "127.0.0.1", job["spec"]["template"]["spec"], manifests, Path(directory), binary)
+            given = {"HERONRY_SERVICE_HOST": "127.0.0.1", "JOB_COMPLETION_INDEX": str(job["spec"]["completions"] - 1)}
+            done = pod.run(f"{binary}-loadtest", *pod.container["args"], "--check", services=given)
+        if done.returncode != 0:
+            problems.append(f"the load tool refuses the job of {values.stem}: {done.stderr.strip()}")
+    return problems
+
+
 def admin_tls() -> list[str]:
     """Each pod that answers or asks at an admin port with TLS has the certificate; none that asks has its key."""
     problems = []
@@ -218,7 +235,7 @@ def refused() -> list[str]:
 
 if __name__ == "__main__":
     failures = lint() + keys_of_the_broker() + accepted(program()) + upgrades() + first_sync(program())
-    failures += applied_file() + admin_tls() + will_grace(program()) + certificate() + refused()
+    failures += applied_file() + load_test(program()) + admin_tls() + will_grace(program()) + certificate() + refused()
     for problem in failures:
         print(f"heronry: {problem}", file=sys.stderr)
     sys.exit(1 if failures else 0)

@@ -1,0 +1,2 @@
+gateways: {ports: {mqtt: 1883}}
+loadTest: {scenario: meters}

@@ -1,0 +1,2 @@
+# the load test connects to the port mqtt, which is off
+loadTest: {scenario: meters}
