@@ -10,6 +10,7 @@ use heronry_loadtest::{
     options::{Options, OutputOptions, Scenario},
     plan,
     report::{Report, Tabular},
+    run::Failure,
     scenario::{
         bystander, check, fanout, floor, hostile, idle, login, messages, mixed, mqtt, overload, readings, replay, room,
         steady, storm, telemetry, things,
@@ -21,17 +22,19 @@ fn main() -> ExitCode {
     match run(Options::parse().scenario) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
+            let code = error.downcast_ref().map(Failure::exit_code);
             let sentence = format!("{error:#}");
-            let needs_tls = sentence.contains("the server requires TLS");
+            let needs_tls = code.is_none() && sentence.contains("the server requires TLS");
             let advice = if needs_tls { ": use --tls starttls" } else { "" };
             eprintln!("heronry-loadtest: {sentence}{advice}");
-            ExitCode::FAILURE
+            code.map_or(ExitCode::FAILURE, ExitCode::from)
         }
     }
 }
 
 fn run(scenario: Scenario) -> anyhow::Result<()> {
     match scenario {
+        Scenario::Run(options) => Ok(heronry_loadtest::run::command(&options)?),
         Scenario::Idle(options) => measured(options.server.pin, &options.output, idle::run(&options)),
         Scenario::Messages(options) => measured(options.server.pin, &options.output, messages::run(&options)),
         Scenario::Login(options) => measured(options.server.pin, &options.output, login::run(&options)),

@@ -10,9 +10,9 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde::Serialize;
 use tokio::time::{Instant, Interval, interval_at};
 
-/// Simulated devices that measure an XMPP server: any server, by its address and its process id.
+/// Simulated devices that measure any MQTT or XMPP server. `run` takes a scenario; the other commands each measure one thing.
 ///
-/// Accounts must exist: user number n is PREFIXn@DOMAIN with the password of the template.
+/// Their accounts must exist: user number n is PREFIXn@DOMAIN with the password of the template.
 #[derive(Debug, Parser)]
 #[command(name = "heronry-loadtest", version)]
 pub struct Options {
@@ -24,6 +24,7 @@ pub struct Options {
 #[derive(Debug, Subcommand)]
 #[allow(missing_docs, reason = "each variant's documentation is its type's")]
 pub enum Scenario {
+    Run(crate::run::RunOptions),
     Idle(IdleOptions),
     Messages(MessagesOptions),
     Login(LoginOptions),

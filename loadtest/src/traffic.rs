@@ -26,7 +26,7 @@ use crate::measure::latency::Latencies;
 const READ_BUFFER_BYTES: usize = 64 * 1024;
 
 thread_local! {
-    static READ_BUFFER: RefCell<Box<[u8]>> = RefCell::new(vec![0; READ_BUFFER_BYTES].into_boxed_slice());
+    pub(crate) static READ_BUFFER: RefCell<Box<[u8]>> = RefCell::new(vec![0; READ_BUFFER_BYTES].into_boxed_slice());
 }
 
 /// What all pairs of a run count together.

@@ -3,7 +3,7 @@
 use std::{fs, io, time::Duration};
 
 use rustix::{
-    process::{Resource, getrlimit},
+    process::{Resource, getrlimit, setrlimit},
     thread::{CpuSet, sched_getaffinity, sched_setaffinity},
     time::{ClockId, clock_gettime},
 };
@@ -47,6 +47,13 @@ pub fn processors_allowed() -> io::Result<u32> {
 /// How many files (sockets) this process may have open; `None` when there is no limit.
 pub fn open_files_max() -> Option<u64> {
     getrlimit(Resource::Nofile).current
+}
+
+/// Raises the limit of open files as far as this process may. Where that fails, the limit stays.
+pub fn raise_open_files_max() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    let _ = setrlimit(Resource::Nofile, limit);
 }
 
 /// CPU time that all processes together have used on all processors since the machine started, from `/proc/stat`.

@@ -76,6 +76,16 @@ impl Process {
         self.sum(|pid| Ok(Stat::read(pid)?.cpu), |a, b| a + b)
     }
 
+    /// CPU time and resident bytes, as cheaply as [`Process::cpu`].
+    ///
+    /// # Errors
+    /// As for [`Process::sample`].
+    pub fn cpu_and_memory(&self) -> io::Result<(Duration, u64)> {
+        let page_bytes = rustix::param::page_size() as u64;
+        let read = |pid| Stat::read(pid).map(|stat| (stat.cpu, stat.rss_pages * page_bytes));
+        self.sum(read, |a, b| (a.0 + b.0, a.1 + b.1))
+    }
+
     /// The CPU time of each thread by its id, to the nanosecond: [`cpu`](Self::cpu) is too coarse for an idle process.
     /// Empty where the kernel keeps no scheduler statistics.
     pub fn thread_times(&self) -> HashMap<OsString, Duration> {

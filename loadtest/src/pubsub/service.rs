@@ -103,16 +103,24 @@ impl Service {
 
     /// The payload of the request of [`create`](Self::create).
     pub(crate) fn creation(node: &str, kind: NodeKind) -> Element {
-        let mut fields = vec![
-            ("pubsub#access_model", "open".to_owned()),
-            ("pubsub#publish_model", "open".to_owned()),
-            ("pubsub#send_last_published_item", "never".to_owned()),
-            ("pubsub#persist_items", u8::from(kind.items > 0).to_string()),
-        ];
+        let mut fields = vec![Field::new("pubsub#persist_items", u8::from(kind.items > 0).to_string())];
         if kind.items > 0 {
-            fields.push(("pubsub#max_items", kind.items.to_string()));
+            fields.push(Field::new("pubsub#max_items", kind.items.to_string()));
         }
-        let fields = fields.into_iter().map(|(var, value)| Field::new(var, value));
+        Self::creation_with(node, fields)
+    }
+
+    /// The same for a node that has the server's defaults but for its openness and these fields.
+    pub(crate) fn creation_with(node: &str, fields: Vec<Field>) -> Element {
+        let open = [
+            ("pubsub#access_model", "open"),
+            ("pubsub#publish_model", "open"),
+            ("pubsub#send_last_published_item", "never"),
+        ];
+        let fields = open
+            .into_iter()
+            .map(|(var, value)| Field::new(var, value.to_owned()))
+            .chain(fields);
         let form = fields.fold(Form::new(Kind::Submit, CONFIG), Form::with);
         let create = Element::new("create", NS).with_attr("node", node);
         let configure = Element::new("configure", NS).with_child(form.to_element());

@@ -254,3 +254,54 @@ pub struct ProcessUse {
     /// It ended before the run did.
     pub ended: bool,
 }
+
+impl Phase {
+    /// Its name, as in JSON.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Ramp => "ramp",
+            Self::Hold => "hold",
+            Self::Warmup => "warmup",
+            Self::Measure => "measure",
+            Self::Drain => "drain",
+            Self::Done => "done",
+        }
+    }
+}
+
+impl Counts {
+    /// Combines each count with that of `other`, for instance by [`u64::saturating_add`].
+    #[must_use]
+    pub fn zip(self, other: Self, combine: fn(u64, u64) -> u64) -> Self {
+        Self {
+            connects: combine(self.connects, other.connects),
+            connect_failures: combine(self.connect_failures, other.connect_failures),
+            disconnects: combine(self.disconnects, other.disconnects),
+            sessions_lost: combine(self.sessions_lost, other.sessions_lost),
+            sent: combine(self.sent, other.sent),
+            sent_bytes: combine(self.sent_bytes, other.sent_bytes),
+            unsent: combine(self.unsent, other.unsent),
+            resent: combine(self.resent, other.resent),
+            acknowledged: combine(self.acknowledged, other.acknowledged),
+            refused: combine(self.refused, other.refused),
+            unacknowledged: combine(self.unacknowledged, other.unacknowledged),
+            delivered: combine(self.delivered, other.delivered),
+            unchecked: combine(self.unchecked, other.unchecked),
+            lost: combine(self.lost, other.lost),
+            repeated: combine(self.repeated, other.repeated),
+            out_of_order: combine(self.out_of_order, other.out_of_order),
+            dropped: combine(self.dropped, other.dropped),
+            redelivered: combine(self.redelivered, other.redelivered),
+        }
+    }
+}
+
+impl Judgement {
+    /// The threshold in words, such as `delivery_p99 of readers < 50ms`.
+    pub fn rule(&self) -> String {
+        match &self.group {
+            Some(group) => format!("{} of {group} {}", self.figure, self.limit),
+            None => format!("{} {}", self.figure, self.limit),
+        }
+    }
+}

@@ -73,13 +73,6 @@ impl Pattern {
         let varies = |piece: &Piece| matches!(piece, Piece::Sequence | Piece::Time | Piece::Random(..));
         self.0.iter().any(varies)
     }
-
-    /// Whether each device gets another text.
-    pub fn is_unique(&self) -> bool {
-        let has = |wanted: fn(&Piece) -> bool| self.0.iter().any(wanted);
-        has(|piece| matches!(piece, Piece::Plus(_)))
-            || (has(|piece| matches!(piece, Piece::Quotient(_))) && has(|piece| matches!(piece, Piece::Remainder(_))))
-    }
 }
 
 impl TryFrom<String> for Pattern {

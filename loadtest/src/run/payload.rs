@@ -76,6 +76,12 @@ impl Payload {
         text
     }
 
+    /// Whether [`bytes`](Self::bytes) can have to pack the stamp of a group with this name.
+    pub fn may_be_packed(&self, group: &str) -> bool {
+        // Three numbers of ten digits, a time of sixteen, and six marks.
+        matches!(self, Self::Filled(size) if size.min < group.len() + 52)
+    }
+
     /// The payload in exactly its size. Where the text does not fit, the stamp is packed, with `thing` as the number
     /// among all things of the scenario.
     pub fn bytes(&self, values: &Values<'_>, thing: u32) -> Vec<u8> {
