@@ -25,6 +25,7 @@ STAMP = re.compile(rb"#[\w-]+:(\d+):0:(\d+):\d+#")
 # The cost of a record is measured between these parts of the reporting time. Then the core is killed.
 STEADY_FROM, KILLED_AT = 0.1, 0.4
 SAMPLE_SECONDS = 2
+QUIET_PROCESSORS = 0.4
 
 
 @dataclass
@@ -125,10 +126,12 @@ class Run:
         outcome = self.merge()
         stream = self.check_stream()
         totals = outcome["totals"]
+        # Afterwards the devices of some parts leave, which delays those of others.
+        stall_us = max((second["acknowledgement"]["max_us"] for second in outcome["series"] if second["phase"] == "measure"), default=0)
         result.measured["stream"] = {
             "source": self.source, "record": record, "rate_per_core": round(result.sessions / result.interval / result.cores, 1),
             "record_overhead_bytes": round(stream["bytes"] / max(1, stream["records"]) - totals["sent_bytes"] / max(1, totals["sent"])),
-            "stall_seconds": totals["acknowledgement"]["max_us"] / 1e6, "sessions_per_shard": result.sessions / testbed.cluster.shards}
+            "stall_seconds": stall_us / 1e6, "sessions_per_shard": result.sessions / testbed.cluster.shards}
         self.done(f"the stream is checked, without core {killed}")
 
     def idle(self, name: str) -> runs.Usage:
@@ -210,6 +213,22 @@ class Run:
             with part.result.with_suffix(".csv").open() as books:
                 for row in csv.DictReader(books):
                     acknowledged[int(row["device"])] = int(row["acknowledged"])
+        try:
+            counts = self.read_stream(acknowledged)
+        except RuntimeError as error:
+            # The cores may still be ending the sessions of all devices.
+            self.testbed.say(str(error))
+            self.testbed.wait("quiet cores", lambda: sum(self.testbed.idle(SAMPLE_SECONDS).core_seconds) < QUIET_PROCESSORS)
+            counts = self.read_stream(acknowledged)
+        wrong = dict(zip(("readings missing", "readings recorded twice", "readings out of order", "records never acknowledged"), astuple(counts)[2:]))
+        wrong["devices without a reading"] = acknowledged.count(0)
+        figures = {"readings acknowledged": counts.acknowledged, "records in the stream": counts.rows} | wrong
+        self.result.figures |= {name: number(count) for name, count in figures.items()}
+        self.result.failures += [f"{number(count)} {name}" for name, count in wrong.items() if count]
+        return dict(json.loads(core.tell("stream", "show", STREAM, "--json")))
+
+    def read_stream(self, acknowledged: list[int]) -> pipeline.Counts:
+        core = self.testbed.cores[0]
         self.testbed.say("reading the stream")
         with subprocess.Popen([core.cluster.binary, "stream", "read", STREAM, *core.flags], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as reader:
             assert reader.stdout and reader.stderr
@@ -218,12 +237,7 @@ class Run:
             said = reader.stderr.read().decode(errors="replace")
         if reader.returncode != 0:
             raise RuntimeError(f"the stream cannot be read: {said.strip()}")
-        wrong = dict(zip(("readings missing", "readings recorded twice", "readings out of order", "records never acknowledged"), astuple(counts)[2:]))
-        wrong["devices without a reading"] = acknowledged.count(0)
-        figures = {"readings acknowledged": counts.acknowledged, "records in the stream": counts.rows} | wrong
-        self.result.figures |= {name: number(count) for name, count in figures.items()}
-        self.result.failures += [f"{number(count)} {name}" for name, count in wrong.items() if count]
-        return dict(json.loads(core.tell("stream", "show", STREAM, "--json")))
+        return counts
 
     def connected(self) -> int:
         return sum(part.latest()["connected"] for part in self.parts)

@@ -69,3 +69,27 @@ pub fn run(options: &ScenariosOptions) -> anyhow::Result<()> {
     };
     Ok(std::io::stdout().write_all(output.as_bytes())?)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::{Part, Plan, load};
+
+    #[test]
+    fn every_scenario_is_without_a_mistake_and_has_a_description() {
+        for (name, text) in SCENARIOS {
+            let scenario = load(text, name, &[]).unwrap_or_else(|failure| panic!("{failure}"));
+            assert_eq!(Plan::new(&scenario, Part::WHOLE).err(), None, "{name}");
+            assert!(!scenario.description.is_empty(), "{name}");
+        }
+    }
+
+    #[test]
+    fn every_file_is_known_by_its_name() {
+        let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios")).expect("the folder");
+        for path in files.map(|file| file.expect("an entry").path()) {
+            let name = path.file_stem().unwrap_or_default().to_string_lossy();
+            assert_eq!(text(&name), std::fs::read_to_string(&path).ok().as_deref(), "{name}");
+        }
+    }
+}

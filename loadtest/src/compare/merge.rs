@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use crate::{
     measure::latency::Summary,
     run::{
-        outcome::{Counts, Figures, Judgement, Outcome, Second},
+        outcome::{Figures, Judgement, Outcome, Second},
         threshold::{self, Figure, Limit},
     },
 };
@@ -85,6 +85,8 @@ fn add(whole: &mut Outcome, part: &Outcome) {
         ours.limits.clone_from(&theirs.limits);
     }
     add_new(&mut whole.notes, &part.notes);
+    // A part has no thresholds of a group of which it has no device.
+    whole.thresholds.extend(part.thresholds.iter().cloned());
     whole.phases.drain_seconds = whole.phases.drain_seconds.max(part.phases.drain_seconds);
 }
 
@@ -98,7 +100,7 @@ fn add_new(known: &mut Vec<String>, texts: &[String]) {
 
 fn add_figures(sum: &mut Figures, part: &Figures) {
     sum.devices += part.devices;
-    add_counts(&mut sum.counts, part.counts, |count| count);
+    sum.counts = sum.counts.zip(part.counts, u64::saturating_add);
     sum.offered_per_second += part.offered_per_second;
     sum.sent_per_second += part.sent_per_second;
     sum.acknowledged_per_second += part.acknowledged_per_second;
@@ -121,35 +123,6 @@ fn add_summary(sum: &mut Summary, part: &Summary) {
         p999_us: sum.p999_us.max(part.p999_us),
         max_us: sum.max_us.max(part.max_us),
     };
-}
-
-fn add_counts(sum: &mut Counts, mut part: Counts, share: impl Fn(u64) -> u64) {
-    for (sum, count) in fields(sum).into_iter().zip(fields(&mut part)) {
-        *sum += share(*count);
-    }
-}
-
-fn fields(counts: &mut Counts) -> [&mut u64; 18] {
-    [
-        &mut counts.connects,
-        &mut counts.connect_failures,
-        &mut counts.disconnects,
-        &mut counts.sessions_lost,
-        &mut counts.sent,
-        &mut counts.sent_bytes,
-        &mut counts.unsent,
-        &mut counts.resent,
-        &mut counts.acknowledged,
-        &mut counts.refused,
-        &mut counts.unacknowledged,
-        &mut counts.delivered,
-        &mut counts.unchecked,
-        &mut counts.lost,
-        &mut counts.repeated,
-        &mut counts.out_of_order,
-        &mut counts.dropped,
-        &mut counts.redelivered,
-    ]
 }
 
 /// The seconds of all parts on the clock of the first. An entry of a part is shared among those that it overlaps.
@@ -178,9 +151,8 @@ fn series(parts: &[Outcome]) -> Vec<Second> {
                     ..Second::default()
                 });
                 let until = |count: u64, share: f64| (count as f64 * share).round() as u64;
-                add_counts(&mut sum.counts, second.counts, |count| {
-                    until(count, high) - until(count, low)
-                });
+                let add = |sum: u64, count| sum.saturating_add(until(count, high) - until(count, low));
+                sum.counts = sum.counts.zip(second.counts, add);
                 sum.phase = sum.phase.min(second.phase);
                 if index + 1 == to.ceil() as u32 {
                     add_summary(&mut sum.acknowledgement, &second.acknowledgement);
@@ -200,7 +172,7 @@ fn series(parts: &[Outcome]) -> Vec<Second> {
     sums.into_values().collect()
 }
 
-/// The thresholds of the first part, judged by the sums.
+/// Each threshold once, judged by the sums.
 fn judged(whole: &Outcome) -> anyhow::Result<Vec<Judgement>> {
     let mut limits: BTreeMap<Option<&str>, BTreeMap<Figure, Limit>> = BTreeMap::new();
     for it in &whole.thresholds {

@@ -272,7 +272,7 @@ impl Phase {
 impl Counts {
     /// Combines each count with that of `other`, for instance by [`u64::saturating_add`].
     #[must_use]
-    pub fn zip(self, other: Self, combine: fn(u64, u64) -> u64) -> Self {
+    pub fn zip(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
         Self {
             connects: combine(self.connects, other.connects),
             connect_failures: combine(self.connect_failures, other.connect_failures),

@@ -5,6 +5,7 @@ mod check;
 mod floor;
 mod plan;
 mod pubsub;
+mod results;
 mod scenarios;
 mod server;
 
