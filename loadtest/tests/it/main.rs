@@ -6,6 +6,7 @@ mod floor;
 mod plan;
 mod pubsub;
 mod results;
+mod run;
 mod scenarios;
 mod server;
 

@@ -38,6 +38,7 @@ mod interop;
 mod kill;
 mod kubernetes;
 mod load;
+mod load_tool;
 mod log_reader;
 mod openssl;
 mod operators;
