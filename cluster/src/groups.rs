@@ -3,7 +3,7 @@
 mod successors;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
     time::Duration,
 };
@@ -20,27 +20,37 @@ use tokio::{
     runtime::{Builder, Handle, Runtime},
     sync::{Notify, oneshot, watch},
     task::JoinHandle,
-    time::{Instant, MissedTickBehavior, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use crate::{
     Group, Leadership, NoWire, Options, PeerId, StartError, Wire,
+    beats::Beats,
     blocking::{blocking, is_simulated},
     group::{Origin, Peers},
-    liveness::{Epoch, Liveness},
+    liveness::{
+        Liveness,
+        pings::{self, Pinged},
+    },
     message::{self, Request},
     metrics,
 };
 
-/// How often it is looked whether the store stalls.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// At every so many beats it is looked whether the store stalls; on a node without groups half as often.
+const STORE_BEATS: u64 = 2;
+
+/// How much longer than `stall_after` the store may take to say how it is.
+const STORE_PATIENCE: Duration = Duration::from_millis(500);
 
 /// How long a node that is not well waits before it tries again to give away what it leads. Then it is another
 /// replica's turn: the first may lack entries that only the other one has, and nobody sends them any more.
 const GIVE_AGAIN: Duration = Duration::from_millis(100);
 
-/// How often it is looked whether a group needs an election.
-const ELECTIONS_EVERY: Duration = Duration::from_millis(50);
+/// Groups are looked at twice in each `ping_interval`, a calm one at every so many looks.
+const CALM_LOOKS: u64 = 20;
+
+/// A follower applies at every so many looks. The groups take turns, so that none of these pauses is long.
+const APPLY_LOOKS: u64 = 6;
 
 /// How long threads without work may take to end.
 const THREADS_END: Duration = Duration::from_secs(1);
@@ -70,7 +80,7 @@ struct Shared {
     /// A group has closed by itself.
     closed: Notify,
     /// Whom to ping.
-    others: watch::Sender<Vec<NodeId>>,
+    pinged: watch::Sender<Pinged>,
     /// When the store last said how it is. On a disk that hangs it may not even say that.
     store_answered: Mutex<Instant>,
     handle: Handle,
@@ -129,19 +139,22 @@ impl Groups {
             .as_ref()
             .map_or_else(Handle::current, |runtime| runtime.handle().clone());
         let liveness = Liveness::new(me, options.lease, options.lease_margin);
+        let peers = Arc::new(Peers {
+            beats: Beats::new(options.ping_interval),
+            commits: Default::default(),
+            cuts: Arc::default(),
+            wire,
+            liveness,
+        });
         let shared = Arc::new(Shared {
             store,
             options,
-            peers: Arc::new(Peers {
-                wire,
-                liveness,
-                cuts: Arc::default(),
-            }),
+            peers: Arc::clone(&peers),
             groups: RwLock::default(),
             changing: tokio::sync::Mutex::default(),
             changes: watch::Sender::new(0),
             closed: Notify::new(),
-            others: watch::Sender::new(Vec::new()),
+            pinged: watch::Sender::default(),
             store_answered: Mutex::new(Instant::now()),
             handle: handle.clone(),
         });
@@ -152,7 +165,12 @@ impl Groups {
             handle.spawn(watch_store(Arc::clone(&shared), stalling)),
             handle.spawn(watch_groups(Arc::clone(&shared))),
             handle.spawn(successors::start(Arc::clone(&shared))),
-            handle.spawn(ping_others(Arc::clone(&shared), Handle::current())),
+            handle.spawn(pings::run(
+                peers,
+                shared.pinged.subscribe(),
+                shared.options.lease,
+                Handle::current(),
+            )),
         ];
         let groups = Self {
             shared,
@@ -309,15 +327,22 @@ impl GroupsHandle {
 
     /// Whom to be in touch with: the other nodes that groups of this one have replicas on.
     pub fn know(&self, others: Vec<NodeId>) {
-        let others = others
-            .into_iter()
-            .filter(|node| *node != self.0.store.node_id())
-            .collect();
-        self.0.others.send_if_modified(|known| {
-            let news = *known != others;
-            *known = others;
-            news
+        self.ping(Pinged {
+            near: others.into_iter().collect(),
+            far: BTreeSet::new(),
         });
+    }
+
+    /// The moments of this node's periodic work.
+    pub(crate) fn beats(&self) -> Beats {
+        self.0.peers.beats
+    }
+
+    /// Sets the nodes that are pinged.
+    pub(crate) fn ping(&self, mut pinged: Pinged) {
+        pinged.near.remove(&self.0.store.node_id());
+        pinged.far.remove(&self.0.store.node_id());
+        self.0.pinged.send_replace(pinged);
     }
 
     /// Whether that node has promised something lately: it lives, its disk works, and messages reach it and come back.
@@ -331,7 +356,15 @@ impl GroupsHandle {
     /// A sentence for the asker.
     pub async fn answer(&self, from: PeerId, request: Bytes) -> Result<Bytes, String> {
         match message::decode(request) {
-            Some(Request::Ping(_)) => {
+            Some(Request::Ping(ping)) => {
+                if ping.is_answered {
+                    self.0.peers.liveness.vouched(from.node);
+                }
+                for committed in &ping.committed {
+                    let shard = u16::try_from(committed.shard).ok().map(ShardId);
+                    let group = shard.and_then(|shard| self.0.group(shard));
+                    group.inspect(|group| group.note_ping(committed));
+                }
                 if !self.0.store_answers() {
                     return Err("the disk of this node hangs".to_owned());
                 }
@@ -411,17 +444,19 @@ impl Shared {
     /// Whether the store says how it is. Else nothing may be promised: whoever is asked for a promise has other threads
     /// than those that wait for the disk.
     fn store_answers(&self) -> bool {
-        self.answered().elapsed() < self.options.stall_after + 2 * LOOK_EVERY
+        self.answered().elapsed() < self.options.stall_after + STORE_PATIENCE
     }
 
     fn group(&self, shard: ShardId) -> Option<Group> {
-        let groups = self.groups.read().unwrap_or_else(PoisonError::into_inner);
-        groups.get(&shard).cloned()
+        self.groups().get(&shard).cloned()
     }
 
     fn list(&self) -> Vec<Group> {
-        let groups = self.groups.read().unwrap_or_else(PoisonError::into_inner);
-        groups.values().cloned().collect()
+        self.groups().values().cloned().collect()
+    }
+
+    fn groups(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<ShardId, Group>> {
+        self.groups.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn groups_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<ShardId, Group>> {
@@ -451,63 +486,44 @@ impl Shared {
     }
 }
 
-/// Looks at all groups, for ever.
+/// Holds elections and has followers apply, for ever. A calm group is looked at when promises have changed, and at
+/// every [`CALM_LOOKS`]th look.
 async fn watch_groups(shared: Arc<Shared>) {
-    let mut ticks = ticks(ELECTIONS_EVERY);
+    let (peers, mut changes) = (&shared.peers, shared.changes.subscribe());
+    let (mut promises, mut looks) = (BTreeSet::new(), 0);
     loop {
-        ticks.tick().await;
-        for group in shared.list() {
+        sleep_until(peers.beats.halves().next(1)).await;
+        changes.mark_unchanged();
+        if shared.groups().is_empty() && changes.changed().await.is_err() {
+            return;
+        }
+        looks += 1;
+        let former = std::mem::replace(&mut promises, peers.liveness.promises());
+        let is_for_all = former != promises || looks % CALM_LOOKS == 0;
+        let is_due = |group: &&Group| is_for_all || !group.is_calm();
+        let due: Vec<Group> = shared.groups().values().filter(is_due).cloned().collect();
+        for group in due {
             group.look();
             if *group.leadership().borrow() == Leadership::Closed {
                 shared.closed.notify_one();
             }
         }
-    }
-}
-
-/// Pings all others, for ever. That it is time is told by the threads of the groups: should they hang, this node pings
-/// nobody, and loses what it leads. What follows is the links' work, and done on their threads.
-async fn ping_others(shared: Arc<Shared>, links: Handle) {
-    let mut ticks = ticks(shared.options.ping_interval);
-    let mut others = shared.others.subscribe();
-    let request = message::encode(Request::Ping(proto::Ping {}));
-    loop {
-        ticks.tick().await;
-        let others = others.borrow_and_update().clone();
-        if others.is_empty() || shared.peers.liveness.has_ended() {
-            continue;
+        let has_turn = |shard: &ShardId| u64::from(shard.0) % APPLY_LOOKS == looks % APPLY_LOOKS;
+        let unapplied = peers.commits.take_unapplied(has_turn).into_iter();
+        for group in unapplied.filter_map(|shard| shared.group(shard)) {
+            tokio::spawn(async move { group.apply_committed().await });
         }
-        // Not all that is shared: what waits for an answer must not hold the store.
-        let (peers, lease, request) = (Arc::clone(&shared.peers), shared.options.lease, request.clone());
-        links.spawn(async move {
-            join_all(
-                others
-                    .into_iter()
-                    .map(|other| ping(&peers, other, request.clone(), lease)),
-            )
-            .await;
-        });
-    }
-}
-
-/// Asks that node for a promise.
-async fn ping(peers: &Peers, other: NodeId, request: Bytes, lease: Duration) {
-    let sent = peers.liveness.now();
-    let answer = peers.wire.call(other, request, lease).await;
-    let pong = answer.ok().and_then(|answer| proto::Pong::decode(answer).ok());
-    if let Some(proto::Epoch { start, number }) = pong.and_then(|pong| pong.epoch) {
-        peers.liveness.promised(other, Epoch { start, number }, sent);
     }
 }
 
 async fn watch_store(shared: Arc<Shared>, stalled: watch::Sender<bool>) {
-    let mut ticks = ticks(LOOK_EVERY);
     let (mut full, mut unwell, mut given) = (false, false, None::<Instant>);
     let mut times = 0;
     loop {
+        let beats = STORE_BEATS << u32::from(shared.groups().is_empty());
         // Both only wait, so they are cancel safe.
         let closed = tokio::select! {
-            _ = ticks.tick() => false,
+            () = sleep_until(shared.peers.beats.next(beats)) => false,
             () = shared.closed.notified() => true,
         };
         let health = shared.store.health();
@@ -564,10 +580,4 @@ fn give_leaderships_away(shared: &Shared, times: usize) {
             group.hand_over(*heir);
         }
     }
-}
-
-fn ticks(every: Duration) -> tokio::time::Interval {
-    let mut ticks = tokio::time::interval(every);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
 }

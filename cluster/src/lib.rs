@@ -18,6 +18,7 @@
 compile_error!("the Heronry broker needs Linux: elsewhere, run its image (Dockerfile)");
 
 pub mod bans;
+mod beats;
 mod blocking;
 pub mod certificate_file;
 pub mod controller;

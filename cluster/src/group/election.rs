@@ -76,8 +76,22 @@ impl Election {
 }
 
 impl Group {
+    /// Whether a look would find nothing to do, unless promises between nodes have changed since the last one.
+    pub(crate) fn is_calm(&self) -> bool {
+        self.0.state.is_calm.load(Ordering::Acquire)
+    }
+
     /// Looks whether something is to be done: a support to be renewed, an election to be begun.
     pub(crate) fn look(&self) {
+        // Before the look, so that a change of the role during it is not missed.
+        self.0.state.is_calm.store(true, Ordering::Release);
+        if !self.tend() {
+            self.0.state.is_calm.store(false, Ordering::Release);
+        }
+    }
+
+    /// Begins what is due. Says whether the group is calm.
+    fn tend(&self) -> bool {
         let inner = &*self.0;
         let now = Instant::now();
         let (is_leader, term, is_known) = {
@@ -104,23 +118,24 @@ impl Group {
                 inner.state.released.store(0, Ordering::Release);
                 inner.state.changed.notify_one();
             }
-            if !inner.state.guard.supports(term) {
+            let (is_guarded, is_supported) = (inner.state.guard.supports(term), !self.somebody_is_to_support(term));
+            if !is_guarded {
                 let group = self.clone();
                 tokio::spawn(async move { group.support_itself(term).await });
             }
             let due = election.heartbeat.is_none_or(|last| now >= last + HEARTBEAT_EVERY);
-            if due && self.somebody_is_to_support(term) {
+            if due && !is_supported {
                 election.heartbeat = Some(now);
                 let raft = inner.raft.clone();
                 // It fails only when the group has stopped.
                 tokio::spawn(async move { raft.trigger().heartbeat().await });
             }
-            return;
+            return is_guarded && is_supported && election.handing_over.is_none();
         }
         election.handing_over = None;
         let Some(rank) = self.rank() else {
             election.is_led();
-            return;
+            return true;
         };
         let unknown = !is_known && {
             let since = *election.unknown.get_or_insert(now);
@@ -131,11 +146,11 @@ impl Group {
         // Its node lives, and may yet have ceased to lead: then it says so when it is asked for its vote.
         if is_held && !unknown {
             election.is_led();
-            return;
+            return is_known;
         }
         // Who is not well leads nothing; alone there is nobody else.
         if inner.peers.liveness.is_silent() && !inner.state.alone.load(Ordering::Acquire) {
-            return;
+            return false;
         }
         let quiet = inner
             .peers
@@ -145,12 +160,13 @@ impl Group {
         let since = *election.leaderless.get_or_insert_with(|| now.max(quiet));
         let save_time = inner.log.vote_save_time();
         if !election.backoff.is_due(since + STEP * rank, now, save_time) {
-            return;
+            return false;
         }
         election.backoff.asks();
         drop(election);
         let group = self.clone();
         tokio::spawn(async move { group.stand(None).await });
+        false
     }
 
     /// This node leads, and yet a vote of a later term was let through here: its own, when it stood again while it was
@@ -326,6 +342,7 @@ impl Group {
         inner.state.released.store(term, Ordering::Release);
         inner.state.leading.store(0, Ordering::Release);
         inner.state.changed.notify_one();
+        inner.state.handing_over.notify_waiters();
         let group = self.clone();
         tokio::spawn(async move {
             // Whoever is in the middle of something comes to its end; what arrives later than the successor's is

@@ -205,7 +205,7 @@ fn limit(entries: &mut Vec<Entry>, bytes_max: usize) {
 }
 
 /// What an entry counts, bytes.
-fn size(entry: &Entry) -> usize {
+pub(super) fn size(entry: &Entry) -> usize {
     match &entry.payload {
         openraft::EntryPayload::Normal(normal) => normal.0.len() + 16,
         _ => 64,

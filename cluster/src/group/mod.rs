@@ -1,8 +1,10 @@
 //! Raft group. One shard's group: who leads, what is proposed, what is applied. All of openraft is below here.
 
+mod appends;
 mod backoff;
 mod chain;
 mod chunks;
+mod commits;
 mod convert;
 mod cut;
 mod election;
@@ -53,7 +55,7 @@ use self::{
     role::Role,
     type_config::Types,
 };
-use crate::{Options, ProposeError, StartError, Wire, liveness::Liveness};
+use crate::{Options, ProposeError, StartError, Wire, beats::Beats, liveness::Liveness};
 
 /// A number that grows with every change of a shard's leader, and with every start of a node that leads alone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -120,6 +122,9 @@ struct Inner {
 
 /// The other nodes, as every group of this one sees them.
 pub(crate) struct Peers {
+    /// The moments of pings.
+    pub(crate) beats: Beats,
+    pub(crate) commits: commits::Commits,
     pub(crate) wire: Arc<dyn Wire>,
     pub(crate) liveness: Liveness,
     pub(crate) cuts: Arc<Cuts>,
@@ -149,6 +154,11 @@ struct State {
     /// What permits this node to be elected now.
     handed_over: Mutex<Option<HandOver>>,
     hand_overs: Mutex<HandOvers>,
+    /// A hand-over begins, so no entry may wait for a spare replica.
+    handing_over: Notify,
+    unapplied: Mutex<commits::Unapplied>,
+    /// The last look found nothing to do, and the role has not changed since.
+    is_calm: AtomicBool,
     /// The term in which this node leads and acts no more, since it hands over; 0: none.
     released: AtomicU64,
     election: Mutex<election::Election>,
@@ -192,9 +202,8 @@ impl Group {
         let config = Arc::new(config(shard).map_err(|error| failed(&error))?);
         let network = Network {
             shard,
-            me: peers.liveness.me(),
             store: Arc::clone(&store),
-            wire: Arc::clone(&peers.wire),
+            peers: Arc::clone(&peers),
             state: Arc::clone(&state),
         };
         let raft = Raft::new(node.0, config, network, log.clone(), machine)

@@ -1,28 +1,32 @@
-//! The way from this replica to the others: Raft's calls, as messages over the [`Wire`].
+//! The way from this replica to the others: Raft's calls, as messages over the [`crate::wire::Wire`].
 
 use std::{future::Future, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{Stream, StreamExt, future::BoxFuture, stream::BoxStream};
 use heronry_proto::group as proto;
 use heronry_storage::{NodeId, ShardId, Staged, Store};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::RPCOption,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    network::{RPCOption, stream_append_sequential},
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest, VoteResponse,
+    },
 };
 use prost::Message;
 
 use super::{
-    State, chunks,
+    Peers, State,
+    appends::{self, Replica},
+    chunks,
     convert::{self, Applied},
     machine::SnapshotData,
     sending::Sending,
     type_config::{Snapshot, Types, Vote},
 };
 use crate::{
-    PeerId, Wire, WireError, blocking,
+    WireError, blocking,
     liveness::Epoch,
     message::{self, Request},
     metrics,
@@ -33,12 +37,14 @@ const HAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const UNREADABLE: &str = "its answer cannot be read";
 
+type Answer<T> = Result<T, RPCError<Types>>;
+type Answers<'s> = BoxStream<'s, Answer<StreamAppendResult<Types>>>;
+
 /// Makes the ways to other replicas of one group.
 pub(super) struct Network {
     pub(super) shard: ShardId,
-    pub(super) me: PeerId,
     pub(super) store: Arc<dyn Store>,
-    pub(super) wire: Arc<dyn Wire>,
+    pub(super) peers: Arc<Peers>,
     pub(super) state: Arc<State>,
 }
 
@@ -48,10 +54,9 @@ impl RaftNetworkFactory<Types> for Network {
     async fn new_client(&mut self, target: u64, _node: &()) -> Way {
         Way {
             shard: self.shard,
-            me: self.me,
             store: Arc::clone(&self.store),
             to: NodeId(target),
-            wire: Arc::clone(&self.wire),
+            peers: Arc::clone(&self.peers),
             state: Arc::clone(&self.state),
         }
     }
@@ -60,10 +65,9 @@ impl RaftNetworkFactory<Types> for Network {
 /// The way to one replica.
 pub(super) struct Way {
     shard: ShardId,
-    me: PeerId,
     store: Arc<dyn Store>,
     to: NodeId,
-    wire: Arc<dyn Wire>,
+    peers: Arc<Peers>,
     state: Arc<State>,
 }
 
@@ -77,7 +81,12 @@ impl Way {
             shard: self.shard.0.into(),
             what: Some(what),
         }));
-        let answer = self.wire.call(self.to, request, timeout).await.map_err(unreachable)?;
+        let answer = self
+            .peers
+            .wire
+            .call(self.to, request, timeout)
+            .await
+            .map_err(unreachable)?;
         A::decode(answer).map_err(|_| network("its answer cannot be read"))
     }
 
@@ -142,6 +151,19 @@ impl RaftNetworkV2<Types> for Way {
         }
     }
 
+    fn stream_append<'s, S>(&'s mut self, requests: S, option: RPCOption) -> BoxFuture<'s, Answer<Answers<'s>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+    {
+        let replica = Replica {
+            shard: self.shard,
+            node: self.to,
+            state: Arc::clone(&self.state),
+            peers: Arc::clone(&self.peers),
+        };
+        stream_append_sequential(self, appends::to_send(requests, replica), option)
+    }
+
     async fn vote(
         &mut self,
         rpc: VoteRequest<Types>,
@@ -182,7 +204,12 @@ impl Way {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let failed = |error: String| StreamingError::Unreachable(unreachable_error(WireError(error)));
         let at_least = snapshot.meta.last_log_id;
-        let (state, store, shard, me) = (Arc::clone(&self.state), Arc::clone(&self.store), self.shard, self.me);
+        let (state, store, shard, me) = (
+            Arc::clone(&self.state),
+            Arc::clone(&self.store),
+            self.shard,
+            self.peers.liveness.me(),
+        );
         let begun = blocking(move || state.begin_sending(me, &*store, shard, at_least)).await;
         let begun = begun.map_err(|error| failed(error.to_string()))?;
         let (Sending { id, view, .. }, _using) = begun.map_err(|error| failed(error.to_string()))?;
@@ -192,7 +219,7 @@ impl Way {
             vote: Some(convert::vote_to_proto(&vote)),
             id: name.clone(),
         }));
-        let had = self.wire.call(self.to, have, HAVE_TIMEOUT).await;
+        let had = self.peers.wire.call(self.to, have, HAVE_TIMEOUT).await;
         let had = had.map_err(|error| StreamingError::Unreachable(unreachable_error(error)))?;
         let had = proto::Had::decode(had).map_err(|_| StreamingError::Network(network_error(UNREADABLE)))?;
         let staged = Staged {
@@ -221,7 +248,7 @@ impl Way {
             let chunk = chunk.inspect_err(|error| tracing::warn!(%error, "a snapshot cannot be read"));
             std::future::ready(chunk.ok())
         });
-        let answer = self.wire.transfer(self.to, header, chunks.boxed()).await;
+        let answer = self.peers.wire.transfer(self.to, header, chunks.boxed()).await;
         let answer = answer.map_err(|error| StreamingError::Unreachable(unreachable_error(error)))?;
         let answer = proto::Installed::decode(answer)
             .ok()

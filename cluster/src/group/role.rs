@@ -54,6 +54,7 @@ impl Role {
         loop {
             let Progress { term, purge } = *progress.borrow_and_update();
             self.publish(&server.borrow_watched(), term);
+            self.state.is_calm.store(false, Ordering::Release);
             if purge > purged && snapshot.get().is_some_and(|snapshot| snapshot.index >= purge) {
                 // It fails only when the group has stopped, which the watches say too.
                 let _ = self.raft.trigger().purge_log(purge).await;
@@ -75,6 +76,7 @@ impl Role {
             }
         }
         self.set(Leadership::Closed);
+        self.state.is_calm.store(false, Ordering::Release);
     }
 
     /// `applied`: the term of the last applied entry.

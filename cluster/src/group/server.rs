@@ -53,12 +53,15 @@ impl Group {
         let entries = entries
             .collect::<Result<Vec<_>, StoreError>>()
             .map_err(|error| error.to_string())?;
-        let request = AppendEntriesRequest::<Types> {
+        let mut request = AppendEntriesRequest::<Types> {
             vote,
             prev_log_id: append.prev.as_ref().map(convert::log_id_from_proto),
             entries,
             leader_commit: append.committed.as_ref().map(convert::log_id_from_proto),
         };
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let committed = request.leader_commit;
+        self.withhold_commit(&mut request);
         // Before Raft has it: as long as this epoch lasts, nobody else was given a vote since.
         let epoch = inner.peers.liveness.epoch_of(from);
         let hearing = inner
@@ -67,6 +70,9 @@ impl Group {
             .heard_of(from, vote.leader_id.term, append.void_hand_overs);
         let answer = inner.raft.append_entries(request).await;
         let answer = answer.map_err(|error| error.to_string())?;
+        if matches!(answer, AppendEntriesResponse::Success) {
+            self.note_append(vote, last, committed);
+        }
         let supports = matches!(
             answer,
             AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)

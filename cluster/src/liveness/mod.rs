@@ -5,9 +5,10 @@
 //! lease.
 
 mod clock;
+pub(crate) mod pings;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{
         Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -42,6 +43,8 @@ pub(crate) struct Liveness {
     quiet_until: Instant,
     given: Mutex<HashMap<NodeId, Given>>,
     got: Mutex<HashMap<NodeId, Got>>,
+    /// When each node has last said that its pings are answered. That is a sign of life, and no promise.
+    vouched: Mutex<HashMap<NodeId, Instant>>,
     epochs: AtomicU64,
     /// This node is not well: it promises nothing.
     silent: AtomicBool,
@@ -74,6 +77,7 @@ impl Liveness {
             quiet_until: Instant::now() + lease,
             given: Mutex::default(),
             got: Mutex::default(),
+            vouched: Mutex::default(),
             epochs: AtomicU64::new(0),
             silent: AtomicBool::new(false),
             ended: AtomicBool::new(false),
@@ -164,6 +168,29 @@ impl Liveness {
         }
     }
 
+    /// A node has said that its pings are answered.
+    pub(crate) fn vouched(&self, by: NodeId) {
+        lock(&self.vouched).insert(by, self.now());
+    }
+
+    /// Whether that node has said so within this time.
+    pub(crate) fn is_vouched(&self, by: NodeId, within: Duration) -> bool {
+        let at = lock(&self.vouched).get(&by).copied();
+        at.is_some_and(|at| self.now() < at + within)
+    }
+
+    /// The promises that hold now, given and got. No lease or election can change while they stay the same.
+    pub(crate) fn promises(&self) -> BTreeSet<(bool, NodeId, u64, u64)> {
+        let now = self.now();
+        let (given, got) = (lock(&self.given), lock(&self.got));
+        let given = given.iter().filter(|(_, given)| now < given.until);
+        let got = got.iter().filter(|(_, got)| now < got.until);
+        let given = given.map(|(node, given)| (true, *node, given.start, given.epoch));
+        given
+            .chain(got.map(|(node, got)| (false, *node, got.epoch.start, got.epoch.number)))
+            .collect()
+    }
+
     /// The epoch in which that node promises now; `None`: no promise of it holds.
     pub(crate) fn promise_of(&self, by: NodeId) -> Option<Epoch> {
         let now = self.now();
@@ -173,9 +200,10 @@ impl Liveness {
             .map(|got| got.epoch)
     }
 
-    /// Whether that node has answered lately.
+    /// Whether that node has answered lately, or has said that it gets answers.
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
-        node == self.me.node || self.promise_of(node).is_some()
+        let lately = self.lease.saturating_sub(self.margin);
+        node == self.me.node || self.promise_of(node).is_some() || self.is_vouched(node, lately)
     }
 }
 

@@ -199,6 +199,14 @@ impl ClusterMap {
         concerned.map(|(shard, _)| *shard).collect()
     }
 
+    /// The nodes that have, or should have, a replica in a group in which this one has or should have one.
+    pub(crate) fn sharing_groups_with(&self, node: NodeId) -> BTreeSet<NodeId> {
+        let shards = self.shards_of(node);
+        let shared = shards.iter().filter_map(|shard| self.shards.get(shard));
+        let replicas = shared.clone().flat_map(|it| &it.replicas).map(|replica| replica.node);
+        replicas.chain(shared.flat_map(|it| &it.target).copied()).collect()
+    }
+
     /// Whether two members ping each other. Pings renew leases, which nodes without replicas have no use for: between
     /// all pairs of edges their cost would grow with the square of the number of edges.
     pub(crate) fn exchange_pings(&self, one: NodeId, other: NodeId) -> bool {

@@ -1,24 +1,23 @@
 //! The newest map: kept, read from the metadata group's rows where there is a replica, told to others and asked of
 //! them.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use heronry_proto::group::MapNews;
 use heronry_storage::NodeId;
-use tokio::time::MissedTickBehavior;
+use tokio::time::sleep_until;
 
 use super::{Inner, joining};
 use crate::{
     Group, Leadership, blocking,
     joining::JoinState,
+    liveness::pings::Pinged,
     map::{ClusterMap, METADATA},
     message::{self, Request},
 };
 
-/// How often the metadata group's rows are looked at, where they are.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-
-/// After so many looks another member is asked whether it knows a newer map.
+/// The metadata group's rows are looked at at each beat. After so many another member is asked whether it knows a newer
+/// map.
 const ASK_EVERY: u32 = 10;
 
 /// How long an answer may take.
@@ -65,7 +64,10 @@ pub(super) async fn follow(inner: Arc<Inner>) {
         let Some(map) = maps.borrow_and_update().clone() else {
             continue;
         };
+        let members = map.members().map(|(node, _)| node);
+        let (pinged, unpinged): (BTreeSet<_>, _) = members.partition(|node| map.exchange_pings(inner.id.node, *node));
         if let Some(transport) = inner.transport.get() {
+            transport.set_rarely_used(unpinged);
             transport.wanted(
                 map.members()
                     .map(|(node, member)| (node, member.address.clone()))
@@ -73,9 +75,9 @@ pub(super) async fn follow(inner: Arc<Inner>) {
             );
             transport.set_feature_level_in_use(map.feature_level);
         }
-        let members = map.members().map(|(node, _)| node);
-        let pinged = members.filter(|node| map.exchange_pings(inner.id.node, *node));
-        inner.groups.know(pinged.collect());
+        let sharing = map.sharing_groups_with(inner.id.node);
+        let (near, far) = pinged.into_iter().partition(|node| sharing.contains(node));
+        inner.groups.ping(Pinged { near, far });
         if map.version == 0 {
             // It is kept already: this node has founded the cluster.
             continue;
@@ -106,13 +108,16 @@ pub(super) fn read(group: &Group) -> Result<Option<ClusterMap>, String> {
 
 /// Looks for newer maps, for ever.
 pub(super) async fn run(inner: Arc<Inner>) {
-    let mut ticks = tokio::time::interval(LOOK_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut seen, mut looks) = (0, 0u32);
     let mut told: Option<ClusterMap> = None;
     loop {
-        ticks.tick().await;
-        looks = looks.wrapping_add(1);
+        // Without a replica there are no rows to look at.
+        let step = match inner.groups.group(METADATA) {
+            Some(_) => 1,
+            None => ASK_EVERY - looks % ASK_EVERY,
+        };
+        sleep_until(inner.groups.beats().next(step.into())).await;
+        looks = looks.wrapping_add(step);
         let Some(known) = inner.map.borrow().clone() else {
             continue;
         };

@@ -15,7 +15,7 @@ use futures::future::join_all;
 use heronry_proto::group as proto;
 use heronry_storage::NodeId;
 use prost::Message;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Inner, Member};
 use crate::{
@@ -27,6 +27,9 @@ use crate::{
 
 /// From one look at the links to the next.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// The same in beats, while no member is missed.
+const CALM_BEATS: u64 = 4;
 
 /// How long a witness may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -176,7 +179,12 @@ pub(super) async fn run(inner: Arc<Inner>) {
         if let (Some(map), Ok(transport)) = (map, inner.transport()) {
             look(&inner, transport, &map).await;
         }
-        sleep(LOOK_EVERY).await;
+        let is_calm = inner.reach().missed.is_empty();
+        // A node that misses nobody looks when it pings anyway.
+        match is_calm {
+            true => sleep_until(inner.groups.beats().next(CALM_BEATS)).await,
+            false => sleep(LOOK_EVERY).await,
+        }
     }
 }
 

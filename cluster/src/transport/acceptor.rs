@@ -94,7 +94,7 @@ pub(super) fn open<N: Net>(inner: &Arc<Inner>, listener: N::Listener) {
     let serving = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .http2_keepalive_interval(Some(inner.limits.keep_alive_interval))
+        .http2_keepalive_interval(Some(inner.limits.keep_alive_every(inner.limits.has_rare_links)))
         .http2_keepalive_timeout(Some(inner.limits.keep_alive_timeout))
         .http2_max_header_list_size(HEADERS_MAX)
         .max_concurrent_streams(1)

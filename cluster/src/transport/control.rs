@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    CallError, PeerId,
+    CallError, PeerId, TransportLimits,
     connection::{Broken, Connection},
     inner::Inner,
     lane::Lane,
@@ -41,6 +41,8 @@ pub(super) struct Calls {
     /// By number; `None` once the connection is gone.
     waiting: Mutex<Option<Waiting>>,
     in_flight_max: usize,
+    /// When the first call has timed out since anything came.
+    unanswered_since: Mutex<Option<Instant>>,
 }
 
 impl Calls {
@@ -51,6 +53,7 @@ impl Calls {
             number: AtomicU64::new(1),
             waiting: Mutex::new(Some(Waiting::new())),
             in_flight_max,
+            unanswered_since: Mutex::default(),
         })
     }
 
@@ -60,6 +63,20 @@ impl Calls {
         let result = self.ask(what, within).await;
         metrics::called(&result, begun.elapsed());
         result
+    }
+
+    /// Takes the result of a call. Says whether the peer has been silent for as long as ends a link.
+    pub(super) fn is_silent(&self, result: &Result<Bytes, CallError>, limits: &TransportLimits) -> bool {
+        matches!(result, Err(CallError::TimedOut(_)))
+            && self.unanswered_since().get_or_insert_with(Instant::now).elapsed() >= limits.keep_alive_timeout
+    }
+
+    pub(super) fn close(&self) {
+        self.connection.close(Broken::Gone);
+    }
+
+    fn unanswered_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.unanswered_since.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn ask(&self, what: What, within: Duration) -> Result<Bytes, CallError> {
@@ -152,6 +169,7 @@ pub(super) async fn run(inner: &Arc<Inner>, peer: &Arc<Peer>, mut lane: Lane) ->
             Ok(_) => break Broken::Garbled,
             Err(why) => break why,
         };
+        *calls.unanswered_since() = None;
         let broken = frame
             .calls
             .into_iter()

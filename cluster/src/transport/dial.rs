@@ -265,7 +265,7 @@ async fn shake_hands(
     let connection = Connection::new(address.to_owned(), &inner.stop);
     let closing = CloseOnDrop(Some(Arc::clone(&connection)));
     let stream = Guarded::dialed(stream, Arc::clone(&connection)).into_io();
-    let channel = endpoint(inner)
+    let channel = endpoint(inner, expected)
         .connect_with_connector(Once(Some(stream)))
         .await
         .map_err(|error| failed(address, connection.certificate_refused(), &error))?;
@@ -366,12 +366,13 @@ pub(super) fn queue_bytes_max(inner: &Inner, kind: Kind) -> usize {
     }
 }
 
-fn endpoint(inner: &Inner) -> Endpoint {
+fn endpoint(inner: &Inner, to: Option<NodeId>) -> Endpoint {
+    let is_rare = to.is_some_and(|to| inner.rarely_used.borrow().contains(&to));
     // The name is never resolved: the connection is there.
     Endpoint::from_static("http://heronry")
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .http2_keep_alive_interval(inner.limits.keep_alive_interval)
+        .http2_keep_alive_interval(inner.limits.keep_alive_every(is_rare))
         .keep_alive_timeout(inner.limits.keep_alive_timeout)
         .keep_alive_while_idle(true)
 }

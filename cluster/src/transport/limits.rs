@@ -58,6 +58,9 @@ pub struct TransportLimits {
     pub clock_skew_max: Duration,
     /// A peer that has said nothing for so long is asked whether it is there. Default 1 s.
     pub keep_alive_interval: Duration,
+    /// Most of this node's links are [rarely used](super::Transport::set_rarely_used). Its side of a connection is set up
+    /// before the other side is known, so it treats all that others dial as such. Default `false`.
+    pub has_rare_links: bool,
     /// How long it may take to say so; then the link breaks. Default 4 s.
     pub keep_alive_timeout: Duration,
     /// The wait before the second attempt to connect; the first is at once. It doubles with every attempt. Default 50
@@ -88,6 +91,7 @@ impl Default for TransportLimits {
             handshake_timeout: Duration::from_secs(5),
             clock_skew_max: Duration::from_secs(5),
             keep_alive_interval: Duration::from_secs(1),
+            has_rare_links: false,
             keep_alive_timeout: Duration::from_secs(4),
             reconnect_min: Duration::from_millis(50),
             reconnect_max: Duration::from_secs(1),
@@ -98,6 +102,11 @@ impl Default for TransportLimits {
 }
 
 impl TransportLimits {
+    /// After what silence a peer is asked whether it is there. Links between edges grow with the square of their number.
+    pub(super) fn keep_alive_every(&self, is_rarely_used: bool) -> Duration {
+        self.keep_alive_interval * if is_rarely_used { 30 } else { 1 }
+    }
+
     /// The largest frame that any lane may carry, as HTTP/2's messages count.
     pub(super) fn wire_bytes_max(&self) -> usize {
         self.frame_bytes_max.max(self.chunk_bytes_max()).max(BATCH_BYTES) + BATCH_BYTES

@@ -43,7 +43,7 @@ mod security;
 mod staggered;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     sync::{Arc, atomic::Ordering},
     time::{Duration, SystemTime},
@@ -171,6 +171,12 @@ impl Transport {
         }
     }
 
+    /// The peers on whose links no device depends. Connections that are dialed from now on ask them less often whether
+    /// they are there.
+    pub fn set_rarely_used(&self, peers: BTreeSet<NodeId>) {
+        self.inner.rarely_used.send_replace(peers);
+    }
+
     /// The feature level that the cluster is at: who does not know it is refused from now on. Links that work go on. 0
     /// until it is said.
     pub fn set_feature_level_in_use(&self, level: u32) {
@@ -184,12 +190,27 @@ impl Transport {
     pub async fn call(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let result = self.call_unmeasured(to, request);
         match result {
-            Ok((calls, request)) => calls.call(What::Request(request), timeout).await,
+            Ok((calls, request)) => {
+                let answer = calls.call(What::Request(request), timeout).await;
+                let limits = &self.inner.limits;
+                // Such a node may be slow to ask by itself.
+                if limits.has_rare_links && calls.is_silent(&answer, limits) {
+                    self.end_link(to, &calls);
+                }
+                answer
+            }
             Err(error) => {
                 let failed = Err(error);
                 metrics::called(&failed, Duration::ZERO);
                 failed
             }
+        }
+    }
+
+    fn end_link(&self, to: NodeId, calls: &control::Calls) {
+        calls.close();
+        if let Some(peer) = self.inner.peer(to) {
+            let _ = peer.with_messages(|_| ((), Some(connection::Broken::Gone)));
         }
     }
 

@@ -1,0 +1,65 @@
+//! Pings: when this node asks which others for a promise (docs/decisions/0005-cluster.md).
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use heronry_proto::group as proto;
+use heronry_storage::NodeId;
+use prost::Message;
+use tokio::{runtime::Handle, sync::watch, time::sleep_until};
+
+use super::Epoch;
+use crate::{
+    group::Peers,
+    message::{self, Request},
+};
+
+/// Nodes that share no group ping each other at every so many beats: twice within a lease.
+const FAR_BEATS: u64 = 4;
+
+/// The nodes that this one pings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Pinged {
+    /// They share a group with this node, so leases depend on them.
+    pub(crate) near: BTreeSet<NodeId>,
+    /// It only matters whether they live.
+    pub(crate) far: BTreeSet<NodeId>,
+}
+
+/// Pings, for ever. The threads of the groups keep the time: should they hang, this node pings nobody, and loses what it
+/// leads. The calls are made on the threads of the links.
+pub(crate) async fn run(peers: Arc<Peers>, mut pinged: watch::Receiver<Pinged>, lease: Duration, links: Handle) {
+    let mut last_turn = None;
+    loop {
+        let Pinged { near, far } = pinged.borrow_and_update().clone();
+        let (turn, liveness) = (peers.beats.current() / FAR_BEATS, &peers.liveness);
+        let is_far_due = last_turn.replace(turn) != Some(turn);
+        // The node with the higher id pings, and says that it gets answers.
+        let is_due =
+            |node: &NodeId| is_far_due && (*node < liveness.me().node || !liveness.is_vouched(*node, lease / 2));
+        let nodes: Vec<_> = near.iter().copied().chain(far.iter().copied().filter(is_due)).collect();
+        if !nodes.is_empty() && !liveness.has_ended() {
+            let peers = Arc::clone(&peers);
+            links.spawn(async move { join_all(nodes.into_iter().map(|node| ping(&peers, node, lease))).await });
+        }
+        if near.is_empty() && far.is_empty() && pinged.changed().await.is_err() {
+            return;
+        }
+        sleep_until(peers.beats.next(if near.is_empty() { FAR_BEATS } else { 1 })).await;
+    }
+}
+
+/// Asks that node for a promise.
+async fn ping(peers: &Peers, other: NodeId, lease: Duration) {
+    let liveness = &peers.liveness;
+    let request = message::encode(Request::Ping(proto::Ping {
+        committed: peers.commits.for_ping(other),
+        is_answered: !liveness.is_silent() && liveness.promise_of(other).is_some(),
+    }));
+    let sent = liveness.now();
+    let answer = peers.wire.call(other, request, lease).await;
+    let pong = answer.ok().and_then(|answer| proto::Pong::decode(answer).ok());
+    if let Some(proto::Epoch { start, number }) = pong.and_then(|pong| pong.epoch) {
+        liveness.promised(other, Epoch { start, number }, sent);
+    }
+}
