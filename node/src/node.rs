@@ -52,6 +52,7 @@ pub(crate) use self::membership::check_certificates;
 pub(crate) use self::metrics::METRICS;
 pub use self::peering::Peering;
 pub(crate) use self::split::METRICS as SPLIT_METRICS;
+pub(crate) use self::threads::link_threads;
 use self::{
     edge_part::{Addresses, EdgePart},
     platform::Platform,
@@ -126,6 +127,7 @@ struct Running {
     member: Member,
     export: Export,
     _shard_threads: Threads,
+    _link_threads: Option<Threads>,
 }
 
 /// The data directory of a node that is to start: this process has it, and no other.

@@ -52,7 +52,7 @@ pub(super) fn run(args: &BrokerArgs, mut loaded: Loaded, flags: &str) -> Result<
     let trying = args.tries.then(|| Trying::new(&mut loaded));
     let metrics = prepare(&args.run, &loaded)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(link_threads())
+        .worker_threads(crate::node::link_threads())
         .enable_all()
         .build()
         .map_err(|error| StartError::Failed(format!("threads cannot be started: {error}")))?;
@@ -102,12 +102,6 @@ fn start_again() -> Failure {
     let mut words = std::env::args_os();
     let error = Command::new(words.next().unwrap_or_default()).args(words).exec();
     Failure::new(1, format!("the program cannot be started again: {error}"))
-}
-
-/// How many threads serve links to other nodes and the admin port: half as many as the process may use processors, for
-/// edges and shards have as much to do with each message, and a thread too many is woken for nothing.
-fn link_threads() -> usize {
-    thread::available_parallelism().map_or(1, |processors| (processors.get() / 2).max(1))
 }
 
 async fn serve(

@@ -8,12 +8,18 @@ use heronry_cluster::Group;
 use heronry_cluster::{Groups, Store};
 
 use super::{Threads, routing::Routing};
-use crate::{StartError, config::Config, shard::Shards};
+use crate::{
+    StartError,
+    config::{Config, Role},
+    shard::{Shards, evaluate_inline},
+};
 
 /// What a core consists of, until it is dropped.
 pub(super) struct CorePart {
     pub(super) shards: Arc<Shards>,
     pub(super) threads: Threads,
+    /// On a node that is only a core: the threads of its links and groups.
+    pub(super) links: Option<Threads>,
     pub(super) config: Arc<shard::Config>,
 }
 
@@ -63,6 +69,20 @@ impl CorePart {
             shards: Arc::new(shards),
             config: shard_config,
             threads,
+            links: start_links(config, routing)?,
         })
     }
+}
+
+/// Starts the threads of a node that is only a core. While little comes, they evaluate it themselves.
+fn start_links(config: &Config, routing: &Routing) -> Result<Option<Threads>, StartError> {
+    if config.roles.contains(&Role::Edge) {
+        return Ok(None);
+    }
+    let threads = Threads::of_links(routing.threads)?;
+    for _ in 0..threads.handle()?.metrics().num_workers() {
+        let inline = evaluate_inline(Arc::clone(routing.router.inboxes()), routing.clock);
+        threads.handle()?.spawn(inline);
+    }
+    Ok(Some(threads))
 }

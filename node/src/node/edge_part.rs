@@ -85,7 +85,8 @@ impl EdgePart {
         threads
             .handle()?
             .spawn(crate::quotas::keep_books(Arc::downgrade(&routing.router)));
-        for _ in 0..threads.handle()?.metrics().num_workers() {
+        let has_sockets = config.roles.contains(&Role::Edge);
+        for _ in (0..threads.handle()?.metrics().num_workers()).filter(|_| has_sockets) {
             let inline = crate::shard::evaluate_inline(Arc::clone(routing.router.inboxes()), routing.clock);
             threads.handle()?.spawn(inline);
         }

@@ -24,7 +24,9 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval_at},
 };
 
-use super::{accounts::Accounts, edge_part::EdgePart, leaving, peering::Peering, platform::Platform};
+use super::{
+    accounts::Accounts, core_part::CorePart, edge_part::EdgePart, leaving, peering::Peering, platform::Platform,
+};
 use crate::{
     StartError,
     clock::SystemRandom,
@@ -52,11 +54,21 @@ pub(super) async fn start<N: Net>(
     machine: Platform<N>,
     own: EdgeId,
     peering: &Peering,
-    edge_part: &EdgePart,
+    (edge_part, core_part): (&EdgePart, &CorePart),
     registry: &Arc<ConnectionRegistry>,
     accounts: &Arc<Accounts>,
 ) -> Result<Member, StartError> {
-    let options = options(config, &machine)?;
+    let mut options = options(config, &machine)?;
+    // Waking a thread costs more than a message, so the links run where most of their messages begin and end. Only a node
+    // with both roles keeps them apart: its devices must not wait for its disk.
+    let links = match (&core_part.links, config.roles.contains(&Role::Core)) {
+        (Some(threads), _) => {
+            options.groups.threads = 0;
+            threads.handle()?
+        }
+        (None, true) => Handle::current(),
+        (None, false) => edge_part.threads.handle()?,
+    };
     let mut cluster = [0; 16];
     SystemRandom.fill(&mut cluster);
     let drawn = Drawn {
@@ -68,12 +80,6 @@ pub(super) async fn start<N: Net>(
         accounts: Arc::clone(accounts),
         member: OnceLock::new(),
     });
-    // What a node without shards does for devices and what it says to other nodes are done by the same threads: it has
-    // no Raft to be kept apart.
-    let links = match config.roles.contains(&Role::Core) {
-        true => Handle::current(),
-        false => edge_part.threads.handle()?,
-    };
     let started = links.spawn(Member::start(machine.net, machine.store, drawn, options, handler));
     let started = started
         .await
@@ -161,6 +167,7 @@ fn options<N: Net>(config: &Config, machine: &Platform<N>) -> Result<MemberOptio
         groups,
         transport: TransportLimits {
             certificate_check_interval: config.tls.check_interval,
+            has_rare_links: !config.roles.contains(&Role::Core),
             ..config.limits.transport_limits()
         },
     })

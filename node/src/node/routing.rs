@@ -8,7 +8,7 @@ use heronry_broker::{link::EdgeId, shard::ShardMap, upload::SigningKey};
 use super::platform::Run;
 use crate::{
     clock::Clock,
-    config::Config,
+    config::{Config, Role},
     edge::ConnectionRegistry,
     links::{Outboxes, Router},
     shard::{Inboxes, Statuses},
@@ -36,6 +36,9 @@ impl Routing {
         let shards = config.limits.group_options().shards;
         let map = ShardMap::even(shards);
         let inboxes = Arc::new(Inboxes::new(&(&config.limits.shard).into()));
+        if !config.roles.contains(&Role::Edge) {
+            inboxes.evaluate_on_links();
+        }
         let outboxes = Arc::new(Outboxes::default());
         let registry = ConnectionRegistry::new(own, map.clone(), Arc::clone(&inboxes), Arc::clone(&outboxes), traces);
         registry.incidents().keep(config.limits.incident_bytes_max);

@@ -68,7 +68,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         machine,
         own,
         &peering,
-        &edge_part,
+        (&edge_part, &core_part),
         &routing.registry,
         &accounts,
     )
@@ -125,6 +125,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
             member,
             export,
             _shard_threads: core_part.threads,
+            _link_threads: core_part.links,
         })),
         config,
     })

@@ -16,15 +16,16 @@ pub(super) enum Threads {
 impl Threads {
     /// Starts `count` threads that serve sockets. What they have for shards and other nodes leaves before they rest.
     pub(super) fn of_edge(run: Run, count: usize) -> Result<Self, StartError> {
-        Self::start(
-            run,
-            Builder::new_multi_thread().enable_all().on_thread_park(|| {
-                tell_now();
-                flush_now();
-            }),
-            "edge",
-            count,
-        )
+        let mut builder = Builder::new_multi_thread();
+        Self::start(run, builder.enable_all().on_thread_park(send_deferred), "edge", count)
+    }
+
+    /// Starts the threads for the links and groups of a node that is only a core.
+    pub(super) fn of_links(run: Run) -> Result<Self, StartError> {
+        let mut builder = Builder::new_multi_thread();
+        builder.enable_all().on_thread_park(send_deferred);
+        // Each group that takes a snapshot waits for the disk on a thread.
+        Self::start_with(run, &mut builder, "link", (link_threads(), 512))
     }
 
     /// Starts `count` threads that evaluate; there are no sockets for them.
@@ -33,6 +34,16 @@ impl Threads {
     }
 
     fn start(run: Run, builder: &mut Builder, name: &str, count: usize) -> Result<Self, StartError> {
+        Self::start_with(run, builder, name, (count, 8))
+    }
+
+    /// Starts so many threads, and allows so many more that wait.
+    fn start_with(
+        run: Run,
+        builder: &mut Builder,
+        name: &str,
+        (count, waiting): (usize, usize),
+    ) -> Result<Self, StartError> {
         match run {
             Run::Apart => {}
             #[cfg(test)]
@@ -40,7 +51,7 @@ impl Threads {
         }
         let runtime = builder
             .worker_threads(count.max(1))
-            .max_blocking_threads(8)
+            .max_blocking_threads(waiting)
             .thread_name(name)
             .build()
             .map_err(|error| StartError::Failed(format!("threads cannot be started: {error}")))?;
@@ -84,4 +95,16 @@ impl Drop for Threads {
             Self::Others(_) => {}
         }
     }
+}
+
+/// How many threads serve links to other nodes: half as many as the process may use processors, for edges and shards have
+/// as much to do with each message, and a thread too many is woken for nothing.
+pub(crate) fn link_threads() -> usize {
+    std::thread::available_parallelism().map_or(1, |processors| (processors.get() / 2).max(1))
+}
+
+/// Sends what this thread has for shards and other nodes.
+fn send_deferred() {
+    tell_now();
+    flush_now();
 }

@@ -2,7 +2,7 @@
 //! its actor is only told that there is some, once for a whole run of messages.
 
 use std::cell::RefCell;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, atomic::Ordering};
 
 use heronry_broker::{
     actors::Activation,
@@ -202,6 +202,24 @@ pub(crate) enum Control {
     Fail,
 }
 
+impl Traffic {
+    /// Whether the work for it does not grow with the shard's sessions or backlogs.
+    fn is_light(&self) -> bool {
+        match self {
+            Self::Edge { message, .. } => !matches!(message, ToShard::Attach { .. }),
+            Self::Peer { .. } => true,
+            Self::Replica { .. } | Self::PeerLeads { .. } => false,
+        }
+    }
+}
+
+impl Control {
+    /// See [`Traffic::is_light`].
+    fn is_light(&self) -> bool {
+        matches!(self, Self::Proposed { result: Ok(()), .. } | Self::Lingered)
+    }
+}
+
 /// One run of messages.
 #[derive(Debug, Default)]
 pub(crate) struct Run {
@@ -222,6 +240,11 @@ impl Inboxes {
             messages_max: limits.inbox_messages_max,
             bytes_max: limits.inbox_bytes_max,
         }
+    }
+
+    /// From now on what links bring, and the ends of proposals, are offered for inline evaluation.
+    pub(crate) fn evaluate_on_links(&self) {
+        self.offers.are_for_links.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn offers(&self) -> &Offers {
@@ -344,6 +367,26 @@ impl Inbox {
         true
     }
 
+    /// Moves all messages into `run`, whose vectors are empty, if each is a short step and `budget` covers them. Says
+    /// whether it did.
+    pub(super) fn take_light(&self, run: &mut Run, budget: &mut usize) -> bool {
+        let mut queue = self.queue();
+        let messages = queue.control.len() + queue.traffic.len();
+        let is_light = messages <= *budget
+            && queue.leadership.is_empty()
+            && queue.held.is_empty()
+            && queue.control.iter().all(Control::is_light)
+            && queue.traffic.iter().all(Traffic::is_light);
+        if is_light {
+            *budget -= messages;
+            (queue.offered, queue.traffic_bytes) = (false, 0);
+            std::mem::swap(&mut queue.control, &mut run.control);
+            std::mem::swap(&mut queue.traffic, &mut run.traffic);
+            std::mem::swap(&mut queue.far, &mut run.far);
+        }
+        is_light
+    }
+
     /// Puts traffic that was taken and not evaluated before what has come since.
     pub(super) fn put_back(&self, traffic: impl Iterator<Item = Traffic>) {
         let queue = &mut *self.queue();
@@ -381,7 +424,7 @@ impl Inbox {
             return false;
         }
         queue.traffic.push(message);
-        defer(&mut queue);
+        self.offer_or(queue, |mut queue| defer(&mut queue));
         true
     }
 
@@ -404,7 +447,7 @@ impl Inbox {
             }
         }
         queue.traffic.push(Traffic::Edge { edge, term, message });
-        defer(&mut queue);
+        self.offer_or(queue, |mut queue| defer(&mut queue));
         true
     }
 
@@ -423,8 +466,22 @@ impl Inbox {
         if !queue.here {
             return;
         }
+        let is_light = message.is_light();
         queue.control.push(message);
-        tell(queue);
+        match is_light {
+            true => self.offer_or(queue, tell),
+            false => tell(queue),
+        }
+    }
+
+    /// Offers the shard to the threads of links, on a node where they evaluate.
+    fn offer_or(&self, mut queue: MutexGuard<'_, Queue>, otherwise: fn(MutexGuard<'_, Queue>)) {
+        if !self.offers.are_for_links.load(Ordering::Relaxed) {
+            otherwise(queue);
+        } else if queue.offer() {
+            drop(queue);
+            self.offers.add(self.shard);
+        }
     }
 
     /// Time has passed.

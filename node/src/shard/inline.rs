@@ -1,8 +1,9 @@
 //! Inline evaluation: routine messages for an idle shard are evaluated on the edge's threads, which saves two changes
 //! of threads for each (docs/decisions/0030-stanza-path.md). Everything else is left to the shard's actor, in the same
-//! order.
+//! order. A node that is only a core evaluates all traffic on the threads of its links, as long as it is little.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,18 +11,23 @@ use heronry_broker::link::ShardId;
 use heronry_rows::Timestamp;
 use tokio::sync::Notify;
 
-use super::{Inboxes, evaluator::Evaluator, inbox::Inbox};
+use super::{Inboxes, evaluator::Evaluator, inbox::Inbox, tell_now};
 use crate::{clock::Clock, edge::ConnectionMailbox, links::flush_now};
 
 /// Shards that a message visits: the sender's, the recipient's, and the sender's again with the answer. An
 /// MQTT message visits its publisher's, its topic's, its publisher's again and a subscriber's.
 const HOPS: usize = 4;
 
+/// Messages that the threads of links evaluate in one pass. More are worth the shards' own threads.
+const LINK_MESSAGES_MAX: usize = 128;
+
 /// Shards that have been offered for inline evaluation. Each is listed once.
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     shards: Mutex<Vec<ShardId>>,
     added: Notify,
+    /// The node is only a core, and the threads of its links evaluate. Unlike an edge's they may wait for the disk.
+    pub(super) are_for_links: AtomicBool,
 }
 
 impl Offers {
@@ -47,6 +53,8 @@ pub(super) type SharedEvaluator = Mutex<Option<Evaluator>>;
 pub(super) struct Pass {
     pub(super) now: Timestamp,
     pub(super) elapsed: Duration,
+    /// On the threads of links: how many more messages they may evaluate.
+    pub(super) budget: Option<usize>,
     /// Shards that were sent something in this hop.
     pub(super) next: Vec<ShardId>,
     /// Connections that have mail.
@@ -62,6 +70,7 @@ pub(crate) async fn evaluate_inline(inboxes: Arc<Inboxes>, clock: Clock) {
         offers.added.notified().await;
         std::mem::swap(&mut *offers.shards(), &mut shards);
         (pass.now, pass.elapsed) = (clock.wall(), clock.elapsed());
+        pass.budget = (offers.are_for_links.load(Ordering::Relaxed)).then_some(LINK_MESSAGES_MAX);
         for _ in 0..HOPS {
             for inbox in shards.drain(..).filter_map(|shard| inboxes.of(shard)) {
                 evaluate(inbox, &mut pass);
@@ -70,6 +79,9 @@ pub(crate) async fn evaluate_inline(inboxes: Arc<Inboxes>, clock: Clock) {
         }
         shards.drain(..).for_each(|shard| offers.add(shard));
         pass.woken.drain(..).for_each(|mailbox| mailbox.wake());
+        if pass.budget.is_some() {
+            tell_now();
+        }
         flush_now();
     }
 }

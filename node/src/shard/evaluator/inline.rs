@@ -13,6 +13,9 @@ impl Evaluator {
     pub(in crate::shard) fn run_inline(&mut self, inbox: &Inbox, pass: &mut Pass) -> bool {
         let is_steady =
             self.shard.is_leading() && self.unleased.is_none() && self.out.is_empty() && self.proposer.has_room();
+        if is_steady && pass.budget.is_some() {
+            return self.run_on_links(inbox, pass);
+        }
         if !is_steady || self.shard.flush_may_read() || !inbox.take_inline(&mut self.run.traffic) {
             return false;
         }
@@ -25,6 +28,26 @@ impl Evaluator {
         }
         self.step(Shard::flush);
         self.may_act() && self.perform_inline(pass) && is_all && urgent == self.shard.urgent_batch()
+    }
+
+    /// Evaluates all that waits, if that is little, and proposes. Says whether nothing is left for the actor.
+    fn run_on_links(&mut self, inbox: &Inbox, pass: &mut Pass) -> bool {
+        let mut run = std::mem::take(&mut self.run);
+        let budget = pass.budget.get_or_insert_default();
+        let is_taken = self.may_act() && inbox.take_light(&mut run, budget);
+        if is_taken {
+            self.now = self.now.max(pass.now);
+            self.elapsed = self.elapsed.max(pass.elapsed);
+            self.runs.evaluated_inline(run.control.len() + run.traffic.len());
+            self.take_messages(&mut run);
+            self.tell_taken(&mut run);
+        }
+        self.run = run;
+        let is_performed = is_taken && self.may_act() && self.perform_inline(pass);
+        if is_performed {
+            self.proposer.propose(self.shard.urgent_batch());
+        }
+        is_performed && !self.proposer.has_failed()
     }
 
     /// Says whether all traffic was routine.
@@ -55,13 +78,14 @@ impl Evaluator {
         }
     }
 
-    /// Sends the outputs if all of them are messages. Says whether it did.
+    /// Performs the outputs if all of them are messages or, on the threads of links, batches. Says whether it did.
     fn perform_inline(&mut self, pass: &mut Pass) -> bool {
-        if !self
-            .out
-            .iter()
-            .all(|output| matches!(output, Output::Edge { .. } | Output::Peer { .. }))
-        {
+        let is_inline = |output: &Output| match output {
+            Output::Edge { .. } | Output::Peer { .. } => true,
+            Output::Propose { .. } | Output::Count(_) => pass.budget.is_some(),
+            _ => false,
+        };
+        if !self.out.iter().all(is_inline) {
             return false;
         }
         let mut out = std::mem::take(&mut self.out);

@@ -199,6 +199,21 @@ impl Evaluator {
                 Leadership::Follower { .. } | Leadership::Closed => self.follow(),
             }
         }
+        self.take_messages(run);
+        self.act();
+        if self.proposer.has_failed() {
+            self.start_over();
+            self.act();
+        }
+        self.tell_taken(run);
+        self.around.router.registry().wake(&mut self.woken);
+        flush_now();
+        let leads = self.shard.is_leading().then(|| self.shard.term());
+        self.around.statuses.leads(self.id, leads);
+    }
+
+    /// Gives the shard the messages of a run, and its tick.
+    fn take_messages(&mut self, run: &mut Run) {
         for message in run.control.drain(..) {
             self.control(message);
         }
@@ -213,16 +228,6 @@ impl Evaluator {
             self.shard.consult(&mut relief, self.elapsed);
         }
         self.step(Shard::flush);
-        self.act();
-        if self.proposer.has_failed() {
-            self.start_over();
-            self.act();
-        }
-        self.tell_taken(run);
-        self.around.router.registry().wake(&mut self.woken);
-        flush_now();
-        let leads = self.shard.is_leading().then(|| self.shard.term());
-        self.around.statuses.leads(self.id, leads);
     }
 
     /// Lets what has been evaluated leave. Without the lease it stays: it leaves with the next run that has it, or
