@@ -54,6 +54,8 @@ struct Queue {
     /// It has been offered for inline evaluation, and nobody has looked yet.
     offered: bool,
     tick: bool,
+    /// Ticks that the shard does without, unless a message comes.
+    rest: u8,
     leadership: Vec<Leadership>,
     control: Vec<Control>,
     traffic: Vec<Traffic>,
@@ -361,8 +363,7 @@ impl Inbox {
         if !is_idle || queue.traffic.len() > INLINE_MAX {
             return false;
         }
-        queue.offered = false;
-        queue.traffic_bytes = 0;
+        (queue.offered, queue.traffic_bytes, queue.rest) = (false, 0, 0);
         std::mem::swap(&mut queue.traffic, traffic);
         true
     }
@@ -379,7 +380,7 @@ impl Inbox {
             && queue.traffic.iter().all(Traffic::is_light);
         if is_light {
             *budget -= messages;
-            (queue.offered, queue.traffic_bytes) = (false, 0);
+            (queue.offered, queue.traffic_bytes, queue.rest) = (false, 0, 0);
             std::mem::swap(&mut queue.control, &mut run.control);
             std::mem::swap(&mut queue.traffic, &mut run.traffic);
             std::mem::swap(&mut queue.far, &mut run.far);
@@ -487,17 +488,24 @@ impl Inbox {
     /// Time has passed.
     pub(crate) fn tick(&self) {
         let mut queue = self.queue();
-        if queue.here {
+        if queue.rest > 0 {
+            queue.rest -= 1;
+        } else if queue.here {
             queue.tick = true;
             tell(queue);
         }
+    }
+
+    /// Leaves out the next ticks, until a message is taken.
+    pub(super) fn rest(&self, ticks: u8) {
+        self.queue().rest = ticks;
     }
 
     /// Moves what is there, and wanted, into `run`, whose vectors are empty. What is left is looked at again when
     /// something comes, at the next tick at the latest.
     pub(crate) fn take(&self, what: Take, run: &mut Run) {
         let mut queue = self.queue();
-        queue.told = false;
+        (queue.told, queue.rest) = (false, 0);
         std::mem::swap(&mut queue.leadership, &mut run.leadership);
         if what == Take::Leadership {
             return;

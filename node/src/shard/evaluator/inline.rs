@@ -13,6 +13,7 @@ impl Evaluator {
     pub(in crate::shard) fn run_inline(&mut self, inbox: &Inbox, pass: &mut Pass) -> bool {
         let is_steady =
             self.shard.is_leading() && self.unleased.is_none() && self.out.is_empty() && self.proposer.has_room();
+        self.used_at = pass.elapsed;
         if is_steady && pass.budget.is_some() {
             return self.run_on_links(inbox, pass);
         }

@@ -35,6 +35,12 @@ use crate::{
 /// Ticks after which a shard tells how it is.
 const STATS_EVERY: u32 = 4;
 
+/// A shard without sessions is idle when it has had no message for so long.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+
+/// The ticks that an idle leader and an idle follower leave out after each. Only deadlines in rows can be due then.
+const RESTS: (u8, u8) = (3, 39);
+
 /// How long a leader may be without its lease before edges are told that nobody leads.
 const LEASE_PATIENCE: Duration = Duration::from_secs(3);
 
@@ -68,6 +74,8 @@ pub(super) struct Evaluator {
     now: Timestamp,
     elapsed: Duration,
     ticks: u32,
+    /// When it last had a message or a session.
+    used_at: Duration,
     /// Since when it leads and has no lease.
     unleased: Option<Duration>,
     /// It leads in this term again, once what it had proposed in it has ended.
@@ -111,6 +119,7 @@ impl Evaluator {
             now: Timestamp::default(),
             elapsed: Duration::ZERO,
             ticks: 0,
+            used_at: Duration::ZERO,
             unleased: None,
             leads_again: None,
             taken: Vec::new(),
@@ -167,6 +176,11 @@ impl Evaluator {
             }
         }
         self.run = run;
+        if messages > 0 {
+            self.used_at = self.elapsed;
+        } else if self.elapsed >= self.used_at + IDLE_AFTER && self.unleased.is_none() {
+            inbox.rest(if self.shard.is_following() { RESTS.1 } else { RESTS.0 });
+        }
         self.runs.evaluated(messages, began.elapsed());
     }
 
@@ -365,7 +379,11 @@ impl Evaluator {
         self.step(Shard::tick);
         self.ticks = self.ticks.wrapping_add(1);
         if self.ticks.is_multiple_of(STATS_EVERY) {
-            self.around.statuses.stats(self.id, self.shard.stats());
+            let stats = self.shard.stats();
+            if stats.attached + stats.detached > 0 {
+                self.used_at = self.elapsed;
+            }
+            self.around.statuses.stats(self.id, stats);
             let slow = self.shard.slow_subscribers();
             self.around.statuses.slow_subscribers(self.id, slow);
             self.around
