@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use heronry_storage::Metric;
+use heronry_storage::{Metric, often};
 
 use crate::{ProposeError, joining::Answer};
 
@@ -77,10 +77,10 @@ pub const METRICS: &[Metric] = &[
 
 /// An entry of this node's was committed and applied.
 pub(crate) fn committed(batches: usize, bytes: usize, took: Duration) {
-    metrics::histogram!("heronry_shard_commit_seconds").record(took.as_secs_f64());
-    metrics::counter!("heronry_raft_entries_committed_total").increment(1);
-    metrics::counter!("heronry_raft_batches_committed_total").increment(batches as u64);
-    metrics::counter!("heronry_raft_committed_bytes_total").increment(bytes as u64);
+    often!(histogram "heronry_shard_commit_seconds", took);
+    often!(counter "heronry_raft_entries_committed_total", 1);
+    often!(counter "heronry_raft_batches_committed_total", batches);
+    often!(counter "heronry_raft_committed_bytes_total", bytes);
 }
 
 /// A proposal was refused or lost.

@@ -3,6 +3,20 @@
 
 use std::time::Duration;
 
+/// Updates a metric without labels through a handle that each thread keeps. To find it by its name costs more than the
+/// update, which counts on the path of each message.
+#[macro_export]
+macro_rules! often {
+    (counter $name:literal, $more:expr) => {{
+        thread_local!(static HANDLE: ::metrics::Counter = ::metrics::counter!($name));
+        HANDLE.with(|counter| counter.increment($more as u64))
+    }};
+    (histogram $name:literal, $time:expr) => {{
+        thread_local!(static HANDLE: ::metrics::Histogram = ::metrics::histogram!($name));
+        HANDLE.with(|histogram| histogram.record($time))
+    }};
+}
+
 /// A metric as operators are told of it: in `/metrics` and on the page that documents them all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metric {
@@ -215,20 +229,20 @@ pub const METRICS: &[Metric] = &[
 
 /// The log writer has written and synced what was pending: `records` log records of `bytes` bytes.
 pub(crate) fn committed(records: usize, bytes: usize, took: Duration) {
-    metrics::histogram!("heronry_storage_commit_seconds").record(took.as_secs_f64());
-    metrics::counter!("heronry_storage_log_records_total").increment(records as u64);
-    metrics::counter!("heronry_storage_log_bytes_total").increment(bytes as u64);
+    often!(histogram "heronry_storage_commit_seconds", took);
+    often!(counter "heronry_storage_log_records_total", records);
+    often!(counter "heronry_storage_log_bytes_total", bytes);
 }
 
 /// What was written has been synced.
 pub(crate) fn synced(took: Duration) {
-    metrics::histogram!("heronry_storage_fsync_seconds").record(took.as_secs_f64());
+    often!(histogram "heronry_storage_fsync_seconds", took);
 }
 
 /// Rows were applied: `writes` of them, in `bytes` bytes.
 pub(crate) fn applied(writes: usize, bytes: usize) {
-    metrics::counter!("heronry_storage_row_writes_total").increment(writes as u64);
-    metrics::counter!("heronry_storage_row_bytes_total").increment(bytes as u64);
+    often!(counter "heronry_storage_row_writes_total", writes);
+    often!(counter "heronry_storage_row_bytes_total", bytes);
 }
 
 /// The store began to ask that new work waits, or stopped asking.

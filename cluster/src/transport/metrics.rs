@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use heronry_storage::Metric;
-use metrics::{counter, gauge, histogram};
+use heronry_storage::{Metric, often};
+use metrics::{counter, gauge};
 
 use super::{CallError, RefusalReason, connection::Broken, lane::Kind};
 
@@ -159,20 +159,20 @@ pub(super) fn strangers(count: usize) {
 
 /// A frame was written.
 pub(super) fn frame_sent(messages: usize) {
-    counter!("heronry_link_frames_sent_total").increment(1);
+    often!(counter "heronry_link_frames_sent_total", 1);
     if messages > 0 {
-        counter!("heronry_link_messages_sent_total").increment(messages as u64);
+        often!(counter "heronry_link_messages_sent_total", messages);
     }
 }
 
 /// A frame was read.
 pub(super) fn frame_received() {
-    counter!("heronry_link_frames_received_total").increment(1);
+    often!(counter "heronry_link_frames_received_total", 1);
 }
 
 /// Messages have come.
 pub(super) fn messages_received(count: usize) {
-    counter!("heronry_link_messages_received_total").increment(count as u64);
+    often!(counter "heronry_link_messages_received_total", count);
 }
 
 /// Messages will not be sent.
@@ -183,14 +183,14 @@ pub(super) fn messages_lost(count: usize, reason: &'static str) {
 /// A request was answered, or not.
 pub(super) fn called<T>(result: &Result<T, CallError>, took: Duration) {
     match result {
-        Ok(_) => histogram!("heronry_link_call_seconds").record(took.as_secs_f64()),
+        Ok(_) => often!(histogram "heronry_link_call_seconds", took),
         Err(error) => counter!("heronry_link_calls_failed_total", "reason" => error.name()).increment(1),
     }
 }
 
 /// A peer asks.
 pub(super) fn call_received() {
-    counter!("heronry_link_calls_received_total").increment(1);
+    often!(counter "heronry_link_calls_received_total", 1);
 }
 
 /// A peer asks, and is not heard.

@@ -1,6 +1,6 @@
 //! Link metrics. What operators see of what goes between nodes: one function for each event.
 
-use heronry_storage::Metric;
+use heronry_storage::{Metric, often};
 use metrics::counter;
 
 /// The metrics of links.
@@ -40,13 +40,13 @@ pub(crate) const METRICS: &[Metric] = &[
 
 /// A frame has been given to a link.
 pub(super) fn sent() {
-    counter!("heronry_route_frames_sent_total").increment(1);
+    often!(counter "heronry_route_frames_sent_total", 1);
 }
 
 /// A frame of so many messages has come.
 pub(super) fn received(items: usize) {
-    counter!("heronry_route_frames_received_total").increment(1);
-    counter!("heronry_route_items_received_total").increment(items as u64);
+    often!(counter "heronry_route_frames_received_total", 1);
+    often!(counter "heronry_route_items_received_total", items);
 }
 
 /// A message was not sent.

@@ -6,7 +6,7 @@ use heronry_broker::{
     link::Origin,
     shard::{Event, Loss, RefusalReason, Stats},
 };
-use heronry_storage::Metric;
+use heronry_storage::{Metric, often};
 use heronry_xmpp::stanza::Stanza;
 use metrics::{Counter, Histogram, counter, gauge, histogram};
 
@@ -260,8 +260,8 @@ impl Runs {
 
 /// An entry of this many batches has been proposed.
 pub(super) fn proposed(batches: usize) {
-    counter!("heronry_shard_proposals_total").increment(1);
-    counter!("heronry_shard_batches_proposed_total").increment(batches as u64);
+    often!(counter "heronry_shard_proposals_total", 1);
+    often!(counter "heronry_shard_batches_proposed_total", batches);
 }
 
 /// The group had no room for an entry; it waits.

@@ -329,9 +329,16 @@ mod tests {
                 let mut before = pieces.next().unwrap_or_default();
                 while let (Some(name), Some(after)) = (pieces.next(), pieces.next()) {
                     let called = before.trim_end();
-                    let is_use = ["counter!(", "gauge!(", "histogram!(", "set("]
-                        .iter()
-                        .any(|call| called.ends_with(call));
+                    let is_use = [
+                        "counter!(",
+                        "gauge!(",
+                        "histogram!(",
+                        "set(",
+                        "often!(counter",
+                        "often!(histogram",
+                    ]
+                    .iter()
+                    .any(|call| called.ends_with(call));
                     if is_use && (name.starts_with("heronry_") || name.starts_with("process_")) {
                         used.insert(name.to_owned());
                     }
