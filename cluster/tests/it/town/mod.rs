@@ -2,6 +2,7 @@
 //! it is told.
 
 mod cuts;
+mod cost;
 mod replicated;
 mod slow_disks;
 mod storm;
@@ -39,6 +40,8 @@ struct Streets {
     loss: u32,
     random: Option<fastrand::Rng>,
     starts: u64,
+    /// Calls from the first to the second.
+    calls: BTreeMap<(NodeId, NodeId), u64>,
     /// Bytes of snapshots that were sent.
     carried: usize,
     /// A transfer breaks when so many bytes of it have been sent.
@@ -211,6 +214,10 @@ impl Town {
         Ok(chunk)
     }
 
+    pub(crate) fn calls(&self, from: u64, to: u64) -> u64 {
+        self.streets().calls.get(&(id(from), id(to))).copied().unwrap_or(0)
+    }
+
     pub(crate) fn heal(&self) {
         self.streets().cut.clear();
     }
@@ -317,6 +324,7 @@ fn lost() -> WireError {
 impl Wire for Road {
     fn call(&self, to: NodeId, request: Bytes, limit: Duration) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let (town, from) = (self.town.clone(), self.from);
+        *town.streets().calls.entry((from.node, to)).or_default() += 1;
         Box::pin(async move {
             let answering = async {
                 let Some((groups, delay)) = town.road(from, to) else {

@@ -24,8 +24,6 @@ async fn what_a_majority_has_is_on_every_replica_in_the_end() {
     }
     for node in 1..=3 {
         let replica = town.group(node, SHARD).unwrap();
-        // The last entry is committed at the others when they next hear of it.
-        group.propose(term, Vec::new()).await.unwrap();
         until("all is applied", || read(&replica, "a") == Some(20)).await;
     }
 }
