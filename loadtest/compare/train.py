@@ -10,8 +10,8 @@ import subprocess
 
 import command
 import host
-from cluster import EDGES, Cluster, say
-from servers import Heronry
+from cluster import EDGES, MQTT_PORT, Cluster, say
+from servers import Heronry, keep_nothing
 from testbed import SETTINGS
 
 TIMEOUT_SECONDS = 600
@@ -40,6 +40,8 @@ MQTT = [
     (f"mqtt --wildcard --pairs {{some}} --subscribers 4 --qos 1 --shared {TIMED}", "none"),
     (f"mqtt --pairs 1 --subscribers {{some}} --qos 1 {TIMED}", "none"),
 ]
+# In a cluster: a quiet fleet, whose messages each have an entry, and a busy one.
+QUIET = [f"mqtt --pairs {{some}} --qos 1 --rate 200 {TIMED}", f"mqtt --pairs {{some}} --qos 1 {TIMED}"]
 QUEUE = f"mqtt --wildcard --pairs {{some}} --window 4 --qos 1 --stream all {TIMED}"
 
 
@@ -77,11 +79,14 @@ def lone_node(options: argparse.Namespace) -> None:
 
 def cluster(options: argparse.Namespace) -> None:
     say("three cores and an edge")
-    with Cluster(options.bin / "heronry", edges=EDGES[:1], settings=SETTINGS) as nodes:
+    with Cluster(options.bin / "heronry", edges=EDGES[:1], settings=SETTINGS, mqtt=True) as nodes:
         nodes.start()
         nodes.create_accounts(options.devices + 1, command.PASSWORD)
         for scenario, tls in EVERYWHERE:
             offer(options, scenario, tls, nodes.nodes[EDGES[0]].listeners(tls == "direct")[0])
+        keep_nothing(nodes.binary, nodes.directory, nodes.nodes[1].flags)
+        for scenario in QUIET:
+            offer(options, scenario, "none", f"{nodes.nodes[EDGES[0]].address}:{MQTT_PORT}")
     for node in nodes.nodes.values():
         check_ended(node.process)
 
