@@ -50,7 +50,8 @@ pub struct Link {
     /// By how much the clocks of two nodes may differ; beyond it they do not talk with each other.
     #[serde(with = "units::Time")]
     pub clock_skew_max: Duration,
-    /// A node that has said nothing for so long is asked whether it is there.
+    /// A node that has said nothing for so long is asked whether it is there. Two nodes without the role `core` wait
+    /// 30 times as long.
     #[serde(with = "units::Time")]
     pub keep_alive_interval: Duration,
     /// How long it may take to answer; then its connections end.
