@@ -9,6 +9,7 @@ use std::{
 };
 
 use heronry_client::{ClientKeys, ConnectError, Mechanism, Tls, Trust};
+use heronry_xmpp::stream::InitiatorError;
 use rustix::io::Errno;
 
 use super::{
@@ -168,6 +169,7 @@ impl From<ConnectError> for Setback {
                 None => (Cause::Broken, ""),
             },
             ConnectError::Untrusted(_) => (Cause::Refused, "; set `ca` and `domain`, or `verify = false`"),
+            ConnectError::Negotiation(InitiatorError::TlsRequired) => (Cause::Refused, "; set `tls = \"starttls\"`"),
             ConnectError::Lost(_) | ConnectError::Tls(_) | ConnectError::Timeout => (Cause::Broken, ""),
             error if error.is_transient() => (Cause::Busy(error.retry_after()), ""),
             _ => (Cause::Refused, ""),
