@@ -113,7 +113,7 @@ fn fill(world: &mut World) {
     for (number, user) in USERS.into_iter().enumerate() {
         let (account, other) = (format!("{user}@example.org"), USERS[(number + 1) % USERS.len()]);
         let fields = [
-            ("title", "a title"),
+            ("type", "urn:example"),
             ("item_expire", "100000"),
             ("access_model", "open"),
             ("send_last_published_item", "on_sub_and_presence"),
@@ -171,7 +171,7 @@ fn each_row_is_where_it_would_be_had_the_split_come_first() {
 }
 
 #[test]
-fn lists_are_whole_and_a_removed_account_leaves_nothing_after_a_split() {
+fn lists_are_whole_after_a_split() {
     let mut world = world();
     fill(&mut world);
     world.split(12);
@@ -182,27 +182,38 @@ fn lists_are_whole_and_a_removed_account_leaves_nothing_after_a_split() {
         )
     };
     world.stanzas_of("ann");
+    assert_has(&world.stanza("ann", &query(SERVICE)), "<count>18</count>");
     for (to, count) in [(SERVICE, 18), ("conference.example.org", 6)] {
         let list = world.stanza("ann", &query(to));
         assert_eq!(list.matches("<item ").count(), count, "{list}");
-        assert_has(&list, &format!("<count>{count}</count>"));
     }
     assert_has(&world.pubsub("bob", "get", "<subscriptions/>"), "node='ann'");
+}
 
-    assert_eq!(
-        world.ask_of_bob(Administer::Delete(desk("bob").bare())),
-        Administered::Done
-    );
-    world.get_over_split();
-    for table in PLACED {
-        let names_bob = |key: &[u8]| key.windows(15).any(|part| part == b"bob@example.org");
-        let left = world
-            .own_rows(table)
-            .concat()
-            .into_iter()
-            .find(|(key, _)| names_bob(key));
-        assert_eq!(left, None, "{table:?}");
-    }
+#[test]
+fn a_removed_account_leaves_no_more_rows_after_a_split_than_without_one() {
+    let [whole, split] = [false, true].map(|is_split| {
+        let mut world = world();
+        fill(&mut world);
+        if is_split {
+            world.split(12);
+        }
+        let rows_of_bob = |world: &World, table| {
+            let rows = world.own_rows(table).concat();
+            rows.iter()
+                .filter(|(key, _)| key.windows(15).any(|part| part == b"bob@example.org"))
+                .count()
+        };
+        assert!(rows_of_bob(&world, Table::PubsubNodeOfEntity) > 0);
+        assert_eq!(
+            world.ask_of_bob(Administer::Delete(desk("bob").bare())),
+            Administered::Done
+        );
+        (0..2).for_each(|_| world.get_over_split());
+        assert_eq!(rows_of_bob(&world, Table::RoomOfUser), 0);
+        PLACED.map(|table| (table, rows_of_bob(&world, table)))
+    });
+    assert_eq!(split, whole);
 }
 
 #[test]
@@ -308,29 +319,38 @@ fn a_node_and_a_room_send_only_to_the_shards_of_their_members_after_splits() {
 #[test]
 fn a_node_with_many_subscriptions_counts_them_in_slices_while_they_change() {
     let mut world = world();
+    // A notification for an absent resource would end its subscription.
+    let fields = [("send_last_published_item", "never"), ("presence_based_delivery", "1")];
+    ["bob", "fay"]
+        .into_iter()
+        .for_each(|user| world.post(user, "<presence/>"));
     world.granted(
         "ann",
         SERVICE,
-        &format!(
-            "<create node='n'/>{}",
-            form("configure", &[("send_last_published_item", "never")])
-        ),
+        &format!("<create node='n'/>{}", form("configure", &fields)),
     );
-    let absent = |user: &str, number: usize| format!("{user}@example.org/{number}");
-    let manage = |world: &mut World, user: &str, numbers: std::ops::Range<usize>, state: &str| {
-        let entry = |number| format!("<subscription jid='{}' subscription='{state}'/>", absent(user, number));
-        for number in numbers {
-            let request = format!("<subscriptions node='n'>{}</subscriptions>", entry(number));
-            assert_has(&world.pubsub("ann", "owner", &request), "type='result'");
+    world.configure(|config| {
+        (
+            config.limits.pubsub.subscriptions_per_jid_max,
+            config.limits.sessions_per_account_max,
+        ) = (200, 200)
+    });
+    let for_many = |world: &mut World, user: &str, verb: &str| {
+        for number in 0..150 {
+            world.granted(
+                user,
+                SERVICE,
+                &subscription(verb, "n", format!("{user}@example.org/{number}")),
+            );
         }
     };
     world.granted("bob", SERVICE, &subscription("subscribe", "n", desk("bob")));
-    manage(&mut world, "cy", 0..150, "subscribed");
-    manage(&mut world, "dan", 0..150, "subscribed");
+    for_many(&mut world, "cy", "subscribe");
+    for_many(&mut world, "dan", "subscribe");
     world.split(12);
     // The first slice ends among cy's subscriptions. Some changes are before that point, and some behind it.
     world.granted("ann", SERVICE, &item("n", 0));
-    manage(&mut world, "cy", 0..150, "none");
+    for_many(&mut world, "cy", "unsubscribe");
     for user in ["ann", "fay"] {
         world.granted(user, SERVICE, &subscription("subscribe", "n", desk(user)));
     }

@@ -7,7 +7,7 @@ use prost::Message as _;
 use super::lines::Work;
 use super::payloads::{Batch, is_worth_sharing};
 use super::resources::is_client_barred;
-use super::{Client, Sessions, State, notice_to};
+use super::{Client, Sessions, notice_to};
 use crate::actors::audience::{Member, Slice};
 use crate::engine::{Effect, Engine, Io, RefusalReason, Transaction};
 use crate::link::mqtt::{Delivery, Fanout, Message, Notice, Options, Origin};
@@ -266,7 +266,7 @@ impl MqttService<'_> {
         for (name, recipient) in self.recipients_of(deliver, whom)? {
             if qos.min(recipient.qos) == 0
                 && let Some(client) = self.mqtt.sessions.clients.get(name)
-                && client.state == State::Connected
+                && self.mqtt.sessions.splits.reaches(client)
             {
                 if !self.may_read(name, &deliver.publication.topic, io) {
                     declined.extend(recipient.share.map(|share| (name.to_owned(), share)));
@@ -438,7 +438,9 @@ impl MqttService<'_> {
             if let Some(message) = row.message.as_ref().filter(|message| message.qos > 0) {
                 let for_many = may_share && is_worth_sharing(message, clients);
                 is_taken |= self.queue_for_client(&mut batch, name, row, for_many, io);
-            } else if let Some(client) = self.mqtt.sessions.connected(name) {
+            } else if let Some(client) = self.mqtt.sessions.client(name)
+                && self.mqtt.sessions.splits.reaches(client)
+            {
                 self.engine.defer(client.notice(Notice::Deliver(row.into())));
                 is_taken = true;
             }

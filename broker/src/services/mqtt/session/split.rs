@@ -7,6 +7,7 @@ use heronry_rows::RowsError;
 use prost::Message;
 
 use super::subscribing::Scope;
+use super::{Client, State};
 use crate::engine::{Engine, Io, Transaction};
 use crate::link::ShardId;
 use crate::link::mqtt::Options;
@@ -29,6 +30,13 @@ pub(super) struct Splits {
 }
 
 impl Splits {
+    /// Whether a client is sent messages with QoS 0. After a cut, one edge may release the messages that it has kept
+    /// before another has resumed its clients, and no sender would repeat them.
+    pub(super) fn reaches(&self, client: &Client) -> bool {
+        let is_from_before = || self.cuts.last().is_some_and(|(cut, _)| client.connection < *cut);
+        client.state == State::Connected || (client.state == State::Inherited && is_from_before())
+    }
+
     /// The shard in which a connection began, unless that is `here`. Other shards know the frames of the connection by
     /// that shard, so a repeat after a cut has to name it.
     pub(super) fn first_shard(&self, connection: u64, here: ShardId) -> Option<ShardId> {
