@@ -185,11 +185,12 @@ test-operations-tools:
 	@tools/chart/setup.sh >/dev/null
 	@[ "$$(id -u)" != 0 ] || tools/debian-base.sh bookworm >/dev/null
 
-# Small runs of bench, million, scale-out and pipeline.
+# Small runs of bench, million, scale-out and pipeline. They mostly wait, so two run at a time.
 test-measuring:
 	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
 	@tools/link-binaries.sh debug heronry heronry-loadtest
-	@BIN=target/debug python3 -m unittest discover --quiet --start-directory loadtest/compare
+	@export BIN=target/debug PYTHONPATH=loadtest/compare; \
+	  tools/beside.sh 'python3 -m unittest --quiet test_measuring.Runs' 'python3 -m unittest --quiet test_measuring.Scenarios test_measuring.Verdicts'
 
 # What runs the broker elsewhere: the chart and its pods, alerts, the Debian package, the image.
 test-operations:

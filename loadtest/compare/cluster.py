@@ -43,7 +43,7 @@ SLOTS = 4096
 # Not the default ports, which a broker on this machine may have taken for all addresses.
 C2S_PORTS, TLS_PORTS, PEER_PORT, ADMIN_PORT, MQTT_PORT = range(25220, 25224), range(25230, 25234), 25269, 25280, 25283
 MQTT_TLS_PORT = 25284
-# Clusters of one process never share a network.
+# Clusters of one process never share a network, and those of two hardly ever.
 NETWORKS = itertools.cycle(random.sample(range(256), 256))
 
 
@@ -124,7 +124,7 @@ class Node:
 
 class Cluster:
     def __init__(self, binary, cores=CORES, edges=EDGES, shards=SHARDS, settings=None, mqtt=False):
-        self.network, self.settings, self.mqtt = f"127.81.{next(NETWORKS)}", settings or {}, mqtt
+        self.network, self.settings, self.mqtt = f"127.{81 + os.getpid() % 100}.{next(NETWORKS)}", settings or {}, mqtt
         self.binary, self.cores, self.edges, self.shards = str(pathlib.Path(binary).resolve()), list(cores), edges, shards
         self.founders = tuple(cores)
 

@@ -34,12 +34,16 @@ from testbed import Testbed
 
 # More would need more local ports; and an edge has other files open than its sessions' sockets.
 PER_EDGE_MAX, OTHER_FILES = 19_000, 1000
+# Memory of a session in all processes and the kernel, what TLS adds (most of it in the generator), and an empty edge with its generator.
+SESSION_BYTES, TLS_BYTES, EDGE_BYTES = 12_000, 10_000, 25 << 20
 
 Result = million_cut.Result | million_fleet.Result
 
 
 def tls_sessions(options: argparse.Namespace) -> int:
-    wanted = options.sessions if options.tls else options.sessions // 4 * 2 if options.tls_sessions is None else options.tls_sessions
+    room = 0.9 * options.memory_gib * host.GIB - options.sessions * (SESSION_BYTES + EDGE_BYTES / options.per_edge)
+    fitting = max(options.sessions / 2, room / TLS_BYTES)
+    wanted = options.sessions if options.tls else fitting if options.tls_sessions is None else options.tls_sessions
     return int(min(wanted, options.sessions) // 2 * 2)
 
 
@@ -83,7 +87,7 @@ def main(options: argparse.Namespace) -> bool:
     if result.passed():
         for part, values in result.measurements().items():
             command.write_measurements(options, part, values)
-    parts = [{"passed" if result.passed() else "failed": result.verdict()}, {"text": f"{result.setup()} `make million ARGS=--help` has the method."}]
+    parts = [{"passed" if result.passed() else "failed": result.verdict()}, {"text": f"{result.setup()} The method is in: make million ARGS=--help"}]
     command.write_page(options, page, f"Heronry with {command.number(result.sessions)} sessions",
                        [*parts, *({"table": table} for table in result.tables().items()), *({"plot": plot} for plot in result.plots())],
                        run if run.exists() else None)
@@ -101,7 +105,7 @@ if __name__ == "__main__":
     flags.add_argument("--sessions", type=even, default=1_000_000)
     flags.add_argument("--per-edge", type=even, default=PER_EDGE_MAX, help="sessions of an edge, if it may open so many files (%(default)s)")
     flags.add_argument("--tls", action="store_true", help="TLS 1.3 for all, for which the generators need far more memory")
-    flags.add_argument("--tls-sessions", type=command.at_least(0), help="TLS 1.3 for so many (half; none with --cut)")
+    flags.add_argument("--tls-sessions", type=command.at_least(0), help="TLS 1.3 for so many (as many as fit into --memory-gib, at least half)")
     flags.add_argument("--interval", type=command.above_zero, default=300, help="seconds between two readings of a device (%(default)s)")
     flags.add_argument("--reports", type=command.at_least(1), default=1, help="readings of each device (%(default)s)")
     flags.add_argument("--cores", type=command.at_least(1), help="core nodes (3; 1 with --cut)")

@@ -15,10 +15,10 @@ const FIGURES: [Row<Figures>; 24] = [
     ("offered a second", |it| rate(it.offered_per_second)),
     ("acknowledged a second", |it| rate(it.acknowledged_per_second)),
     ("delivered a second", |it| rate(it.delivered_per_second)),
-    ("acknowledgement p50 / p99 / max", |it| times(&it.acknowledgement)),
-    ("delivery p50 / p99 / max", |it| times(&it.delivery)),
-    ("login p50 / p99 / max", |it| times(&it.connect)),
-    ("reconnect p50 / p99 / max", |it| times(&it.reconnect)),
+    ("acknowledgement p50 / p99 / max, ms", |it| times(&it.acknowledgement)),
+    ("delivery p50 / p99 / max, ms", |it| times(&it.delivery)),
+    ("login p50 / p99 / max, ms", |it| times(&it.connect)),
+    ("reconnect p50 / p99 / max, ms", |it| times(&it.reconnect)),
     ("sent", |it| count(it.counts.sent)),
     ("acknowledged", |it| count(it.counts.acknowledged)),
     ("delivered", |it| count(it.counts.delivered)),
@@ -164,5 +164,5 @@ fn promise(figures: &Figures, broken: u64) -> Option<String> {
 
 fn times(summary: &Summary) -> Option<String> {
     let ms = |us: u64| format!("{:.*}", if us < 10_000 { 2 } else { 0 }, us as f64 / 1000.0);
-    (summary.count > 0).then(|| [summary.p50_us, summary.p99_us, summary.max_us].map(ms).join(" / ") + " ms")
+    (summary.count > 0).then(|| [summary.p50_us, summary.p99_us, summary.max_us].map(ms).join(" / "))
 }
