@@ -11,8 +11,6 @@
 
 use heronry_rows::{Batch, Successor};
 
-use crate::link::ShardId;
-
 /// A step of a split, for one shard. Each may be repeated, and is answered with [`Progress`] once it is committed. A step
 /// that does not fit the shard's phase, or is of an earlier attempt, changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +30,7 @@ pub enum Action {
     Look,
     /// The shard begins to copy its own rows into the slots of its successors, and goes on serving.
     Prepare,
-    /// A shard that is ready takes no more work from edges or timers, and finishes its durable effects. It resumes by
+    /// A shard that is ready pauses its edges and timers, and finishes its durable effects. It resumes by
     /// itself unless it is sealed within [`DRAIN_TIMEOUT`].
     Drain,
     /// A shard that drains and has nothing left stops evaluating, in this and all later terms.
@@ -96,8 +94,6 @@ pub(crate) enum Heirs {
     /// The one that has an MQTT client: by the first slot, its account's, if this shard has that, else by the second,
     /// which is that of its full JID.
     OfClient(u16, u16),
-    /// This one, if it is a successor.
-    Shard(ShardId),
     /// All of them.
     All,
     /// None: the row is gone before the cut, or is made anew, or stays in the lasting slot.

@@ -86,7 +86,6 @@ impl Successors {
                 Some(self.map.shard_of(account))
             }
             Heirs::OfSlot(slot) | Heirs::OfClient(_, slot) => Some(self.map.shard_of(slot)),
-            Heirs::Shard(shard) => Some(shard),
             Heirs::All | Heirs::None => None,
         };
         let shards = self.shards.iter().copied();

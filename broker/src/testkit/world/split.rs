@@ -253,7 +253,6 @@ impl World {
             let heirs = match heirs(config, table, &key[3..], Some(value)) {
                 Heirs::All => successors.clone(),
                 Heirs::None => Vec::new(),
-                Heirs::Shard(shard) => Vec::from_iter(Some(shard).filter(|shard| successors.contains(shard))),
                 Heirs::OfClient(slot, _) if successors.contains(&config.map.shard_of(slot)) => {
                     vec![config.map.shard_of(slot)]
                 }
