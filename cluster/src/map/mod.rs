@@ -36,6 +36,9 @@ pub const METADATA: ShardId = ShardId(u16::MAX);
 /// Most members, those included that have left or were evicted. One more is refused.
 pub const MEMBERS_MAX: usize = 4096;
 
+/// With fewer cores than this no third core can be a witness, and so many edges are asked as well.
+pub(crate) const WITNESSES_MIN: usize = 3;
+
 /// Most replicas of one shard, learners included.
 pub const REPLICAS_MAX: usize = 16;
 
@@ -208,11 +211,16 @@ impl ClusterMap {
     }
 
     /// Whether two members ping each other. Pings renew leases, which nodes without replicas have no use for: between
-    /// all pairs of edges their cost would grow with the square of the number of edges.
+    /// all pairs of edges their cost would grow with the square of the number of edges. Beside too few cores, some
+    /// edges are the witnesses of whether a node lives, and so ping all.
     pub(crate) fn exchange_pings(&self, one: NodeId, other: NodeId) -> bool {
         let may_have_replicas =
             |node| self.nodes.get(&node).is_none_or(|member| member.roles.core) || !self.shards_of(node).is_empty();
-        may_have_replicas(one) || may_have_replicas(other)
+        let of_role = |core| self.members().filter(move |(_, member)| member.roles.core == core);
+        let witnesses = || of_role(false).take(WITNESSES_MIN + 1).map(|(node, _)| node);
+        may_have_replicas(one)
+            || may_have_replicas(other)
+            || (of_role(true).nth(WITNESSES_MIN - 1).is_none() && witnesses().any(|node| node == one || node == other))
     }
 
     /// What is set, with defaults for what is not.

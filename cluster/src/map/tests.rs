@@ -65,14 +65,17 @@ fn a_cluster_of_one_has_everything_on_its_founder() {
 }
 
 #[test]
-fn edges_ping_cores_but_not_each_other() {
-    let mut map = founded().after(&admit(2)).after(&admit(3)).after(&admit(4));
+fn edges_ping_cores_and_witnesses_but_not_each_other() {
+    let mut map = (2..=9).fold(founded(), |map, node| map.after(&admit(node)));
+    let pings = |map: &ClusterMap, (one, other)| map.exchange_pings(NodeId(one), NodeId(other));
     // The founder has given up the role, and still has its replicas.
-    for edge in [1, 3, 4] {
+    for edge in [1, 3, 4, 5, 6, 7] {
         map.nodes.get_mut(&NodeId(edge)).unwrap().roles.core = false;
     }
-    let pings = |(one, other)| map.exchange_pings(NodeId(one), NodeId(other));
-    assert_eq!([(2, 3), (3, 2), (1, 3), (3, 4)].map(pings), [true, true, true, false]);
+    let pairs = [(2, 3), (3, 2), (1, 3), (3, 7), (6, 7)];
+    assert_eq!(pairs.map(|pair| pings(&map, pair)), [true, true, true, false, false]);
+    map.nodes.get_mut(&NodeId(9)).unwrap().roles.core = false;
+    assert_eq!(pairs.map(|pair| pings(&map, pair)), [true, true, true, true, false]);
 }
 
 #[test]

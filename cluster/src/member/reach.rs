@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{Inner, Member};
 use crate::{
     Leadership, PeerId,
-    map::ClusterMap,
+    map::{ClusterMap, WITNESSES_MIN},
     message::{self, Request},
     transport::Transport,
 };
@@ -42,12 +42,6 @@ const NAMED_FOR: Duration = Duration::from_secs(2);
 
 /// How much later than the first of its links the others may come back to a node that was cut off.
 const RECONNECT_SPREAD: Duration = Duration::from_secs(2);
-
-/// With fewer cores than this no third core can be a witness, and so many edges are asked as well.
-const WITNESSES_MIN: usize = 3;
-
-/// Cores that one node asks. With all of them, one dead node would cost a large cluster a call for each pair and look.
-const WITNESSES_MAX: usize = 8;
 
 /// A link that does not work between two nodes that live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
