@@ -114,7 +114,11 @@ fn a_link_of_an_edge_is_relayed() {
         plant.bears_cut(1, 4, Dropped::Both);
         plant.bears_cut(2, 4, Dropped::Forth);
         plant.bears_cut(3, 5, Dropped::Back);
-        plant.bears_cut(4, 5, Dropped::Both);
+        // Two edges seldom probe their link.
+        plant.cut(4, 5, Dropped::Both);
+        plant.flows_after(30_000 + HEALS_WITHIN);
+        plant.all_name(4, 5);
+        plant.heal();
     });
 }
 

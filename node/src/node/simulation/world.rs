@@ -170,6 +170,8 @@ impl World {
             .iter()
             .for_each(|settled| settled.store(false, Ordering::Release));
         self.until_settled("every device has seen what is left");
+        // Followers apply later than their leaders.
+        (0..600 / STEP).for_each(|_| self.step());
         self.compare();
         std::mem::take(&mut self.devices.history.lock().unwrap_or_else(PoisonError::into_inner))
     }

@@ -104,7 +104,7 @@ async fn the_disk_of_one_core_hangs_and_others_lead() {
     load.longest();
     disk.freeze();
     tokio::time::sleep(Duration::from_secs(3)).await;
-    // Its sockets are open and it answers, but it leads nothing any more.
+    // Its admin port answers, but it leads nothing any more.
     load.catches_up().await;
     eprintln!("disk frozen: the longest wait was {:?}", load.longest());
     load.goes_on(20).await;
@@ -115,7 +115,7 @@ async fn the_disk_of_one_core_hangs_and_others_lead() {
     );
     fleet.say(
         &[1, 2, CORES],
-        &format!("at {} takes no part although it is connected", fleet.address(0)),
+        &format!("core node {} at {} ", fleet.id(0), fleet.address(0)),
     );
     disk.thaw();
     load.catches_up().await;
