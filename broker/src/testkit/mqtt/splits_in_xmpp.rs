@@ -329,12 +329,7 @@ fn a_node_with_many_subscriptions_counts_them_in_slices_while_they_change() {
         SERVICE,
         &format!("<create node='n'/>{}", form("configure", &fields)),
     );
-    world.configure(|config| {
-        (
-            config.limits.pubsub.subscriptions_per_jid_max,
-            config.limits.sessions_per_account_max,
-        ) = (200, 200)
-    });
+    world.configure(|config| config.limits.pubsub.subscriptions_per_jid_max = 200);
     let for_many = |world: &mut World, user: &str, verb: &str| {
         for number in 0..150 {
             world.granted(
