@@ -217,6 +217,8 @@ async fn run(seed: u64) {
         }
         town.store(node).stall(Duration::ZERO);
     }
+    // A hand-over, or a candidacy that was cut off, may yet end a term.
+    sleep(Duration::from_secs(5)).await;
     for shard in SHARDS {
         let known = history.lock().unwrap().acknowledged.get(&shard).copied().unwrap_or(0);
         let (_, group, term) = town.leader(shard).await;
