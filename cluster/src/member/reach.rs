@@ -43,6 +43,9 @@ const NAMED_FOR: Duration = Duration::from_secs(2);
 /// How much later than the first of its links the others may come back to a node that was cut off.
 const RECONNECT_SPREAD: Duration = Duration::from_secs(2);
 
+/// Cores that one node asks. With all of them, one dead node would cost a large cluster a call for each pair and look.
+const WITNESSES_MAX: usize = 8;
+
 /// A link that does not work between two nodes that live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {

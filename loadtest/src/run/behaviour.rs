@@ -30,7 +30,7 @@ impl Behaviour {
                 let publish = reports(group, "{group}/{n}/{thing}", Time::seconds(60), json);
                 publish.things.get_or_insert(THINGS);
             }
-            Self::Storm => group.storm = group.storm.or(Some(Time(duration.0 / 3))),
+            Self::Storm => group.storm = group.storm.or_else(|| Some(Time(duration.0 / 3))),
         }
     }
 }

@@ -211,7 +211,8 @@ impl<H: Hooks> Router<'_, H> {
                 draining::begin(self.engine, io);
             }
             (Action::Seal, Phase::Draining) if !is_new && is_target => {
-                if self.drain_all(io) == 0 {
+                let backlog = self.drain_all(io);
+                if backlog == 0 {
                     cutting::seal(self.engine, io);
                 }
             }

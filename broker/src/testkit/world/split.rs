@@ -119,7 +119,7 @@ impl World {
     /// The shards become so many times as many, unless a split is under way.
     pub(super) fn split_by(&mut self, factor: u16) {
         let under_way = self.coordinator.step.map(|step| step.shards);
-        self.begin_split(under_way.unwrap_or(self.map().shards() * factor));
+        self.begin_split(under_way.unwrap_or_else(|| self.map().shards() * factor));
     }
 
     /// Runs until the coordinator has stopped, and all shards serve unless it holds them up.
