@@ -143,8 +143,9 @@ pub(crate) trait Service {
         0
     }
 
-    /// Adds a bounded number of writes to the batch that cuts the sealed shard into its successors under that map. They
-    /// may be in the successors' own and lasting slots, and are not copied. The transaction may have no effects.
+    /// Adds writes to the batch that cuts the sealed shard into its successors under that map. They
+    /// may be in the successors' own and lasting slots, and are not copied. The transaction may have no effects. Many writes
+    /// are committed before the cut, and again by each later leader.
     ///
     /// # Errors
     /// When the store cannot be read; the cut is then tried again.

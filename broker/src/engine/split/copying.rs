@@ -13,7 +13,7 @@ use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
 
 /// Bytes of copies in one batch, unless a single one is larger.
-const BATCH_BYTES: usize = 64 << 10;
+pub(super) const BATCH_BYTES: usize = 64 << 10;
 
 /// Rows read and copies made, and the bytes of both, after which a slice ends.
 const SLICE: (usize, usize) = (2048, 512 << 10);
@@ -198,7 +198,8 @@ pub(in crate::engine) fn propose_mirrored(
     save(engine, Vec::new(), io);
 }
 
-fn propose_in_parts(engine: &mut Engine, copies: Vec<Write>, io: &mut Io<'_>) {
+/// Proposes writes to the slots of successors, in as many batches as they need.
+pub(super) fn propose_in_parts(engine: &mut Engine, copies: Vec<Write>, io: &mut Io<'_>) {
     let mut copies = copies.into_iter().peekable();
     while let Some(first) = copies.next() {
         let (mut bytes, mut part) = (first.size(), vec![first]);

@@ -1,5 +1,6 @@
 //! The end of a shard under its old map, and the first term of its successors.
 
+use super::copying::{BATCH_BYTES, propose_in_parts};
 use super::{SplitRow, save};
 use crate::engine::endings::Endings;
 use crate::engine::scans::Scans;
@@ -56,8 +57,16 @@ impl<H: Hooks> Router<'_, H> {
         };
         let (map, shards) = (successors.map.clone(), successors.shards.clone());
         let mut transaction = Transaction::of_shard();
-        self.services().cut(&mut transaction, &map, io)?;
+        if !self.engine.split.has_spilled {
+            self.services().cut(&mut transaction, &map, io)?;
+        }
         debug_assert!(transaction.effects.is_empty(), "a cut has effects");
+        // A cut that does not fit into an entry would leave the shard sealed for ever. The step is repeated.
+        if transaction.writes.iter().map(Write::size).sum::<usize>() > BATCH_BYTES {
+            self.engine.split.has_spilled = true;
+            propose_in_parts(self.engine, transaction.writes, io);
+            return Ok(());
+        }
 
         let engine = &mut *self.engine;
         let (at, mut writes) = (engine.stamp(io), transaction.writes);

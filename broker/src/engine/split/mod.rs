@@ -85,6 +85,8 @@ pub(super) struct Splitting {
     drain: Option<Drain>,
     /// Counts the messages of edges and other shards.
     pub(super) taken: u64,
+    /// The services' writes for the cut have gone ahead of it in this round.
+    has_spilled: bool,
     /// No further step changes anything, for another round is about to begin.
     is_ending: bool,
     /// The shard asks for that round when this batch is committed.

@@ -222,3 +222,19 @@ fn a_sink_hears_of_the_new_parts_and_retention_covers_them() {
     assert_eq!(world.rows_in(Table::StreamRecord), 0);
     assert_eq!([world.consumed(|it| it.lag), world.consumed(|it| it.missed)], [0, 12]);
 }
+
+#[test]
+fn a_catalog_of_any_size_gets_the_new_parts() {
+    let mut world = ordered(1);
+    for number in 0..24 {
+        let mut large = stream(&format!("large{number}"), "x");
+        let filter = |filter| format!("{number}/{filter}/{}", "x".repeat(500));
+        large.topics = (0..16).map(filter).collect();
+        world.put_stream(large);
+    }
+    publish_and_split(&mut world, &[24]);
+    let (records, backup) = (world.records("s"), restored::rows(&world));
+    assert!(records.iter().any(|record| record.part >= 3), "no publisher has moved");
+    let mut world = restored::restore_into(World::of_shards(Topology::Apart, 1, Vec::new(), 2), &backup);
+    assert_eq!(world.records("s"), records);
+}

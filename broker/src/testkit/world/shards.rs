@@ -198,7 +198,10 @@ impl World {
                     self.network.send(from, Party::Edge(to), Parcel::ToEdge(term, message));
                 }
             }
-            Output::Cut(cut) => (self.hosts[place].starts_over, self.hosts[place].cut) = (true, Some(cut)),
+            Output::Cut(cut) => {
+                assert!(cut.batch.size() < 128 << 10, "a cut has {} bytes", cut.batch.size());
+                (self.hosts[place].starts_over, self.hosts[place].cut) = (true, Some(cut));
+            }
             Output::StartOver => self.hosts[place].starts_over = true,
             Output::Pause { term } => {
                 self.hosts[place].has_announced = false;

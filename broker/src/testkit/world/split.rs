@@ -246,8 +246,13 @@ impl World {
             let (Some(slot), Some(table)) = (OwnSlot::of_key(key), Table::of_key(key)) else {
                 continue;
             };
+            // The services' writes of a large cut have gone ahead of it.
+            if matches!(table, Table::MqttSplit | Table::PubsubNodeCount) {
+                continue;
+            }
+            let copied = (table != Table::StreamCatalog).then_some(value);
             if slot != own {
-                copies.extend((!table.is_lasting()).then(|| (key.clone(), value)));
+                copies.extend((!table.is_lasting()).then(|| (key.clone(), copied)));
                 continue;
             }
             let heirs = match heirs(config, table, &key[3..], Some(value)) {
@@ -261,7 +266,7 @@ impl World {
             expected.extend(
                 heirs
                     .into_iter()
-                    .map(|heir| (config.map.own_slot(heir).rebase(key), value)),
+                    .map(|heir| (config.map.own_slot(heir).rebase(key), copied)),
             );
         }
         assert_eq!(copies, expected, "the copies of shard {shard}");
