@@ -28,7 +28,7 @@ pub use command::{Command, Newcomer, Refused, shards_in_words};
 pub use rows::SLOT;
 pub(crate) use rows::delete_setting;
 pub use settings::{BANNED, DOMAINS, Rebalance, SECRET, SETTINGS, Setting, Settings, is_secret};
-pub use split::{SHARDS_MAX, SPLIT_LEVEL, Split, SplitCommand, Stage};
+pub use split::{SHARDS_MAX, SPLIT_ATTEMPTS_MAX, SPLIT_LEVEL, Split, SplitCommand, Stage};
 
 /// The metadata group, as if it were a shard. Its rows' keys begin with the slot of the same number.
 pub const METADATA: ShardId = ShardId(u16::MAX);

@@ -13,6 +13,9 @@ use super::{ClusterMap, METADATA, MemberState, Placement, Rebalance, Refused, TE
 /// Most shards of a cluster.
 pub const SHARDS_MAX: u16 = 1024;
 
+/// A split is cancelled when so many attempts have failed. Each stalls devices, and no replica is replaced meanwhile.
+pub const SPLIT_ATTEMPTS_MAX: u32 = 10;
+
 /// The feature level from which shards are split.
 pub const SPLIT_LEVEL: u32 = 15;
 
@@ -144,6 +147,9 @@ impl SplitCommand {
             (Self::GiveUp(attempt), Stage::Trying) if is_present(attempt) => {
                 split.attempt += 1;
                 split.given_up = split.given_up.saturating_add(1);
+                if split.given_up >= SPLIT_ATTEMPTS_MAX {
+                    split.stage = Stage::Cancelling;
+                }
             }
             (Self::Decide(attempt), Stage::Trying) if is_present(attempt) => {
                 split.stage = Stage::Decided;

@@ -48,7 +48,7 @@ pub(super) fn run(args: &SplitArgs, config: &Config) -> Result<(), Failure> {
     let shards = sharding.shards;
     if !args.no_wait && args.shards.is_some_and(|wanted| shards < wanted) {
         return Err(Failure::refused(format!(
-            "the split was cancelled: the cluster has {shards} shards"
+            "the split was cancelled, or the shards did not come to rest: the cluster has {shards} shards"
         )));
     }
     say(match (&begun.split, args.cancel) {

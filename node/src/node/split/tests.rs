@@ -5,7 +5,7 @@ use std::time::Duration;
 use heronry_broker::split::{Action, Phase, Progress, Step};
 use heronry_cluster::{
     ClusterId, NodeId,
-    map::{ClusterMap, Command, Newcomer, Roles, SPLIT_LEVEL, Services, SplitCommand},
+    map::{ClusterMap, Command, Newcomer, Roles, SPLIT_ATTEMPTS_MAX, SPLIT_LEVEL, Services, SplitCommand},
 };
 use proptest::prelude::*;
 use tokio::time::Instant;
@@ -214,6 +214,19 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
+#[test]
+fn a_split_whose_attempts_keep_failing_is_cancelled() {
+    let mut colony = Colony::new();
+    for _ in 0..10 * SPLIT_ATTEMPTS_MAX {
+        let attempt = colony.map.split().map_or(0, |split| split.attempt);
+        colony.commit(SplitCommand::Hold(attempt));
+        colony.commit(SplitCommand::GiveUp(attempt));
+    }
+    assert!(!colony.map.holds_placement());
+    colony.finish();
+    assert_eq!((colony.map.shards_now(), colony.map.split()), (2, None));
+}
+
 proptest! {
     #[test]
     fn whatever_fails_all_shards_end_whole_with_the_number_of_the_map(events in prop::collection::vec(event(), 0..80)) {
@@ -234,6 +247,7 @@ proptest! {
             }
         }
         colony.finish();
+        is_cancelled |= colony.map.last_split.as_ref().is_some_and(|split| split.given_up >= SPLIT_ATTEMPTS_MAX);
         let shards = if is_cancelled { 2 } else { 4 };
         prop_assert_eq!(colony.map.shards_now(), shards);
         for shard in &colony.shards[..2] {
