@@ -330,7 +330,7 @@ fn essence(problem: &Problem, plan: &Plan) -> Problem {
     };
     let shards = problem.shards.iter().map(|(shard, present)| {
         let planned = plan.get(shard).into_iter().flatten();
-        let kept = planned.filter(|node| !is_steady(*node) && present.voters.contains(*node));
+        let kept = planned.filter(|node| !is_steady(node) && present.voters.contains(node));
         let essence = Present {
             wished: present.wished,
             voters: kept.copied().collect(),

@@ -20,11 +20,14 @@ use super::{
 /// Bytes of entries after which a follower applies without waiting for its turn.
 const UNAPPLIED_BYTES_MAX: usize = 32 << 10;
 
+/// Of groups that are led here: the term, and the last committed entry.
+type Unannounced = BTreeMap<ShardId, (u64, LogId)>;
+
 /// What the groups of a node have put off.
 #[derive(Default)]
 pub(crate) struct Commits {
-    /// For each node, what its next ping says of the groups that are led here: the term, and the last committed entry.
-    unannounced: Mutex<BTreeMap<NodeId, BTreeMap<ShardId, (u64, LogId)>>>,
+    /// What the next ping to each node says.
+    unannounced: Mutex<BTreeMap<NodeId, Unannounced>>,
     /// The groups that have committed entries to apply.
     unapplied: Mutex<BTreeSet<ShardId>>,
 }

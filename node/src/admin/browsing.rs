@@ -151,7 +151,7 @@ impl<B: Broker> AdminService<B> {
         items: fn(Browsed) -> Vec<T>,
     ) -> Result<Part<T>, Status> {
         let (domain, map) = (self.domain_or_all(&wanted.domain)?, self.shard_map()?);
-        let (first, mut from) = from.unwrap_or((ShardOfMap::first(&map).0, Vec::new()));
+        let (first, mut from) = from.unwrap_or_else(|| (ShardOfMap::first(&map).0, Vec::new()));
         let (mut next, mut page) = (Some(ShardOfMap(first)), Vec::new());
         let until = Instant::now() + SEARCH_TIME;
         while let Some(shard) = next {
@@ -168,7 +168,7 @@ impl<B: Broker> AdminService<B> {
             let found = self.browse_patiently(shard.into(), request(search)).await?;
             let found = found.unwrap_or_default();
             (next, from) =
-                (found.next.as_ref()).map_or((shard.next(&map), Vec::new()), |at| (Some(shard), at.to_vec()));
+                (found.next.as_ref()).map_or_else(|| (shard.next(&map), Vec::new()), |at| (Some(shard), at.to_vec()));
             page.extend(items(found));
         }
         Ok((page, None))

@@ -155,9 +155,10 @@ impl<B: Broker> AdminService<B> {
             let request = Browse::Subscribers(page_of(topic.entity(), from, limit));
             let found = self.browse_patiently(Target::Slot(topic.slot()), request).await?;
             let found = found.unwrap_or_default();
-            let next = found
-                .next
-                .map_or((ShardOfMap::first(&map).0, Vec::new()), |next| (OF_XMPP, next.to_vec()));
+            let next = found.next.map_or_else(
+                || (ShardOfMap::first(&map).0, Vec::new()),
+                |next| (OF_XMPP, next.to_vec()),
+            );
             return Ok((
                 found.subscribers.into_iter().map(Subscriber::Xmpp).collect(),
                 Some(next),

@@ -112,7 +112,11 @@ impl Pump {
             let start = &self.parts.definition.consumer.start.position;
             for (part, at) in &mut batch.through {
                 // A target that lacks a part has none of its records, even if it is restored from before a split.
-                *at = resumed.through.get(part).copied().unwrap_or(start.of_part(*part));
+                *at = resumed
+                    .through
+                    .get(part)
+                    .copied()
+                    .unwrap_or_else(|| start.of_part(*part));
             }
             self.confirm(&mut progress, resumed).await?;
         }

@@ -72,7 +72,10 @@ mod tests {
     fn a_subscriber_goes_with_its_account_or_with_its_foreign_domain() {
         let config = Config::alone("example.org", 3);
         let address = NodeAddress::of_entity("pubsub.example.org/n").expect("an address");
-        for (subscriber, entity) in [("ann@example.org/a", "ann@example.org"), ("ann@far.example/a", "far.example")] {
+        for (subscriber, entity) in [
+            ("ann@example.org/a", "ann@example.org"),
+            ("ann@far.example/a", "far.example"),
+        ] {
             let jid = Jid::parse(subscriber).expect("an address");
             let key = subscriber_key(config.map.own_slot(ShardId(0)), &address, 1, &jid, "s");
             let heirs = heirs(&config, Table::PubsubSubscriber, &key[3..], None);

@@ -1,8 +1,8 @@
 //! Several nodes in one process, in virtual time, on disks that forget what was not synced, with a network that does as
 //! it is told.
 
-mod cuts;
 mod cost;
+mod cuts;
 mod replicated;
 mod slow_disks;
 mod storm;

@@ -233,7 +233,7 @@ async fn list<B: Broker>(
 ) -> Result<Page<PubsubNode>, Problem> {
     let (admin, service, map) = (&admin, &admin.pubsub_service(&at.service)?, &admin.shard_map()?);
     let fetch = |position: Option<(u16, Option<String>)>, count: usize| async move {
-        let (shard, after) = position.unwrap_or((ShardOfMap::first(map).0, None));
+        let (shard, after) = position.unwrap_or_else(|| (ShardOfMap::first(map).0, None));
         let (shard, position) = (ShardOfMap(shard), after.map_or(Position::First, Position::After));
         let mut nodes = admin.node_page(shard, service, position).await?;
         nodes.truncate(count);

@@ -136,7 +136,7 @@ fn stall_of_split(plant: &mut Plant, shards: u16) -> u64 {
         };
         while under_way.pop_front_if(has_arrived).is_some() {}
         longest = longest.max(under_way.front().map_or(0, |(since, _)| now - since));
-        ends = ends.or(has_split(&plant.world, shards).then_some(now + STALL_MAX));
+        ends = ends.or_else(|| has_split(&plant.world, shards).then_some(now + STALL_MAX));
     }
     longest
 }

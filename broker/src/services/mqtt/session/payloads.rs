@@ -260,7 +260,10 @@ impl MqttService<'_> {
             self.look_at_payload_after(&mut transaction, id, INTERVAL.0, io);
         }
         if kind != DEADLINE {
-            transaction.put_bytes(shard_key(Table::MqttPayload, self.engine.own_slot(), rest), value.clone());
+            transaction.put_bytes(
+                shard_key(Table::MqttPayload, self.engine.own_slot(), rest),
+                value.clone(),
+            );
         }
         self.engine.finish(transaction, io);
         Some(())
