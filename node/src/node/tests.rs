@@ -60,6 +60,8 @@ enum Happens {
 struct Direction {
     queue: mpsc::UnboundedSender<(EdgeId, Happens)>,
     open: bool,
+    /// Cuts that the sender has not heard of yet. As with the transport, it cannot use the next link before.
+    unheard: usize,
 }
 
 /// All links of a cluster.
@@ -98,7 +100,11 @@ impl Network {
             let direction = links.entry((from, to)).or_insert_with(|| {
                 let (queue, events) = mpsc::unbounded_channel();
                 tokio::spawn(carry(Arc::clone(self), to, events));
-                Direction { queue, open: true }
+                Direction {
+                    queue,
+                    open: true,
+                    unheard: 0,
+                }
             });
             direction.open = true;
             let _ = direction.queue.send((nodes[&from].0.own(), Happens::Up { again }));
@@ -112,7 +118,7 @@ impl Network {
         self.lives.fetch_add(1, Ordering::AcqRel);
         for end in ends {
             if let Some(direction) = links.get_mut(&end) {
-                direction.open = false;
+                (direction.open, direction.unheard) = (false, direction.unheard + 1);
                 let _ = direction.queue.send((nodes[&end.0].0.own(), Happens::Down));
             }
         }
@@ -135,7 +141,11 @@ async fn carry(network: Arc<Network>, to: NodeId, mut events: mpsc::UnboundedRec
                 network.frames.fetch_add(1, Ordering::Relaxed);
                 to.message(from, frame);
             }
-            Happens::Down => to.down(from),
+            Happens::Down => {
+                to.down(from);
+                let back = (to.own().node, from.node);
+                lock(&network.links).entry(back).and_modify(|back| back.unheard -= 1);
+            }
         }
     }
 }
@@ -148,7 +158,7 @@ impl Links for Wires {
         let own = lock(&network.nodes)[&self.own].0.own();
         let links = lock(&network.links);
         let life = network.lives.load(Ordering::Acquire);
-        let direction = links.get(&(self.own, to)).filter(|direction| direction.open);
+        let direction = links.get(&(self.own, to)).filter(|it| it.open && it.unheard == 0);
         direction.is_some_and(|direction| direction.queue.send((own, Happens::Frame { life, frame })).is_ok())
     }
 
