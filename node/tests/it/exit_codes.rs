@@ -149,7 +149,7 @@ fn a_store_of_a_newer_version_is_5() {
     assert_eq!(ended.code, Some(5), "{ended:?}");
     assert_eq!(
         ended.sentence(place.directory.path()),
-        "the store in DIR/data has format 7, this program reads up to 1: start the newer heronry that wrote it"
+        "the store in DIR/data has format 7, this program reads up to 2: start the newer heronry that wrote it"
     );
 }
 
