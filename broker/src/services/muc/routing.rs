@@ -85,8 +85,8 @@ impl Room<'_> {
         let mut clients = sender.occupant.iter().flat_map(|occupant| &occupant.clients);
         let listens = clients.any(|client| client.session() == sender.client.session());
         match reply {
-            // An occupant has seen what its request has caused when it gets the result.
-            Some(reply) if listens && !self.outcome.shards.is_empty() => {
+            // An occupant has seen what its request has caused when it gets the result, and a sweep's presence follows.
+            Some(reply) if listens && (!self.outcome.shards.is_empty() || self.state.sweep.is_some()) => {
                 self.send(&[sender.client], &reply);
                 Ok(Vec::new())
             }
