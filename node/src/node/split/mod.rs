@@ -104,6 +104,7 @@ async fn is_restoring(accounts: &Accounts, shards: u16) -> Result<bool, BrokerEr
 /// Coordinates each split while this node leads the metadata group, until the node ends.
 pub(super) fn follow(member: &Member, accounts: &Arc<Accounts>) {
     let (mut maps, accounts) = (member.map(), Arc::downgrade(accounts));
+    gauge!("heronry_split_under_way").set(0.0);
     tokio::spawn(async move {
         let splits = |map: &Option<Arc<ClusterMap>>| map.as_ref().is_some_and(|map| map.split().is_some());
         while maps.wait_for(splits).await.is_ok() {
