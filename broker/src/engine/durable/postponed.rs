@@ -13,7 +13,7 @@ use crate::link::{Durable, ShardId};
 pub(crate) enum Progress {
     /// It may be carried out now, in one step.
     Due(Durable),
-    /// Its next slice writes rows, which must not overtake earlier effects that have none.
+    /// Rows follow, of its next slice or of a subscription, which must not overtake earlier effects that have none.
     NeedsRows,
     /// All its slices are delivered without a row, to these clients.
     Delivered(Vec<Box<str>>),

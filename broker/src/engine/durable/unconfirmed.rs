@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::super::{Io, Transaction};
 use super::LastRow;
+use super::postponed::Progress;
 use crate::engine::hooks::{Clients, Nodes, Notified};
 use crate::engine::session::Receipt;
 use crate::engine::{Engine, Hooks, Router};
@@ -177,6 +178,14 @@ impl<H: Hooks> Router<'_, H> {
 }
 
 impl Engine {
+    /// Has rows written where a client may have had an effect while an earlier one is open. A next leader would do the
+    /// earlier one again, also for a subscription that is made now.
+    pub(crate) fn settle_unconfirmed(&mut self) {
+        let peers = self.peers.known.iter();
+        let open = peers.filter(|(_, peer)| peer.inbox.unconfirmed.len() > 1);
+        self.ready.extend(open.map(|(from, _)| Progress::NeedsRows.of(*from)));
+    }
+
     /// Notes the effects that MQTT clients have confirmed, in a transaction that changes who would get them. If both
     /// shards lose their leaders, effects without a note are done again.
     pub(crate) fn note_confirmed(&mut self, transaction: &mut Transaction) {

@@ -14,6 +14,9 @@ use crate::link::ShardId;
 use crate::pubsub::topic::peer::{PeerBody, Publish, Reply};
 use heronry_mqtt::Reason;
 
+/// The part of a flush that is about no page of retained values.
+pub(super) const NO_PAGE: u32 = u32::MAX;
+
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     /// The number of the last one. Each leader begins at random, so a reply to its predecessor matches none.
@@ -234,6 +237,7 @@ impl MqttService<'_> {
             Query::Nothing => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
             Query::Other(query) => match *query {
                 PeerBody::Retained(read) => self.retained_page_arrives(frame_ref, to, read, reply, io),
+                PeerBody::Flush(_) if part == NO_PAGE => self.repeats_are_done(to, &frame_ref, io),
                 PeerBody::Flush(_) => self.sequencer_flushed(&frame_ref, part, io),
                 _ => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
             },

@@ -301,3 +301,45 @@ fn the_shortcut_of_a_lone_node_keeps_the_order_when_the_topic_or_the_connection_
         assert_eq!(numbers(&world.got(watcher)), Vec::from_iter(0..90), "seed {seed}");
     }
 }
+
+#[test]
+fn a_further_filter_gets_nothing_older_than_its_client_has_had_although_a_next_leader_gets_it_again() {
+    for is_added_early in [false, true] {
+        let mut world = world();
+        let (far, old, _) = world.near_and_far();
+        let near = world.shard_of(&desk("ann").bare());
+        let user = USERS.iter().find(|user| world.shard_of(&desk(user).bare()) == far);
+        let publisher = world.client(&format!("{}/c", user.unwrap()));
+        let (other, client) = (
+            world.subscriber("ann/other", &old, 1),
+            world.subscriber("ann/c", "new", 1),
+        );
+        // Its missing PUBACK keeps both messages in their outbox.
+        world.clients[other].is_stalled = true;
+        world.publish(publisher, message(&old, "1", 1));
+        world.publish(publisher, message("new", "2", 1));
+        assert_eq!(world.got(client), ["new 2"]);
+        world.stall(Stall::Shard(far));
+        if is_added_early {
+            assert_eq!(world.subscribe(client, &old, options(1)), Reason(1));
+        }
+        let (shard, keep_messages, keep_batches) = (near, false, true);
+        world.fault(Fault::Leader {
+            shard,
+            keep_messages,
+            keep_batches,
+        });
+        world.leave_silently(client);
+        assert!(world.reconnect(client));
+        world.send_subscribe(client, &old, options(1), &[]);
+        world.drain();
+        world.clients[other].is_stalled = false;
+        world.go_on();
+        world.calm();
+        assert_eq!(world.reason(client), Reason(1));
+        world.publish(publisher, message(&old, "3", 1));
+        let mut got = numbers(&world.got(client));
+        got.retain(|number| *number != 2);
+        assert_eq!(got, [3], "added early: {is_added_early}");
+    }
+}

@@ -1,14 +1,16 @@
-//! Flushes: a shard that is about to deliver a retained value waits until this one has sent it all that the value's
-//! publisher has published so far.
+//! Flushes: a shard waits until another has sent it all that is published there so far. It does before it delivers a
+//! retained value, for the value's publisher, and before a new leader adds to the subscriptions that it has inherited.
 
 use std::collections::BTreeMap;
 
-use super::{Client, Sessions, State};
+use super::{Client, FrameRef, Sessions, State};
 use crate::engine::{Effect, Io, Transaction};
 use crate::link::ShardId;
-use crate::link::mqtt::SECOND;
+use crate::link::mqtt::{Filter, SECOND};
 use crate::mqtt::MqttService;
+use crate::mqtt::calls::{Call, NO_PAGE};
 use crate::pubsub::topic::peer::{PeerBody, Reply};
+use heronry_mqtt::Reason;
 
 /// Microseconds of a new term in which edges repeat the frames of their connections.
 const REPEAT_TIME: u64 = SECOND;
@@ -23,6 +25,40 @@ pub(super) struct Flush {
 }
 
 impl MqttService<'_> {
+    /// A term begins with a subscription, for which a former leader may have delivered messages without rows.
+    pub(super) fn expect_repeats(&mut self) {
+        if self.mqtt.sessions.unflushed.is_empty() && self.engine.feature_level() >= crate::levels::SEQUENCER {
+            self.mqtt.sessions.unflushed = (0..self.engine.config().map.shards()).map(ShardId).collect();
+        }
+    }
+
+    /// Holds the frames of a client until those messages have come again, and returns whether it does. A further filter
+    /// would match some that are older than what the client has had.
+    pub(super) fn await_repeats(&mut self, name: &str, filters: &[Filter], io: &mut Io<'_>) -> bool {
+        let sessions = &self.mqtt.sessions;
+        if sessions.unflushed.is_empty()
+            || !sessions.is(name, |client| client.subscriptions > 0)
+            || filters.iter().all(|it| self.is_subscribed(name, &it.filter, io))
+        {
+            return false;
+        }
+        let shards = sessions.unflushed.clone();
+        let Some(held) = self.hold_frames(name, shards.len()) else {
+            return false;
+        };
+        for to in shards {
+            let flush = Some(PeerBody::Flush(String::new()));
+            self.call_topic(Call::new(to, flush, held.clone(), NO_PAGE), io);
+        }
+        true
+    }
+
+    /// A shard has answered [`Self::await_repeats`], or has not within `forward_timeout`.
+    pub(in crate::services::mqtt) fn repeats_are_done(&mut self, from: ShardId, held: &FrameRef, io: &mut Io<'_>) {
+        self.mqtt.sessions.unflushed.remove(&from);
+        self.frame_step(held, 0, Reason::SUCCESS, io);
+    }
+
     /// Takes a [`PeerBody::Flush`].
     pub(super) fn flush_asked(&mut self, from: ShardId, call: u64, name: &str, io: &mut Io<'_>) {
         let flushes = self.mqtt.sessions.flushes.entry(name.to_owned()).or_default();

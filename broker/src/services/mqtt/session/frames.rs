@@ -271,6 +271,14 @@ impl MqttService<'_> {
         }
     }
 
+    /// Puts a frame back, to begin again when the frames of its connection are no longer [held](Self::hold_frames).
+    fn begin_later(&mut self, frame_ref: &FrameRef, repeat: bool, action: Action) {
+        if let Some(frames) = self.mqtt.sessions.frames_of(frame_ref) {
+            let frame = frame_ref.frame;
+            frames.waiting.push_front(Waiting { frame, repeat, action });
+        }
+    }
+
     fn begin_frame(&mut self, name: &str, frame_ref: FrameRef, next: Waiting, io: &mut Io<'_>) {
         let Waiting { frame, repeat, action } = next;
         let lane = Lane::of(&action);
@@ -280,10 +288,7 @@ impl MqttService<'_> {
                     None | Some(Resend::New) => self.client_publishes(frame_ref, repeat, publish, io),
                     // Its answer is known, and waits for its turn as that of a refusal does.
                     Some(Resend::Recorded) => self.begin_turn(frame_ref, false, Err(Reason::SUCCESS), publish, io),
-                    Some(Resend::Waiting) => {
-                        let (frames, action) = (self.mqtt.sessions.frames_of(&frame_ref), Action::Publish(publish));
-                        return frames.map_or((), |it| it.waiting.push_front(Waiting { frame, repeat, action }));
-                    }
+                    Some(Resend::Waiting) => return self.begin_later(&frame_ref, repeat, Action::Publish(publish)),
                 }
                 Running::new(1)
             }
@@ -294,6 +299,9 @@ impl MqttService<'_> {
             Action::Renew(grant) => {
                 self.client_renews(frame_ref, grant, io);
                 Running::new(1)
+            }
+            Action::Subscribe(filters) if self.await_repeats(name, &filters.filters, io) => {
+                return self.begin_later(&frame_ref, repeat, Action::Subscribe(filters));
             }
             Action::Subscribe(filters) => self.client_subscribes(frame_ref, filters.filters, io),
             Action::Unsubscribe(filters) => self.client_unsubscribes(frame_ref, repeat, &filters.filters, io),

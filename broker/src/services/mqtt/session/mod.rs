@@ -93,6 +93,8 @@ pub(crate) struct Sessions {
     strained: BTreeMap<ShardId, VecDeque<String>>,
     /// By the client whose publishes they wait for. The pages that other shards have open bound them.
     flushes: BTreeMap<String, Vec<flushing::Flush>>,
+    /// The shards that may still send messages again which clients have had from a former leader.
+    unflushed: BTreeSet<ShardId>,
     /// New subscriptions before their SUBACK, as keys of `subscriptions`, and since when. They get only messages with
     /// RETAIN, so that no other comes before the retained value of its topic.
     opening: BTreeMap<Box<str>, Duration>,

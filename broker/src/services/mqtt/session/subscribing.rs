@@ -147,6 +147,9 @@ impl MqttService<'_> {
         if is_new && !self.mqtt.sessions.is(name, |client| client.subscriptions < max) {
             return Err(Reason::QUOTA_EXCEEDED);
         }
+        if is_new && self.mqtt.sessions.is(name, |client| client.subscriptions > 0) {
+            self.engine.settle_unconfirmed();
+        }
         let wants_retained = options.retain_handling == 0 || (options.retain_handling == 1 && is_new);
         let has_values = scope.group.is_none() && !scope.shards.is_empty() && self.queue_in(name, filter).is_none();
         let awaits_retained = wants_retained && has_values;
@@ -254,7 +257,7 @@ impl MqttService<'_> {
         }
     }
 
-    fn is_subscribed(&self, name: &str, filter: &str, io: &Io<'_>) -> bool {
+    pub(super) fn is_subscribed(&self, name: &str, filter: &str, io: &Io<'_>) -> bool {
         let row = || {
             self.engine
                 .row_or_log::<SubscriptionRow>(&subscription_key(self.engine, name, filter), io)
@@ -312,6 +315,7 @@ impl MqttService<'_> {
             return;
         };
         client.subscriptions += 1;
+        self.expect_repeats();
         self.mqtt.sessions.tally.count(name, Figure::Subscriptions, 1);
         if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
             self.index_subscription(name, &scope, Some(row.options));
