@@ -6,7 +6,7 @@ use heronry_cluster::{
     NodeId, ShardId,
     bans::{Change, Until, Wanted},
     joining::NoInit,
-    map::{ClusterMap, Command, METADATA, MemberState, Placement, Rebalance, SETTINGS, Setting},
+    map::{ClusterMap, Command, METADATA, MemberState, Placement, SETTINGS, Setting},
     member::{CommandError, Member, OperatorError, Overview},
 };
 use heronry_proto::admin::{
@@ -103,12 +103,8 @@ pub(super) async fn evict(member: &Member, node: &str, force: bool) -> Result<Cl
 
 /// Has replicas moved until they are balanced.
 pub(super) async fn rebalance(member: &Member) -> Result<(), BrokerError> {
-    let Some(map) = member.map().borrow().clone() else {
+    if member.map().borrow().is_none() {
         return Err(no_member(&member.waits_for()));
-    };
-    // `once` ends as `off`, and cores that come later would get nothing.
-    if map.settings().rebalance == Rebalance::Always {
-        return Ok(());
     }
     let command = Command::SetSetting {
         name: "rebalance".to_owned(),

@@ -68,14 +68,16 @@ fn a_node_alone_is_a_cluster_whose_status_is_told() {
 }
 
 #[test]
-fn a_rebalance_leaves_the_setting_that_keeps_a_cluster_balanced() {
+fn a_rebalance_replaces_always_with_once() {
     let place = Place::new();
     let _broker = place.start();
     place.run(&["cluster", "set", "rebalance", "always"]).ok();
     place.run(&["cluster", "rebalance"]).ok();
-    assert_eq!(
-        json(place.run(&["cluster", "settings", "--json"]))["rebalance"],
-        "always"
+    let settings = json(place.run(&["cluster", "settings", "--json"]));
+    // `once` becomes `off` as soon as the cluster is balanced.
+    assert!(
+        settings["rebalance"] == "once" || settings["rebalance"] == "off",
+        "{settings}"
     );
 }
 
