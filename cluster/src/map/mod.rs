@@ -189,11 +189,6 @@ impl ClusterMap {
         names.filter_map(|network| network.parse().ok())
     }
 
-    /// The number of shards, [`METADATA`] not included.
-    pub fn shards_count(&self) -> usize {
-        self.shards.keys().filter(|shard| **shard != METADATA).count()
-    }
-
     /// The shards in which a node is a voter or a learner, or should be one.
     pub fn shards_of(&self, node: NodeId) -> BTreeSet<ShardId> {
         let concerned = self.shards.iter().filter(|(_, placement)| {

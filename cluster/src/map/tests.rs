@@ -55,7 +55,7 @@ pub(super) fn refusal(map: &ClusterMap, command: &Command) -> String {
 #[test]
 fn a_cluster_of_one_has_everything_on_its_founder() {
     let map = founded();
-    assert_eq!(map.shards_count(), 4);
+    assert_eq!(map.shards_now(), 4);
     assert_eq!(map.shards_of(NodeId(1)).len(), 5);
     assert!(
         map.shards
