@@ -462,12 +462,9 @@ impl Inner {
 
     /// See [`Member::is_alive`].
     fn is_alive(&self, node: NodeId) -> bool {
-        let is_pinged = || {
-            let map = self.map.borrow();
-            map.as_ref().is_none_or(|map| map.exchange_pings(self.id.node, node))
-        };
-        let is_linked = || self.transport().is_ok_and(|links| links.connected(node).is_some());
-        self.groups.is_alive(node) || (is_linked() && !is_pinged())
+        // The members that are not pinged are those with rarely used links.
+        let is_only_linked = |links: &Transport| links.is_rarely_used(node) && links.connected(node).is_some();
+        self.groups.is_alive(node) || self.transport.get().is_some_and(is_only_linked)
     }
 
     /// Whether that node is linked with this one, or a witness hears it.

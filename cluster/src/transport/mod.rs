@@ -177,6 +177,11 @@ impl Transport {
         self.inner.rarely_used.send_replace(peers);
     }
 
+    /// Whether that peer is among those of [`set_rarely_used`](Self::set_rarely_used).
+    pub(crate) fn is_rarely_used(&self, peer: NodeId) -> bool {
+        self.inner.rarely_used.borrow().contains(&peer)
+    }
+
     /// The feature level that the cluster is at: who does not know it is refused from now on. Links that work go on. 0
     /// until it is said.
     pub fn set_feature_level_in_use(&self, level: u32) {
