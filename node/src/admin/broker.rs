@@ -69,11 +69,10 @@ pub trait Broker: Send + Sync + 'static {
     /// numbered from 0, and there are not many.
     fn import_lane(&self, account: &BareJid) -> usize;
 
-    /// Creates accounts of one lane, all or none of those that are to be written; says of each what became of it. May
-    /// be repeated when it was [`BrokerError::Unavailable`].
+    /// Creates accounts of one lane, in each shard all or none of those that are to be written; says of each what
+    /// became of it. May be repeated when it was [`BrokerError::Unavailable`].
     fn user_import(
         &self,
-        lane: usize,
         accounts: Arc<[ImportedAccount]>,
         existing: Existing,
     ) -> impl Future<Output = Result<Vec<Imported>, BrokerError>> + Send;

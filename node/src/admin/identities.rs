@@ -21,8 +21,7 @@ impl<B: Broker> AdminService<B> {
         if account.change != IdentityChange::default() {
             self.audit("set-identity", &audited(&jid, &account.change));
         }
-        let (lane, accounts) = (self.broker().import_lane(&jid), [account].into());
-        let results = self.broker().user_import(lane, accounts, Existing::Refuse).await?;
+        let results = self.broker().user_import([account].into(), Existing::Refuse).await?;
         let refusal = results
             .first()
             .and_then(|result| import::refusal(*result, jid.as_str()));

@@ -216,7 +216,7 @@ impl<B: Broker> Import<B> {
         }
         let (service, existing) = (self.service.clone(), self.existing);
         self.committing.push(Box::pin(async move {
-            let results = write(service.broker(), place, accounts.into(), existing).await;
+            let results = write(service.broker(), accounts.into(), existing).await;
             Committed { users, results }
         }));
         Ok(())
@@ -258,13 +258,12 @@ impl<B: Broker> Import<B> {
 /// Writes a batch; again, while its lane is unavailable for a moment.
 async fn write<B: Broker>(
     broker: &B,
-    lane: usize,
     accounts: Arc<[ImportedAccount]>,
     existing: Existing,
 ) -> Result<Vec<Imported>, BrokerError> {
     let deadline = Instant::now() + UNAVAILABLE_MAX;
     loop {
-        match broker.user_import(lane, Arc::clone(&accounts), existing).await {
+        match broker.user_import(Arc::clone(&accounts), existing).await {
             Err(BrokerError::Unavailable(_)) if Instant::now() < deadline => tokio::time::sleep(TRY_AGAIN).await,
             result => return result,
         }

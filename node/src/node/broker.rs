@@ -363,7 +363,6 @@ impl Broker for LocalBroker {
 
     async fn user_import(
         &self,
-        _: usize,
         accounts: Arc<[ImportedAccount]>,
         existing: Existing,
     ) -> Result<Vec<Imported>, BrokerError> {

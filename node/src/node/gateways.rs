@@ -96,11 +96,7 @@ impl Node {
 /// Writes nothing if the account has these keys. After a failure the gateway's login fails too, and is retried.
 async fn ensure(broker: Weak<LocalBroker>, account: Account) {
     let Some(broker) = broker.upgrade() else { return };
-    let lane = broker.import_lane(&account.jid);
-    if let Err(error) = broker
-        .user_import(lane, Arc::from([account.into()]), Existing::Replace)
-        .await
-    {
+    if let Err(error) = broker.user_import(Arc::from([account.into()]), Existing::Replace).await {
         tracing::debug!(?error, "the gateways' account cannot be created");
     }
 }

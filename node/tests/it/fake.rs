@@ -89,7 +89,6 @@ impl Broker for FakeBroker {
 
     async fn user_import(
         &self,
-        lane: usize,
         wanted: Arc<[ImportedAccount]>,
         existing: Existing,
     ) -> Result<Vec<Imported>, BrokerError> {
@@ -102,7 +101,7 @@ impl Broker for FakeBroker {
         }
         let mut accounts = self.accounts.lock().unwrap();
         let import = |account: &ImportedAccount| {
-            assert_eq!(self.import_lane(&account.jid), lane);
+            assert_eq!(self.import_lane(&account.jid), self.import_lane(&wanted[0].jid));
             let jid = account.jid.as_str().to_owned();
             match (accounts.contains_key(&jid), existing) {
                 (true, Existing::Keep) => return Imported::Kept,
