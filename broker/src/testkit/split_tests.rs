@@ -2,6 +2,7 @@
 //! compares the copies with their rows.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use prost::Message as _;
 
@@ -16,7 +17,7 @@ use crate::policy::{PolicyRequest, PolicyRow};
 use crate::shard::{Administer, Administered};
 use crate::split::{Action, DRAIN_TIMEOUT, Phase, Progress, Step};
 use crate::tables::{OwnSlot, SHARD_SLOTS, Table};
-use heronry_xmpp::jid::FullJid;
+use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::xml::{CLIENT, Element};
 
 const TOPOLOGIES: [Topology; 3] = [Topology::Apart, Topology::Together, Topology::Alone];
@@ -284,6 +285,30 @@ fn an_accepted_message_outlives_its_edge_and_a_cut() {
     world.calm();
     let kept = [Table::Queue, Table::Stored].map(|table| world.rows_in(table));
     assert_eq!(kept.iter().sum::<usize>(), 1, "{kept:?}");
+}
+
+/// A stream that has outlived the cut drops the repeats of its queue, and a new one would deliver them.
+#[test]
+fn successors_inherit_the_queues_for_other_servers_and_wait_for_their_streams() {
+    let domains = Vec::from_iter((0..8).map(|number| BareJid::parse(&format!("remote{number}.example")).unwrap()));
+    for topology in TOPOLOGIES {
+        let mut world = two_devices(topology);
+        world.federate();
+        for domain in &domains {
+            let message = message("far").with_attr("to", format!("romeo@{domain}"));
+            world.say(&device("nurse/street"), &message);
+        }
+        assert!(world.until(8, |world| world.rows_in(Table::FederationQueue) == domains.len()));
+        world.split_until(12, Phase::Sealed);
+        world.dials.clear();
+        world.split(12);
+        world.pass(Duration::from_millis(250));
+        assert!(world.dials.is_empty(), "{topology:?}: {:?}", world.dials);
+        world.calm();
+        world.dials.sort_by(|one, other| one.1.cmp(&other.1));
+        let expected = domains.iter().map(|domain| (world.shard_of(domain), domain.clone()));
+        assert_eq!(world.dials, Vec::from_iter(expected), "{topology:?}");
+    }
 }
 
 #[test]

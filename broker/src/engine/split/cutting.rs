@@ -131,7 +131,10 @@ pub(in crate::engine) fn announce(engine: &mut Engine, io: &mut Io<'_>) {
             engine.peers.admits(shard, Term { term, round });
         }
     }
-    engine.split.leads_by = Some(io.elapsed + limits.attach_timeout);
+    let leads_by = io.elapsed + limits.attach_timeout;
+    engine.split.leads_by = Some(leads_by);
+    // Streams to other servers report once their edges have heard it. A new one would deliver their stanzas again.
+    engine.federation.await_reports(leads_by);
     io.out.push(Output::AllPeers { term });
     announce_to_edges(engine, io);
 }
@@ -141,6 +144,7 @@ pub(in crate::engine) fn announce_to_edges(engine: &mut Engine, io: &mut Io<'_>)
     let Some(deadline) = engine.split.leads_by else { return };
     if io.elapsed >= deadline || others(engine).all(|shard| engine.peers.is_led(shard)) {
         engine.split.leads_by = None;
+        engine.federation.await_reports(io.elapsed);
         let (term, message) = (engine.term, ToEdge::Leading);
         io.out.push(Output::AllEdges { term, message });
     }

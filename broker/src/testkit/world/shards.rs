@@ -217,8 +217,7 @@ impl World {
                         .send(from, Party::Edge(edge), Parcel::ToEdge(term, message.clone()));
                 }
             }
-            // The world has no other servers.
-            Output::Dial { .. } => {}
+            Output::Dial { pair, .. } => self.dials.push((place, pair.remote)),
             Output::Await(edges) => {
                 for edge in edges.into_iter().filter(|edge| self.dead.contains(edge)) {
                     self.network.send(Party::Edge(edge), from, Parcel::Died(edge));

@@ -275,6 +275,14 @@ impl World {
 
 #[cfg(test)]
 impl World {
+    /// Replaces all leaders by ones that queue stanzas for other servers.
+    pub(in crate::testkit) fn federate(&mut self) {
+        self.shard_config.federation = true;
+        let time = Duration::ZERO;
+        self.fault(super::Fault::Quorum { time });
+        self.calm();
+    }
+
     /// The size of each batch that is not committed.
     pub(in crate::testkit) fn proposed_bytes(&self) -> Vec<usize> {
         let batches = self.hosts.iter().flat_map(|host| &host.proposed);
