@@ -6,6 +6,7 @@ use super::conversation::{self, Conversation, Stage};
 use super::tests::Shaken;
 use super::{Fault, Lone, Topology, World, components};
 use crate::link::Conn;
+use crate::split::Phase;
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::stanza::testing::stanza;
 use heronry_xmpp::xep::component::{NS, handshake};
@@ -65,12 +66,14 @@ fn say(world: &mut World, who: &str, xml: &str) {
     world.say(&FullJid::parse(who).unwrap(), &stanza(xml).root_element().unwrap());
 }
 
-#[test]
-fn a_leader_that_dies_at_any_step_loses_and_doubles_no_message() {
+/// A device and a component with two connections exchange messages, of which each has to arrive once. `disturb` gets
+/// the world and its seed before the first is sent.
+fn exchange(seeds: usize, disturb: impl Fn(&mut World, usize)) {
     let (romeo, name) = ("romeo@example.org/orchard", "round-robin.example.org");
     let steps = format!("romeo/orchard connects\n{name}/1 connects\n{name}/2 connects");
-    for (seed, topology) in (0..240).zip([Topology::Apart, Topology::Together].into_iter().cycle()) {
+    for (seed, topology) in (0..seeds).zip([Topology::Apart, Topology::Together].into_iter().cycle()) {
         let mut world = after(&steps, topology, seed as u64);
+        disturb(&mut world, seed);
         for id in 0..5 {
             say(&mut world, romeo, &format!("<message to='a@{name}' id='{id}'/>"));
             say(
@@ -79,12 +82,6 @@ fn a_leader_that_dies_at_any_step_loses_and_doubles_no_message() {
                 &format!("<message to='{romeo}' id='{id}'/>"),
             );
         }
-        let fault = Fault::Leader {
-            shard: seed % 3,
-            keep_messages: seed % 5 < 2,
-            keep_batches: seed % 7 < 3,
-        };
-        world.expect_fault(world.steps() + seed / 4 + 1, fault);
         let heard = world.quiet();
         let ids_at = |domain: &str| -> Vec<&str> {
             let there = heard.iter().filter(|(who, _)| who.domain() == domain);
@@ -95,6 +92,26 @@ fn a_leader_that_dies_at_any_step_loses_and_doubles_no_message() {
         assert_eq!(balanced, ["0", "1", "2", "3", "4"], "seed {seed}");
         assert_eq!(ids_at("example.org"), balanced, "seed {seed}");
     }
+}
+
+#[test]
+fn a_leader_that_dies_at_any_step_loses_and_doubles_no_message() {
+    exchange(240, |world, seed| {
+        let fault = Fault::Leader {
+            shard: seed % 3,
+            keep_messages: seed % 5 < 2,
+            keep_batches: seed % 7 < 3,
+        };
+        world.expect_fault(world.steps() + seed / 4 + 1, fault);
+    });
+}
+
+#[test]
+fn a_split_at_any_step_loses_and_doubles_no_message() {
+    exchange(40, |world, seed| {
+        world.split_until(24, Phase::Ready);
+        world.expect_fault(world.steps() + seed * 2, Fault::Split { factor: 8 });
+    });
 }
 
 #[test]
