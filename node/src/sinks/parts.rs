@@ -222,7 +222,7 @@ impl Parts {
             domain,
             what: Some(what),
         };
-        // Before the first split the node takes the remainder, since a runner does not know the number of shards.
+        // The lease of an older first shard has no era, and the node then takes the remainder.
         let shard = self.definition.stream.shard_of(part, u16::MAX);
         loop {
             match self.shards.ask(shard.0.into(), request.clone()).await {

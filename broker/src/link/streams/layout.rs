@@ -77,11 +77,18 @@ impl Stream {
         }
     }
 
-    /// Adds a part for each shard that has come since its row was written.
-    pub(crate) fn grow(&mut self, map: &ShardMap) {
-        if self.eras.is_empty() && map.shards() != map.founded() {
+    /// Notes the era that its row only implies, so that [`Self::shard_of`] needs no number of the cluster.
+    pub(crate) fn note_era(&mut self, map: &ShardMap) {
+        if self.eras.is_empty() {
             let (parts, shards) = (self.parts, map.founded().into());
             self.eras.push(Era { parts, shards });
+        }
+    }
+
+    /// Adds a part for each shard that has come since its row was written.
+    pub(crate) fn grow(&mut self, map: &ShardMap) {
+        if map.shards() != map.founded() {
+            self.note_era(map);
         }
         if let Some(era) = self.eras.last() {
             self.parts = self

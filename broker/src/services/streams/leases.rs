@@ -134,10 +134,10 @@ impl StreamsService<'_> {
                     domain: domain.to_owned(),
                     name: name.clone(),
                     revision,
-                    definition: (state.is_none() && defined <= DEFINITIONS_MAX).then(|| SinkDefinition {
-                        sink: sink.clone(),
-                        consumer: consumer.clone(),
-                        stream: stream.clone(),
+                    definition: (state.is_none() && defined <= DEFINITIONS_MAX).then(|| {
+                        let (sink, consumer, mut stream) = (sink.clone(), consumer.clone(), stream.clone());
+                        stream.note_era(&self.engine.config().map);
+                        SinkDefinition { sink, consumer, stream }
                     }),
                 });
             }

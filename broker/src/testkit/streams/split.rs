@@ -4,7 +4,7 @@ use super::catalog::sink_of;
 use super::consuming::{QUEUE, connect_with, world_with};
 use super::xmpp::{ours, page, texts};
 use super::*;
-use crate::link::streams::Renewal;
+use crate::link::streams::{Lease, Renewal};
 use crate::tables::Table;
 use crate::testkit::conversation::{self, How, Stage as _};
 use crate::testkit::mqtt::faults::{leader_fails, take_steps};
@@ -196,6 +196,27 @@ fn devices_that_stay_connected_have_no_event_and_end_once() {
     assert_eq!(world.connected_devices().len(), USERS.len());
 }
 
+/// The lease of the only sink.
+fn lease(world: &mut World) -> Lease {
+    let renewal = Renewal {
+        runner: 1,
+        ..Renewal::default()
+    };
+    world.ask_streams(0, What::Renew(renewal)).leases.remove(0)
+}
+
+/// A runner uses its definition until the next renewal, also if the number of shards has changed by then.
+#[test]
+fn a_lease_names_the_shards_of_parts_that_a_restore_has_put_together() {
+    let mut world = world_of(Topology::Apart, 1);
+    world.put_stream(stream("s", "t/#"));
+    world.try_change(Change::PutSink(sink_of("s", "k"))).unwrap();
+    let backup = restored::rows(&world);
+    let mut world = restored::restore_into(World::of_shards(Topology::Apart, 1, Vec::new(), 2), &backup);
+    let leased = lease(&mut world).definition.unwrap().stream;
+    assert_eq!([0, 1, 2].map(|part| leased.shard_of(part, u16::MAX).0), [0, 1, 0]);
+}
+
 #[test]
 fn a_sink_hears_of_the_new_parts_and_retention_covers_them() {
     let mut world = world_of(Topology::Apart, 1);
@@ -204,13 +225,6 @@ fn a_sink_hears_of_the_new_parts_and_retention_covers_them() {
         ..stream("s", "t/#")
     });
     world.try_change(Change::PutSink(sink_of("s", "k"))).unwrap();
-    let lease = |world: &mut World| {
-        let renewal = Renewal {
-            runner: 1,
-            ..Renewal::default()
-        };
-        world.ask_streams(0, What::Renew(renewal)).leases.remove(0)
-    };
     let before = lease(&mut world);
     publish_and_split(&mut world, &[12]);
     let after = lease(&mut world);
