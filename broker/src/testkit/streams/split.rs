@@ -145,6 +145,20 @@ fn parts_that_a_restore_has_put_together_survive_a_split() {
 }
 
 #[test]
+fn new_records_follow_the_restored_ones_in_a_cluster_that_is_split_alike() {
+    let mut world = ordered(1);
+    publish_and_split(&mut world, &[12]);
+    let mut alike = World::of_shards(Topology::Apart, 1, Vec::new(), 3);
+    alike.split(12);
+    let mut world = restored::restore_into(alike, &restored::rows(&world));
+    // The clock of a new world begins anew.
+    world.sleep(600);
+    let after = publishers(&mut world);
+    publish(&mut world, after, 2);
+    assert_in_order(consume(&mut world, "bob/m"), 3, "");
+}
+
+#[test]
 fn a_position_from_before_a_split_stays_valid() {
     let mut world = ordered(1);
     conversation::play(&desks(), &mut world).unwrap();
