@@ -74,6 +74,27 @@ fn xmpp_sets_reads_and_removes_the_retained_value() {
 }
 
 #[test]
+fn nodes_with_reserved_names_reach_no_mqtt_subscriber() {
+    let mut world = world();
+    let subscribe = |world: &mut World, user: &str| {
+        [("sys", "$SYS/#"), ("xmpp", "$xmpp/#")]
+            .map(|(id, filter)| world.subscriber(&format!("{user}/{id}"), filter, 1))
+    };
+    let early = subscribe(&mut world, "bob");
+    let state = "$SYS/broker/connection/up/state";
+    let item = "<item><payload xmlns='urn:heronry:payload:0' retain='true'>1</payload></item>";
+    for node in ["$SYS/broker/clients/connected", "$xmpp/from/dan@example.org", state] {
+        let answer = world.pubsub("ann", "set", &format!("<publish node='{node}'>{item}</publish>"));
+        assert_has(&answer, "type='result'");
+    }
+    let late = subscribe(&mut world, "cy");
+    for [system, private] in [early, late] {
+        assert_eq!(world.got(system), [format!("{state} 1")]);
+        assert_eq!(world.got(private), NOTHING);
+    }
+}
+
+#[test]
 fn a_right_is_gone_with_the_answer() {
     let mut world = world();
     let owner = world.subscriber("ann/c", "t", 1);
