@@ -4,8 +4,8 @@ use serde::Serialize;
 
 use super::demand::Model;
 
-/// The default of `limits.group.shards`, and the most: one for each slot.
-const SHARDS: (f64, f64) = (16.0, 4096.0);
+/// The default of `limits.group.shards`, and the most that it and a split accept.
+const SHARDS: (f64, f64) = (16.0, 1024.0);
 /// The most members that the cluster map holds.
 const MEMBERS_MAX: f64 = 4096.0;
 /// The default of `limits.pubsub.nodes_per_shard_max`.
@@ -77,17 +77,17 @@ fn shard_needs(model: &Model<'_>, cores: f64) -> [(&'static str, &'static str, f
         // A shard is evaluated by one thread at a time, so every processor of the cores needs one.
         (
             "processors",
-            "the cores have more processors than 4096 shards can use",
+            "the cores have more processors than 1024 shards can use",
             cores * f64::from(model.options.node_cpus),
         ),
         (
             "topics",
-            "4096 shards near limits.pubsub.nodes_per_shard_max",
+            "1024 shards near limits.pubsub.nodes_per_shard_max",
             topics / (TOPICS_PER_SHARD_MAX * model.utilization()),
         ),
         (
             "failovers",
-            "a failover in one of 4096 shards nears limits.edge.orphan_timeout",
+            "a failover in one of 1024 shards nears limits.edge.orphan_timeout",
             attach_seconds / (ORPHAN_SECONDS * model.utilization()),
         ),
     ]

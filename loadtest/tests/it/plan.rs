@@ -70,7 +70,7 @@ fn a_stream_fills_disks_by_its_retention() {
 
 #[test]
 fn the_limit_that_is_reached_first_comes_first() {
-    // A shard attaches 10 000 sessions a second and may take 15 s, so 4 096 shards hold 614 million.
+    // A shard attaches 10 000 sessions a second and may take 15 s, so 1 024 shards hold 154 million.
     let plan = plan_by("plan-all.json", "--devices 100000000");
     assert_eq!(
         (&plan["shards"], &plan["shards_for"]),
@@ -78,7 +78,9 @@ fn the_limit_that_is_reached_first_comes_first() {
     );
     let first = &plan["limits"][0];
     assert!(first["what"].to_string().contains("orphan_timeout"), "{plan}");
-    assert_eq!(first["devices"].as_f64().map(f64::round), Some(614_400_000.0));
+    assert_eq!(first["devices"].as_f64().map(f64::round), Some(153_600_000.0));
+    // No cluster can be founded with more shards, or split into more.
+    assert_eq!(plan_by("plan-all.json", "--devices 500000000")["shards"], 1024);
 }
 
 #[test]
