@@ -42,7 +42,7 @@ pub(crate) const METRICS: &[Metric] = &[
     Metric::counter("heronry_split_decisions_total", "Splits that this node has decided"),
     Metric::counter(
         "heronry_split_attempts_given_up_total",
-        "Attempts at a split that this node has given up; each is followed by another",
+        "Attempts at a split that this node has given up; ten cancel a split",
     ),
     Metric::gauge(
         "heronry_split_stall_seconds",
