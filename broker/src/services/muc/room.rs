@@ -69,7 +69,7 @@ impl<'a> Room<'a> {
         let state: StateRow = rows.read(&key(Table::RoomState))?.unwrap_or_default();
         Ok(Self {
             address,
-            slot: broker.map.own_slot(broker.shard_of(address.as_str())),
+            slot: broker.own_slot_of(address.as_str()),
             broker,
             limits: &broker.limits.muc,
             now,
