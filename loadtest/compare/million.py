@@ -16,7 +16,7 @@ few sessions it is mostly the store's buffers. Edges have one thread, time-outs 
 
 The run stops at --memory-gib, when the machine has 512 MiB left, or at Ctrl-C, and then keeps the nodes' logs. It leaves no process
 and no data, and changes no kernel setting: one that is too low is named before the first login.
-Exit code 1: a session or an acknowledged message was lost, or the run had to stop. The report is written in any case.
+Exit code 1: a session or an acknowledged message was lost, or the run had to stop. The report has what was measured until then.
 """
 
 import argparse
@@ -61,6 +61,8 @@ def measure(options: argparse.Namespace) -> Result:
     try:
         with testbed:
             run.everything()
+            if not run.result.passed():
+                testbed.keep_logs()
             testbed.say("cleaning up")
     except (*command.FAILURES, KeyboardInterrupt) as error:
         run.result.stopped = str(error) or "interrupted"
@@ -84,9 +86,8 @@ def main(options: argparse.Namespace) -> bool:
     text = "\n\n".join([*map(command.markdown, result.tables().values()), result.setup()])
     command.write_report(options.out / "million.md", text)
     print(f"{text}\n\n{result.verdict()}\nThe report is {page}", flush=True)
-    if result.passed():
-        for part, values in result.measurements().items():
-            command.write_measurements(options, part, values)
+    for part, values in result.measurements().items():
+        command.write_measurements(options, part, values)
     parts = [{"passed" if result.passed() else "failed": result.verdict()}, {"text": f"{result.setup()} The method is in: make million ARGS=--help"}]
     command.write_page(options, page, f"Heronry with {command.number(result.sessions)} sessions",
                        [*parts, *({"table": table} for table in result.tables().items()), *({"plot": plot} for plot in result.plots())],

@@ -125,7 +125,7 @@ class Result:
 
     def measurements(self) -> dict[str, dict[str, Any]]:
         """`Sessions` of loadtest/src/plan/measurements.rs."""
-        return {"sessions": {
+        return {} if not self.passed() else {"sessions": {
             "source": f"make million, {number(self.sessions)} sessions on {self.machine}",
             "core_bytes": max(0, round(self.session_bytes(self.steps[-1], "cores"))),
             "socket_bytes": max(0, round(self.session_bytes(self.steps[-1], "kernel") / 2)),

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import astuple, dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import host
 import pipeline
@@ -25,7 +25,10 @@ STAMP = re.compile(rb"#[\w-]+:(\d+):0:(\d+):\d+#")
 # The cost of a record is measured between these parts of the reporting time. Then the core is killed.
 STEADY_FROM, KILLED_AT = 0.1, 0.4
 SAMPLE_SECONDS = 2
-QUIET_PROCESSORS = 0.4
+# For so long a stream that cannot be read is tried again.
+READ_SECONDS = 600
+
+Answer = TypeVar("Answer")
 
 
 @dataclass
@@ -109,6 +112,13 @@ class Run:
         self.step_began = self.sampled = time.monotonic()
 
     def everything(self) -> None:
+        try:
+            self.all_steps()
+        except BaseException:
+            self.result.figures["when the run stopped"] = self.progress()
+            raise
+
+    def all_steps(self) -> None:
         testbed, result = self.testbed, self.result
         testbed.start_nodes(result.sessions)
         self.done("nodes start, accounts are imported")
@@ -122,30 +132,31 @@ class Run:
         keep_nothing(testbed.cluster.binary, testbed.cluster.directory, testbed.cores[0].flags)
         testbed.cores[0].tell("stream", "add", STREAM, "--topics", "devices/#")
         self.connect()
-        record, killed = self.report()
+        cost, killed_at = self.report()
         outcome = self.merge()
-        stream = self.check_stream()
         totals = outcome["totals"]
         # Afterwards the devices of some parts leave, which delays those of others.
-        stall_us = max((second["acknowledgement"]["max_us"] for second in outcome["series"] if second["phase"] == "measure"), default=0)
+        after_kill = (second for second in outcome["series"] if second["phase"] == "measure" and outcome["unix_time"] + second["at"] > killed_at)
+        stall = max((second["acknowledgement"]["max_us"] for second in after_kill), default=0) / 1e6
+        self.note({"longest wait after the kill, s": number(stall)})
+        stream = self.check_stream()
         result.measured["stream"] = {
-            "source": self.source, "record": record, "rate_per_core": round(result.sessions / result.interval / result.cores, 1),
+            "source": self.source, **cost,
             "record_overhead_bytes": round(stream["bytes"] / max(1, stream["records"]) - totals["sent_bytes"] / max(1, totals["sent"])),
-            "stall_seconds": stall_us / 1e6, "sessions_per_shard": result.sessions / testbed.cluster.shards}
-        self.done(f"the stream is checked, without core {killed}")
+            "stall_seconds": stall, "sessions_per_shard": result.sessions / testbed.cluster.shards}
+        self.done("the stream is checked")
 
     def idle(self, name: str) -> runs.Usage:
         idle = self.testbed.idle(self.options.idle_seconds)
-        self.result.figures[f"idle CPU {name}, % of a processor"] = (
-            f"{100 * idle.cpu_seconds:.1f}: cores {100 * sum(idle.core_seconds):.1f}, edges {100 * idle.edge_seconds:.1f}")
-        self.testbed.say(f"idle {name}: {100 * idle.cpu_seconds:.1f} % of a processor")
+        self.note({f"idle CPU {name}, % of a processor":
+                   f"{100 * idle.cpu_seconds:.1f}: cores {100 * sum(idle.core_seconds):.1f}, edges {100 * idle.edge_seconds:.1f}"})
         self.done(f"idle {name}")
         return idle
 
     def scenario(self, edge: Any) -> runs.Scenario:
         options, first = self.options, 0
         scenario: runs.Scenario = {
-            "name": "million", "warmup": "0s", "duration": runs.duration(options.reports * options.interval + 1), "drain": "5m", "patience": "3m",
+            "name": "million", "warmup": "0s", "duration": runs.duration(options.reports * options.interval + 1), "drain": "5m", "patience": "5m",
             "servers": {}, "groups": {}, "thresholds": {"disconnects": 0, "sessions_lost": 0, "refused": 0, "unsent": 0, "unacknowledged": 0}}
         for name, protocol, tls, count in groups(self.result.sessions, self.result.tls_sessions):
             scenario["servers"][name] = runs.server([edge], protocol, tls)
@@ -164,34 +175,39 @@ class Run:
             self.parts.append(testbed.start_run(stem, self.scenario(edge), f"--part={index}/{len(testbed.edges)}", f"--acknowledged={stem}.csv"))
         self.wait("logins", lambda: all(part.has_reached("hold") for part in self.parts))
         login = testbed.usage().less(before).cost(result.sessions)
-        result.figures["devices connected"] = f"{number(self.connected())} in {number(time.monotonic() - before.seconds)} s"
-        result.figures["CPU for a login, edge + cores, µs"] = f"{number(login['edge_us'])} + {number(login['core_us'])}"
+        self.note({"devices connected": f"{number(self.connected())} in {number(time.monotonic() - before.seconds)} s",
+                   "CPU for a login, edge + cores, µs": f"{number(login['edge_us'])} + {number(login['core_us'])}"})
         self.done("devices log in")
         time.sleep(self.options.idle_seconds)
         each = {name: max(0, size - getattr(empty, name)) / result.sessions for name, size in vars(testbed.memory()).items()}
-        result.figures["memory for a device, KiB"] = ", ".join(f"{name} {number(size / 1024)}" for name, size in each.items())
+        self.note({"memory for a device, KiB": ", ".join(f"{name} {number(size / 1024)}" for name, size in each.items())})
         result.measured["sessions"] = {"source": self.source, "core_bytes": round(each["cores"]), "socket_bytes": round(each["kernel"] / 2),
                                        "disk_bytes": round(host.directory_bytes(testbed.cluster.directory / "node-1") / result.sessions)}
 
-    def report(self) -> tuple[dict[str, float], int]:
-        """Gives the cost of a record, and the number of the core that was killed."""
+    def report(self) -> tuple[dict[str, Any], float]:
+        """Gives the cost of a record with the rate at which it was measured, and the time of day of the kill."""
         testbed, result, seconds = self.testbed, self.result, self.options.reports * self.options.interval
         idle = self.idle("with all devices")
         # The leader of the first shard has more duties than the others.
         victim = testbed.cluster.nodes[testbed.cluster.leaders()[0].get(0) or 1]
+        testbed.favour_cores()
         for part in self.parts:
             part.release()
         began = time.monotonic()
         self.wait("reports", lambda: time.monotonic() >= began + STEADY_FROM * seconds)
-        before = testbed.usage()
+        before, acknowledged = testbed.usage(), self.total("acknowledged")
         self.wait("reports", lambda: time.monotonic() >= began + KILLED_AT * seconds)
-        record = testbed.usage().per_second_since(before).less(idle).cost(result.sessions / result.interval)
-        result.figures["CPU for a reading, edge + cores, µs"] = f"{number(record['edge_us'])} + {number(record['core_us'])}"
+        # A machine that falls behind acknowledges fewer readings than are due.
+        after, acknowledged = testbed.usage(), max(1, self.total("acknowledged") - acknowledged)
+        rate = acknowledged / (after.seconds - before.seconds)
+        record, killed_at = after.per_second_since(before).less(idle).cost(rate), time.time()
         testbed.kill_core(victim)
-        result.figures["a core was killed after"] = f"{number(time.monotonic() - began)} s of reporting"
+        self.note({"readings a second before the kill": f"{number(rate)} of {number(result.sessions / result.interval)}",
+                   "CPU for a reading, edge + cores, µs": f"{number(record['edge_us'])} + {number(record['core_us'])}",
+                   "a core was killed after": f"{number(after.seconds - began)} s of reporting"})
         self.wait("reports, one core is dead", lambda: all([part.has_ended() for part in self.parts]))
         self.done("devices report and leave")
-        return record, victim.number
+        return {"record": record, "rate_per_core": round(rate / result.cores, 1)}, killed_at
 
     def merge(self) -> dict[str, Any]:
         file = result_file(self.options)
@@ -201,8 +217,8 @@ class Run:
             raise RuntimeError(done.stderr.strip())
         outcome = dict(json.loads(file.read_text()))
         totals, waits = outcome["totals"], outcome["totals"]["acknowledgement"]
-        self.result.figures |= {"sockets that closed": number(totals["disconnects"]),
-                                "acknowledgement p50 / p99 / longest, ms": " / ".join(number(waits[it] / 1000) for it in ("p50_us", "p99_us", "max_us"))}
+        self.note({"sockets that closed": number(totals["disconnects"]),
+                   "acknowledgement p50 / p99 / longest, ms": " / ".join(number(waits[it] / 1000) for it in ("p50_us", "p99_us", "max_us"))})
         self.result.failures += [] if outcome["passed"] else [runs.missed(outcome)]
         return outcome
 
@@ -213,19 +229,24 @@ class Run:
             with part.result.with_suffix(".csv").open() as books:
                 for row in csv.DictReader(books):
                     acknowledged[int(row["device"])] = int(row["acknowledged"])
-        try:
-            counts = self.read_stream(acknowledged)
-        except RuntimeError as error:
-            # The cores may still be ending the sessions of all devices.
-            self.testbed.say(str(error))
-            self.testbed.wait("quiet cores", lambda: sum(self.testbed.idle(SAMPLE_SECONDS).core_seconds) < QUIET_PROCESSORS)
-            counts = self.read_stream(acknowledged)
+        counts = self.patiently(lambda: self.read_stream(acknowledged))
         wrong = dict(zip(("readings missing", "readings recorded twice", "readings out of order", "records never acknowledged"), astuple(counts)[2:]))
         wrong["devices without a reading"] = acknowledged.count(0)
         figures = {"readings acknowledged": counts.acknowledged, "records in the stream": counts.rows} | wrong
-        self.result.figures |= {name: number(count) for name, count in figures.items()}
+        self.note({name: number(count) for name, count in figures.items()})
         self.result.failures += [f"{number(count)} {name}" for name, count in wrong.items() if count]
-        return dict(json.loads(core.tell("stream", "show", STREAM, "--json")))
+        return dict(json.loads(self.patiently(lambda: core.tell("stream", "show", STREAM, "--json"))))
+
+    def patiently(self, ask: Callable[[], Answer]) -> Answer:
+        """Asks until there is an answer: the cores may still be ending the sessions of all devices."""
+        deadline = time.monotonic() + READ_SECONDS
+        while time.monotonic() < deadline:
+            try:
+                return ask()
+            except RuntimeError as error:
+                self.testbed.watch(str(error))
+                time.sleep(SAMPLE_SECONDS)
+        return ask()
 
     def read_stream(self, acknowledged: list[int]) -> pipeline.Counts:
         core = self.testbed.cores[0]
@@ -242,6 +263,23 @@ class Run:
     def connected(self) -> int:
         return sum(part.latest()["connected"] for part in self.parts)
 
+    def total(self, count: str) -> int:
+        """One of the load tool's counts, of all parts until now."""
+        for part in self.parts:
+            part.latest()
+        return sum(part.counts[count] for part in self.parts)
+
+    def progress(self) -> str:
+        names = {"sent": "readings sent", "acknowledged": "acknowledged", "refused": "refused", "connect_failures": "logins failed", "disconnects": "sockets closed"}
+        counts = (f"{number(total)} {name}" for count, name in names.items() if (total := self.total(count)))
+        return ", ".join([f"{number(self.connected())} devices connected", *counts])
+
+    def note(self, figures: dict[str, str]) -> None:
+        """Figures are shown at once, because the report is many minutes away."""
+        self.result.figures |= figures
+        for name, figure in figures.items():
+            self.testbed.say(f"{name}: {figure}")
+
     def done(self, step: str) -> None:
         self.result.steps[step], self.step_began = time.monotonic() - self.step_began, time.monotonic()
 
@@ -250,7 +288,7 @@ class Run:
         while not holds():
             if time.monotonic() - self.sampled >= SAMPLE_SECONDS or not self.used:
                 self.sample()
-                self.testbed.watch(f"{what}: {number(self.result.samples[-1].connected)} devices connected")
+                self.testbed.watch(f"{what}: {self.progress()}")
             time.sleep(2 * runs.POLL_SECONDS)
 
     def sample(self) -> None:

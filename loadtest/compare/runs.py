@@ -3,6 +3,7 @@
 import json
 import subprocess
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,8 +17,6 @@ Scenario = dict[str, Any]
 # The phases of a run in their order.
 PHASES = ("ramp", "hold", "warmup", "measure", "drain", "done")
 POLL_SECONDS = 0.1
-# No line of progress is longer.
-LINE_BYTES_MAX = 16_384
 
 
 def toml(table: dict[str, Any], path: str = "") -> Iterator[str]:
@@ -98,6 +97,10 @@ class Run:
         self.result, self.progress, self.errors, file = (stem.with_suffix(suffix) for suffix in (".json", ".progress", ".log", ".toml"))
         file.write_text("".join(toml(scenario)))
         self.result.unlink(missing_ok=True)
+        # The lines of progress that have been read: their bytes, the last one, and the sums of their counts.
+        self.read_bytes = 0
+        self.last: dict[str, Any] = {"phase": PHASES[0], "connected": 0}
+        self.counts = Counter[str]()
         with self.progress.open("wb") as progress, self.errors.open("wb") as errors:
             self.process = subprocess.Popen([*launcher, "run", file, "--hold", "--progress", "json", "--json", self.result, *flags],
                                             stdin=subprocess.PIPE, stdout=progress, stderr=errors, bufsize=0)
@@ -110,11 +113,13 @@ class Run:
         self.process.__exit__(*error)
 
     def latest(self) -> dict[str, Any]:
-        """The last line of progress."""
+        """The last line of progress. It also brings `counts` up to date."""
         with self.progress.open("rb") as progress:
-            progress.seek(max(0, self.progress.stat().st_size - LINE_BYTES_MAX))
-            lines = progress.read().split(b"\n")[:-1]
-        return dict(json.loads(lines[-1])) if lines else {"phase": PHASES[0], "connected": 0}
+            progress.seek(self.read_bytes)
+            for line in progress.read().split(b"\n")[:-1]:
+                self.read_bytes, self.last = self.read_bytes + len(line) + 1, json.loads(line)
+                self.counts.update({name: count for name, count in self.last.items() if isinstance(count, int)})
+        return self.last
 
     def has_ended(self) -> bool:
         """Raises an error if it has ended without a result."""

@@ -58,10 +58,13 @@ class Runs(unittest.TestCase):
         self.assertEqual((figures["records in the stream"], figures["sockets that closed"]), (figures["readings acknowledged"], "0"))
         self.assertIn("Acknowledgement, ms", (self.out / "million.html").read_text())
         self.assertIn("record in a stream", self.plan())
+        self.assertIn("readings a second before the kill", figures)
 
     def test_a_run_stops_at_its_memory_limit_and_still_reports(self) -> None:
         self.script("million.py --sessions 2 --idle-seconds 0 --memory-gib 0.001", exit_code=1)
-        self.assertIn("Stopped early: the run uses", (self.out / "million.html").read_text())
+        page = (self.out / "million.html").read_text()
+        self.assertIn("Stopped early: the run uses", page)
+        self.assertIn("0 devices connected", page)
 
     def test_scale_out_grows_a_cluster_and_accounts_for_each_process(self) -> None:
         self.script("scale_out.py --cores 3 4 --sessions 40 --pairs 5 --rate 20 --seconds 1")

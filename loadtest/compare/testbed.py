@@ -1,12 +1,14 @@
 """A cluster on this machine with its generators (`heronry-loadtest crowd` for each edge, or `run`), and what their work costs each process."""
 
 import json
+import os
 import select
 import shutil
 import subprocess
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -24,13 +26,14 @@ SETTINGS = {
     # A slow machine reports a long time instead of sessions that have expired.
     "limits.shard.resume_timeout_max": "45m",
     # The generators saturate the machine on purpose, and wait for each answer: nothing is to be shed.
-    "limits.shard.commit_delay_target": "0s",
+    "limits.shard.commit_delay_target": "0s", "limits.group.in_flight_bytes_max": "16MiB", "limits.storage.queue_bytes_max": "256MiB",
 }
 # With SCHED_BATCH a thread that wakes does not preempt the one that woke it, so the processes hand each other larger batches.
 # Each process ends with this one, even at SIGKILL.
 LAUNCHER = ["chrt", "--batch", "0", "setpriv", "--pdeathsig", "KILL"]
 # A core that waits a second for a processor loses its leases, which would not happen on a machine of its own.
-BEHIND_CORES = [*LAUNCHER, "nice", "-n", "5"]
+NICENESS, NICENESS_MAX = 5, 15
+BEHIND_CORES = [*LAUNCHER, "nice", "-n", str(NICENESS)]
 START_SECONDS, PROGRESS_SECONDS, POLL_SECONDS = 300, 10, 0.25
 EDGES_STARTED_AT_ONCE = 4
 # Nodes are the hosts of one /24 network.
@@ -144,11 +147,14 @@ class Testbed:
         for process in processes:
             process.wait()
         if error:
-            self.logs.mkdir(exist_ok=True)
-            for log in self.cluster.directory.glob("*.log"):
-                shutil.copy(log, self.logs)
-            self.say(f"the logs of the nodes are in {self.logs}")
+            self.keep_logs()
         self.cluster.__exit__()
+
+    def keep_logs(self) -> None:
+        self.logs.mkdir(exist_ok=True)
+        for log in self.cluster.directory.glob("*.log"):
+            shutil.copy(log, self.logs)
+        self.say(f"the logs of the nodes are in {self.logs}")
 
     @staticmethod
     def processes(owners: Sequence[Any]) -> list[Any]:
@@ -195,6 +201,14 @@ class Testbed:
             self.cores.append(self.cluster.add_core())
             self.cores[-1].start(LAUNCHER)
         self.wait("the new cores' share", self.is_placed)
+
+    def favour_cores(self) -> None:
+        """Lowers the priority of edges and generators by their number. A hundred that are busy at once would leave a core 5 % of a processor."""
+        niceness = os.getpriority(os.PRIO_PROCESS, 0) + min(NICENESS + len(self.edges) // 5, NICENESS_MAX)
+        for process in self.processes([*self.edges, *self.runs]):
+            for thread in os.listdir(f"/proc/{process.pid}/task"):
+                with suppress(ProcessLookupError):
+                    os.setpriority(os.PRIO_PROCESS, int(thread), niceness)
 
     def kill_core(self, core: Node) -> None:
         self.say(f"kill -9: core {core.number}")
