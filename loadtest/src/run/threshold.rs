@@ -74,6 +74,8 @@ enum Found {
     Rate(f64),
     /// `None` when nothing was recorded.
     Microseconds(Option<u64>),
+    /// A latency that falls among these messages, which were never sent or never answered.
+    Unanswered(u64),
 }
 
 impl Figure {
@@ -89,6 +91,15 @@ impl Figure {
         let of_expected = |count| Found::Count(count, counts.delivered + counts.lost + counts.dropped);
         let of_attempts = |count| Found::Count(count, counts.connects + counts.connect_failures);
         let time = |of: &Summary, pick: fn(&Summary) -> u64| Found::Microseconds((of.count > 0).then(|| pick(of)));
+        // Messages without an answer are in no histogram, and are slower than all that are.
+        let unanswered = counts.unsent + counts.unacknowledged;
+        let message_time = |of: &Summary, slower_per_mille: u64, pick: fn(&Summary) -> u64| {
+            if unanswered * 1000 > (counts.sent + counts.unsent) * slower_per_mille {
+                Found::Unanswered(unanswered)
+            } else {
+                time(of, pick)
+            }
+        };
         match self {
             Self::Lost => of_expected(counts.lost),
             Self::Repeated => of_expected(counts.repeated),
@@ -113,16 +124,16 @@ impl Figure {
             Self::ReconnectP50 => time(&figures.reconnect, |it| it.p50_us),
             Self::ReconnectP99 => time(&figures.reconnect, |it| it.p99_us),
             Self::ReconnectMax => time(&figures.reconnect, |it| it.max_us),
-            Self::AcknowledgementP50 => time(&figures.acknowledgement, |it| it.p50_us),
-            Self::AcknowledgementP90 => time(&figures.acknowledgement, |it| it.p90_us),
-            Self::AcknowledgementP99 => time(&figures.acknowledgement, |it| it.p99_us),
-            Self::AcknowledgementP999 => time(&figures.acknowledgement, |it| it.p999_us),
-            Self::AcknowledgementMax => time(&figures.acknowledgement, |it| it.max_us),
-            Self::DeliveryP50 => time(&figures.delivery, |it| it.p50_us),
-            Self::DeliveryP90 => time(&figures.delivery, |it| it.p90_us),
-            Self::DeliveryP99 => time(&figures.delivery, |it| it.p99_us),
-            Self::DeliveryP999 => time(&figures.delivery, |it| it.p999_us),
-            Self::DeliveryMax => time(&figures.delivery, |it| it.max_us),
+            Self::AcknowledgementP50 => message_time(&figures.acknowledgement, 500, |it| it.p50_us),
+            Self::AcknowledgementP90 => message_time(&figures.acknowledgement, 100, |it| it.p90_us),
+            Self::AcknowledgementP99 => message_time(&figures.acknowledgement, 10, |it| it.p99_us),
+            Self::AcknowledgementP999 => message_time(&figures.acknowledgement, 1, |it| it.p999_us),
+            Self::AcknowledgementMax => message_time(&figures.acknowledgement, 0, |it| it.max_us),
+            Self::DeliveryP50 => message_time(&figures.delivery, 500, |it| it.p50_us),
+            Self::DeliveryP90 => message_time(&figures.delivery, 100, |it| it.p90_us),
+            Self::DeliveryP99 => message_time(&figures.delivery, 10, |it| it.p99_us),
+            Self::DeliveryP999 => message_time(&figures.delivery, 1, |it| it.p999_us),
+            Self::DeliveryMax => message_time(&figures.delivery, 0, |it| it.max_us),
         }
     }
 }
@@ -140,7 +151,9 @@ impl Limit {
             | (Found::Microseconds(_), Bound::Microseconds(_)) => Ok(()),
             (Found::Count(..), _) => Err("the limit of a count is a number or a share, such as \"<= 1%\""),
             (Found::Rate(_), _) => Err("the limit of a rate is a number, such as \">= 400\""),
-            (Found::Microseconds(_), _) => Err("the limit of a latency is a duration, such as \"< 50ms\""),
+            (Found::Microseconds(_) | Found::Unanswered(_), _) => {
+                Err("the limit of a latency is a duration, such as \"< 50ms\"")
+            }
         }
     }
 
@@ -155,6 +168,12 @@ impl Limit {
             (&Found::Rate(rate), _) => (format!("{rate:.1}"), rate),
             (&Found::Microseconds(Some(time)), _) => (microseconds(time as f64), time as f64),
             (Found::Microseconds(None), _) => return ("not measured".to_owned(), self.bound == Bound::Any),
+            (Found::Unanswered(count), _) => {
+                return (
+                    format!("unbounded: {count} without an answer"),
+                    self.bound == Bound::Any,
+                );
+            }
         };
         let (Bound::Number(bound) | Bound::Percent(bound) | Bound::Microseconds(bound)) = self.bound else {
             return (text, true);
@@ -258,6 +277,18 @@ mod tests {
         assert!(missed(limit, &figures).is_empty());
         figures.delivery.p99_us = 5000;
         assert_eq!(missed(limit, &figures), ["delivery_p99 < 5ms: 5.00 ms"]);
+    }
+
+    #[test]
+    fn a_percentile_among_unanswered_messages_meets_no_limit() {
+        let mut figures = Figures::default();
+        (figures.delivery.count, figures.counts.sent) = (98, 99);
+        (figures.counts.unsent, figures.counts.unacknowledged) = (1, 1);
+        let limits = "delivery_p90 = '< 5ms'\ndelivery_p99 = '< 5ms'\ndelivery_max = 'any'";
+        assert_eq!(
+            missed(limits, &figures),
+            ["delivery_p99 < 5ms: unbounded: 2 without an answer"]
+        );
     }
 
     #[test]
