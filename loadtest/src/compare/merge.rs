@@ -16,7 +16,7 @@ use crate::{
 const ENTRIES_MAX: f64 = 100_000.0;
 const NOTE: &str = "The latencies of groups and of single seconds are those of the slowest part.";
 
-/// One outcome for all parts. It has failed if one is missing.
+/// One outcome for all parts. It has failed if one is missing or has lost its server.
 ///
 /// # Errors
 /// When they are of different runs, or one is there twice.
@@ -48,7 +48,8 @@ pub(super) fn merged(mut parts: Vec<Outcome>) -> anyhow::Result<Outcome> {
     }
     whole.thresholds = judged(&whole)?;
     let missing = (first.part.1 as usize).saturating_sub(parts.len());
-    whole.passed = missing == 0 && whole.thresholds.iter().all(|threshold| threshold.passed);
+    let is_complete = missing == 0 && !parts.iter().any(Outcome::is_deserted);
+    whole.passed = is_complete && whole.thresholds.iter().all(|threshold| threshold.passed);
     whole.notes.extend((!others.is_empty()).then(|| NOTE.to_owned()));
     if missing > 0 {
         whole

@@ -15,6 +15,8 @@ use crate::{
 
 /// Lateness from this on is named if it is also most of the median latency.
 const LATENESS_US_MIN: u64 = 1000;
+/// The sentence for [`Outcome::is_deserted`].
+pub(super) const DESERTED: &str = "the server went away during the run, and no device came back";
 
 pub(super) fn conclude(scenario: &Scenario, label: Option<&str>, world: &World, record: Record) -> Outcome {
     let (tally, series) = (world.tally.borrow(), &record.series);
@@ -86,6 +88,10 @@ pub(super) fn conclude(scenario: &Scenario, label: Option<&str>, world: &World, 
     }
     outcome.notes = [record.notes, notes(world)].concat();
     outcome.series = record.series.entries;
+    if outcome.is_deserted() {
+        outcome.passed = false;
+        outcome.notes.insert(0, DESERTED.to_owned());
+    }
     outcome
 }
 

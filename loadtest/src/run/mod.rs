@@ -41,7 +41,13 @@ use tokio::{
     task::LocalSet,
 };
 
-use self::{conclusion::conclude, outcome::Outcome, phases::Conductor, summary::one_line, world::World};
+use self::{
+    conclusion::{DESERTED, conclude},
+    outcome::Outcome,
+    phases::Conductor,
+    summary::one_line,
+    world::World,
+};
 pub use self::{
     file::load,
     options::RunOptions,
@@ -177,11 +183,8 @@ fn publish(options: &RunOptions, outcome: &Outcome) -> Result<(), Failure> {
 }
 
 fn verdict(outcome: &Outcome) -> Result<(), Failure> {
-    let is_deserted = outcome.series.last().is_some_and(|last| last.connected == 0);
-    if is_deserted && outcome.totals.counts.connect_failures > 0 && outcome.totals.counts.disconnects > 0 {
-        return Err(Failure::Server(
-            "the server went away during the run, and no device came back".to_owned(),
-        ));
+    if outcome.is_deserted() {
+        return Err(Failure::Server(DESERTED.to_owned()));
     }
     let missed = outcome.thresholds.iter().filter(|judgement| !judgement.passed);
     let missed: Vec<String> = missed.map(|it| format!("{} ({})", it.rule(), it.found)).collect();

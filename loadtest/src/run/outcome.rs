@@ -43,7 +43,7 @@ pub struct Outcome {
     pub series: Vec<Second>,
     /// Each threshold, those that hold by default included.
     pub thresholds: Vec<Judgement>,
-    /// All thresholds were met.
+    /// All thresholds were met, and the server was there at the end.
     pub passed: bool,
     /// The load tool's own load.
     pub generator: Generator,
@@ -253,6 +253,14 @@ pub struct ProcessUse {
     pub cpu_us_per_acknowledged: Option<f64>,
     /// It ended before the run did.
     pub ended: bool,
+}
+
+impl Outcome {
+    /// Whether the server went away during the run, and no device came back.
+    pub fn is_deserted(&self) -> bool {
+        let (counts, last) = (&self.totals.counts, self.series.last());
+        last.is_some_and(|last| last.connected == 0) && counts.connect_failures > 0 && counts.disconnects > 0
+    }
 }
 
 impl Phase {

@@ -18,6 +18,8 @@ pub(super) enum Fault {
     /// The connection is closed at the third message, or at each.
     CloseOnce,
     CloseAlways,
+    /// At the first packet after two messages all connections are closed, and so is each later one.
+    Die,
     /// No message gets an answer.
     Ignore,
     RefuseThird(Reason),
@@ -81,6 +83,12 @@ fn serve(mut peer: Peer, state: &Mutex<State>) -> io::Result<()> {
 
 impl State {
     fn follow(&mut self, peer: &mut Peer, packet: Packet) -> io::Result<()> {
+        if matches!(self.fault, Fault::Die) && self.published.len() == 2 {
+            for subscriber in self.subscribers.drain(..) {
+                subscriber.0.shutdown(Shutdown::Both)?;
+            }
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
         match packet {
             Packet::Connect(connect) => {
                 peer.1 = connect.version;

@@ -176,6 +176,20 @@ fn messages_stay_due_while_the_server_does_not_answer() {
 }
 
 #[test]
+fn a_server_that_is_gone_fails_the_report_and_the_sum() {
+    let (scenario, broker) = (Scenario::new(TEN), Broker::start(Fault::Die));
+    let (code, sentence) = scenario.sentence(&broker.address, "--set drain=3s --json a.json --out a.html");
+    assert!(code == 3 && sentence.starts_with("the server went away"), "{sentence}");
+    let page = fs::read_to_string(scenario.file("a.html")).unwrap();
+    assert!(
+        page.contains("The run has failed.") && page.contains(&sentence),
+        "{page}"
+    );
+    let merged = crate::loadtest(&["merge", &scenario.file("a.json").display().to_string()]);
+    assert_eq!(merged.status.code(), Some(1), "{merged:?}");
+}
+
+#[test]
 fn the_seed_decides_the_payloads() {
     let sizes = |seed| {
         let broker = Broker::start(Fault::None);
