@@ -168,7 +168,8 @@ impl<S: Session> Life<S> {
     /// Does all that can be done now, and sets the alarm for the rest.
     fn step(&mut self, cx: &mut Context<'_>, transport: &mut Transport) -> Result<Option<Ending>, Setback> {
         let (phase, now) = (self.device.world.phase.get(), monotonic_us());
-        if self.alarm <= now && phase == Phase::Measure {
+        // A storm makes all cuts due at one moment, and a late cut is part of no latency.
+        if self.alarm <= now && phase == Phase::Measure && self.cut_at() > now {
             self.device
                 .world
                 .tally

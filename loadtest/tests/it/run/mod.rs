@@ -190,6 +190,21 @@ fn a_server_that_is_gone_fails_the_report_and_the_sum() {
 }
 
 #[test]
+fn the_cuts_of_a_storm_are_not_late_messages() {
+    let storm = "warmup = 0
+duration = '500ms'
+drain = '60s'
+servers.broker.protocol = 'mqtt5'
+groups.devices = { count = 5, storm = '100ms' }
+";
+    let (_, outcome) = Scenario::new(storm).outcome(&Broker::start(Fault::None).address, "");
+    assert_eq!(
+        (outcome.totals.reconnect.count, outcome.generator.lateness.count),
+        (5, 0)
+    );
+}
+
+#[test]
 fn the_seed_decides_the_payloads() {
     let sizes = |seed| {
         let broker = Broker::start(Fault::None);
