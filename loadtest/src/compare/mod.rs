@@ -15,7 +15,10 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     html::{self, Page},
-    run::outcome::{FORMAT, Outcome},
+    run::{
+        Failure,
+        outcome::{FORMAT, Outcome},
+    },
 };
 
 /// Puts the results of `run --json` side by side, such as those of several brokers.
@@ -62,7 +65,7 @@ pub struct PageOptions {
 /// # Errors
 /// When a file is no result, or cannot be read or written.
 pub fn run(options: &CompareOptions) -> anyhow::Result<()> {
-    let mut runs = read_all(&options.results)?;
+    let mut runs = read_all(&options.results).map_err(|error| usage(&error))?;
     let labels: Vec<_> = runs.iter().map(|run| run.label.clone()).collect();
     for (index, run) in runs.iter_mut().enumerate() {
         if labels.iter().filter(|&label| *label == run.label).count() > 1 {
@@ -83,7 +86,8 @@ pub fn run(options: &CompareOptions) -> anyhow::Result<()> {
 /// # Errors
 /// As [`run`]; when the results are not of one run; and when the sum has failed.
 pub fn merge(options: &MergeOptions) -> anyhow::Result<()> {
-    let whole = merge::merged(read_all(&options.results)?)?;
+    let whole = read_all(&options.results).and_then(merge::merged);
+    let whole = whole.map_err(|error| usage(&error))?;
     if let Some(path) = &options.json {
         fs::write(path, serde_json::to_string(&whole)? + "\n")
             .with_context(|| format!("writing {}", path.display()))?;
@@ -155,6 +159,11 @@ fn print(runs: &[Outcome], sentences: impl IntoIterator<Item = String>) -> anyho
     Ok(std::io::stdout().write_all(text.as_bytes())?)
 }
 
+/// A wrong file gets exit code 2, since 1 stands for a missed threshold.
+fn usage(error: &anyhow::Error) -> Failure {
+    Failure::Usage(format!("{error:#}"))
+}
+
 fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<Outcome>> {
     let mut runs = Vec::new();
     for path in paths {
@@ -170,6 +179,7 @@ fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<Outcome>> {
 /// All values of a file with one or more. The log of a pod also has the tool's sentences, which are skipped.
 fn read<T: DeserializeOwned>(path: &Path) -> anyhow::Result<Vec<T>> {
     let bytes = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
     let lines = bytes.split_inclusive(|&byte| byte == b'\n');
     let json = lines.map(|line| {
         if line[0].is_ascii_alphabetic() {

@@ -53,7 +53,7 @@ fn the_logs_of_pods_are_merged() {
     let [first, second] = [0, 1].map(|part| result("meters", "", (part, 2)));
     fs::write(
         &log,
-        format!("{first}\nheronry-loadtest: missed: something\n{second}\n"),
+        format!("\u{feff}{first}\nheronry-loadtest: missed: something\n{second}\n"),
     )
     .expect("a file");
     let output = loadtest(&["merge", &log, "--json", &sum]);
@@ -71,6 +71,9 @@ fn a_file_that_is_no_result_gets_one_sentence() {
     fs::write(&path, "{}").expect("a file");
     let output = loadtest(&["compare", &path]);
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.lines().count() == 1, "{output:?}");
+    assert!(
+        output.status.code() == Some(2) && said.lines().count() == 1,
+        "{output:?}"
+    );
     assert!(said.contains("other.json is not what `run --json` writes"), "{said}");
 }
