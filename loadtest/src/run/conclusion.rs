@@ -164,7 +164,7 @@ fn notes(world: &World) -> Vec<String> {
     for (position, group) in world.plan.groups.iter().enumerate() {
         if group.subscribe.is_some() && world.plan.part.count == 1 && !world.books.borrow().reaches(position) {
             notes.push(format!(
-                "the books follow no topic that the group {} subscribes to",
+                "no checked message goes to the group {}: does any group publish to its topic?",
                 group.name
             ));
         }

@@ -374,7 +374,7 @@ impl<S: Session> Life<S> {
             }
             // MQTT 3.1.1 has no other way to refuse a publish.
             Cause::Broken if has_published && is_group_unheard && self.failures >= FAILURES_MAX => {
-                device.fail("the server closes the connection at every publish; may the device publish to its topic?");
+                device.fail("the server closes the connection at every publish; may the device publish to its topic, and so many bytes?");
             }
             _ => {}
         }

@@ -25,7 +25,8 @@ impl Outcome {
             }
         };
         for (name, figures) in &self.groups {
-            section(&format!("{name}, {} devices", figures.devices), rows(figures));
+            let noun = if figures.devices == 1 { "device" } else { "devices" };
+            section(&format!("{name}, {} {noun}", figures.devices), rows(figures));
         }
         let processes = self.processes.iter().map(|(name, used)| {
             let mut parts = vec![load(used.cpu_share, used.rss_bytes_max)];

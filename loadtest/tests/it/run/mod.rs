@@ -88,7 +88,9 @@ fn a_sound_broker_passes_and_all_results_are_written() {
     let summary = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{output:?}");
     assert!(
-        summary.starts_with("test at <b>: ") && summary.contains("met     lost = 0"),
+        summary.starts_with("test at <b>: ")
+            && summary.contains("met     lost = 0")
+            && summary.contains("\nreader, 1 device\n"),
         "{summary}"
     );
     let read = |name| fs::read_to_string(scenario.file(name)).unwrap();
@@ -274,7 +276,7 @@ fn each_way_to_fail_has_its_exit_code_and_one_sentence() {
             Fault::CloseAlways,
             "--set servers.broker.protocol=mqtt",
             3,
-            "sensor-0 at SERVER: the server closes the connection at every publish; may the device publish to its topic?",
+            "sensor-0 at SERVER: the server closes the connection at every publish; may the device publish to its topic, and so many bytes?",
         ),
         (
             Fault::RefuseSensor(Reason::SERVER_BUSY),
