@@ -203,18 +203,18 @@ def main(options: argparse.Namespace) -> bool:
         for stages in [[cores] for cores in sizes] if options.found else [sizes]:
             measure(options, stages, found, measured)
     finally:
-        # The sizes before one that has failed are still worth their tables.
+        # The sizes before one that has failed are still worth their tables and their measurements.
         if found:
             text = f"{paced_table(found)}\n\n{saturated_table(found)}\n\n{setup}."
             print(text)
             command.write_report(options.out / "scale-out.md", text)
             command.write_json(options.out / "scale-out.json", {cores: asdict(costs) for cores, costs in found.items()})
-    for part, values in measured.items():
-        command.write_measurements(options, part, {"source": f"make scale-out, {REPLICAS} cores, {setup}", **values})
-    if REPLICAS in found and sizes[-1] > REPLICAS:
-        # The model adds the CPU of idle links by itself.
-        curve = [[cores, max(0.1, round(cores * found[cores].paced.busiest_us(with_idle=False), 1))] for cores in sizes if cores >= REPLICAS]
-        command.write_measurements(options, "scaling", {"source": f"make scale-out on {command.this_machine()}", "core_us": curve})
+        for part, values in measured.items():
+            command.write_measurements(options, part, {"source": f"make scale-out, {REPLICAS} cores, {setup}", **values})
+        if REPLICAS in found and max(found) > REPLICAS:
+            # The model adds the CPU of idle links by itself.
+            curve = [[cores, max(0.1, round(cores * found[cores].paced.busiest_us(with_idle=False), 1))] for cores in found if cores >= REPLICAS]
+            command.write_measurements(options, "scaling", {"source": f"make scale-out on {command.this_machine()}", "core_us": curve})
     return True
 
 
