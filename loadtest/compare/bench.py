@@ -24,7 +24,8 @@ streams   Topics have `keep = 0`. The backlog is filled by `readings` at full sp
           to the last row.
 storm     All connections are reset at once, and return with a full TLS 1.3 handshake, a token and resumption; `limits.rate` is on.
 
-A whole run takes --minutes: `cluster` and `manual` get their rounds first, and the other tables as many as there is time for.
+A whole run ends after --minutes. Each table gets one round, `cluster` three, and then as many as there is time for: `manual` first,
+with --write even before the first round of the others. A table for which no time is left is named. Ctrl-C prints those that are complete.
 Exit code 1: a measurement failed. A missed target is only marked in its table.
 """
 
@@ -36,10 +37,11 @@ import os
 import statistics
 import subprocess
 import time
+import traceback
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
@@ -106,13 +108,17 @@ class Size:
     sensors: int = 2000
     bridge_topics: int = 10_000
     # The records of a stream's backlog.
-    records: int = 1_000_000
+    records: int = 500_000
     # For how long log entries are counted.
     quiet: float = 4
 
 
 FULL = Size(warm_up=0.5, duration=1.5, settle=35, watch=30, idle_sessions=19_000, rounds=3, patience=30)
 QUICK = Size(warm_up=0.5, duration=1.5, settle=2, watch=3, idle_sessions=10_000, records=300_000)
+
+
+class OutOfTime(Exception):
+    """A table needs a further measurement after the deadline."""
 
 
 class Bench:
@@ -139,7 +145,7 @@ class Bench:
         self.took: dict[str, float] = {}
         # Whether the CPU of idle sessions is wanted, which takes minutes.
         self.watches_idle = False
-        self.began = time.monotonic()
+        self.began, self.deadline = time.monotonic(), math.inf
         self.patience = size.patience
         self.discarded = self.disturbed = 0
 
@@ -232,6 +238,8 @@ class Bench:
         name = f"{server}{f' of {heronry}' if is_other_program else ''}: {scenario.strip()} --tls {tls}"
         measure = partial(self.measure, heronry, server, scenario, accounts, tls)
         if name not in self.results:
+            if time.monotonic() > self.deadline:
+                raise OutOfTime
             self.add_round(name, measure)
         if not scenario.startswith(MEASURED_ONCE) and "cluster" not in server:
             self.repeated.setdefault(self.table, {}).setdefault(name, measure)
@@ -377,42 +385,67 @@ def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
     return {key: of(key) for key in rounds[0]} if all(rounds) else {}
 
 
+# Those with long measurements come early, so that a run which meets its deadline ends soon after it.
 TABLES: dict[str, Callable[[Bench], str]] = {
     "cluster": bench_cluster.table, "cluster-overload": bench_cluster.overload_table,
-    "costs": bench_tables.costs, "mqtt": bench_tables.mqtt, "overload": bench_tables.overload, "storm": bench_tables.storm,
-    "tenants": bench_tables.tenants, "bystander": bench_tables.bystander, "streams": bench_streams.table,
-    "manual": bench_manual.tables,
+    "manual": bench_manual.tables, "streams": bench_streams.table, "overload": bench_tables.overload, "storm": bench_tables.storm,
+    "tenants": bench_tables.tenants, "bystander": bench_tables.bystander, "costs": bench_tables.costs, "mqtt": bench_tables.mqtt,
 }
 
 
-def measure_all(bench: Bench, options: argparse.Namespace, tables: dict[str, Callable[[Bench], str]]) -> dict[str, float]:
-    """Gives the seconds that each table took. A measurement that several have counts for the first."""
-    seconds: dict[str, float] = {}
-    deadline = math.inf if options.rounds else bench.began + 60 * options.minutes
+@dataclass
+class Progress:
+    """How far a run has come."""
+
+    # What each table took. A measurement that several have counts for the first.
+    seconds: dict[str, float] = field(default_factory=dict)
+    # The program and the name of each table that has all its figures.
+    complete: list[tuple[Path, str]] = field(default_factory=list)
+    # Tables for which there was no time.
+    left_out: list[str] = field(default_factory=list)
+    failures: list[str] = field(default_factory=list)
+
+
+def measure_all(bench: Bench, options: argparse.Namespace, tables: dict[str, Callable[[Bench], str]], progress: Progress) -> None:
+    programs = [options.bin / "heronry", *options.also]
+    published, others = [name for name in tables if name in PUBLISHED], [name for name in tables if name not in PUBLISHED]
+    bench.deadline = math.inf if options.rounds else bench.began + 60 * options.minutes
 
     @contextmanager
     def timed(name: str) -> Iterator[None]:
         bench.table, began = name, time.monotonic()
-        yield
-        seconds[name] = seconds.get(name, 0) + time.monotonic() - began
+        try:
+            yield
+        except OutOfTime:
+            progress.left_out.append(name)
+        except command.FAILURES as error:
+            progress.failures.append(f"{name}: {error}")
+        progress.seconds[name] = progress.seconds.get(name, 0) + time.monotonic() - began
+
+    def first_round(names: list[str]) -> None:
+        for bench.heronry, name in itertools.product(programs, names):
+            with timed(name):
+                # Making a table measures its first round.
+                tables[name](bench)
+                progress.complete.append((bench.heronry, name))
+
+    def further_rounds(names: list[str]) -> None:
+        for rounds, name in itertools.product(range(2, bench.size.rounds + 1), names):
+            with timed(name):
+                bench.repeat(name, rounds, bench.deadline)
 
     bench.watches_idle = "costs" in tables
     protocols = {"xmpp": {"costs", "manual"}, "mqtt": {"mqtt", "mqtt-memory", "manual"}}
-    idle = [protocol for protocol, names in protocols.items() if names & set(options.only)]
-    for bench.heronry in [options.bin / "heronry", *options.also]:
-        if idle:
+    if idle := [protocol for protocol, names in protocols.items() if names & set(options.only)]:
+        for bench.heronry in programs:
             with timed("idle sessions"):
                 bench.idle_together([*idle, "mosquitto"])
-        # Making a table measures its first round.
-        for name, make in tables.items():
-            with timed(name):
-                make(bench)
-    for is_published in True, False:
-        for rounds, name in itertools.product(range(2, bench.size.rounds + 1), tables):
-            if (name in PUBLISHED) == is_published:
-                with timed(name):
-                    bench.repeat(name, rounds, deadline)
-    return seconds
+    first_round(published)
+    if options.write:
+        further_rounds(published)
+    first_round(others)
+    further_rounds(published)
+    further_rounds(others)
 
 
 def main(options: argparse.Namespace) -> bool:
@@ -426,36 +459,47 @@ def main(options: argparse.Namespace) -> bool:
     tables = {name: TABLES[name] for name in options.only if name in TABLES}
     if mqtt_rows := [name for name in options.only if name not in TABLES]:
         tables["mqtt rows"] = partial(bench_tables.mqtt, only=mqtt_rows)
-    seconds = measure_all(bench, options, tables)
+    progress = Progress()
+    try:
+        measure_all(bench, options, tables, progress)
+    except KeyboardInterrupt:
+        progress.failures.append("interrupted")
+    except Exception as error:
+        # A mistake of this script is not to cost the tables that are complete.
+        traceback.print_exc()
+        progress.failures.append(repr(error))
     measured = sum(map(len, bench.rounds.values()))
     disturbed = f"Other machines disturbed {bench.disturbed} of the run's {measured} measurements; {bench.discarded} more were repeated."
     command.write_json(options.out / "bench.json", bench.results)
     command.write_json(options.out / "bench-rounds.json", bench.rounds)
-    for bench.heronry, (name, make) in itertools.product([options.bin / "heronry", *options.also], tables.items()):
+    for bench.heronry, name in progress.complete:
         bench.table = name
         rounds = min((len(bench.rounds[it]) for it in bench.repeated.get(name, {})),
                      default={"cluster": size.rounds, "cluster-overload": size.overload_rounds}.get(name, 1))
         beside = f", with mosquitto {Mosquitto().version()}" if name.startswith(("costs", "mqtt", "streams", "manual")) else ""
         if options.rabbitmq and name.startswith("mqtt"):
             beside += f" and RabbitMQ {RabbitMq(options.rabbitmq).version()}"
-        text = f"{make(bench)}\n\n`make bench{' ARGS=--quick' * options.quick}`, {rounds} round{'s' * (rounds > 1)} on {command.this_machine()}{beside}."
+        text = f"{tables[name](bench)}\n\n`make bench{' ARGS=--quick' * options.quick}`, {rounds} round{'s' * (rounds > 1)} on {command.this_machine()}{beside}."
         print(f"\n## {name}{f' of {bench.heronry}' if options.also else ''}\n\n{text}\n", flush=True)
         if options.write and name in PUBLISHED:
             command.write_section(PUBLISHED[name], text + f"\n{disturbed}" * (name == "manual"))
     bench.heronry = options.bin / "heronry"
-    if "cluster" in tables and (found := bench_cluster.of_three(bench)):
+    if (bench.heronry, "cluster") in progress.complete and (found := bench_cluster.of_three(bench)):
         command.write_measurements(options, "load", bench_cluster.measurements(found))
         if options.write:
             command.write_section("make bench", bench_cluster.sentence(found), command.README)
-    print(f"{disturbed}\nSeconds: {', '.join(f'{name} {took:.0f}' for name, took in seconds.items())}; {sum(seconds.values()):.0f} in all.")
-    return all(bench.results.values())
+    seconds = ", ".join(f"{name} {took:.0f}" for name, took in progress.seconds.items())
+    print(f"{disturbed}\nSeconds: {seconds}; {time.monotonic() - bench.began:.0f} in all.", *(f"Failed: {it}" for it in progress.failures), sep="\n")
+    if progress.left_out:
+        print(f"There was no time for {', '.join(progress.left_out)}: use --only, or more --minutes.")
+    return all(bench.results.values()) and not progress.failures
 
 
 if __name__ == "__main__":
     flags = command.parser(__doc__)
     flags.add_argument("--quick", action="store_true", help="one round instead of three, and fewer idle sessions")
     flags.add_argument("--rounds", type=command.at_least(1), help="so many rounds, however long they take")
-    flags.add_argument("--minutes", type=command.above_zero, default=14.5, help="no further round begins that would end later (%(default)s)")
+    flags.add_argument("--minutes", type=command.above_zero, default=14.5, help="no measurement begins later (%(default)s)")
     flags.add_argument("--only", nargs="+", choices=[*TABLES, *bench_tables.MQTT_ROWS], default=list(TABLES), metavar="NAME",
                        help=f"these tables ({', '.join(TABLES)}) or rows of mqtt ({', '.join(bench_tables.MQTT_ROWS)})")
     flags.add_argument("--also", nargs="+", type=command.program, default=[], metavar="PROGRAM",

@@ -101,9 +101,13 @@ def results(bench: "Bench", build: str, cores: int) -> dict[int, dict[str, Any]]
     return {rate: bench.results[key(bench, build, cores, rate)] for rate in bench.rows.rates}
 
 
+def carried(rate: int, result: dict[str, Any]) -> float:
+    """The rate, or what was delivered of it if the machine fell behind."""
+    return float(result["delivered_per_second"]) if result and result["delivered_per_second"] < 0.95 * rate else rate
+
+
 def cost_cell(rate: int, result: dict[str, Any]) -> str:
-    is_behind = result and result["delivered_per_second"] < 0.95 * rate
-    return cell(result.get("core_us")) + (f" at only {number(result['delivered_per_second'])} a second" if is_behind else "")
+    return cell(result.get("core_us")) + f" at only {number(carried(rate, result))} a second" * (carried(rate, result) < rate)
 
 
 def latency_cell(rate: int, result: dict[str, Any], is_judged: bool) -> str:
@@ -137,23 +141,26 @@ def table(bench: "Bench") -> str:
 
 
 def of_three(bench: "Bench") -> dict[int, dict[str, Any]]:
-    """The results of three cores by ascending rate, if there are several and none has failed."""
+    """The results of three cores by ascending rate, without those that have failed; none unless there are several."""
     found = results(bench, "new", REPLICAS) if REPLICAS in bench.rows.cores else {}
-    return dict(sorted(found.items())) if len(found) > 1 and all(found.values()) else {}
+    found = {rate: result for rate, result in sorted(found.items()) if result}
+    return found if len(found) > 1 else {}
 
 
 def measurements(found: dict[int, dict[str, Any]]) -> dict[str, Any]:
     """`Load` of loadtest/src/plan/measurements.rs."""
     return {"source": f"make bench, {REPLICAS} cores on {command.this_machine()}",
-            "core_us": [[round(result["delivered_per_second"] / REPLICAS, 1), round(result["core_us"], 1)] for result in found.values()],
+            # Rates above the machine's capacity are delivered alike, and a curve must ascend.
+            "core_us": sorted({round(result["delivered_per_second"] / REPLICAS, 1): round(result["core_us"], 1) for result in found.values()}.items()),
             "message": {name: round(found[max(found)][name], 1) for name in ("edge_us", "core_us", "network_bytes", "written_bytes")}}
 
 
 def sentence(found: dict[int, dict[str, Any]]) -> str:
     """For the README."""
     low, high = min(found), max(found)
-    return (f"With QoS 1 and no history, three cores together take {number(found[low]['core_us'])} µs of CPU time for a message at {number(low)} a second, "
-            f"with a median\nlatency of {found[low]['delivery']['p50_us'] / 1000:.1f} ms, and {number(found[high]['core_us'])} µs at {number(high)} a second.")
+    slow, fast = (number(carried(rate, found[rate])) for rate in (low, high))
+    return (f"With QoS 1 and no history, three cores together take {number(found[low]['core_us'])} µs of CPU time for a message at {slow} a second, "
+            f"with a median\nlatency of {found[low]['delivery']['p50_us'] / 1000:.1f} ms, and {number(found[high]['core_us'])} µs at {fast} a second.")
 
 
 def overloaded(bench: "Bench", cluster: Cluster) -> dict[str, Any]:

@@ -7,6 +7,7 @@ import os
 import subprocess
 import tempfile
 import unittest
+from collections.abc import Callable
 from pathlib import Path
 from unittest import mock
 from xml.etree import ElementTree
@@ -149,6 +150,17 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(len(run.rounds["a"]), 1)
         run.repeat("costs", 2, deadline=run.began + 7200)
         self.assertEqual(len(run.rounds["a"]), 2)
+
+    def test_a_table_that_fails_or_comes_too_late_costs_no_other(self) -> None:
+        options, progress = argparse.Namespace(bin=BIN, also=[], only=[], rounds=None, minutes=-1, write=False), bench.Progress()
+        tables: dict[str, Callable[[bench.Bench], str]] = {
+            "cluster": mock.Mock(side_effect=RuntimeError("no leader")), "storm": bench_tables.storm, "ready": lambda _: ""}
+        bench.measure_all(bench.Bench(options, bench.QUICK), options, tables, progress)
+        self.assertEqual((progress.failures, progress.left_out, progress.complete), (["cluster: no leader"], ["storm"], [(BIN / "heronry", "ready")]))
+
+    def test_the_readme_claims_no_rate_that_was_not_carried(self) -> None:
+        found = {rate: {"core_us": 100, "delivered_per_second": min(rate, 4500), "delivery": {"p50_us": 1000}} for rate in (400, 6000)}
+        self.assertIn("100 µs at 4 500 a second", bench_cluster.sentence(found))
 
     def test_the_pipeline_counts_each_kind_of_wrong_row(self) -> None:
         self.assertEqual(pipeline.count([2, 1], [(0, 0), (1, 0), (0, 1)]), pipeline.Counts(3, 3, 0, 0, 0, 0))
