@@ -316,6 +316,10 @@ pub struct Limits {
     /// devices retry after `wait` and latency matters more: the backlog of this time delays the first seconds of an overload.
     #[serde(with = "units::Time")]
     pub commit_delay_grace: Duration,
+    /// Writes that may wait for their commit in an overloaded shard, even if they then take longer than `commit_delay_target`. Fewer
+    /// make small log entries, which cost nearly as much as large ones. `2` gives the shortest wait, and less than half of the throughput.
+    #[serde(with = "units::U32")]
+    pub commit_queue_min: u64,
     /// How long a new leader waits for an edge that its sessions are at and that no core hears; then the edge counts as
     /// dead. An edge that is heard is waited for up to `forward_timeout`.
     #[serde(with = "units::Time")]
@@ -417,6 +421,7 @@ impl Default for Limits {
             forward_timeout: Duration::from_secs(10),
             commit_delay_target: Duration::from_millis(25),
             commit_delay_grace: Duration::from_secs(1),
+            commit_queue_min: 256,
             attach_timeout: Duration::from_secs(2),
             asking_timeout: Duration::from_secs(30),
             executed_keep: Duration::from_secs(600),

@@ -63,7 +63,7 @@ MOSQUITTOS = {
     "mosquitto-saving": ["persistence true", "autosave_on_changes true", "autosave_interval 1"],
 }
 # Keys of `limits.shard` that refuse early, for fleets that prefer latency to bursts.
-EARLY_SHEDDING = {"commit_delay_target": "10ms", "commit_delay_grace": "100ms"}
+EARLY_SHEDDING = {"commit_delay_target": "10ms", "commit_delay_grace": "100ms", "commit_queue_min": "2"}
 # Keys of `limits.shard` that let one account store a long backlog.
 LONG_BACKLOG = {"stored_messages_max": "1000000", "stored_bytes_max": "1GiB"}
 SHARD_LIMITS = {"xmpp-early": EARLY_SHEDDING, "xmpp-backlog": LONG_BACKLOG}

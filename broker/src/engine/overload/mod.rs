@@ -2,7 +2,7 @@
 //! answers the others with `resource-constraint` of type `wait` (RFC 6120 §8.3.3.18).
 //!
 //! One batch at a time is timed. As in CoDel (RFC 8289), only a standing queue counts: bursts, stalls and the backlog
-//! of a failover only wait. The limit follows from Little's law.
+//! of a failover only wait. The limit follows from Little's law, and is at least `commit_queue_min`.
 
 mod baseline;
 mod relief;
@@ -22,9 +22,6 @@ pub use relief::Relief;
 /// The fewest uncommitted batches that count as a queue: four times what one stream can have in flight. With fewer,
 /// late commits mean a slow disk.
 const QUEUE_MIN: u64 = 128;
-
-/// Uncommitted batches that are always admitted.
-const LIMIT_MIN: u64 = 2;
 
 /// While load is shed, a commit may wait in the queue for this part of the target. A publish passes four more queues on
 /// its way to a subscriber, which on a busy processor are as long.
@@ -122,14 +119,15 @@ impl Overload {
             return;
         };
         let (took, depth) = (now.saturating_sub(began), std::mem::take(&mut self.depth));
-        self.baseline.follow(took, self.wait_at(depth), now);
+        let floor = limits.commit_queue_min.max(1);
+        self.baseline.follow(took, self.wait_at(depth, floor), now);
         let unqueued = self.baseline.get() * 2;
         let is_late = !target.is_zero() && took > target.max(unqueued) && now >= self.grace_until;
         let is_queued = is_late && depth >= QUEUE_MIN;
         let is_continuous = began < std::mem::replace(&mut self.probed_at, now) + INTERVAL;
         let is_recent = now < self.refused_at + INTERVAL;
         let aim = unqueued + target / QUEUE_SHARE;
-        let in_time = ((depth as f64 * aim.div_duration_f64(took)) as u64).max(LIMIT_MIN);
+        let in_time = ((depth as f64 * aim.div_duration_f64(took)) as u64).max(floor);
         match &mut self.state {
             // The limit rises slowly, for all shards of a processor raise theirs at the same time.
             State::Shedding { limit, .. } if is_recent => {
@@ -161,9 +159,9 @@ impl Overload {
     }
 
     /// What a commit has waited for while up to `depth` batches were uncommitted.
-    fn wait_at(&self, depth: u64) -> Wait {
+    fn wait_at(&self, depth: u64, floor: u64) -> Wait {
         match self.state {
-            State::Shedding { limit: LIMIT_MIN, .. } => Wait::Processor,
+            State::Shedding { limit, .. } if limit <= floor => Wait::Processor,
             State::Normal | State::Late { .. } if depth < QUEUE_MIN => Wait::Nothing,
             _ => Wait::Queue,
         }
@@ -231,7 +229,6 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     /// A shard that commits all it has admitted, round after round.
-    #[derive(Default)]
     struct Model {
         overload: Overload,
         relief: Relief,
@@ -240,7 +237,27 @@ mod tests {
         committed: u64,
     }
 
+    /// It prefers latency to throughput.
+    impl Default for Model {
+        fn default() -> Self {
+            Self::of(Limits {
+                commit_queue_min: 2,
+                ..Limits::default()
+            })
+        }
+    }
+
     impl Model {
+        fn of(limits: Limits) -> Self {
+            Self {
+                overload: Overload::default(),
+                relief: Relief::default(),
+                limits,
+                now: Duration::ZERO,
+                committed: 0,
+            }
+        }
+
         /// Offers `offered` batches in each round, whose commit takes `base` plus `each` for every batch. Returns how
         /// many the last round admitted.
         fn run(&mut self, rounds: u32, offered: u64, base: Duration, each: Duration) -> u64 {
@@ -269,6 +286,20 @@ mod tests {
         let admitted = model.run(100, 400, MS, MS / 2);
         assert!((8..=12).contains(&admitted), "{admitted}");
         assert_eq!(model.run(30, 100, MS, Duration::ZERO), 100);
+    }
+
+    #[test]
+    fn by_default_a_busy_cluster_keeps_most_of_its_throughput_and_refuses_nothing_afterwards() {
+        let (entry, each) = (20 * MS, MS / 2);
+        let per_second = |batches: u64| batches as f64 / (entry + each * batches as u32).as_secs_f64();
+        let mut model = Model::of(Limits::default());
+        model.run(10, 1, MS, Duration::ZERO);
+        for _ in 0..4 {
+            let admitted = model.run(10, 1000, entry, each);
+            assert!((256..3 * 256).contains(&admitted), "{admitted}");
+            assert!(per_second(admitted) > 0.85 * per_second(300), "{admitted}");
+        }
+        assert_eq!(model.run(1, 100, entry, each), 100);
     }
 
     #[test]
@@ -347,9 +378,10 @@ mod tests {
 
     #[test]
     fn a_disk_that_turns_slow_under_load_is_not_shed_for_good() {
-        let mut model = Model::default();
-        model.run(100, 200, MS, Duration::ZERO);
-        assert!(model.run(30, 200, 80 * MS, Duration::ZERO) < 200);
-        assert_eq!(model.run(100, 200, 80 * MS, Duration::ZERO), 200);
+        for mut model in [Model::default(), Model::of(Limits::default())] {
+            model.run(100, 300, MS, Duration::ZERO);
+            assert!(model.run(20, 300, 80 * MS, Duration::ZERO) < 300);
+            assert_eq!(model.run(100, 300, 80 * MS, Duration::ZERO), 300);
+        }
     }
 }

@@ -69,7 +69,9 @@ fn a_device_that_always_has_a_stanza_pending_stays_while_its_shard_accepts_any()
 
 /// A broker that has led for a while and commits only when told; so many publishers of one node; and romeo.
 fn with_publishers(count: usize, target: Duration) -> (Lone, Vec<Conn>, Conn) {
-    let (mut broker, juliet, romeo) = broker_with(|config| config.limits.commit_delay_target = target);
+    let (mut broker, juliet, romeo) = broker_with(|config| {
+        (config.limits.commit_delay_target, config.limits.commit_queue_min) = (target, 2);
+    });
     create(&mut broker, juliet, &[]);
     publish(&mut broker, juliet, "first");
     let publishers = (0..count)
