@@ -71,9 +71,12 @@ pub(super) enum Step {
 impl Expiry {
     pub(super) const NEVER: Self = Self(u32::MAX);
 
+    /// Rounded up: a client that is told that its login has expired would else get in again with the same token.
     pub(super) fn after(lifetime: Option<Duration>, now: Duration) -> Self {
-        let tenths = lifetime.and_then(|lifetime| u32::try_from(now.saturating_add(lifetime).as_millis() / 100).ok());
-        tenths.map_or(Self::NEVER, Self)
+        let tenths = lifetime.map(|lifetime| now.saturating_add(lifetime).as_micros().div_ceil(100_000));
+        tenths
+            .and_then(|tenths| tenths.try_into().ok())
+            .map_or(Self::NEVER, Self)
     }
 
     pub(super) fn deadline(self) -> Option<Duration> {

@@ -305,6 +305,21 @@ fn a_token_that_has_expired_since_the_login_binds_no_session() {
 }
 
 #[test]
+fn no_session_ends_before_its_token() {
+    let mut broker = broker();
+    broker.verifier = |login, now| {
+        let mut verified = verifier(login, now)?;
+        verified.lifetime = Some(LIFETIME + Duration::from_millis(50));
+        Ok(verified)
+    };
+    let (conn, _) = connect(&mut broker, by_password("ann", "eyJ.ann.r"));
+    broker.pass(LIFETIME);
+    assert!(broker.is_open(conn));
+    broker.pass(Duration::from_millis(500));
+    assert!(!broker.is_open(conn));
+}
+
+#[test]
 fn an_mqtt_connection_ends_with_its_token_and_its_will_is_sent() {
     let mut broker = broker();
     let (watcher, _) = connect(&mut broker, by_password("juliet", "juliet"));
