@@ -13,8 +13,8 @@ fn says(name: &str, said: &str) {
     broker.say(device, said);
     are_frames(&broker.heard(device));
     are_frames(&broker.heard(romeo));
-    if name == "admin" && !broker.is_open(romeo) {
-        // He has ended that session, disabled the account, or deleted it.
+    if name == "admin" && (!broker.is_open(romeo) || said.contains("#edit-blacklist")) {
+        // He has ended that session, disabled or deleted the account, or may have put it on the blacklist.
         return;
     }
     is_served(&mut broker, romeo);
