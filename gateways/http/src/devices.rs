@@ -6,9 +6,9 @@ use axum::{
     http::{HeaderMap, StatusCode, Uri},
 };
 use bytes::Bytes;
-use heronry_client::things::{Field, FoundThing, Order, TagValue, Value};
+use heronry_client::things::{FoundThing, Order, Value};
 use heronry_gateway::Error;
-use heronry_xmpp::{xep::iot::ValueType, xml::are_chars};
+use heronry_xmpp::{xep::iot::json, xml::are_chars};
 use serde_json::{Map, Value as JsonValue, json};
 
 use crate::{
@@ -20,20 +20,6 @@ use crate::{
 /// Bounds that keep a request within the broker's limits for a stanza.
 const ORDER_BYTES_MAX: usize = 16 << 10;
 const NAMES_MAX: usize = 256;
-
-const TYPES: [(&str, ValueType); 11] = [
-    ("boolean", ValueType::Boolean),
-    ("color", ValueType::Color),
-    ("date", ValueType::Date),
-    ("dateTime", ValueType::DateTime),
-    ("duration", ValueType::Duration),
-    ("enum", ValueType::Enum),
-    ("int", ValueType::Int),
-    ("long", ValueType::Long),
-    ("number", ValueType::Number),
-    ("string", ValueType::String),
-    ("time", ValueType::Time),
-];
 
 pub(crate) async fn send(
     Caller(session): Caller,
@@ -65,7 +51,7 @@ pub(crate) async fn read(Caller(session): Caller, Path(thing): Path<String>, uri
     let names = query.all("field");
     check(&names)?;
     let readout = session.read_thing(address(&session, &thing)?, &names).await?;
-    let fields: Vec<_> = readout.fields.iter().map(field).collect();
+    let fields: Vec<_> = readout.fields.iter().map(json::of_field).collect();
     let failures: Vec<_> = readout.failures.iter().map(|failure| &failure.text).collect();
     Ok(Json(json!({"fields": fields, "failures": failures})))
 }
@@ -101,41 +87,11 @@ pub(crate) async fn execute(
 }
 
 fn thing(thing: &FoundThing) -> JsonValue {
-    let tags = thing.tags.iter().map(|(name, value)| match value {
-        TagValue::Text(text) => (name.to_owned(), json!(text)),
-        TagValue::Number(number) => (name.to_owned(), json!(number)),
-    });
-    json!({"jid": thing.jid.as_str(), "node": thing.node.id, "tags": tags.collect::<Map<_, _>>()})
-}
-
-fn field(field: &Field) -> JsonValue {
-    let Value { type_, text, .. } = &field.value;
-    let value = match type_ {
-        ValueType::Boolean => field.value.boolean().map(JsonValue::from),
-        ValueType::Int | ValueType::Long => text.parse::<i64>().ok().map(JsonValue::from),
-        ValueType::Number => field.value.number().map(JsonValue::from),
-        _ => None,
-    };
-    json!({
-        "node": field.node.id,
-        "name": field.name,
-        "type": TYPES.iter().find(|(_, known)| known == type_).map(|(name, _)| name),
-        "value": value.unwrap_or_else(|| text.as_str().into()),
-        "unit": field.unit,
-        "time": field.timestamp,
-    })
+    json!({"jid": thing.jid.as_str(), "node": thing.node.id, "tags": json::of_tags(&thing.tags)})
 }
 
 fn parameters(members: &Map<String, JsonValue>) -> Answer<Vec<(&str, Value)>> {
-    let parameters = members.iter().map(|(name, json)| {
-        let refusal = || {
-            Problem::bad_request(format!(
-                "`{name}` is no boolean, number, string, or object with `type` and `value`"
-            ))
-        };
-        Ok((name.as_str(), value(json).ok_or_else(refusal)?))
-    });
-    let parameters: Vec<_> = parameters.collect::<Answer<_>>()?;
+    let parameters = json::parameters(members).map_err(|error| Problem::bad_request(error.text.unwrap_or_default()))?;
     check(
         &parameters
             .iter()
@@ -143,22 +99,6 @@ fn parameters(members: &Map<String, JsonValue>) -> Answer<Vec<(&str, Value)>> {
             .collect::<Vec<_>>(),
     )?;
     Ok(parameters)
-}
-
-fn value(json: &JsonValue) -> Option<Value> {
-    match json {
-        JsonValue::Bool(flag) => Some((*flag).into()),
-        JsonValue::String(text) => Some(text.as_str().into()),
-        JsonValue::Number(number) => match number.as_i64() {
-            Some(whole) => Some(i32::try_from(whole).map_or_else(|_| whole.into(), Value::from)),
-            None => number.as_f64().map(Value::from),
-        },
-        JsonValue::Object(_) => {
-            let (_, type_) = TYPES.iter().find(|(name, _)| json["type"] == *name)?;
-            Some(Value::new(*type_, value(&json["value"])?.text))
-        }
-        JsonValue::Null | JsonValue::Array(_) => None,
-    }
 }
 
 fn check(texts: &[impl AsRef<str>]) -> Answer<()> {
