@@ -227,6 +227,7 @@ impl Request {
             (Rules, Set, "clearCache" | "deleteRules") => owned(rules::reset),
             (Rules, Get, "getRules") => owned(rules::list),
             (Rules, Get, "getDevices") => Ok(Route::List(search::owned)),
+            (Rules, Get, "getQuestions") if self.payload.attr("jid").is_some() => owned(questions::of_thing),
             (Rules, Get, "getQuestions") => Ok(Route::List(questions::list)),
             (Tokens | Decisions, Get, "getToken") => own(tokens::apply),
             (Tokens | Decisions, Get, "getTokenChallengeResponse") => own(tokens::issue),

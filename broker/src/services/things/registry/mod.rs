@@ -131,10 +131,12 @@ fn register(
 ) -> Result<Reply> {
     let bytes = node.id.len() + node.source.len() + node.partition.len();
     at_most(NODE_BYTES_MAX, "bytes in the name of a node", bytes)?;
-    cx.change_device(|device| {
-        device.speaks_from(request);
-        device.registers_in = request.generation as u32;
-    })?;
+    if !request.is_errand() || cx.device()?.resource.is_empty() {
+        cx.change_device(|device| {
+            device.speaks_from(request);
+            device.registers_in = request.generation as u32;
+        })?;
+    }
     if let Some(record) = RecordRow::of(cx, node)?.filter(|record| !record.owner.is_empty()) {
         return Ok(Reply::With(claimed(&record)?.to_element(request.generation)));
     }

@@ -1,6 +1,7 @@
 //! The things service in a shard: a request goes to the shard of its home, and its evaluation becomes a transaction.
 
 mod bookmarks;
+mod errands;
 mod housekeeping;
 mod tour;
 
@@ -48,6 +49,7 @@ const BATCH_BYTES_MAX: usize = 768 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct Things {
     bookmarks: Bookmarks,
+    errands: errands::Errands,
     /// When rows expire.
     deadlines: Deadlines,
     /// Whether the shard has an index, once that is read.
@@ -343,6 +345,7 @@ impl Service for ThingsService<'_> {
     fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, _: &mut Io<'_>) {}
 
     fn tick(&mut self, io: &mut Io<'_>) {
+        self.tick_errands(io);
         self.tick_things(io);
     }
 
@@ -359,6 +362,10 @@ impl Service for ThingsService<'_> {
     }
 
     fn browse(&mut self, ticket: u64, request: &Browse, io: &mut Io<'_>) -> bool {
+        if let Browse::Errand(errand) = request {
+            self.run_errand(ticket, errand, io);
+            return true;
+        }
         super::browsing::browse(self.engine, ticket, request, io)
     }
 
@@ -397,11 +404,17 @@ impl Service for ThingsService<'_> {
     }
 
     fn collect(&mut self, tour: Box<Tour>, replies: Vec<Arc<Stanza>>, _: bool, io: &mut Io<'_>) -> Next {
-        self.toured(tour, replies, io)
+        match (errands::of_session(tour.session()), self.toured(tour, replies, io)) {
+            (Some(errand), Next::Reply(replies)) => {
+                self.errand_toured(errand, replies, io);
+                Next::Done
+            }
+            (_, next) => next,
+        }
     }
 
     fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
-        self.route_of_things(transaction, stanza, io)
+        self.errand_takes(stanza, io) || self.route_of_things(transaction, stanza, io)
     }
 
     fn account_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
