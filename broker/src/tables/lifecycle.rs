@@ -142,6 +142,9 @@ impl Table {
             Self::MqttPayload => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubSpare | Self::PubsubCreated => OnRestore::MadeAnew,
             Self::PubsubReview => OnRestore::BeginsAnew,
+            Self::ThingAccess => OnRestore::Belonging,
+            Self::ThingAccessCopy => OnRestore::MadeAnew,
+            Self::HeldResult => OnRestore::LeftOut(LeftOut::Sessions),
             Self::Room => OnRestore::BelongingFirst,
             Self::RoomAffiliation | Self::RoomNick | Self::RoomHats | Self::RoomVcard => OnRestore::Belonging,
             Self::RoomDirectory | Self::RoomOfUser => OnRestore::MadeAnew,
@@ -244,6 +247,9 @@ impl Table {
             Self::MqttSequenced | Self::MqttPayload => OnRemoval::Forgotten,
             Self::MqttProgress | Self::MqttSplit | Self::MqttWill => OnRemoval::Stay,
             Self::PubsubSpare | Self::PubsubReview => OnRemoval::Stay,
+            Self::ThingAccess => OnRemoval::Deleted,
+            Self::ThingAccessCopy => OnRemoval::Forgotten,
+            Self::HeldResult => OnRemoval::Stay,
             // Each of its nodes gives its place back.
             Self::PubsubCreated => OnRemoval::Forgotten,
             // At their deadline.

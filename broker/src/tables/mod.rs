@@ -248,6 +248,13 @@ pub enum Table {
     MqttWill = 118,
     /// A payload that several queues hold, its holders, and when they are looked at. Written by the shard.
     MqttPayload = 119,
+    /// (thing): its owner and that one's rules, as all shards were told. Written by the shard.
+    ThingAccess = 102,
+    /// (kind, name): the copies of those rows for the things of all shards, the accounts that they name, and the domains
+    /// that have them. Written by the shard.
+    ThingAccessCopy = 103,
+    /// (stamp): an iq result that waits until all shards have a change of rights. Written by the shard.
+    HeldResult = 104,
     /// (domain): its policy. Written by the shard.
     Policy = 120,
     /// (service, queue, time, node): the shard's topics that would make room. Written by the pubsub node.

@@ -59,6 +59,9 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::Restored => Heirs::All,
         // No durable effect is under way at the cut, and their numbers begin anew.
         Table::Outbox | Table::OutboxLast | Table::InboxLast => Heirs::None,
+        // Nor does a result wait for one.
+        Table::HeldResult => Heirs::None,
+        Table::ThingAccessCopy => Heirs::All,
 
         Table::MqttFleet
         | Table::MqttPayload
@@ -164,6 +167,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::SoftwareSubscriber
         | Table::Stored
         | Table::StoredCount
+        | Table::ThingAccess
         | Table::ThingCall
         | Table::ThingCount
         | Table::ThingDevice

@@ -283,6 +283,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.extend([Table::FederationQueue as u8, Table::Losses as u8]);
     // Policies come over the admin port: `mqtt::policy` restores one.
     seen.insert(Table::Policy as u8);
+    // `mqtt::owners` has these.
+    seen.extend([Table::ThingAccess, Table::ThingAccessCopy, Table::HeldResult].map(|table| table as u8));
     // So do domains: `mqtt::domains` restores one.
     seen.insert(Table::Domain as u8);
     // `admin_access_tests` has these.

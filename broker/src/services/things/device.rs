@@ -17,6 +17,9 @@ pub(super) struct DeviceRow {
     /// The [`Generation`] in which it has registered.
     #[prost(uint32, tag = "2")]
     pub(super) registers_in: u32,
+    /// When it has last lost an owner, or got one after that; 0 with its first owner. Not below feature level 16.
+    #[prost(uint64, tag = "102")]
+    pub(super) changed_hands: u64,
     /// The [`Generation`] in which it asks for decisions, and may have cached some.
     #[prost(uint32, optional, tag = "3")]
     pub(super) asks_in: Option<u32>,

@@ -14,6 +14,7 @@ mod identities;
 mod imports;
 mod operators;
 mod order;
+mod owners;
 mod policy;
 mod queues;
 mod quotas;

@@ -200,9 +200,10 @@ impl MqttService<'_> {
         frame_ref: FrameRef,
         from: ShardId,
         read: Read,
-        reply: Reply,
+        mut reply: Reply,
         io: &mut Io<'_>,
     ) {
+        self.hide_former_values(frame_ref.client(), &read.filter, &mut reply);
         let Some(retrieval) = self.mqtt.sessions.retrieval_of(&frame_ref) else {
             return;
         };

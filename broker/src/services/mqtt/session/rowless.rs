@@ -70,7 +70,7 @@ impl MqttService<'_> {
         let (has_volatile, topic) = (recipients.len() < all, &deliver.publication.topic);
         let takes = |(name, recipient): &(&str, Recipient)| {
             let is_handed_on =
-                |client: &Client| recipient.share.is_some() && client.is_denied(self.engine.config(), name, topic);
+                |client: &Client| recipient.share.is_some() && client.is_denied(self.engine, name, topic, io);
             let takes = |client: &Client| client.takes_rowless(max as u64) && !is_handed_on(client);
             recipient.qos.min(message.qos) == 1 && self.mqtt.sessions.is(name, takes)
         };

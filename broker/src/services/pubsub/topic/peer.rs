@@ -212,6 +212,9 @@ pub(crate) struct Version {
     /// Only if it is so recent that earlier messages may still be there.
     #[prost(message, optional, tag = "2")]
     pub(crate) sequencer: Option<Sequencer>,
+    /// No rule with `thing:` gives the value: it is from before the thing's owner, or this shard knows of no owner.
+    #[prost(bool, tag = "102")]
+    pub(crate) is_former: bool,
 }
 
 impl Reply {

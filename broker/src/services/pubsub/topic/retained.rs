@@ -8,6 +8,7 @@ use super::access::reads;
 use super::rows::shard_of_session;
 use crate::engine::{Io, Transaction};
 use crate::link::ShardId;
+use crate::policy::Owners;
 
 use crate::pubsub::PubsubService;
 use crate::pubsub::topic::index::{is_wild, literal_prefix, seek_after, unqualified};
@@ -112,7 +113,14 @@ impl PubsubService<'_> {
                 ..Sequencer::default()
             };
             let sequencer = is_recent.then(|| sequencer.unwrap_or_else(own));
-            page.versions.push(Version { at, sequencer });
+            let (config, rows) = (self.engine.config(), self.engine.rows(io));
+            let since = || config.owned_since(&Owners::new(&rows, self.engine.own_slot()), topic);
+            let is_former = config.policies.name_things() && since().is_none_or(|since| at < since);
+            page.versions.push(Version {
+                at,
+                sequencer,
+                is_former,
+            });
         }
         let bytes = message.encoded_len();
         page.retained.push(message);

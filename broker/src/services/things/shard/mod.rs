@@ -3,6 +3,7 @@
 mod bookmarks;
 mod errands;
 mod housekeeping;
+mod sharing;
 mod tour;
 
 use std::collections::BTreeSet;
@@ -107,7 +108,13 @@ impl ThingsService<'_> {
                 self.engine.scan(receipt, forward.clone(), Box::new(listing), io);
                 return Ok(());
             }
-            Route::LookUp(terms, finder) => self.look_up_thing(&request, &terms, finder, io)?,
+            Route::LookUp(terms, finder) => match self.look_up_thing(&request, &terms, finder, io)? {
+                None => {
+                    self.engine.reply(receipt, Some(request.stanza.result(None)), io);
+                    return Ok(());
+                }
+                found => found,
+            },
             Route::Sweep(..) if self.engine.executed_part(forward, io).is_some() => None,
             Route::Sweep(term, change) => {
                 let before = self.engine.pipeline().waits_for(None);
@@ -118,7 +125,8 @@ impl ThingsService<'_> {
                 next
             }
         };
-        transaction.answer(receipt, vec![Arc::new(request.stanza.result(part.as_ref()))]);
+        let replies = vec![Arc::new(request.stanza.result(part.as_ref()))];
+        self.answer_when_known(&mut transaction, receipt, &request, replies, io);
         self.engine.finish(transaction, io);
         Ok(())
     }
@@ -137,7 +145,7 @@ impl ThingsService<'_> {
         if forward.repeat
             && let Some(replies) = self.engine.executed(home, session, frame, io)
         {
-            transaction.answer(receipt, replies);
+            self.answer_when_known(&mut transaction, receipt, request, replies, io);
             return self.engine.finish(transaction, io);
         }
         let reply = self
@@ -152,7 +160,7 @@ impl ThingsService<'_> {
             self.engine
                 .note_executed(&mut transaction, home, forward.id(), &replies, io);
         }
-        transaction.answer(receipt, replies);
+        self.answer_when_known(&mut transaction, receipt, request, replies, io);
         self.engine.finish(transaction, io);
         if is_noted && home.local().is_none() {
             // Subscribers need not wait for the next tick.
@@ -233,6 +241,7 @@ impl ThingsService<'_> {
         let rows = self.engine.rows(io);
         let mut cx = Evaluation::new(self.engine, &rows, home.clone(), now, &mut *io.random);
         let result = evaluate(&mut cx)?;
+        let announcement = sharing::follow(&mut cx)?;
         let (writes, caused) = (cx.rows.into_last_writes(), cx.caused);
         let sizes = writes
             .iter()
@@ -248,9 +257,7 @@ impl ThingsService<'_> {
             self.things.in_use = Some(true);
             transaction.writes.push(write);
         }
-        for stanza in caused.stanzas {
-            self.engine.durably(transaction, Arc::new(stanza), io);
-        }
+        self.send_caused(transaction, announcement, caused.stanzas, io);
         for activity in caused.counted {
             count(activity, io);
         }
@@ -347,6 +354,7 @@ impl Service for ThingsService<'_> {
     fn tick(&mut self, io: &mut Io<'_>) {
         self.tick_errands(io);
         self.tick_things(io);
+        self.share_former_things(io);
     }
 
     fn perform(&mut self, _: Infallible, _: &mut Io<'_>) {}
