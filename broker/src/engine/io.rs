@@ -229,7 +229,7 @@ pub enum Activity {
     Decision(&'static str),
     /// An owner was asked.
     Question,
-    /// `relayed`, `twin`, `queued` or `timeout`.
+    /// `relayed`, `twin`, `queued`, `timeout`, `reported` or `desired`.
     Bridge(&'static str),
     /// A search has examined so many rows of one shard.
     Searched(usize),

@@ -279,6 +279,7 @@ fn subject(name: &str, domain: &str) -> Result<BareJid, Status> {
 fn topic_for(action: Action, name: &str) -> Result<&str, Status> {
     let filter = topic::shared(name).map_or(name, |(_, filter)| filter);
     let problem = match action {
+        _ if filter.starts_with("$things/") => "is private to each account, and no rule is about it",
         _ if is_private(filter) => "stands for 1:1 messages, which only the action `message` is about",
         Action::Subscribe if topic::is_filter(name) => return Ok(filter),
         Action::Subscribe => "is no topic filter",

@@ -1,6 +1,6 @@
 //! `[things]`: the things service.
 
-use heronry_broker::things::Settings;
+use heronry_broker::{mqtt::is_topic, things::Settings};
 use heronry_xmpp::{jid::BareJid, xep::iot::Generation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,8 @@ pub struct Things {
     pub generations: Vec<String>,
     /// The registries of other brokers that exchange distributed searches with this one, such as `things.example.net`.
     pub peers: Vec<String>,
+    /// The levels before a thing's name in the MQTT topics of its shadows. With an empty text there are no shadows, and all those topics are ordinary.
+    pub shadow_prefix: String,
 }
 
 impl Default for Things {
@@ -29,6 +31,7 @@ impl Default for Things {
             enabled: settings.enabled,
             generations: generations.collect(),
             peers: Vec::new(),
+            shadow_prefix: settings.shadow_prefix.into(),
         }
     }
 }
@@ -48,6 +51,13 @@ impl Things {
                 format!("names `{name}`, which is none of `xep`, `ieee`, `nf` and `nfi`"),
             ));
         }
+        let prefix = &self.shadow_prefix;
+        if !prefix.is_empty() && (!is_topic(prefix) || prefix.ends_with('/')) {
+            return Some((
+                "things.shadow_prefix",
+                format!("is `{prefix}`, which is not the first levels of a topic, such as `$aws/things`"),
+            ));
+        }
         let (peer, error) = self
             .peers
             .iter()
@@ -62,6 +72,7 @@ impl Things {
     pub(crate) fn settings(&self) -> Settings {
         Settings {
             enabled: self.enabled,
+            shadow_prefix: self.shadow_prefix.as_str().into(),
             generations: self
                 .generations
                 .iter()

@@ -18,9 +18,9 @@ pub(crate) const METRICS: &[Metric] = &[
     Metric::counter("heronry_things_bridge_requests_total", "Requests to twins")
         .with(&[(
             "what",
-            "`relayed` to the thing, answered by its `twin`, `queued` until it wakes, `timeout`",
+            "`relayed` to the thing, answered by its `twin`, `queued` until it wakes, `timeout`, values `reported` in JSON or `desired`",
         )])
-        .each(&[&["relayed", "twin", "queued", "timeout"]]),
+        .each(&[&["relayed", "twin", "queued", "timeout", "reported", "desired"]]),
     Metric::counter("heronry_things_search_rows_total", "Rows that searches have examined"),
     Metric::counter("heronry_things_requests_refused_total", "Requests that got an error")
         .with(&[(

@@ -17,6 +17,8 @@ pub struct Settings {
     pub generations: Vec<Generation>,
     /// The registries of other brokers that take part in distributed searches.
     pub peers: Vec<BareJid>,
+    /// The levels before a thing's name in the MQTT topics of its shadows; empty for no shadows.
+    pub shadow_prefix: Box<str>,
 }
 
 impl Default for Settings {
@@ -25,6 +27,7 @@ impl Default for Settings {
             enabled: true,
             generations: vec![Generation::Xep],
             peers: Vec::new(),
+            shadow_prefix: "$aws/things".into(),
         }
     }
 }
@@ -35,7 +38,7 @@ impl Default for Settings {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "ThingLimits")]
 pub struct Limits {
-    /// Bytes of a request. Beyond: `policy-violation`. Sensor data and answers of things may be as large as any stanza.
+    /// Bytes of a request, or of a document in JSON. Beyond: `policy-violation`. Sensor data and answers in XMPP may be as large as any stanza.
     #[serde(with = "units::Bytes")]
     pub request_bytes_max: usize,
     /// Bytes of one stored object, such as all rules of a thing or the twin of a node. Beyond: `resource-constraint`.
@@ -71,7 +74,8 @@ pub struct Limits {
     /// Bridged reads, subscriptions and waiting control requests of one thing, each. Beyond: `resource-constraint`.
     #[serde(with = "units::U32")]
     pub calls_max: usize,
-    /// Fields in the twin of one node. Beyond: the one that was reported longest ago is dropped.
+    /// Fields in the twin of one node, and desired values. Beyond: the one that was reported longest ago is dropped; an update of the state,
+    /// or a report in JSON with more, is refused.
     #[serde(with = "units::U32")]
     pub twin_fields_max: usize,
     /// How long the service waits for the answer of a thing, and for the proof of a token.

@@ -23,12 +23,15 @@ pub(super) struct DeviceRow {
     /// The [`Generation`] in which it asks for decisions, and may have cached some.
     #[prost(uint32, optional, tag = "3")]
     pub(super) asks_in: Option<u32>,
-    /// The name of the generation in which it has accepted the bridge, or `sox`; empty when it has not.
+    /// The name of the generation in which it has accepted the bridge, or `sox` or `json`; empty when it has not.
     #[prost(string, tag = "4")]
     pub(super) bridge: String,
     /// The pubsub node at which it takes Sensor-Over-XMPP values to set.
     #[prost(string, tag = "5")]
     pub(super) sox_node: String,
+    /// Its name as it writes it in the topics of shadows; empty for its localpart.
+    #[prost(string, tag = "96")]
+    pub(super) spelling: String,
     /// The number of its last [call](super::calls).
     #[prost(uint32, tag = "6")]
     pub(super) last_call: u32,

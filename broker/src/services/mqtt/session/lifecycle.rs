@@ -108,6 +108,7 @@ impl MqttService<'_> {
         self.announce_client(&mut transaction, name, None, io);
         self.report_member(&mut transaction, name, &row, io);
         let arrival = if row.was_present {
+            super::things::returns(self, &mut transaction, name, io);
             Arrival::Resumed
         } else {
             Arrival::Login

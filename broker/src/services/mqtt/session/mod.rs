@@ -8,7 +8,7 @@
 //! Actors help with a `fanout` to many, for which later work waits in `lines`, and with a long queue, a `backlog`.
 //! `sharing` hands deliveries on within a group, and `retained` fetches retained values, for which `flushing` keeps the
 //! order. `rights` asks access rules, unless it has `permits`.
-//! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
+//! `resources` and `messages` are how XMPP sees clients, `things` how twins do, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 //! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
 //! `consuming` makes clients members of the consumers of streams, and `split` announces routes after a split of shards.
@@ -44,6 +44,7 @@ mod shortcut;
 mod split;
 mod subscribing;
 mod takeover;
+pub(super) mod things;
 mod wills;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -8,6 +8,7 @@ use crate::mqtt::Mqtt;
 use crate::pubsub::Pubsub;
 use crate::pubsub::topic::peer::{PeerBody, PeerMessage};
 use crate::pubsub::topic::recording;
+use crate::pubsub::topic::things::ShadowTopic;
 
 impl Request {
     /// The message that it publishes, if that has QoS 0 and is not retained.
@@ -30,6 +31,7 @@ pub(crate) fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
     };
     only_publishes(mqtt, &request.client, Some(&topic))
         && !is_birth(engine.config(), &message.topic)
+        && ShadowTopic::of(engine, &message.topic).is_none()
         && !recording::matches(engine, &topic)
         && (engine.config().shard_of(&topic) != engine.id()
             || pubsub

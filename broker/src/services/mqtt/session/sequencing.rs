@@ -2,6 +2,7 @@
 //! (`docs/decisions/0034-path-of-a-publish.md`).
 
 pub(super) mod births;
+pub(super) mod shadows;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use crate::mqtt::rows::{SequencedRow, sequenced_key};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::{Audience, EffectBody, PeerBody, Publish, Reply, Routing};
 use crate::pubsub::topic::recording;
+use crate::pubsub::topic::things::ShadowTopic;
 use crate::pubsub::{Pubsub, PubsubService};
 use heronry_mqtt::Reason;
 
@@ -190,7 +192,8 @@ impl MqttService<'_> {
         let is_possible = self.engine.is_alone()
             && publish.message.is_volatile()
             && !is_recorded
-            && !births::is_birth(self.engine.config(), &publish.message.topic);
+            && !births::is_birth(self.engine.config(), &publish.message.topic)
+            && ShadowTopic::of(self.engine, &publish.message.topic).is_none();
         if let Some(topic) = client.shortcut.choose(publish, is_possible, is_first) {
             self.fence(&publish.publisher, publish.connection, topic, io);
         }
@@ -222,8 +225,17 @@ impl MqttService<'_> {
             return;
         };
         let calls = &mut self.mqtt.calls;
+        let for_twin = match known {
+            Some(_) => None,
+            None => shadows::question(self.engine, &publish, io),
+        };
+        let for_twin = for_twin.map(|question| {
+            let frame_ref = client.frame_ref(&*publish.publisher, publish.frame);
+            (question, (frame_ref, publish.repeat))
+        });
         let call = match known {
             Some(_) => calls.last(),
+            None if for_twin.is_some() => calls.next_number(io),
             None => calls.ask_topic(
                 self.engine,
                 to,
@@ -256,6 +268,9 @@ impl MqttService<'_> {
                 }
             }),
         });
+        if let Some((question, frame)) = for_twin {
+            shadows::ask(self, question, frame, call);
+        }
     }
 
     /// The answer that a former leader has committed for a repeated frame.

@@ -4,8 +4,12 @@
 //! are durable effects of the thing's shard, so an iq result and the messages that follow it stay in order.
 
 pub(super) mod control;
+mod document;
+pub(super) mod json;
 pub(super) mod read;
+mod shadow;
 pub(super) mod sox;
+pub(super) mod state;
 pub(super) mod twin;
 
 use super::calls::{self, CallRow, Purpose};
@@ -27,6 +31,8 @@ enum Protocol {
     Iq(Generation),
     /// It publishes its values and cannot be asked for them.
     Sox,
+    /// Likewise, in JSON over MQTT.
+    Json,
 }
 
 impl Protocol {
@@ -36,6 +42,7 @@ impl Protocol {
         generation
             .map(Self::Iq)
             .or_else(|| (name == "sox").then_some(Self::Sox))
+            .or_else(|| (name == json::NAME).then_some(Self::Json))
     }
 
     fn of_thing(cx: &Evaluation<'_>) -> Result<Self> {
@@ -50,6 +57,10 @@ impl Protocol {
                 Err(StanzaError::feature_not_implemented()
                     .with_text("a Sensor-Over-XMPP thing can only be read and set"))
             }
+            Self::Json => {
+                Err(StanzaError::feature_not_implemented()
+                    .with_text("a thing that speaks JSON can only be read and set"))
+            }
         }
     }
 }
@@ -58,7 +69,7 @@ impl Protocol {
 pub(super) fn accept(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let name = match iot::required(&request.payload, "generation")? {
         "none" => "",
-        name if Protocol::named(cx, name).is_some() => name,
+        name if matches!(Protocol::named(cx, name), Some(Protocol::Iq(_) | Protocol::Sox)) => name,
         _ => {
             return Err(iot::malformed(
                 "generation is sox, none, or one of those in [things] generations",
@@ -109,8 +120,8 @@ fn if_allowed(
 
 /// The calls that the sender of a request has under way for one purpose.
 fn calls_of(cx: &Evaluation<'_>, request: &Request, purpose: Purpose) -> Result<Vec<CallRow>> {
-    let mut calls = calls::all(cx)?;
-    calls.retain(|call| call.purpose() == purpose && call.caller == request.from.as_str());
+    let mut calls = calls::with_purpose(cx, purpose)?;
+    calls.retain(|call| call.caller == request.from.as_str());
     Ok(calls)
 }
 

@@ -136,8 +136,7 @@ impl Row for RulesRow {
     const TABLE: Table = Table::ThingRules;
 
     fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
-        let of_callers = self.rules.iter().filter(|rule| rule.scope() == ScopeKind::Caller);
-        of_callers.map(|rule| IndexTerm::mention(&rule.subject)).collect()
+        self.callers().map(IndexTerm::mention).collect()
     }
 
     fn forget(mut self, cx: &mut Evaluation<'_>, key: &Key, account: &BareJid) -> Result<()> {
@@ -187,6 +186,12 @@ impl RulesRow {
             .into_iter()
             .filter(|rule| rule.applies(query, node) && !has_failed(rule));
         applying.min_by_key(|rule| (rule.scope, rule.node.is_device(), !rule.allow, rule.is_partial()))
+    }
+
+    /// The accounts that have a rule of their own.
+    pub(in crate::services::things) fn callers(&self) -> impl Iterator<Item = &str> {
+        let of_callers = self.rules.iter().filter(|rule| rule.scope() == ScopeKind::Caller);
+        of_callers.map(|rule| rule.subject.as_str())
     }
 }
 

@@ -1,16 +1,22 @@
 //! Housekeeping of things: deadlines, things that wake, accounts that are removed, rows that are restored.
 
 use crate::engine::{Io, Transaction};
+use crate::pubsub::topic::things::{Subscribed, THINGS};
 use crate::tables::{Table, account_key, shard_key};
+use crate::things::bridge::{json, state};
 use crate::things::evaluation::Evaluation;
 use crate::things::index::{By, IndexTerm};
 use crate::things::row::{KINDS, Kind, home_of};
 use crate::things::{Result, ThingsService, calls, notices};
 use heronry_rows::{Key, Rows, Value, Write};
 use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::StanzaError;
 
 /// Rows that expire, or forget an account, in one step.
 const ROWS: usize = 64;
+
+/// Sends the call with this number to a thing that has woken.
+type Resume = fn(&mut Evaluation<'_>, u32) -> Result<()>;
 
 impl ThingsService<'_> {
     /// Meets deadlines that have come. Reads nothing before the next one.
@@ -37,16 +43,46 @@ impl ThingsService<'_> {
             return;
         }
         let waiting = self.transact_at_home(account, io, |cx| {
-            if cx.device()?.resource.is_empty() {
-                return Ok(Vec::new());
+            if cx.device()?.resource.is_empty() || cx.speaks_json()? {
+                return Ok(None);
             }
             notices::deliver(cx)?;
-            calls::all(cx)
+            Ok(Some(calls::all(cx)?.iter().map(|call| call.number).collect()))
         });
-        for call in waiting.unwrap_or_default() {
-            if let Err(error) = self.transact_at_home(account, io, |cx| calls::resume(cx, call.number)) {
-                tracing::error!(%error, "a request that waits for a thing cannot be sent");
-            }
+        if let Ok(Some(numbers)) = waiting {
+            self.send_waiting(account, (numbers, calls::resume), None, io);
+        }
+    }
+
+    /// As [`Self::thing_wakes`], for an MQTT client that has subscribed to events or to a delta.
+    pub(super) fn thing_subscribes(&mut self, Subscribed { account, filter }: &Subscribed, io: &mut Io<'_>) {
+        if let Ok(account) = BareJid::parse(account)
+            && self.engine.config().things.enabled
+            && !self.engine.is_departing(account.as_str())
+            && let Ok(Some(numbers)) = self.transact_at_home(&account, io, |cx| json::subscribed(cx, filter))
+        {
+            let of_shadow = Some(filter.as_str()).filter(|filter| !filter.starts_with(THINGS));
+            self.send_waiting(&account, (numbers, json::resume), of_shadow, io);
+        }
+    }
+
+    /// Resumes the calls with these numbers, and then [sends](state::remind) the deltas.
+    fn send_waiting(
+        &mut self,
+        account: &BareJid,
+        (numbers, resume): (Vec<u32>, Resume),
+        filter: Option<&str>,
+        io: &mut Io<'_>,
+    ) {
+        let log = |error: StanzaError| tracing::error!(%error, "a request that waits for a thing cannot be sent");
+        let nodes = self.transact_at_home(account, io, |cx| state::desiring(cx));
+        for number in numbers {
+            self.transact_at_home(account, io, |cx| resume(cx, number))
+                .unwrap_or_else(log);
+        }
+        for node in nodes.unwrap_or_default() {
+            self.transact_at_home(account, io, |cx| state::remind(cx, &node, filter))
+                .unwrap_or_else(log);
         }
     }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
+use super::bridge::json;
 use super::evaluation::{Evaluation, Reply};
 use super::index::{IndexTerm, deadline_of};
 use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
@@ -26,6 +27,8 @@ use crate::engine::{
     Transaction,
 };
 use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use crate::pubsub::topic::peer::EffectBody;
+use crate::pubsub::topic::things::Listeners;
 use crate::rows::{Deadlines, unreadable};
 use crate::services::Service;
 use bookmarks::Bookmarks;
@@ -73,6 +76,10 @@ impl ThingsService<'_> {
         }
         let request = Request::read(Arc::clone(&forward.stanza), None)?;
         request.check_size(self.engine.config())?;
+        if json::is_publish(&request) {
+            // Only the shard of an MQTT client makes one, after the access rules.
+            return Err(StanzaError::service_unavailable());
+        }
         match request.route(self.engine.config())? {
             Route::Home(home, _) => {
                 forward.query = Some(request.payload);
@@ -154,7 +161,10 @@ impl ThingsService<'_> {
         if let Reply::Refused(error) = &reply {
             count_refusal(&request.stanza, error, io);
         }
-        let is_noted = !transaction.writes.is_empty() && !matches!(reply, Reply::Decision(_) | Reply::Followed(..));
+        // A lone node has no failover that the connection of an MQTT client survives.
+        let is_once = json::is_publish(request) && (self.engine.is_alone() || json::is_volatile(request));
+        let is_noted =
+            !transaction.writes.is_empty() && !is_once && !matches!(reply, Reply::Decision(_) | Reply::Followed(..));
         let replies: Vec<_> = reply.into_stanzas(&request.stanza).into_iter().map(Arc::new).collect();
         if is_noted {
             self.engine
@@ -240,12 +250,14 @@ impl ThingsService<'_> {
         let now = self.engine.stamp(io).0;
         let rows = self.engine.rows(io);
         let mut cx = Evaluation::new(self.engine, &rows, home.clone(), now, &mut *io.random);
+        cx.listeners = Some(self.listeners);
         let result = evaluate(&mut cx)?;
         let announcement = sharing::follow(&mut cx)?;
         let (writes, caused) = (cx.rows.into_last_writes(), cx.caused);
         let sizes = writes
             .iter()
             .map(Write::size)
+            .chain(caused.told.iter().map(|(_, told)| prost::Message::encoded_len(told)))
             .chain(caused.stanzas.iter().map(Stanza::size));
         if sizes.sum::<usize>() > BATCH_BYTES_MAX {
             return Err(StanzaError::resource_constraint().with_text("too much at once; send it in parts"));
@@ -260,6 +272,10 @@ impl ThingsService<'_> {
         self.send_caused(transaction, announcement, caused.stanzas, io);
         for activity in caused.counted {
             count(activity, io);
+        }
+        for (to, told) in caused.told {
+            self.engine
+                .enqueue_effect(transaction, to, EffectBody::Told(told).into(), io);
         }
         Ok(result)
     }
@@ -336,12 +352,17 @@ fn count(activity: Activity, io: &mut Io<'_>) {
 pub(crate) struct ThingsService<'a> {
     engine: &'a mut Engine,
     things: &'a mut Things,
+    listeners: &'a dyn Listeners,
 }
 
 impl<'a> ThingsService<'a> {
     /// The service for one step.
-    pub(crate) fn new(engine: &'a mut Engine, things: &'a mut Things) -> Self {
-        Self { engine, things }
+    pub(crate) fn new(engine: &'a mut Engine, things: &'a mut Things, listeners: &'a dyn Listeners) -> Self {
+        Self {
+            engine,
+            things,
+            listeners,
+        }
     }
 }
 
@@ -364,8 +385,14 @@ impl Service for ThingsService<'_> {
         _: &mut Transaction,
         _: (ShardId, u64),
         effect: Durable,
-        _: &mut Io<'_>,
+        io: &mut Io<'_>,
     ) -> Option<Durable> {
+        if let Durable::Mqtt(of_mqtt) = &effect
+            && let Some(EffectBody::Subscribed(subscribed)) = &of_mqtt.body
+        {
+            self.thing_subscribes(subscribed, io);
+            return None;
+        }
         Some(effect)
     }
 
