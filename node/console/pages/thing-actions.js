@@ -33,6 +33,7 @@ export function add(done) {
         autocomplete: "new-password",
         hint: "For a new account.",
       }),
+      field("Profile (optional)", "profile", { hint: "For an MQTT device that cannot be changed, such as tasmota." }),
       field("Owner (optional)", "owner"),
     ],
     verb: "Add",
@@ -41,6 +42,7 @@ export function add(done) {
         address: values.address.trim(),
         tags: tagsOf(values.tags),
         password: values.password || null,
+        profile: values.profile.trim() || null,
         owner: values.owner.trim() || null,
       };
       const { address, label, owner } = await call("POST /things", { body });
@@ -57,7 +59,11 @@ export function importFile(changed) {
   const progress = h("div", { class: "field", role: "status", hidden: true });
   ask({
     title: "Import things",
-    about: ["The first line names the columns, such as ", code("jid,SN,KEY"), ". A file with a mistake changes nothing."],
+    about: [
+      "The first line names the columns, such as ",
+      code("jid,SN,KEY"),
+      ". A file with a mistake changes nothing.",
+    ],
     fields: [picked, progress],
     verb: "Import",
     async run(_, signal) {
@@ -69,7 +75,10 @@ export function importFile(changed) {
       try {
         for await (const sums of events("POST /thing-imports", { body, signal })) {
           refusals.push(...sums.refusals);
-          update(progress, h("progress", { "aria-label": "Import", value: sums.registered + sums.kept, max: sums.things }));
+          update(
+            progress,
+            h("progress", { "aria-label": "Import", value: sums.registered + sums.kept, max: sums.things }),
+          );
           if (sums.done) return () => report(sums, refusals);
         }
       } finally {
@@ -279,8 +288,9 @@ export const remove = (params) =>
  * @param {Schema<"ThingImportProgress">} sums
  * @param {Schema<"RefusedThing">[]} refusals
  */
-function report({ registered, kept, refused, accounts_created: created, guessed_encoding_at: guessed }, refusals) {
-  const isRefused = refused > 0 && registered + kept === 0;
+function report(sums, refusals) {
+  const { registered, kept, refused, accounts_created: created, guessed_encoding_at: guessed } = sums;
+  const isRefused = refused > 0 && !sums.has_begun;
   tell(
     isRefused ? "Nothing was imported" : "The import is done",
     isRefused

@@ -1,5 +1,5 @@
-//! Things as CSV with a header: `jid`, optionally `password`, and a column for each tag. Encodings, separators and
-//! passwords are those of a file with [accounts](super).
+//! Things as CSV with a header: `jid`, optionally `password`, `profile` and `profile_name`, and a column for each tag.
+//! Encodings, separators and passwords are those of a file with [accounts](super).
 
 use std::io::Read;
 
@@ -14,13 +14,15 @@ use super::{
 use crate::admin::things::tag_name;
 
 /// The columns that are no tags.
-const OWN_COLUMNS: [&str; 2] = ["jid", "password"];
+const OWN_COLUMNS: [&str; 4] = ["jid", "password", "profile", "profile_name"];
 
 /// What a line says.
 pub(crate) struct Thing {
     pub(crate) jid: String,
     pub(crate) password: Option<String>,
     pub(crate) tags: Tags,
+    /// Its profile, and its name in the topics of that.
+    pub(crate) profile: (Option<String>, Option<String>),
 }
 
 /// The number of a line, and its thing or what is wrong with it.
@@ -138,7 +140,13 @@ impl Things {
             return Err("it has no tag".to_owned());
         }
         let password = file.has_passwords().then(|| file.password(line, &cells)).transpose()?;
+        let mut optional = |column: &str| -> Result<Option<String>, String> {
+            let value = file.header.has(column).then(|| file.value(line, &cells, column));
+            Ok(value.transpose()?.filter(|value| !value.is_empty()))
+        };
+        let profile = (optional("profile")?, optional("profile_name")?);
         Ok(Thing {
+            profile,
             jid: file.value(line, &cells, "jid")?,
             password: password.filter(|password| !password.is_empty()),
             tags,

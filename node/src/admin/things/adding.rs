@@ -4,11 +4,12 @@ use heronry_broker::{
     identity::IdentityChange,
     shard::{Existing, Imported, ImportedAccount},
 };
+use heronry_mqtt::topic::is_name;
 use heronry_xmpp::{
     jid::BareJid,
     stanza::IqType,
     xep::iot::{
-        Generation, NodeRef, Tags,
+        Generation, NS_HERONRY, NodeRef, Tags,
         registry::{Notice, Request},
     },
     xml::Element,
@@ -40,6 +41,10 @@ pub(crate) struct NewThing {
     /// The password of a new account; that of an existing one stays. Without it, a new account logs in with a certificate
     /// or a token.
     pub(crate) password: Option<String>,
+    /// The profile of an MQTT device that cannot be changed, one of `things.profiles`.
+    pub(crate) profile: Option<String>,
+    /// Its name in the topics of that profile. Without it: that of its account.
+    pub(crate) name: Option<String>,
     /// An account that claims it at once.
     pub(crate) owner: Option<String>,
 }
@@ -64,6 +69,8 @@ pub(super) struct Registration {
     name: String,
     password: Option<String>,
     pub(super) tags: Tags,
+    /// The request that chooses its profile.
+    bridge: Option<Element>,
 }
 
 /// What has come of a registration.
@@ -82,7 +89,7 @@ impl<B: Broker> AdminService<B> {
             let key = format!("{:016x}{:016x}", random()?, random()?);
             tags.insert(Tags::KEY, key.as_str()).map_err(refused)?;
         }
-        let registration = self.registration(&thing.address, thing.password, tags)?;
+        let registration = self.registration(&thing.address, thing.password, tags, (thing.profile, thing.name))?;
         let (account, tags) = (&registration.account, &registration.tags);
         let service = service_of(account.domain())?;
         let claimant = match &thing.owner {
@@ -120,6 +127,7 @@ impl<B: Broker> AdminService<B> {
         address: &str,
         password: Option<String>,
         tags: Tags,
+        (profile, name_in_topics): (Option<String>, Option<String>),
     ) -> Result<Registration, Status> {
         let account = self.account(address)?;
         self.require_right_to_enter(&account)?;
@@ -134,7 +142,18 @@ impl<B: Broker> AdminService<B> {
         if !has_key && self.generation() != Generation::Xep {
             return Err(Status::invalid_argument("a registration needs the tag KEY"));
         }
+        let bridge = |profile: String| {
+            let bridge = Element::new("bridge", NS_HERONRY).with_attr("generation", "profile");
+            bridge.with_attr("profile", profile)
+        };
+        let bridge = match (profile, name_in_topics) {
+            (profile, None) => profile.map(bridge),
+            (Some(profile), Some(name)) if is_name(&name) => Some(bridge(profile).with_attr("name", name)),
+            (Some(_), Some(name)) => return Err(Status::invalid_argument(format!("{name:?} is no part of a topic"))),
+            (None, Some(_)) => return Err(Status::invalid_argument("a name in topics needs a profile")),
+        };
         Ok(Registration {
+            bridge,
             account,
             name,
             password,
@@ -157,6 +176,12 @@ impl<B: Broker> AdminService<B> {
             ),
             result => (false, result?),
         };
+        if let Some(bridge) = &registration.bridge {
+            self.tell_registry(account, bridge).await.map_err(|error| {
+                let sentence = format!("{account} is registered, but without its profile: {}", error.message());
+                Status::new(error.code(), sentence)
+            })?;
+        }
         let owner = match result.as_ref().map(Notice::parse) {
             Some(Ok(Notice::Claimed { jid, .. })) => Some(jid),
             _ => None,

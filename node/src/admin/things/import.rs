@@ -53,6 +53,8 @@ pub(crate) struct ThingImport {
 pub(crate) struct ThingImportProgress {
     /// Whether this is the last event.
     pub(crate) done: bool,
+    /// Whether the file has passed its check, and things are registered.
+    pub(crate) has_begun: bool,
     /// The lines of the file that can be used.
     pub(crate) things: u64,
     /// The tags that its header names.
@@ -110,6 +112,7 @@ impl<B: Broker> AdminService<B> {
             return Ok(stream::iter([Ok(progress)]).boxed());
         }
         self.audit("import-things", self.caller().domain.as_deref().unwrap_or("*"));
+        progress.has_begun = true;
         let (admin, mut things) = (self.clone(), open()?);
         let lines = std::iter::from_fn(move || {
             let line = admin.next_thing(&mut things).ok()??;
@@ -151,7 +154,8 @@ impl<B: Broker> AdminService<B> {
             return Ok(None);
         };
         let thing = thing.map_err(Status::invalid_argument);
-        let registration = thing.and_then(|thing| self.registration(&thing.jid, thing.password, thing.tags));
+        let registration =
+            thing.and_then(|thing| self.registration(&thing.jid, thing.password, thing.tags, thing.profile));
         Ok(Some((line, registration)))
     }
 

@@ -30,6 +30,12 @@ pub(in crate::cli) struct AddArgs {
     /// A file whose first line is that password; without both, a new account logs in with a certificate or a token
     #[arg(long, value_name = "F")]
     password_file: Option<PathBuf>,
+    /// The profile of an MQTT device that cannot be changed, such as tasmota; things.profiles lists them
+    #[arg(long, value_name = "NAME")]
+    profile: Option<String>,
+    /// Its name in the topics of that profile [default: that of its account]
+    #[arg(long, value_name = "N", requires = "profile")]
+    name: Option<String>,
     /// Claim it for this account at once
     #[arg(long, value_name = "JID")]
     owner: Option<String>,
@@ -40,7 +46,7 @@ pub(in crate::cli) struct AddArgs {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ImportArgs {
-    /// CSV with a header: jid, a column for each tag, and password if wanted; - is standard input
+    /// CSV with a header: jid, a column for each tag, and password, profile and profile_name if wanted; - is standard input
     file: PathBuf,
     /// Only have the broker check the file
     #[arg(long)]
@@ -80,6 +86,8 @@ pub(super) fn add(args: AddArgs, config: &Config) -> Result<(), Failure> {
         address: args.address,
         tags: tag_map(&label::tags(&args.tags)?),
         password,
+        profile: args.profile,
+        name: args.name,
         owner: args.owner,
     };
     let added: AddedThing = call(&Call::Add(thing), config)?;
@@ -159,7 +167,7 @@ fn report(sums: &ThingImportProgress, is_check: bool) -> Result<(), Failure> {
             "line {line} is not UTF-8 and is read as Windows-1252; --encoding names another code page"
         ));
     }
-    if refused > 0 && registered + kept == 0 {
+    if refused > 0 && !sums.has_begun {
         let sentence = format!("{refused} lines cannot be used; nothing was imported");
         return Err(Failure::refused(sentence));
     }

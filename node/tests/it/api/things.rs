@@ -144,6 +144,45 @@ fn a_batch_is_imported_whole_or_not_at_all_and_again_without_harm() {
 }
 
 #[test]
+fn a_file_is_read_as_it_was_saved_or_its_mistake_is_named() {
+    let place = Place::new();
+    let _broker = place.start();
+    let api = Api::of(&place);
+    api.send("POST /accounts", json!({"jid": "juliet", "password": "wherefore"}))
+        .json(201);
+    let utf16 = "\u{feff}jid,SN,LAT,#WATT\nlamp,0042,-59.5,8\n".encode_utf16();
+    let files: [Vec<u8>; 5] = [
+        utf16.flat_map(u16::to_le_bytes).collect(),
+        "sep=;\r\nBatch 7\r\n\r\nJID;sn;Lat;#Watt;\r\nlamp;0042;\u{2212}59,500;8,0;\r\n;;;;\r\n".into(),
+        "SN\tLAT\t#WATT\tjid\tNAME\tProfile\n 0042\u{a0}\t-59.5\t8\tlamp\t\t\t\n".into(),
+        "jid, SN, LAT, #WATT\nlamp, 0042, -59.5, 8".into(),
+        "\"jid\",\"SN\",\"LAT\",\"#WATT\",,\r\"lamp\",\"0042\",\"-59,5\",\"8\"\r".into(),
+    ];
+    for file in files {
+        api.upload("POST /thing-imports", "text/csv", file).events();
+        let claim = json!({"owner": "juliet", "label": "iotdisco:#LAT=-59.5;SN=0042;#WATT=8"});
+        api.send("POST /thing-claims", claim).json(200);
+        api.ask("DELETE /things/lamp").json(204);
+    }
+    for (file, problem) in [
+        ("SN,KEY\n1,k", "a header with jid"),
+        ("jid,password\n", "line 1: it has no column for a tag"),
+        ("\njid,SN,sn\n", "line 2: the tag SN is given twice"),
+        ("jid,JID,SN\n", "jid is there twice"),
+        ("jid,SN,KEY\n\na,1\n", "it has 2 fields, the header has 3"),
+        ("jid,,SN\na,x,1\n", "field 2 has a value"),
+        ("jid,SN\na,\n", "it has no tag"),
+        ("jid,SN\na,1.04E+11\n", "the spreadsheet has rounded"),
+        ("jid;ALT\na;1,250\n", "thousands or decimals"),
+        ("jid,SN,profile_name\na,1,n\n", "needs a profile"),
+        ("jid,SN,profile\na,1,none-such\n", "without its profile"),
+    ] {
+        let text = api.upload("POST /thing-imports", "text/csv", file).text;
+        assert!(text.contains(problem), "{file:?}: {text}");
+    }
+}
+
+#[test]
 fn roles_and_domains_hold_and_acts_are_audited() {
     let place = Place::new();
     let _broker = place.start();

@@ -43,7 +43,9 @@ async function inspect(what, ...texts) {
 
 async function importFile(text) {
   await user.press("Import");
-  await page.getByLabel("CSV file").setInputFiles({ name: "things.csv", mimeType: "text/csv", buffer: Buffer.from(text) });
+  await page
+    .getByLabel("CSV file")
+    .setInputFiles({ name: "things.csv", mimeType: "text/csv", buffer: Buffer.from(text) });
   await user.press("Import");
 }
 
