@@ -1,6 +1,7 @@
 //! Tests of the things service that conversations cannot express: faults, time, random input, and cryptography.
 
 mod bridge;
+mod errands;
 mod faults;
 mod lifecycle;
 mod pages;
