@@ -200,7 +200,7 @@ export function desire(thing, before, done) {
 
 /**
  * @param {Name} thing
- * @param {Partial<Schema<"NewThingRule">>} proposal What the fields begin with, such as the answer to a question.
+ * @param {{ allow?: boolean, action?: string, who?: string }} proposal What the fields begin with, such as the answer to a question.
  * @param {Done} done
  */
 export function setRule(thing, { allow = true, action, who }, done) {

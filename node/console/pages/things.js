@@ -36,7 +36,7 @@ export function things({ query, signal }) {
     columns: [
       ["Thing", (thing) => link(nameOf(thing), addressOf(thing))],
       ["Owner", ownerOf],
-      ["Description", description, "wide"],
+      ["Description", (thing) => description(thing), "wide"],
       ["Position", ({ position }) => position && coordinates(position), "wide"],
     ],
     empty: () =>
@@ -93,10 +93,10 @@ function owned(lifetime, owner) {
   const list = pagedTable(lifetime, {
     label: "Things",
     load: (page, signal) => call("GET /owners/{owner}/things", { params: { ...page, owner }, signal }),
-    orderBy: nameOf,
+    orderBy: (thing) => nameOf(thing),
     columns: [
       ["Thing", (thing) => link(nameOf(thing), addressOf(thing))],
-      ["Description", description, "wide"],
+      ["Description", (thing) => description(thing), "wide"],
     ],
     empty: () => empty("place", "It owns no things", "The code on a thing’s label claims it."),
   });
