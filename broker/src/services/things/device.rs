@@ -32,6 +32,12 @@ pub(super) struct DeviceRow {
     /// Its name as it writes it in the topics of shadows; empty for its localpart.
     #[prost(string, tag = "96")]
     pub(super) spelling: String,
+    /// The owner that it has last learnt of through a [gateway](super::bridge::gateway).
+    #[prost(string, tag = "110")]
+    pub(super) fetched_owner: String,
+    /// When it has last fetched a delta there.
+    #[prost(uint64, tag = "111")]
+    pub(super) fetched_delta: u64,
     /// The number of its last [call](super::calls).
     #[prost(uint32, tag = "6")]
     pub(super) last_call: u32,

@@ -197,6 +197,7 @@ impl Request {
                     location::of_reference,
                 )),
                 (Set, NS_HERONRY, "bridge") => own(bridge::accept),
+                (Set, NS_HERONRY, "json") => own(bridge::gateway::request),
                 (Set, NS_HERONRY, "teds") => own(teds::store),
                 (Set, NS_HERONRY, "publishPackage" | "deletePackage") => shared(updates::administer),
                 (Set, pubsub::NS, "pubsub") => shared(distributed::subscribe),

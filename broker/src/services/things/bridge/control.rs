@@ -153,7 +153,7 @@ pub(super) fn set_request(cx: &Evaluation<'_>, request: &Request) -> Result<SetR
     }
 }
 
-fn query(request: &Request, selection: Selection) -> Query {
+pub(super) fn query(request: &Request, selection: Selection) -> Query {
     Query {
         action: Action::Control,
         caller: request.sender.clone(),

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Map, Value as Json, json};
 
-use super::{control, shadow, twin};
+use super::{control, gateway, shadow, twin};
 use crate::engine::Activity;
 use crate::link::mqtt::Message;
 use crate::pubsub::topic::Accounts;
@@ -100,6 +100,7 @@ pub(in crate::services::things) fn notify(cx: &mut Evaluation<'_>, notice: &Noti
         Notice::Removed(_) => return,
     };
     name_node(&mut event, node);
+    gateway::nudge(cx);
     if cx.hears_json() {
         cx.tell_json(&event);
     }
@@ -140,7 +141,9 @@ pub(in crate::services::things) fn resume(cx: &mut Evaluation<'_>, number: u32) 
 
 /// Whether the thing would get control for these nodes now.
 pub(super) fn is_awake(cx: &Evaluation<'_>, nodes: &[NodeRef]) -> Result<bool> {
-    Ok(cx.hears_json() || shadow::hears_delta(cx, &nodes.first().cloned().unwrap_or_default())?)
+    Ok(cx.hears_json()
+        || gateway::is_awake(cx)
+        || shadow::hears_delta(cx, &nodes.first().cloned().unwrap_or_default())?)
 }
 
 /// Sends the thing values to set: as an event, or else as desired values of its shadow.
@@ -152,18 +155,27 @@ pub(super) fn actuate(cx: &mut Evaluation<'_>, mut call: CallRow, request: &Requ
     let node = set.nodes.first().cloned().unwrap_or_default();
     call.session = NAME.into();
     call.store(cx)?;
+    gateway::nudge(cx);
     if !cx.hears_json() {
-        return shadow::actuate(cx, request, &node, &set.parameters);
+        return match shadow::hears_delta(cx, &node)? {
+            true => shadow::actuate(cx, request, &node, &set.parameters),
+            false => Ok(()),
+        };
     }
+    let seconds = u32::try_from(cx.limits.answer_timeout.as_secs()).unwrap_or(u32::MAX);
+    cx.tell_json_within(Some(seconds.max(1)), &set_event(&call, set));
+    Ok(())
+}
+
+/// The event for a control request.
+pub(super) fn set_event(call: &CallRow, set: &SetRequest) -> Json {
     let values = set.parameters.iter();
     let values: Map<_, _> = values
         .map(|(name, value)| (name.clone(), forms::of_value(value)))
         .collect();
     let mut event = json!({"event": "set", "id": call.id(), "values": values});
-    name_node(&mut event, &node);
-    let seconds = u32::try_from(cx.limits.answer_timeout.as_secs()).unwrap_or(u32::MAX);
-    cx.tell_json_within(Some(seconds.max(1)), &event);
-    Ok(())
+    name_node(&mut event, &set.nodes.first().cloned().unwrap_or_default());
+    event
 }
 
 /// A registered thing that has accepted no bridge does so by using these topics: its firmware may know no others.
@@ -202,7 +214,8 @@ pub(super) fn sentence(error: &StanzaError) -> &str {
     error.text.as_deref().unwrap_or_else(|| error.condition.name())
 }
 
-fn act(cx: &mut Evaluation<'_>, request: &Request, action: &str, payload: &[u8]) -> Result<()> {
+/// Does what a thing asks with a publish to `$things/ACTION`.
+pub(super) fn act(cx: &mut Evaluation<'_>, request: &Request, action: &str, payload: &[u8]) -> Result<()> {
     if request.member()? != cx.home {
         return Err(StanzaError::forbidden());
     }
@@ -232,7 +245,7 @@ fn register(cx: &mut Evaluation<'_>, request: &Request, document: &Map<String, J
 }
 
 /// The notices for its XMPP sessions would never be answered.
-fn accept(cx: &mut Evaluation<'_>) -> Result<()> {
+pub(super) fn accept(cx: &mut Evaluation<'_>) -> Result<()> {
     cx.change_device(|device| NAME.clone_into(&mut device.bridge))?;
     notices::withdraw(cx, &NodeRef::default())
 }

@@ -5,6 +5,7 @@
 
 pub(super) mod control;
 mod document;
+pub(super) mod gateway;
 pub(super) mod json;
 pub(super) mod read;
 mod shadow;

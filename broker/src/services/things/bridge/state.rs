@@ -10,7 +10,7 @@ use serde_json::{Map, Value as Json};
 use super::document::{self, Leaf, State};
 use super::shadow::{self, Asker};
 use super::twin::{StoredField, TwinRow};
-use super::{Protocol, calls_of, control, json, sox, twin};
+use super::{Protocol, calls_of, control, gateway, json, sox, twin};
 use crate::engine::Activity;
 use crate::levels;
 use crate::rows::unreadable;
@@ -276,7 +276,7 @@ fn push(cx: &mut Evaluation<'_>, node: &NodeRef, state: &State) -> Result<()> {
     let protocol = Protocol::of_thing(cx).ok().filter(|_| !delta.is_empty());
     let is_awake = match protocol {
         None => false,
-        Some(Protocol::Json) => cx.hears_json(),
+        Some(Protocol::Json) => cx.hears_json() || (gateway::is_awake(cx) && !shadow::hears_delta(cx, node)?),
         Some(protocol) => control::is_awake(cx, protocol, &nodes)?,
     };
     let (true, Some(service), Some(twin)) = (is_awake, service_of(&cx.home), iot::twin::twin_of(&cx.home)) else {
