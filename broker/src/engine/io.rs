@@ -231,6 +231,8 @@ pub enum Activity {
     Question,
     /// `relayed`, `twin`, `queued`, `timeout`, `reported` or `desired`.
     Bridge(&'static str),
+    /// By a profile: a message was `read`, a value `unreadable`, a command `sent`, or a delivery `withheld`.
+    Profile(&'static str),
     /// A search has examined so many rows of one shard.
     Searched(usize),
     /// A request got an error with this condition.

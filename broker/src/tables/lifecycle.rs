@@ -176,6 +176,7 @@ impl Table {
             | Self::ThingCall
             | Self::ThingTwin
             | Self::ThingTeds
+            | Self::ThingDescription
             | Self::ThingToken
             | Self::ThingCount
             | Self::ThingSearch
@@ -263,6 +264,7 @@ impl Table {
             | Self::ThingCall
             | Self::ThingTwin
             | Self::ThingTeds
+            | Self::ThingDescription
             | Self::ThingToken
             | Self::ThingCount
             | Self::ThingSearch

@@ -228,6 +228,8 @@ pub enum Table {
     GeoSubscription = 94,
     /// (service, time): a change of an item that is being announced. Written by the things service.
     GeoChange = 95,
+    /// (thing, topic or device): what a thing with a profile has said about itself. Written by the things service.
+    ThingDescription = 99,
     /// (client): an MQTT session, with its connection and its will. Written by the account.
     MqttSession = 110,
     /// (client, filter). Written by the account.

@@ -170,6 +170,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::ThingAccess
         | Table::ThingCall
         | Table::ThingCount
+        | Table::ThingDescription
         | Table::ThingDevice
         | Table::ThingNotice
         | Table::ThingQuestion

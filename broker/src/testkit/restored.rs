@@ -291,6 +291,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.extend([Table::ApiKey, Table::AdminSession, Table::Audit].map(|table| table as u8));
     // `mqtt::usage` has these.
     seen.extend([Table::PubsubSpare, Table::PubsubReview, Table::PubsubCreated].map(|table| table as u8));
+    // `things::profiles` restores these.
+    seen.insert(Table::ThingDescription as u8);
     // The domain has no stream.
     seen.insert(Table::StreamRequest as u8);
     // `streams` restores these.

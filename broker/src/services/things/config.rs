@@ -15,6 +15,8 @@ pub struct Settings {
     pub enabled: bool,
     /// The generations of namespaces that it answers in.
     pub generations: Vec<Generation>,
+    /// The profiles that things may choose.
+    pub profiles: Vec<super::Profile>,
     /// The registries of other brokers that take part in distributed searches.
     pub peers: Vec<BareJid>,
     /// The levels before a thing's name in the MQTT topics of its shadows; empty for no shadows.
@@ -26,6 +28,7 @@ impl Default for Settings {
         Self {
             enabled: true,
             generations: vec![Generation::Xep],
+            profiles: Vec::new(),
             peers: Vec::new(),
             shadow_prefix: "$aws/things".into(),
         }
@@ -44,7 +47,7 @@ pub struct Limits {
     /// Bytes of one stored object, such as all rules of a thing or the twin of a node. Beyond: `resource-constraint`.
     #[serde(with = "units::Bytes")]
     pub row_bytes_max: usize,
-    /// Registered nodes, twins and data sheets of one account, each. Beyond: `resource-constraint`.
+    /// Registered nodes, twins, descriptions and data sheets of one account, each. Beyond: `resource-constraint`.
     #[serde(with = "units::U32")]
     pub nodes_max: usize,
     /// Nodes in one query, and in one read or update of a twin. Beyond: `policy-violation`.

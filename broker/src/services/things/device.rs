@@ -2,6 +2,7 @@
 
 use super::Result;
 use super::evaluation::Evaluation;
+use super::profiles::{self, Choice};
 use super::route::Request;
 use super::row::{Row, stored_generation};
 use crate::engine::session::Session;
@@ -23,9 +24,12 @@ pub(super) struct DeviceRow {
     /// The [`Generation`] in which it asks for decisions, and may have cached some.
     #[prost(uint32, optional, tag = "3")]
     pub(super) asks_in: Option<u32>,
-    /// The name of the generation in which it has accepted the bridge, or `sox` or `json`; empty when it has not.
+    /// The name of the generation in which it has accepted the bridge, or `sox`, `json` or `profile`; empty when it has not.
     #[prost(string, tag = "4")]
     pub(super) bridge: String,
+    /// What counts while `bridge` is `profile`. Not below feature level 16.
+    #[prost(message, optional, tag = "99")]
+    pub(super) profile: Option<Choice>,
     /// The pubsub node at which it takes Sensor-Over-XMPP values to set.
     #[prost(string, tag = "5")]
     pub(super) sox_node: String,
@@ -52,6 +56,11 @@ impl DeviceRow {
         stored_generation(self.registers_in)
     }
 
+    /// The profile by which it is bridged, if any.
+    pub(super) fn choice(self) -> Option<Choice> {
+        self.profile.filter(|_| self.bridge == profiles::BRIDGE)
+    }
+
     pub(super) fn speaks_from(&mut self, request: &Request) {
         self.resource = request.from.resource().unwrap_or_default().to_owned();
     }
@@ -60,6 +69,11 @@ impl DeviceRow {
 impl<'a> Evaluation<'a> {
     pub(super) fn device(&self) -> Result<DeviceRow> {
         Ok(self.get(&self.key::<DeviceRow>(""))?.unwrap_or_default())
+    }
+
+    /// Whether the home is bridged by a profile.
+    pub(super) fn has_profile(&self) -> Result<bool> {
+        Ok(self.device()?.choice().is_some())
     }
 
     /// Changes the device's row; returns it as it is then.

@@ -27,6 +27,10 @@ pub(super) enum By {
     Question = 9,
     /// (token): its certificate.
     Token = 10,
+    /// (thing, topic): its descriptions of what it reports there.
+    Report = 99,
+    /// (thing, node, name): its description of that control.
+    Control = 100,
     /// (domain, latitude): positions.
     Latitude = 11,
     /// (domain, whole degrees of latitude, longitude): positions.

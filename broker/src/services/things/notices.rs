@@ -45,6 +45,9 @@ impl Row for NoticeRow {
 
 /// Tells the thing of a change in the registry.
 pub(super) fn of_registry(cx: &mut Evaluation<'_>, notice: &Notice) -> Result<()> {
+    if cx.has_profile()? {
+        return Ok(());
+    }
     if cx.speaks_json()? {
         json::notify(cx, notice);
         return Ok(());

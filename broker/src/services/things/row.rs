@@ -66,7 +66,7 @@ pub(super) struct Kind {
 }
 
 /// All kinds of rows.
-pub(super) static KINDS: [Kind; 16] = [
+pub(super) static KINDS: [Kind; 17] = [
     Kind::new::<registry::RecordRow>(),
     Kind::new::<registry::teds::TedsRow>(),
     Kind::new::<registry::distributed::SearchRow>(),
@@ -76,6 +76,7 @@ pub(super) static KINDS: [Kind; 16] = [
     Kind::new::<device::DeviceRow>(),
     Kind::new::<notices::NoticeRow>(),
     Kind::new::<calls::CallRow>(),
+    Kind::new::<super::profiles::descriptions::DescriptionRow>(),
     Kind::new::<bridge::twin::TwinRow>(),
     Kind::new::<updates::PackageRow>(),
     Kind::new::<updates::SubscriberRow>(),

@@ -5,6 +5,7 @@ mod errands;
 mod faults;
 mod lifecycle;
 mod pages;
+mod profiles;
 mod search;
 mod tokens;
 

@@ -274,7 +274,7 @@ impl MqttService<'_> {
                 && let Some(client) = self.mqtt.sessions.clients.get(name)
                 && self.mqtt.sessions.splits.reaches(client)
             {
-                if !self.may_read(name, &deliver.publication.topic, io) {
+                if !self.may_get(name, &deliver.publication, io) {
                     declined.extend(recipient.share.map(|share| (name.to_owned(), share)));
                     continue;
                 }
@@ -373,7 +373,7 @@ impl MqttService<'_> {
         let has_volatile = recipients.iter().any(|(_, recipient)| recipient.qos == 0);
         let recipients = recipients.into_iter().filter(|(_, recipient)| recipient.qos > 0);
         let recipients = recipients.map(|(name, recipient)| {
-            let may_read = self.may_read(name, &publication.topic, io);
+            let may_read = self.may_get(name, publication, io);
             (name.to_owned(), recipient, may_read)
         });
         let recipients = Vec::from_iter(recipients);

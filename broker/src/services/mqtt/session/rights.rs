@@ -93,6 +93,17 @@ impl MqttService<'_> {
         client.is_none() || self.permits(name, client, Action::Subscribe, topic, io)
     }
 
+    /// As [`Self::may_read`]; the owner of a thing with a profile has to allow its publisher, too.
+    #[inline]
+    pub(super) fn may_get(&self, name: &str, publication: &Publication, io: &mut Io<'_>) -> bool {
+        let Publication { publisher, topic, .. } = publication;
+        self.may_read(name, topic, io)
+            && self
+                .mqtt
+                .sessions
+                .hears(self.engine, name, (Some(publisher), topic), io)
+    }
+
     fn permits(&self, name: &str, client: Option<&Client>, action: Action, topic: &str, io: &mut Io<'_>) -> bool {
         let (policies, plain) = (&self.engine.config().policies, SessionIdentity::default());
         let identity = client.map_or(&plain, |client| &client.identity);

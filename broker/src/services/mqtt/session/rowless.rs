@@ -77,7 +77,7 @@ impl MqttService<'_> {
         if !recipients.iter().all(takes) {
             return AtOnce::No;
         }
-        recipients.retain(|(name, _)| self.may_read(name, topic, io));
+        recipients.retain(|(name, _)| self.may_get(name, &deliver.publication, io));
         let (is_for_many, mut alike) = (is_worth_sharing(message, recipients.len()), BTreeMap::new());
         let (names, deliveries): (Vec<Box<str>>, Vec<Arc<Rowless>>) = recipients
             .into_iter()

@@ -79,6 +79,24 @@ impl Turns {
         !self.is_strained && self.open.front().is_some_and(is_due)
     }
 
+    /// The topics whose messages go to a shard once a call has this reply.
+    pub(super) fn delivered_in<'t>(
+        &'t self,
+        shard: ShardId,
+        call: u64,
+        reply: &'t Reply,
+    ) -> impl Iterator<Item = &'t str> {
+        let due = self.open.iter().map_while(move |turn| match &turn.answer {
+            Some(answer) => Some((turn, answer.as_ref().ok().and_then(Option::as_ref))),
+            None if turn.call == call => Some((turn, reply.routing.as_ref())),
+            None => turn.is_dispensable.then_some((turn, None)),
+        });
+        due.filter_map(move |(turn, routing)| {
+            let is_reached = routing?.audiences.iter().any(|audience| audience.shard() == shard);
+            is_reached.then_some(turn.publish.topic.as_str())
+        })
+    }
+
     fn of_call(&mut self, call: u64) -> Option<&mut Turn> {
         let at = self.open.partition_point(|turn| turn.call < call);
         self.open
@@ -170,6 +188,10 @@ impl MqttService<'_> {
                     known = Some(quota.reason());
                 }
             }
+        }
+        if known.is_none() {
+            let sessions = &self.mqtt.sessions;
+            sessions.report_to_twin(self.engine, &publish.publisher, &publish.message, io);
         }
         match known {
             Some(_) if publish.frame == 0 => {}
@@ -409,7 +431,8 @@ impl Turning<'_> {
     /// Sends a message on, or refuses it. Its frame is done when that is committed.
     fn take(&mut self, mut turn: Turn, io: &mut Io<'_>) {
         let (frame, is_volatile) = (turn.publish.frame, turn.publish.message.is_volatile());
-        let is_exactly_once = turn.publish.message.qos == 2;
+        // The packet identifier of QoS 2, or the twin of a thing with a profile, is in an earlier batch.
+        let follows_batch = turn.publish.message.qos == 2 || self.client.has_profile.get() == Some(true);
         let answer = turn.answer.take().unwrap_or(Err(Reason::UNSPECIFIED_ERROR));
         let answer = self.client.refusal.map_or(answer, Err);
         let reason = answer.as_ref().err().copied().unwrap_or(Reason::SUCCESS);
@@ -424,9 +447,7 @@ impl Turning<'_> {
         let mut transaction = self.transaction_for(turn, answer, io);
         let Some(frames) = &mut self.client.frames else { return };
         match frame_ref {
-            Some(frame_ref)
-                if is_exactly_once || !(transaction.writes.is_empty() && transaction.effects.is_empty()) =>
-            {
+            Some(frame_ref) if follows_batch || !(transaction.writes.is_empty() && transaction.effects.is_empty()) => {
                 transaction.cause(match frame {
                     0 => Task::Sent(frame_ref.client),
                     _ => Task::Step(frame_ref, reason),

@@ -304,6 +304,9 @@ impl MqttService<'_> {
             self.report_subscription(&mut transaction, name, filter, options, io);
             if row.is_some() {
                 things::subscribes(self.engine, &mut transaction, name, filter, io);
+                self.mqtt
+                    .sessions
+                    .await_commands(self.engine, &mut transaction, (name, filter), io);
             }
             self.mqtt.sessions.consuming.note(name, filter, options);
             self.want_records(name);

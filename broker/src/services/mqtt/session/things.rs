@@ -31,6 +31,12 @@ impl Listeners for Mqtt {
         });
         is_here || sessions.fleets.directory.listens(account.as_str(), topic)
     }
+
+    fn profile_changes(&self, account: &BareJid) {
+        for (_, client) in self.sessions.of_account(account.as_str()) {
+            client.has_profile.set(None);
+        }
+    }
 }
 
 /// The address of an account's twin, if there is a service that takes publishes for it.

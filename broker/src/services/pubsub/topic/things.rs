@@ -30,8 +30,12 @@ pub(crate) const TOLD: &str = "told";
 
 /// A view of the MQTT clients of a shard's accounts, wherever their sessions are.
 pub(crate) trait Listeners {
-    /// Whether a connected client of the account has subscribed to [`EVENTS`], or to a delta of the account's shadows.
+    /// Whether a connected client of the account has subscribed to [`EVENTS`], to a delta of the account's shadows, or to
+    /// a command of its profile.
     fn listens(&self, config: &Config, account: &BareJid, topic: &str) -> bool;
+
+    /// Has the clients of an account read again whether it has a profile.
+    fn profile_changes(&self, account: &BareJid);
 }
 
 /// A topic of a device shadow: `PREFIX/THING/shadow/ACTION` or `PREFIX/THING/shadow/name/NAME/ACTION`.

@@ -7,7 +7,7 @@ use crate::things::calls::{CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
-use crate::things::{Result, provisioning};
+use crate::things::{Result, profiles, provisioning};
 use heronry_xmpp::stanza::{IqType, Kind, StanzaError};
 use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::iot::control::{self, SetRequest};
@@ -51,6 +51,8 @@ pub(super) fn is_awake(cx: &Evaluation<'_>, protocol: Protocol, nodes: &[NodeRef
     match protocol {
         Protocol::Iq(_) | Protocol::Sox => Ok(cx.awake()?.is_some()),
         Protocol::Json => json::is_awake(cx, nodes),
+        // That depends on the topics of the commands, so `actuate` finds out.
+        Protocol::Profile => Ok(true),
     }
 }
 
@@ -72,6 +74,7 @@ pub(in crate::services::things) fn send(cx: &mut Evaluation<'_>, mut call: CallR
     match protocol {
         Protocol::Iq(generation) => call.ask(cx, thing?, IqType::Set, &set.to_element(generation)),
         Protocol::Json => json::actuate(cx, call, request, &set),
+        Protocol::Profile => profiles::commands::actuate(cx, call, request),
         Protocol::Sox if set.form.is_none() && set.nodes.is_empty() => sox::actuate(cx, call, thing?, &set),
         Protocol::Sox => {
             let error = iot::malformed("a Sensor-Over-XMPP thing has no forms and no nodes");
@@ -118,6 +121,9 @@ pub(in crate::services::things) fn browse(cx: &mut Evaluation<'_>, request: &Req
             ask(cx, payload)
         });
     }
+    if cx.has_profile()? {
+        return profiles::nodes::browse(cx, request);
+    }
     RecordRow::owned_by(RecordRow::of(cx, &NodeRef::default())?, &request.sender)
         .map_err(|_| provisioning::denied())?;
     let payload = concentrator::request(&request.payload, Protocol::of_thing(cx)?.generation()?);
@@ -146,7 +152,7 @@ pub(in crate::services::things) fn browsed(
     })
 }
 
-pub(super) fn set_request(cx: &Evaluation<'_>, request: &Request) -> Result<SetRequest> {
+pub(in crate::services::things) fn set_request(cx: &Evaluation<'_>, request: &Request) -> Result<SetRequest> {
     match sox::is_request(request) {
         true => sox::set_request(cx, request),
         false => SetRequest::parse(&request.payload),
@@ -180,7 +186,7 @@ fn what_was_set(call: &CallRow, response: &Element) -> Result<Selection> {
 }
 
 /// Ends the call. A caller that has waited may be gone, so its outcome goes to its account.
-pub(super) fn report(
+pub(in crate::services::things) fn report(
     cx: &mut Evaluation<'_>,
     call: &CallRow,
     request: &Request,

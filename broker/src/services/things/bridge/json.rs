@@ -17,7 +17,7 @@ use crate::things::calls::{self, CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply, at_most};
 use crate::things::registry::{self, RecordRow};
 use crate::things::route::Request;
-use crate::things::{Result, notices};
+use crate::things::{Result, notices, profiles};
 use heronry_xmpp::stanza::{Condition, StanzaError};
 use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::iot::control::SetRequest;
@@ -235,7 +235,17 @@ fn register(cx: &mut Evaluation<'_>, request: &Request, document: &Map<String, J
     let self_owned = document.get("selfOwned").map_or(Some(false), Json::as_bool);
     let self_owned = self_owned.ok_or_else(|| iot::malformed("`selfOwned` is not true or false"))?;
     registry::register(cx, request, &NodeRef::default(), &tags, self_owned)?;
-    accept(cx)?;
+    let text = |name: &str| match document.get(name) {
+        Some(Json::String(text)) if are_chars(text) => Ok(Some(text.as_str())),
+        Some(_) => Err(iot::malformed(format!(
+            "`{name}` is no string without control characters"
+        ))),
+        None => Ok(None),
+    };
+    match text("profile")? {
+        Some(profile) => profiles::accept(cx, profile, text("name")?)?,
+        None => accept(cx)?,
+    }
     let event = match &*RecordRow::of(cx, &NodeRef::default())?.unwrap_or_default().owner {
         "" => json!({"event": "registered", "claimed": false}),
         owner => json!({"event": "registered", "claimed": true, "owner": owner}),

@@ -16,7 +16,7 @@ pub(super) mod twin;
 use super::calls::{self, CallRow, Purpose};
 use super::evaluation::{Evaluation, Reply};
 use super::route::Request;
-use super::{Result, notices, provisioning, registry};
+use super::{Result, notices, profiles, provisioning, registry};
 use crate::engine::Activity;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::provisioning::Query;
@@ -34,6 +34,8 @@ enum Protocol {
     Sox,
     /// Likewise, in JSON over MQTT.
     Json,
+    /// Likewise, in topics and payloads of its own.
+    Profile,
 }
 
 impl Protocol {
@@ -44,6 +46,7 @@ impl Protocol {
             .map(Self::Iq)
             .or_else(|| (name == "sox").then_some(Self::Sox))
             .or_else(|| (name == json::NAME).then_some(Self::Json))
+            .or_else(|| (name == profiles::BRIDGE).then_some(Self::Profile))
     }
 
     fn of_thing(cx: &Evaluation<'_>) -> Result<Self> {
@@ -58,6 +61,9 @@ impl Protocol {
                 Err(StanzaError::feature_not_implemented()
                     .with_text("a Sensor-Over-XMPP thing can only be read and set"))
             }
+            Self::Profile => {
+                Err(StanzaError::feature_not_implemented().with_text("a thing with a profile can only be read and set"))
+            }
             Self::Json => {
                 Err(StanzaError::feature_not_implemented()
                     .with_text("a thing that speaks JSON can only be read and set"))
@@ -70,10 +76,17 @@ impl Protocol {
 pub(super) fn accept(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let name = match iot::required(&request.payload, "generation")? {
         "none" => "",
+        profiles::BRIDGE => {
+            let (profile, name) = (
+                iot::required(&request.payload, "profile")?,
+                request.payload.attr("name"),
+            );
+            return profiles::accept(cx, profile, name).map(|()| Reply::Done);
+        }
         name if matches!(Protocol::named(cx, name), Some(Protocol::Iq(_) | Protocol::Sox)) => name,
         _ => {
             return Err(iot::malformed(
-                "generation is sox, none, or one of those in [things] generations",
+                "generation is sox, profile, none, or one of those in [things] generations",
             ));
         }
     };
@@ -141,6 +154,6 @@ fn result_of<'r>(cx: &mut Evaluation<'_>, request: &Request, answer: Option<&'r 
     }
 }
 
-fn asleep() -> StanzaError {
+pub(super) fn asleep() -> StanzaError {
     StanzaError::recipient_unavailable().with_text("the thing is asleep")
 }

@@ -171,7 +171,7 @@ pub(in crate::services::things) fn reported(cx: &mut Evaluation<'_>, message: &R
 }
 
 /// Keeps the fields that are not history, and notifies Sensor-Over-XMPP subscribers.
-pub(super) fn update(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
+pub(in crate::services::things) fn update(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
     let is_current = |field: &&Field| field.types.is_empty() || field.types.and(FieldTypes::HISTORICAL) != field.types;
     let current: Vec<Field> = fields.iter().filter(is_current).cloned().collect();
     store(cx, &current)?;
@@ -179,7 +179,7 @@ pub(super) fn update(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
 }
 
 /// As [`update`]; a read does not fail because the twin is full.
-pub(super) fn update_if_room(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
+pub(in crate::services::things) fn update_if_room(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
     update(cx, fields).or_else(|error| match error.condition {
         Condition::ResourceConstraint | Condition::PolicyViolation => Ok(()),
         _ => Err(error),

@@ -188,6 +188,12 @@ impl RulesRow {
         applying.min_by_key(|rule| (rule.scope, rule.node.is_device(), !rule.allow, rule.is_partial()))
     }
 
+    /// The nodes that have a rule of their own for a query.
+    pub(super) fn nodes_for<'r>(&'r self, query: &'r Query) -> impl Iterator<Item = &'r NodeRef> {
+        let applying = self.rules.iter().filter(|rule| rule.applies(query, &rule.node));
+        applying.map(|rule| &rule.node).filter(|node| !node.is_device())
+    }
+
     /// The accounts that have a rule of their own.
     pub(in crate::services::things) fn callers(&self) -> impl Iterator<Item = &str> {
         let of_callers = self.rules.iter().filter(|rule| rule.scope() == ScopeKind::Caller);

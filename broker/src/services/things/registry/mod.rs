@@ -52,8 +52,8 @@ pub(super) fn change(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
         Change::Unregister(node) => unregister(cx, node),
         Change::Disown(_, node) => {
             owned(cx, node)?;
-            if cx.speaks_json()? {
-                // It learns of this whenever it subscribes.
+            if cx.speaks_json()? || cx.has_profile()? {
+                // The former learns of this whenever it subscribes, and the latter cannot be asked.
                 release(cx, node)?;
                 return notices::of_registry(cx, &Notice::Disowned(node.clone())).map(|()| Reply::Done);
             }

@@ -15,9 +15,6 @@ use heronry_xmpp::stanza::StanzaError;
 /// Rows that expire, or forget an account, in one step.
 const ROWS: usize = 64;
 
-/// Sends the call with this number to a thing that has woken.
-type Resume = fn(&mut Evaluation<'_>, u32) -> Result<()>;
-
 impl ThingsService<'_> {
     /// Meets deadlines that have come. Reads nothing before the next one.
     pub(crate) fn tick_things(&mut self, io: &mut Io<'_>) {
@@ -43,7 +40,7 @@ impl ThingsService<'_> {
             return;
         }
         let waiting = self.transact_at_home(account, io, |cx| {
-            if cx.device()?.resource.is_empty() || cx.speaks_json()? {
+            if cx.device()?.resource.is_empty() || cx.speaks_json()? || cx.has_profile()? {
                 return Ok(None);
             }
             notices::deliver(cx)?;
@@ -59,6 +56,7 @@ impl ThingsService<'_> {
         if let Ok(account) = BareJid::parse(account)
             && self.engine.config().things.enabled
             && !self.engine.is_departing(account.as_str())
+            && !self.profile_subscribes(&account, filter, io)
             && let Ok(Some(numbers)) = self.transact_at_home(&account, io, |cx| json::subscribed(cx, filter))
         {
             let of_shadow = Some(filter.as_str()).filter(|filter| !filter.starts_with(THINGS));
@@ -67,10 +65,10 @@ impl ThingsService<'_> {
     }
 
     /// Resumes the calls with these numbers, and then [sends](state::remind) the deltas.
-    fn send_waiting(
+    pub(super) fn send_waiting(
         &mut self,
         account: &BareJid,
-        (numbers, resume): (Vec<u32>, Resume),
+        (numbers, resume): (Vec<u32>, impl Fn(&mut Evaluation<'_>, u32) -> Result<()>),
         filter: Option<&str>,
         io: &mut Io<'_>,
     ) {

@@ -4,10 +4,10 @@ mod bookmarks;
 mod errands;
 mod housekeeping;
 mod sharing;
+pub(super) mod profiles;
 mod tour;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -367,7 +367,7 @@ impl<'a> ThingsService<'a> {
 }
 
 impl Service for ThingsService<'_> {
-    type Task = Infallible;
+    type Task = Box<profiles::ProfilePublish>;
     type Collector = Box<Tour>;
 
     fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, _: &mut Io<'_>) {}
@@ -378,7 +378,9 @@ impl Service for ThingsService<'_> {
         self.share_former_things(io);
     }
 
-    fn perform(&mut self, _: Infallible, _: &mut Io<'_>) {}
+    fn perform(&mut self, publish: Self::Task, io: &mut Io<'_>) {
+        self.profile_publishes(&publish, io);
+    }
 
     fn durable_arrives(
         &mut self,
