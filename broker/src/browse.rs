@@ -5,6 +5,7 @@
 use bytes::Bytes;
 
 use crate::link::mqtt::Message;
+use crate::rollouts;
 use heronry_xmpp::xep::iot::NodeRef;
 use heronry_xmpp::xep::payload::Payload;
 
@@ -44,6 +45,9 @@ pub enum Browse {
     /// Begins or continues a request to the things service: [`Browsed::replies`]. Not below feature level 16.
     #[prost(message, tag = "109")]
     Errand(Errand),
+    /// [`Browsed::rollouts`], or a page of [`Browsed::rollout_devices`]. Not below feature level 16.
+    #[prost(message, tag = "105")]
+    Rollouts(rollouts::Request),
     /// A page of [`Browsed::rooms`].
     #[prost(message, tag = "11")]
     Rooms(Search),
@@ -80,7 +84,10 @@ pub struct Bridged {
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Browsing {
     /// `None` if the request is of a newer version.
-    #[prost(oneof = "Browse", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 109, 11, 12, 13, 14, 310")]
+    #[prost(
+        oneof = "Browse",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 109, 105, 11, 12, 13, 14, 310"
+    )]
     pub what: Option<Browse>,
 }
 
@@ -236,6 +243,12 @@ pub struct Browsed {
     /// The encoded answer to an errand, and the messages with its sensor data; none while it is under way.
     #[prost(bytes = "bytes", repeated, tag = "109")]
     pub replies: Vec<Bytes>,
+    /// The rollouts of a domain, or one.
+    #[prost(message, repeated, tag = "105")]
+    pub rollouts: Vec<rollouts::Rollout>,
+    /// Things of a rollout.
+    #[prost(message, repeated, tag = "106")]
+    pub rollout_devices: Vec<rollouts::Device>,
     /// Rooms, whether they are public or not.
     #[prost(message, repeated, tag = "5")]
     pub rooms: Vec<Room>,

@@ -58,7 +58,7 @@ impl Inspect {
         match self {
             Self::Devices(_) | Self::Facts(_) | Self::SessionsAt(_) | Self::Subscriptions(_) => levels::DEVICES,
             Self::Browse(Browsing {
-                what: Some(Browse::Errand(_)),
+                what: Some(Browse::Errand(_) | Browse::Rollouts(_)),
             }) => levels::EVERY_THING,
             Self::Browse(_) => levels::BROWSING,
             _ => levels::INSPECTION,

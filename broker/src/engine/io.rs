@@ -233,6 +233,10 @@ pub enum Activity {
     Bridge(&'static str),
     /// By a profile: a message was `read`, a value `unreadable`, a command `sent`, or a delivery `withheld`.
     Profile(&'static str),
+    /// A rollout has entered this state.
+    Rollout(&'static str),
+    /// A thing has entered this state in a rollout.
+    Job(&'static str),
     /// A search has examined so many rows of one shard.
     Searched(usize),
     /// A request got an error with this condition.

@@ -143,6 +143,7 @@ impl Table {
             Self::PubsubSpare | Self::PubsubCreated => OnRestore::MadeAnew,
             Self::PubsubReview => OnRestore::BeginsAnew,
             Self::ThingAccess => OnRestore::Belonging,
+            Self::Rollout | Self::RolloutDocument | Self::RolloutMember | Self::ThingJob => OnRestore::Belonging,
             Self::ThingAccessCopy => OnRestore::MadeAnew,
             Self::HeldResult => OnRestore::LeftOut(LeftOut::Sessions),
             Self::Room => OnRestore::BelongingFirst,
@@ -251,6 +252,8 @@ impl Table {
             Self::ThingAccess => OnRemoval::Deleted,
             Self::ThingAccessCopy => OnRemoval::Forgotten,
             Self::HeldResult => OnRemoval::Stay,
+            Self::Rollout | Self::RolloutDocument => OnRemoval::Stay,
+            Self::RolloutMember | Self::ThingJob => OnRemoval::Forgotten,
             // Each of its nodes gives its place back.
             Self::PubsubCreated => OnRemoval::Forgotten,
             // At their deadline.

@@ -257,6 +257,14 @@ pub enum Table {
     ThingAccessCopy = 103,
     /// (stamp): an iq result that waits until all shards have a change of rights. Written by the shard.
     HeldResult = 104,
+    /// (service, name): a rollout with its progress. Written by the things service.
+    Rollout = 105,
+    /// (service, name): its document. Written by the things service.
+    RolloutDocument = 106,
+    /// (service, name, thing): how far a thing is in a rollout. Written by the things service.
+    RolloutMember = 107,
+    /// (thing, rollout): a job that the thing has, or has slept through. Written by the things service.
+    ThingJob = 108,
     /// (domain): its policy. Written by the shard.
     Policy = 120,
     /// (service, queue, time, node): the shard's topics that would make room. Written by the pubsub node.

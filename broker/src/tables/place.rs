@@ -114,6 +114,8 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         Durable::Streams(_) => return Ok(None),
                         // The thing's own row has the change.
                         Durable::Owners(_) => return Ok(None),
+                        // A restored rollout asks again.
+                        Durable::Rollout(_) => return Ok(None),
                         // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
                         Durable::Registration(_) => return Ok(None),
                         // Stanzas of one sender stay in order.

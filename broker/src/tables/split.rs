@@ -153,6 +153,9 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::Queue
         | Table::RegistrationKey
         | Table::Reservation
+        | Table::Rollout
+        | Table::RolloutDocument
+        | Table::RolloutMember
         | Table::Room
         | Table::RoomAffiliation
         | Table::RoomClient
@@ -172,6 +175,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::ThingCount
         | Table::ThingDescription
         | Table::ThingDevice
+        | Table::ThingJob
         | Table::ThingNotice
         | Table::ThingQuestion
         | Table::ThingRecord

@@ -293,6 +293,16 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.extend([Table::PubsubSpare, Table::PubsubReview, Table::PubsubCreated].map(|table| table as u8));
     // `things::profiles` restores these.
     seen.insert(Table::ThingDescription as u8);
+    // `things::rollouts` restores these.
+    seen.extend(
+        [
+            Table::Rollout,
+            Table::RolloutDocument,
+            Table::RolloutMember,
+            Table::ThingJob,
+        ]
+        .map(|table| table as u8),
+    );
     // The domain has no stream.
     seen.insert(Table::StreamRequest as u8);
     // `streams` restores these.

@@ -8,6 +8,7 @@ use super::bridge::{control, read};
 use super::evaluation::{Evaluation, Reply};
 use super::index::IndexTerm;
 use super::provisioning::tokens::{self, Proofs};
+use super::rollouts::jobs;
 use super::route::Request;
 use super::row::{Quota, Row};
 use super::{Limits, Result, notices, registry};
@@ -200,6 +201,7 @@ pub(super) fn answered(cx: &mut Evaluation<'_>, answer: &Request) -> Result<Repl
     };
     match CallRow::find(cx, id)?.filter(was_asked) {
         Some(call) => call.conclude(cx, Some(answer))?,
+        None if is_of_thing && id.starts_with(jobs::IQ_ID) => jobs::answered(cx, id, &answer.stanza)?,
         None if is_of_thing => notices::answered(cx, id)?,
         None => {}
     }

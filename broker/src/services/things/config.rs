@@ -96,6 +96,12 @@ pub struct Limits {
     /// Subscribers that hear of one software package in a second; the others hear later.
     #[serde(with = "units::U32")]
     pub package_notifications_per_second: usize,
+    /// Rollouts of one domain, with those that have ended. Beyond: one has to be deleted first.
+    #[serde(with = "units::U32")]
+    pub rollouts_max: usize,
+    /// Bytes of the document of a rollout. Beyond: the rollout is refused.
+    #[serde(with = "units::Bytes")]
+    pub job_bytes_max: usize,
     /// Positions, subscriptions to areas and undelivered changes of one account, each. Beyond: `resource-constraint`.
     #[serde(with = "units::U32")]
     pub geo_items_max: usize,
@@ -122,6 +128,8 @@ impl Default for Limits {
             lifetime_max: Duration::from_secs(7 * 24 * 3600),
             packages_max: 100,
             package_notifications_per_second: 100,
+            rollouts_max: 100,
+            job_bytes_max: 16 << 10,
             geo_items_max: 1000,
         }
     }

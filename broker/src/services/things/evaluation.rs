@@ -12,6 +12,7 @@ use super::{Limits, Result};
 use crate::engine::session::Session;
 use crate::engine::{Activity, Engine};
 use crate::link::ShardId;
+use crate::link::rollouts::RolloutEffect;
 use crate::pubsub::topic::peer::Deliver;
 use crate::pubsub::topic::things::Listeners;
 use crate::rows::{EvaluationRows, decode};
@@ -72,6 +73,8 @@ pub(super) struct Caused {
     /// Messages for MQTT clients, each a durable effect for that shard.
     pub(super) told: Vec<(ShardId, Deliver)>,
     pub(super) counted: Vec<Activity>,
+    /// Durable effects for the homes that they name.
+    pub(super) rollouts: Vec<RolloutEffect>,
 }
 
 /// See the module's description.

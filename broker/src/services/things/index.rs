@@ -37,6 +37,8 @@ pub(super) enum By {
     Band = 12,
     /// (domain, level, column, row): subscriptions to areas that touch the cell.
     Cell = 13,
+    /// (service, rollout, phase, time): its things.
+    Member = 105,
 }
 
 /// A term, or the beginning of some. Terms sort as their parts do.

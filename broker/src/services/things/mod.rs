@@ -19,6 +19,7 @@ mod notices;
 mod profiles;
 mod provisioning;
 mod registry;
+mod rollouts;
 mod route;
 mod row;
 mod shard;
@@ -29,6 +30,7 @@ pub use config::{Limits, Settings};
 pub(crate) use info::SPECS;
 pub(crate) use listing::Listing;
 pub use profiles::Profile;
+pub use rollouts::requests::check_rollout;
 #[cfg(test)]
 pub(crate) use row::is_row;
 

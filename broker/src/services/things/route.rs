@@ -9,6 +9,7 @@ use super::index::IndexTerm;
 use super::listing::Lister;
 use super::provisioning::{self, questions, rules, tokens};
 use super::registry::{self, distributed, location, search, teds};
+use super::rollouts::jobs;
 use super::{Result, calls, geo, info, updates};
 use crate::engine::Config;
 use crate::engine::account::ping;
@@ -199,6 +200,7 @@ impl Request {
                 (Set, NS_HERONRY, "bridge") => own(bridge::accept),
                 (Set, NS_HERONRY, "json") => own(bridge::gateway::request),
                 (Set, NS_HERONRY, "teds") => own(teds::store),
+                (Set, NS_HERONRY, "jobState") => own(jobs::state),
                 (Set, NS_HERONRY, "publishPackage" | "deletePackage") => shared(updates::administer),
                 (Set, pubsub::NS, "pubsub") => shared(distributed::subscribe),
                 _ => Err(StanzaError::service_unavailable()),

@@ -6,6 +6,7 @@ mod faults;
 mod lifecycle;
 mod pages;
 mod profiles;
+mod rollouts;
 mod search;
 mod tokens;
 

@@ -54,7 +54,9 @@ pub(in crate::services::things) fn browse(cx: &Evaluation<'_>, request: &Request
         }
         _ if is_list => result.with_children(nodes.iter().map(|node| described(node, Element::new("node", ns)))),
         _ => {
-            return Err(StanzaError::feature_not_implemented().with_text("a thing with a profile has no such operation"));
+            return Err(
+                StanzaError::feature_not_implemented().with_text("a thing with a profile has no such operation")
+            );
         }
     };
     Ok(Reply::With(concentrator::result(

@@ -15,6 +15,9 @@ use heronry_xmpp::stanza::StanzaError;
 /// Rows that expire, or forget an account, in one step.
 const ROWS: usize = 64;
 
+/// As how many of them the turn of a rollout counts.
+const TURN: usize = 16;
+
 impl ThingsService<'_> {
     /// Meets deadlines that have come. Reads nothing before the next one.
     pub(crate) fn tick_things(&mut self, io: &mut Io<'_>) {
@@ -24,17 +27,20 @@ impl ThingsService<'_> {
         let prefix = IndexTerm::new(By::Deadline).prefix(self.engine.own_slot());
         let now = io.now.0.max(self.engine.clock());
         // One at a time: a row that expires may delete the deadlines of others, or add some that are due.
-        for _ in 0..ROWS {
+        let mut spent = 0;
+        while spent < ROWS {
             let rows = self.engine.rows(io);
             let Some(due) = self.things.deadlines.due(&prefix, &rows, now, 1).pop() else {
                 return;
             };
+            let is_turn = Table::of_key(&due.value) == Some(Table::Rollout);
+            spent += if is_turn { TURN } else { 1 };
             self.maintain(&due.key, &due.value, io, |kind, cx| (kind.expire)(cx, &due.value));
         }
     }
 
-    /// A resource of the account has become available, or has resumed its session: it gets the notices and calls that
-    /// wait for it.
+    /// A resource of the account has become available, or has resumed its session: it gets the notices, calls and jobs
+    /// that wait for it.
     pub(crate) fn thing_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
         if !self.engine.config().things.enabled || !self.has_things(io) || self.engine.is_departing(account.as_str()) {
             return;
@@ -47,6 +53,7 @@ impl ThingsService<'_> {
             Ok(Some(calls::all(cx)?.iter().map(|call| call.number).collect()))
         });
         if let Ok(Some(numbers)) = waiting {
+            self.resume_jobs(account, io);
             self.send_waiting(account, (numbers, calls::resume), None, io);
         }
     }

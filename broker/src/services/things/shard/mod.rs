@@ -3,8 +3,9 @@
 mod bookmarks;
 mod errands;
 mod housekeeping;
-mod sharing;
 pub(super) mod profiles;
+mod rollouts;
+mod sharing;
 mod tour;
 
 use std::collections::BTreeSet;
@@ -258,6 +259,7 @@ impl ThingsService<'_> {
             .iter()
             .map(Write::size)
             .chain(caused.told.iter().map(|(_, told)| prost::Message::encoded_len(told)))
+            .chain(caused.rollouts.iter().map(prost::Message::encoded_len))
             .chain(caused.stanzas.iter().map(Stanza::size));
         if sizes.sum::<usize>() > BATCH_BYTES_MAX {
             return Err(StanzaError::resource_constraint().with_text("too much at once; send it in parts"));
@@ -270,6 +272,11 @@ impl ThingsService<'_> {
             transaction.writes.push(write);
         }
         self.send_caused(transaction, announcement, caused.stanzas, io);
+        for effect in caused.rollouts {
+            let to = self.engine.config().map.shard_of(effect.slot());
+            self.engine
+                .enqueue_effect(transaction, to, Durable::Rollout(Box::new(effect)), io);
+        }
         for activity in caused.counted {
             count(activity, io);
         }
@@ -384,7 +391,7 @@ impl Service for ThingsService<'_> {
 
     fn durable_arrives(
         &mut self,
-        _: &mut Transaction,
+        transaction: &mut Transaction,
         _: (ShardId, u64),
         effect: Durable,
         io: &mut Io<'_>,
@@ -395,12 +402,20 @@ impl Service for ThingsService<'_> {
             self.thing_subscribes(subscribed, io);
             return None;
         }
+        if let Durable::Rollout(effect) = &effect {
+            self.rollout_proceeds(transaction, effect, io);
+            return None;
+        }
         Some(effect)
     }
 
     fn browse(&mut self, ticket: u64, request: &Browse, io: &mut Io<'_>) -> bool {
         if let Browse::Errand(errand) = request {
             self.run_errand(ticket, errand, io);
+            return true;
+        }
+        if let Browse::Rollouts(request) = request {
+            self.answer_about_rollouts(ticket, request, io);
             return true;
         }
         super::browsing::browse(self.engine, ticket, request, io)
@@ -431,7 +446,8 @@ impl Service for ThingsService<'_> {
         io: &mut Io<'_>,
     ) -> std::result::Result<(), NotRestored> {
         for (key, value) in rows.extract_if(.., |(key, _)| is_row(key)) {
-            self.restore_thing(key, value, io).ok_or(NotRestored::Damaged)?;
+            let value = super::rollouts::restored(key, value);
+            self.restore_thing(key, &value, io).ok_or(NotRestored::Damaged)?;
         }
         Ok(())
     }
