@@ -18,7 +18,6 @@ mod durable;
 mod edge;
 pub mod mqtt;
 mod peer;
-pub mod rollouts;
 pub mod rooms;
 pub mod streams;
 

@@ -2,7 +2,6 @@
 
 mod command;
 mod device;
-mod fields;
 mod registration;
 mod remote;
 

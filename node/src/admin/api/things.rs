@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Json, Operation, Page, Paging, Path, Problem, Query, Time, non_empty};
-use crate::admin::{Broker, Role::Reader, browsing::Wanted, service::AdminService, things::TagValue};
+use crate::admin::{Broker, Role::Reader, browsing::Wanted, service::AdminService};
 
 pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
     vec![
@@ -33,21 +33,21 @@ struct ThingSearch {
 }
 
 #[derive(Deserialize, JsonSchema)]
-pub(super) struct ThingPath {
+struct ThingPath {
     /// The thing's account.
     #[schemars(example = &"lamp@example.org")]
-    pub(super) address: String,
+    address: String,
 }
 
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
-pub(super) struct NodeQuery {
+struct NodeQuery {
     /// The id of a node behind a concentrator. Without it: the device itself.
-    pub(super) node: String,
+    node: String,
     /// That node's data source.
-    pub(super) source: String,
+    source: String,
     /// That node's partition.
-    pub(super) partition: String,
+    partition: String,
 }
 
 /// A device, or a node behind one, that is in the registry.
@@ -71,6 +71,14 @@ struct Thing {
     tags_are_secret: bool,
     /// From its tags `LAT`, `LON` and `ALT`.
     position: Option<Position>,
+}
+
+/// A number or a text.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+enum TagValue {
+    Number(f64),
+    Text(String),
 }
 
 /// A place on the earth.

@@ -114,5 +114,4 @@ def check_registrations_and_who_may_command(bench: Bench) -> None:
     until(lambda: brief.send(GET, location) and brief.receive().code.dotted == "4.04")
 
 
-if __name__ == "__main__":
-    run(globals())
+run(globals())

@@ -3,7 +3,6 @@
 mod frame;
 mod routes;
 mod streams;
-mod things;
 
 use std::{fs, path::Path, process::Command};
 

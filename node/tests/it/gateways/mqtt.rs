@@ -6,7 +6,6 @@ mod browsing;
 mod devices;
 mod events;
 mod quotas;
-mod things;
 mod why_not;
 
 use std::{

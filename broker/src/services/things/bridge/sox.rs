@@ -100,7 +100,8 @@ pub(super) fn notify(cx: &mut Evaluation<'_>, fields: Vec<Field>) -> Result<()> 
         fields,
         ..Readout::default()
     };
-    for call in calls::with_purpose(cx, Purpose::Watch)? {
+    let calls = calls::all(cx)?.into_iter();
+    for call in calls.filter(|call| call.purpose() == Purpose::Watch) {
         let (request, mut readout) = (call.request()?, all.clone());
         // The proofs of this evaluation are another caller's.
         let proofs = std::mem::replace(&mut cx.proofs, call.proofs.clone());
@@ -152,17 +153,16 @@ fn published(cx: &mut Evaluation<'_>, payload: &Element) -> Result<Reply> {
 }
 
 /// A parameter counts as set when the thing publishes the value that was asked for.
-pub(super) fn confirm(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
-    let calls = calls::with_purpose(cx, Purpose::Set)?.into_iter();
-    for mut call in calls.filter(|call| !call.session.is_empty()) {
-        let (request, node) = (call.request()?, call.nodes.first().cloned().unwrap_or_default());
+fn confirm(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
+    let calls = calls::all(cx)?.into_iter();
+    for mut call in calls.filter(|call| call.purpose() == Purpose::Set && !call.session.is_empty()) {
+        let request = call.request()?;
         for (name, wanted) in control::set_request(cx, &request)?.parameters {
             let is_wanted = |value: &Value| {
                 value.text == wanted.text || value.number().is_some_and(|number| Some(number) == wanted.number())
             };
             let is_open = call.names.contains(&name) && !call.confirmed.contains(&name);
-            let confirms = |field: &Field| field.node == node && field.name == name && is_wanted(&field.value);
-            if is_open && fields.iter().any(confirms) {
+            if is_open && fields.iter().any(|field| field.name == name && is_wanted(&field.value)) {
                 call.confirmed.push(name);
             }
         }

@@ -1,6 +1,6 @@
-//! `heronry thing qr`: the label with which an owner claims a thing. A label needs no running broker.
+//! `heronry thing`, and the label with which an owner claims a thing. A label needs no running broker.
 
-use clap::{Args, ValueEnum};
+use clap::{Args, Subcommand, ValueEnum};
 use heronry_xmpp::{
     jid::BareJid,
     stanza::StanzaError,
@@ -12,13 +12,21 @@ use qrcode::{
     render::{svg, unicode::Dense1x2},
 };
 
-use crate::{
-    admin::things::tag_name,
-    cli::{Failure, printable, write_line},
-};
+use super::{Failure, browse, printable, write_line};
+use crate::config::Config;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ThingCommand {
+    /// Print the things of the registry, whether they are public or not
+    List(browse::SearchArgs),
+    /// Print a thing's owner, its tags and the values of its twin
+    Show(browse::ThingArgs),
+    /// Print the QR code that claims a thing, for example: heronry thing qr SN=1042 MAN=example.org KEY=7f3a9c1e55d2
+    Qr(QrArgs),
+}
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct QrArgs {
+pub(super) struct QrArgs {
     /// The tags that the thing registers. '#NAME=1.2' is a number; V, LAT, LON and ALT always are
     #[arg(value_name = "NAME=VALUE", required = true)]
     tags: Vec<String>,
@@ -43,13 +51,16 @@ enum Format {
     Text,
 }
 
-pub(super) fn qr(args: &QrArgs) -> Result<(), Failure> {
-    let tags = tags(&args.tags)?;
-    if tags.get(Tags::KEY).is_none() {
-        return Err(Failure::usage(
-            "add the thing's secret as KEY=…: without one, its other tags are enough to claim it",
-        ));
+pub(super) fn run(command: ThingCommand, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    match command {
+        ThingCommand::List(args) => browse::list_things(&args, &config()?),
+        ThingCommand::Show(args) => browse::show_thing(args, &config()?),
+        ThingCommand::Qr(args) => qr(&args),
     }
+}
+
+fn qr(args: &QrArgs) -> Result<(), Failure> {
+    let tags = tags(&args.tags).map_err(|error| Failure::usage(printable(&error.text.unwrap_or_default())))?;
     let text = if args.xep {
         tags.to_xep_label()
     } else {
@@ -86,16 +97,19 @@ fn encoded(text: &str) -> Option<QrCode> {
     })
 }
 
-/// The tags of arguments such as `SN=1042`.
-pub(super) fn tags(arguments: &[String]) -> Result<Tags, Failure> {
+fn tags(arguments: &[String]) -> Result<Tags, StanzaError> {
     let mut tags = Tags::default();
-    let add = |argument: &String| -> Result<(), StanzaError> {
+    for argument in arguments {
         let pair = argument.split_once('=').filter(|(_, value)| !value.is_empty());
         let (name, value) = pair.ok_or_else(|| malformed(format!("`{argument}` is not NAME=VALUE")))?;
-        let (name, is_number) = tag_name(name);
-        tags.insert(name, TagValue::parse(name, value, is_number)?)
-    };
-    let added = arguments.iter().try_for_each(add);
-    added.map_err(|error| Failure::usage(printable(&error.text.unwrap_or_default())))?;
-    Ok(tags)
+        let numeric = name.starts_with('#') || ["V", "LAT", "LON", "ALT"].contains(&name.to_uppercase().as_str());
+        let name = name.strip_prefix('#').unwrap_or(name);
+        tags.insert(name, TagValue::parse(name, value, numeric)?)?;
+    }
+    match tags.get(Tags::KEY) {
+        Some(_) => Ok(tags),
+        None => Err(malformed(
+            "add the thing's secret as KEY=…: without one, its other tags are enough to claim it",
+        )),
+    }
 }
