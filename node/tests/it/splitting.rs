@@ -140,5 +140,7 @@ async fn three_cores_split_under_load_start_again_and_are_restored() {
         fleet.restart(node);
     }
     (0..CORES).for_each(|core| fleet.holds(core, 2 * SHARDS));
+    // Leaders move back to the restarted cores, and a command that meets such a move says "try again".
+    fleet.are_healthy(&[0, 1, 2, CORES]);
     restores_into_five_shards(fleet.edges()[0], 2 * SHARDS).await;
 }
