@@ -10,6 +10,7 @@ flags=(--data "$data/broker" --set "admin.listen=$ip:5280")
 ulimit -Sn "$(ulimit -Hn)"
 
 "$programs/heronry" run "${flags[@]}" --set "edge.c2s=$ip:5222" --set "edge.c2s_tls=$ip:5223" \
+  --set "gateway.mqtt.listen_tls=$ip:8883" --set "gateway.coap.listen_tls=$ip:5684" \
   --set registration.signed=true --set auth.mechanisms=SCRAM-SHA-256 >"$data/log" 2>&1 &
 pids=($!)
 trap 'kill "${pids[@]}" 2>/dev/null || true; wait; rm -rf "$data"' EXIT
@@ -20,6 +21,7 @@ until grep -qs '^heronry: ready' "$data/log"; do
 done
 
 secret=$("$programs/heronry" key add bikes --quota 10000 "${flags[@]}")
-BIKES_SECRET=$secret "$programs/heronry-loadtest" bikes --server "$ip:5222" --ca "$data/broker/tls/self-signed.pem" "$@" &
+BIKES_SECRET=$secret "$programs/heronry-loadtest" bikes --server "$ip:5222" --mqtt "$ip:8883" --coap "$ip:5684" \
+  --ca "$data/broker/tls/self-signed.pem" "$@" &
 pids+=($!)
 wait $!

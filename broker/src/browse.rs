@@ -5,6 +5,7 @@
 use bytes::Bytes;
 
 use crate::link::mqtt::Message;
+use crate::rollouts;
 use heronry_xmpp::xep::iot::NodeRef;
 use heronry_xmpp::xep::payload::Payload;
 
@@ -41,6 +42,12 @@ pub enum Browse {
     /// One of [`Browsed::things`].
     #[prost(message, tag = "10")]
     Thing(ThingName),
+    /// Begins or continues a request to the things service: [`Browsed::replies`]. Not below feature level 16.
+    #[prost(message, tag = "109")]
+    Errand(Errand),
+    /// [`Browsed::rollouts`], or a page of [`Browsed::rollout_devices`]. Not below feature level 16.
+    #[prost(message, tag = "105")]
+    Rollouts(rollouts::Request),
     /// A page of [`Browsed::rooms`].
     #[prost(message, tag = "11")]
     Rooms(Search),
@@ -77,7 +84,10 @@ pub struct Bridged {
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Browsing {
     /// `None` if the request is of a newer version.
-    #[prost(oneof = "Browse", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 310")]
+    #[prost(
+        oneof = "Browse",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 109, 105, 11, 12, 13, 14, 310"
+    )]
     pub what: Option<Browse>,
 }
 
@@ -189,6 +199,21 @@ pub struct ThingName {
     pub node: NodeRef,
 }
 
+/// A request to the things service or to a twin in the name of an account, for that account's shard. It is asked for
+/// until its replies have come.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Errand {
+    /// Names the errand; random.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// An encoded iq from the bare JID of the account, or from a served domain if no account is needed.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub request: Bytes,
+    /// Whether it has been asked for before.
+    #[prost(bool, tag = "3")]
+    pub repeat: bool,
+}
+
 /// The end of a room.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Destruction {
@@ -215,6 +240,15 @@ pub struct Browsed {
     /// Records of the registry.
     #[prost(message, repeated, tag = "4")]
     pub things: Vec<Thing>,
+    /// The encoded answer to an errand, and the messages with its sensor data; none while it is under way.
+    #[prost(bytes = "bytes", repeated, tag = "109")]
+    pub replies: Vec<Bytes>,
+    /// The rollouts of a domain, or one.
+    #[prost(message, repeated, tag = "105")]
+    pub rollouts: Vec<rollouts::Rollout>,
+    /// Things of a rollout.
+    #[prost(message, repeated, tag = "106")]
+    pub rollout_devices: Vec<rollouts::Device>,
     /// Rooms, whether they are public or not.
     #[prost(message, repeated, tag = "5")]
     pub rooms: Vec<Room>,

@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 15;
+pub const HIGHEST: u32 = 16;
 
 // Level 2
 
@@ -167,3 +167,8 @@ pub const STREAMS: u32 = 14;
 
 /// The split of shards.
 pub const SPLIT: u32 = 15;
+
+// Level 16
+
+/// Things that speak JSON or by a profile, desired states, rights of owners in policies, and rollouts.
+pub const EVERY_THING: u32 = 16;

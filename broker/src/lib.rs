@@ -39,6 +39,7 @@
 //! - [`admin_access`]: the keys, sessions and audit entries of the admin port;
 //! - [`quotas`]: the usage figures of domains, and what their quotas refuse;
 //! - [`browse`]: what operators ask about topics, things and rooms;
+//! - [`rollouts`]: what they ask about rollouts;
 //! - [`levels`]: what each feature level of a cluster has added; [`sizes`]: the bounds that depend on it;
 //! - `testkit` (a Cargo feature): a whole cluster in one thread under virtual time.
 
@@ -60,6 +61,7 @@ pub mod levels;
 pub mod link;
 pub mod policy;
 pub mod quotas;
+pub mod rollouts;
 pub mod rows;
 mod services;
 pub mod shard;

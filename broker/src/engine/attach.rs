@@ -118,6 +118,7 @@ impl<H: Hooks> Router<'_, H> {
         split::load(self.engine, io)?;
         self.read_domains(io)?;
         self.read_policies(io)?;
+        super::owners::load(self.engine, io)?;
         super::streams::load(self.engine, io)?;
         connections::load(self.engine, io)?;
         self.engine.restoring = self.read_restoring(io)?;
@@ -334,6 +335,7 @@ impl<H: Hooks> Router<'_, H> {
         self.services().begin_term(&caught_up.asking, io);
         self.continue_endings(io);
         self.send_outboxes(io);
+        super::owners::hold_again(self.engine, io);
         self.resume_drains(io);
     }
 

@@ -370,10 +370,13 @@ impl Engine {
         matches!(disposition, Disposition::Deliver(_)) && to.resource().is_none_or(is_bound)
     }
 
-    /// Whether an MQTT client of an account of this shard has sent the stanza. XMPP sessions count from 1.
+    /// Whether an MQTT client of an account of this shard has sent the stanza to a JID. XMPP sessions count from 1, and
+    /// a publish for a twin is a normal message.
     fn is_of_own_client(&self, forward: &Forward) -> bool {
         let is_here = |from: &Jid| self.config.is_account(from) && self.config.shard_of(from.bare_str()) == self.id;
-        forward.session.counter == 0 && forward.stanza.from.as_ref().is_some_and(is_here)
+        forward.session.counter == 0
+            && forward.stanza.kind != Kind::Message(MessageType::Normal)
+            && forward.stanza.from.as_ref().is_some_and(is_here)
     }
 
     /// The disposition of a message: that of [`Self::dispose`], corrected by whether the message is worth storing.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::account::commands::administration::last_login::{self, LastLoginRow};
 use super::hooks::{ClientIndex, Clients, Nodes};
 use super::{Administered, Effect, Hooks, Io, Lane, Router, Service as _, SessionInfo, Transaction, scans};
-use crate::browse::{Browsed, Browsing};
+use crate::browse::{Browse, Browsed, Browsing};
 use crate::devices::{Found, Search};
 use crate::identity::Identity;
 use crate::levels;
@@ -57,6 +57,9 @@ impl Inspect {
     pub const fn level(&self) -> u32 {
         match self {
             Self::Devices(_) | Self::Facts(_) | Self::SessionsAt(_) | Self::Subscriptions(_) => levels::DEVICES,
+            Self::Browse(Browsing {
+                what: Some(Browse::Errand(_) | Browse::Rollouts(_)),
+            }) => levels::EVERY_THING,
             Self::Browse(_) => levels::BROWSING,
             _ => levels::INSPECTION,
         }

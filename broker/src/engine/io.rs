@@ -229,8 +229,14 @@ pub enum Activity {
     Decision(&'static str),
     /// An owner was asked.
     Question,
-    /// `relayed`, `twin`, `queued` or `timeout`.
+    /// `relayed`, `twin`, `queued`, `timeout`, `reported` or `desired`.
     Bridge(&'static str),
+    /// By a profile: a message was `read`, a value `unreadable`, a command `sent`, or a delivery `withheld`.
+    Profile(&'static str),
+    /// A rollout has entered this state.
+    Rollout(&'static str),
+    /// A thing has entered this state in a rollout.
+    Job(&'static str),
     /// A search has examined so many rows of one shard.
     Searched(usize),
     /// A request got an error with this condition.

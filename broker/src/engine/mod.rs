@@ -23,7 +23,8 @@
 //! - Accounts: [`account`] has roster, presence and extensions; [`consequences`] turns the results of a feature into
 //!   effects; [`departing`] makes services forget a removed account.
 //! - Rights: [`policies`] keeps the policies of domains, and [`rules`] asks their access rules.
-//! - Access rules: [`readers`] applies them to notifications, and [`senders`] to 1:1 messages.
+//! - Access rules: [`readers`] applies them to notifications, and [`senders`] to 1:1 messages. [`owners`] tells all
+//!   shards who owns a thing.
 //! - The admin port: [`admin_access`] keeps its keys, sessions and audit entries.
 //! - Other shards: [`peers`] keeps unanswered messages, [`durable`] has exactly-once effects, [`gathering`] collects
 //!   the answers of several shards, and [`revocations`] holds answers until a roster change is applied.
@@ -74,6 +75,7 @@ mod metering;
 mod negotiation;
 mod operator;
 mod overload;
+pub(crate) mod owners;
 mod peers;
 mod performing;
 mod pipeline;
@@ -202,6 +204,8 @@ pub(crate) struct Engine {
     gone: Gone,
     /// Answers that wait until pubsub nodes have applied a roster change.
     revocations: Revocations,
+    /// The domains whose things all shards know the owners of.
+    sharing: owners::Sharing,
     /// When push notifications are repeated or given up.
     push_deadlines: Deadlines,
     /// Whether this is the only cluster node.
@@ -256,6 +260,7 @@ impl Engine {
             endings: Endings::default(),
             gone: Gone::default(),
             revocations: Revocations::default(),
+            sharing: owners::Sharing::default(),
             push_deadlines: Deadlines::default(),
             term: Term::default(),
             role: Role::Following,

@@ -170,6 +170,7 @@ impl<H: Hooks> Router<'_, H> {
             Effect::RelationQuery(to, query) => self.forward_query(to, query, io),
 
             Effect::AfterEffects(after, answers) => self.hold_answer(after, *answers, io),
+            Effect::ReleaseResult(key, is_late) => super::owners::release(self.engine, key, is_late, io),
             Effect::BringStored(session) => self.engine.bring_stored(session, io),
             Effect::RemoteReady(pair, at) => self.engine.remote_ready(&pair, at, io),
             Effect::RowWaits(session) => self.engine.row_waits(session, io),

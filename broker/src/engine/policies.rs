@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use super::{Administered, Effect, Hooks, Io, Router, Transaction};
+use super::{Administered, Effect, Hooks, Io, Router, Transaction, owners};
 use crate::levels;
-use crate::policy::{PolicyRequest, PolicyRow};
+use crate::policy::{PolicyRequest, PolicyRow, RuleRow};
 use crate::rows::for_each_row;
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, RowsError, Value};
@@ -32,8 +32,12 @@ impl<H: Hooks> Router<'_, H> {
     /// Answers with the version that the shard has after the request, once that is committed.
     pub(crate) fn administer_policy(&mut self, ticket: u64, request: PolicyRequest, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
-        let has_rules = request.policy.as_ref().is_some_and(|policy| !policy.rules.is_empty());
-        let result = match self.engine.feature_level() >= if has_rules { levels::RULES } else { levels::POLICIES } {
+        let level = match request.policy.as_ref().map_or(&[][..], |policy| &policy.rules[..]) {
+            [] => levels::POLICIES,
+            rules if rules.iter().any(RuleRow::names_things) => levels::EVERY_THING,
+            _ => levels::RULES,
+        };
+        let result = match self.engine.feature_level() >= level {
             true => self.answer_about_policy(&mut transaction, request, io),
             false => Administered::Unavailable,
         };
@@ -51,6 +55,7 @@ impl<H: Hooks> Router<'_, H> {
     /// Deletes the policy of a removed domain.
     pub(super) fn drop_policy(&mut self, transaction: &mut Transaction, domain: &str) {
         transaction.delete(self.policy_key(domain));
+        owners::unshare(self.engine, transaction, domain);
         Arc::make_mut(&mut self.engine.config).policies.remove(domain);
     }
 
@@ -109,6 +114,9 @@ impl<H: Hooks> Router<'_, H> {
         let policies = &self.engine.config.policies;
         if (row.version, !row.is_provisional) > (policies.version_of(domain), !policies.is_provisional(domain)) {
             transaction.put(self.policy_key(domain), row);
+            if row.rules.iter().any(RuleRow::names_things) {
+                owners::share(self.engine, transaction, domain);
+            }
             Arc::make_mut(&mut self.engine.config).policies.replace(domain, row);
         }
     }

@@ -179,6 +179,9 @@ impl<H: Hooks> Router<'_, H> {
                 if phase == Phase::Belongings && to > phase {
                     super::streams::load_parts(self.engine, io)?;
                 }
+                if phase < to && to == Phase::Done {
+                    super::owners::share_anew(self.engine, transaction);
+                }
                 if phase < to {
                     self.note_restore(transaction, backup, to);
                 }
@@ -305,6 +308,7 @@ impl<H: Hooks> Router<'_, H> {
                 let (stanza, at, id) = (stanza.encode(), row.at, random::token(io.random));
                 (stored_key(&account, Timestamp(at)), StoredRow { stanza, at, id })
             }
+            Some(Table::ThingAccess) => return super::owners::restore(self.engine, value, io).ok_or(Damaged),
             Some(Table::Stored) => (key.clone(), StoredRow::decode(value.clone()).map_err(|_| Damaged)?),
             _ => {
                 transaction.put_bytes(key.clone(), value.clone());

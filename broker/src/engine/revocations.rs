@@ -3,7 +3,7 @@
 //! Access that a node grants by its owner's roster lasts until a durable effect revokes it. The node's shard may be
 //! behind, and a client may publish there as soon as it learns that a contact has lost access. So the answer is held
 //! until the node has the revocation. Likewise, a new password or a removal is answered when all shards have ended the
-//! MQTT clients of the account.
+//! MQTT clients of the account, and a change of a thing's [owner](super::owners) when all shards have it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use super::session::Receipt;
 use super::transaction::Effect;
-use super::{Engine, Hooks, Io, RefusalReason, Router, Transaction};
-use crate::link::ShardId;
+use super::{Engine, Hooks, Io, RefusalReason, Router, Transaction, owners};
+use crate::link::{Durable, ShardId};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
@@ -95,10 +95,14 @@ impl Engine {
         shards
     }
 
-    /// Holds an answer until the transaction's durable effects about rosters are done.
+    /// Holds an answer until the transaction's durable effects about rosters are done, and those about a removed account
+    /// if it may have had rights by things.
     pub(crate) fn answer_after_revocation(&self, transaction: &mut Transaction, answer: Effect, late: Effect) {
+        let ends_rights = |effect: &Durable| matches!(effect, Durable::Gone(_)) && owners::are_shared(self);
         let revocations = transaction.effects.iter().filter_map(|effect| match effect {
-            Effect::Durable { to, number, effect } if effect.is_about_roster() => Some((*to, *number)),
+            Effect::Durable { to, number, effect } if effect.is_about_roster() || ends_rights(effect) => {
+                Some((*to, *number))
+            }
             _ => None,
         });
         let after: BTreeMap<ShardId, u64> = revocations.collect();

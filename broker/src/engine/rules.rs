@@ -4,10 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Administered, Engine, Hooks, Io, Output, RefusalReason, Router};
+use super::{Administered, Engine, Hooks, Io, Output, RefusalReason, Router, owners};
 use crate::policy::{
-    Action, Attempt, Explanation, Question, Refusal, Rules, RulesAnswer, RulesQuery, RulesRequest, Subject, Tally,
-    Trial, Verdict,
+    Action, Attempt, Explanation, Owners, Question, Refusal, Rules, RulesAnswer, RulesQuery, RulesRequest, Subject,
+    Tally, Trial, Verdict,
 };
 use heronry_xmpp::jid::BareJid;
 
@@ -49,7 +49,17 @@ pub(crate) fn permits_filter(engine: &Engine, subject: &Subject<'_>, filter: &st
     !engine.config.policies.have_rules() || permits(engine, subject, Attempt::Filter(filter), io)
 }
 
+/// The verdict of the rules in force. Nothing is counted.
+pub(crate) fn verdict(engine: &Engine, subject: &Subject<'_>, attempt: Attempt<'_>, io: &Io<'_>) -> Verdict {
+    let rows = engine.rows(io);
+    let owners = Owners::new(&rows, engine.own_slot());
+    engine.config.verdict_about(&subject.among(&owners), attempt)
+}
+
 fn permits(engine: &Engine, subject: &Subject<'_>, attempt: Attempt<'_>, io: &mut Io<'_>) -> bool {
+    let rows = engine.rows(io);
+    let owners = Owners::new(&rows, engine.own_slot());
+    let subject = &subject.among(&owners);
     let verdict = engine.config.verdict_about(subject, attempt);
     if verdict.permits() {
         for trial in &engine.trials {
@@ -100,11 +110,12 @@ fn action_of(verdict: Verdict, attempt: Attempt<'_>) -> Action {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Answers at once, because nothing is written.
+    /// Answers an explanation or a step of a dry run at once, because nothing is written.
     pub(crate) fn administer_rules(&mut self, ticket: u64, request: RulesRequest, io: &mut Io<'_>) {
         let result = match request.query {
             Some(RulesQuery::Explain(question)) => self.explain(&request.domain, &question, io),
             Some(RulesQuery::Trial(step)) => self.go_on_with_trial(request.domain, &step, io),
+            Some(RulesQuery::ShareOwners(())) => return owners::administer(self.engine, ticket, &request.domain, io),
             None => Administered::Unavailable,
         };
         io.out.push(Output::Administered { ticket, result });
@@ -170,6 +181,10 @@ impl<H: Hooks> Router<'_, H> {
             None => question.given.clone(),
         };
         subject.identity = Some(&identity);
+        let (rows, finding) = (self.engine.rows(io), RefCell::default());
+        let mut owners = Owners::new(&rows, self.engine.own_slot());
+        owners.finding = Some(&finding);
+        let subject = subject.among(&owners);
         let topic = format!("pubsub.{domain}/{}", question.target);
         let attempt = match question.action() {
             Action::Message => Attempt::Message(Subject::at(&question.target, question.recipient.as_ref())),
@@ -191,6 +206,7 @@ impl<H: Hooks> Router<'_, H> {
             action: action_of(verdict, attempt).into(),
             exists: row.is_some(),
             domain: domain.to_owned(),
+            owner_rule: finding.take(),
             identity,
         };
         Administered::Rules(Box::new(RulesAnswer {

@@ -4,7 +4,7 @@
 //! which carries the identity of the sender. What the broker and its services send takes other ways.
 
 use super::readers::identity_at;
-use super::rules::permits_message;
+use super::rules::{permits_message, verdict};
 use super::{Engine, Io};
 use crate::link::Forward;
 use crate::policy::{Attempt, Subject};
@@ -48,7 +48,7 @@ pub(super) fn bare_error(engine: &Engine, forward: &Forward, to: &Jid, io: &Io<'
     let sender = Subject::at(stanza.from.as_ref()?.as_str(), forward.identity.as_deref());
     let is_permitted = identity_at(engine, to, io).is_some_and(|recipient| {
         let attempt = Attempt::Message(Subject::at(to.as_str(), recipient.as_deref()));
-        config.verdict_about(&sender, attempt).permits()
+        verdict(engine, &sender, attempt, io).permits()
     });
     if is_permitted {
         return None;

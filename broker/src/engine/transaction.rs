@@ -109,6 +109,8 @@ pub(crate) enum Effect {
     /// Performs the first effect once each shard has done its durable effects up to that number, or the second after a
     /// timeout.
     AfterEffects(BTreeMap<ShardId, u64>, Box<(Self, Self)>),
+    /// The iq result in this row is sent. `true`: it has waited too long, and an error takes its place.
+    ReleaseResult(Key, bool),
     /// The account's stored messages are committed, and are to be delivered to this session.
     BringStored(SessionId),
     /// The stanza with this stamp in the queue of a pair may leave for the other server.

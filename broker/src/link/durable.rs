@@ -6,8 +6,10 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::engine::account::registration::keys::RegistrationEffect;
+use crate::link::rollouts::RolloutEffect;
 use crate::link::rooms::{Dispatch, Inbound};
 use crate::link::streams::StreamsEffect;
+use crate::policy::OwnersEffect;
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::topic::peer::MqttEffect;
 use heronry_xmpp::jid::BareJid;
@@ -30,6 +32,10 @@ pub enum Durable {
     Mqtt(Box<MqttEffect>),
     /// An account is removed: a new account with its address must inherit no rights. Not below feature level 3.
     Gone(BareJid),
+    /// Owners of things, for the access rules. Not below feature level 16.
+    Owners(Arc<OwnersEffect>),
+    /// A step of a rollout. Not below feature level 16.
+    Rollout(Box<RolloutEffect>),
     /// Streams and their consumers. Not below feature level 14.
     Streams(Box<StreamsEffect>),
 }
@@ -43,6 +49,8 @@ pub(crate) const ROOM_INBOUND: u8 = 11;
 pub(crate) const ROOM_DISPATCH_ROW: u8 = 12;
 const REGISTRATION: u8 = 25;
 const MQTT: u8 = 80;
+const OWNERS: u8 = 102;
+const ROLLOUT: u8 = 105;
 const STREAMS: u8 = 250;
 
 impl Durable {
@@ -55,6 +63,8 @@ impl Durable {
             Self::RoomDispatch(dispatch) => with_kind(ROOM_DISPATCH, &**dispatch),
             Self::RoomInbound(inbound) => with_kind(ROOM_INBOUND, &**inbound),
             Self::Mqtt(effect) => with_kind(MQTT, &**effect),
+            Self::Owners(effect) => with_kind(OWNERS, &**effect),
+            Self::Rollout(effect) => with_kind(ROLLOUT, &**effect),
             Self::Streams(effect) => with_kind(STREAMS, &**effect),
             Self::Gone(account) => [&[GONE], account.as_str().as_bytes()].concat().into(),
         }
@@ -92,6 +102,8 @@ impl Durable {
                 return Some(Self::RoomDispatch(Arc::new(Dispatch::decode(bytes.slice(1..)).ok()?)));
             }
             Some(&MQTT) => return Self::mqtt_in(&bytes).map(Box::new).map(Self::Mqtt),
+            Some(&OWNERS) => return Some(Self::Owners(Arc::new(OwnersEffect::decode(bytes.slice(1..)).ok()?))),
+            Some(&ROLLOUT) => return Some(Self::Rollout(Box::new(RolloutEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&STREAMS) => return Some(Self::Streams(Box::new(StreamsEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&ROOM_INBOUND) => return Some(Self::RoomInbound(Arc::new(Inbound::decode(bytes.slice(1..)).ok()?))),
             _ => {}

@@ -18,6 +18,7 @@ mod durable;
 mod edge;
 pub mod mqtt;
 mod peer;
+pub mod rollouts;
 pub mod rooms;
 pub mod streams;
 

@@ -119,8 +119,8 @@ fn as_named_in(topic: &str, subject: &Subject<'_>, decide: impl FnOnce(&Subject<
     identity.name = level(subject.name()).into_owned();
     let client = subject.client.map(level);
     decide(&Subject {
-        account: subject.account,
         client: client.as_deref(),
         identity: Some(&identity),
+        ..*subject
     })
 }

@@ -5,15 +5,18 @@
 //!
 //! `rules` decides about a `subject` by a `trie` of the rules' `template`s, and `overlap` about a filter. `asking` finds
 //! the rules that govern a topic or a message, and `trial` has operators' questions and the counts of a dry run.
+//! `things` has the rules that follow the `owners` of things.
 
 mod asking;
 mod overlap;
+mod owners;
 mod rows;
 mod rules;
 mod subject;
 mod template;
 #[cfg(test)]
 pub(crate) mod tests;
+mod things;
 mod trial;
 mod trie;
 
@@ -22,10 +25,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use self::asking::Attempt;
+pub(crate) use self::owners::{Callers, Extent, Kept, OwnerRule, Owners, ThingAccess};
+pub use self::owners::{OwnersEffect, Relation};
 pub use self::rows::{PartyKind, PartyRow, PolicyRequest, PolicyRow, RuleRow, TopicsRow};
 pub use self::rules::{Rules, Verdict};
 pub use self::subject::{Action, Subject};
 pub use self::template::{InvalidTemplate, Part, Placeholder, literal, parts};
+pub use self::things::names_one_thing;
 pub use self::trial::{Explanation, Question, Refusal, RulesAnswer, RulesQuery, RulesRequest, Tally, Trial};
 use crate::config::Config;
 use crate::link::ShardId;
@@ -70,6 +76,8 @@ pub struct Policies {
     on_trial: BTreeMap<Box<str>, Arc<Rules>>,
     /// Whether any domain has rules, in force or on trial.
     has_rules: bool,
+    /// Whether any of them has an entry with `thing:`.
+    name_things: bool,
     changes: u64,
 }
 
@@ -154,6 +162,12 @@ impl Policies {
         self.has_rules
     }
 
+    /// Whether any rule has an entry with `thing:`, in force or in a dry run. Only then does a decision read rows.
+    #[inline]
+    pub const fn name_things(&self) -> bool {
+        self.name_things
+    }
+
     /// Whether a domain has access rules, in force or in a dry run.
     pub fn has_rules(&self, domain: &str) -> bool {
         self.has_rules && (self.rules_of(domain).is_some() || self.on_trial.contains_key(domain))
@@ -221,6 +235,9 @@ impl Policies {
 
     fn changed(&mut self) {
         self.has_rules = !self.on_trial.is_empty() || self.by_domain.values().any(|policy| policy.rules.is_some());
+        let in_force = self.by_domain.values().filter_map(|policy| policy.rules());
+        let mut all = in_force.chain(self.on_trial.values().map(|rules| &**rules));
+        self.name_things = all.any(|rules| rules.names_things);
         self.changes += 1;
     }
 }

@@ -22,7 +22,8 @@ struct Search<'a> {
 
 impl Rules {
     /// The verdict about subscribing to a filter, without `$share/GROUP/`: it permits if the subject may read any topic
-    /// that matches. It is [`Verdict::Ungoverned`] if too many rules overlap the filter to tell.
+    /// that matches. It is [`Verdict::Ungoverned`] if too many rules overlap the filter to tell. A wildcard in the
+    /// place of `${thing}` stands for a thing that the subject may come to have.
     pub fn decide_filter(&self, subject: &Subject<'_>, filter: &str) -> Verdict {
         if !filter.contains(['+', '#']) {
             return self.decide(subject, Action::Subscribe, filter);
@@ -37,6 +38,12 @@ impl Rules {
         let granted = party.find(|kind, name| {
             let filters = self.trie.child(root, kind.into(), name.as_bytes())?;
             search.narrow(filters, &[], Some(filter.as_bytes()))
+        });
+        let granted = granted.or_else(|| {
+            self.places.iter().find_map(|place| {
+                search.party.thing = Some(place.name_in_filter(filter)?);
+                self.find_relation(root, |_, filters| search.narrow(filters, &[], Some(filter.as_bytes())))
+            })
         });
         let denied = search.denied_by.map(Verdict::Denied);
         granted.or(denied).unwrap_or(Verdict::Unmatched(Action::Subscribe))

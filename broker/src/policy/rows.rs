@@ -99,7 +99,7 @@ pub struct PartyRow {
     /// Its form.
     #[prost(enumeration = "PartyKind", tag = "1")]
     pub kind: i32,
-    /// The account, role or domain; addresses are prepared.
+    /// The account, role, domain or relation; addresses are prepared.
     #[prost(string, tag = "2")]
     pub name: String,
 }
@@ -118,6 +118,8 @@ pub enum PartyKind {
     Role = 3,
     /// `*@DOMAIN`: a domain and its accounts.
     Domain = 4,
+    /// `thing:NAME`: those that have this [relation](super::Relation) to a thing. From feature level 16 on.
+    Thing = 5,
 }
 
 impl PartyRow {

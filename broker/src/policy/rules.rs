@@ -2,6 +2,7 @@
 
 use super::subject::{Party, is_usable};
 use super::template::{Part, parts};
+use super::things::Place;
 use super::trie::{Edge, NodeId, Trie};
 use super::{Action, PartyKind, PartyRow, RuleRow, Subject};
 use crate::identity::{Identity, account_of};
@@ -29,7 +30,7 @@ impl Verdict {
 /// The rules of one domain, indexed.
 #[derive(Debug)]
 pub struct Rules {
-    domain: Box<str>,
+    pub(super) domain: Box<str>,
     pub(super) trie: Trie,
     /// The roots of the rules that allow and of those that deny, by action.
     pub(super) allowing: [NodeId; 4],
@@ -40,6 +41,9 @@ pub struct Rules {
     pub(super) depth: usize,
     /// Whether an entry of `to` has a placeholder.
     has_recipient_templates: bool,
+    /// Whether a rule has an entry with `thing:`, and where the filters of such rules have the thing, each once.
+    pub(super) names_things: bool,
+    pub(super) places: Vec<Place>,
 }
 
 /// A rule at the end of one of its paths.
@@ -65,10 +69,17 @@ impl Rules {
             entries: Vec::new(),
             depth: 0,
             has_recipient_templates: false,
+            names_things: rows.iter().any(RuleRow::names_things),
+            places: Vec::new(),
         };
         for row in rows {
             rules.add(row);
         }
+        let about_things = rows.iter().filter(|row| row.names_things());
+        let filters = about_things.flat_map(|row| &row.topics);
+        rules.places.extend(filters.filter_map(|filter| Place::of(filter)));
+        rules.places.sort_unstable();
+        rules.places.dedup();
         rules.trie.shrink();
         Some(rules)
     }
@@ -130,7 +141,9 @@ impl Rules {
                 })
             })
         };
-        self.verdict(Action::Message, rule_in)
+        self.verdict(Action::Message, |root| {
+            rule_in(root).or_else(|| self.message_by_thing(root, &sender, &recipient))
+        })
     }
 
     #[inline]
@@ -158,15 +171,16 @@ impl Rules {
 
     /// A rule below this root that matches.
     pub(super) fn rule_for(&self, root: NodeId, party: &Party<'_>, topic: &[u8]) -> Option<Entry> {
-        party.find(|kind, name| {
+        let found = party.find(|kind, name| {
             let filters = self.trie.child(root, kind.into(), name.as_bytes())?;
             let at_end = |mark| self.entry_for(mark, party, Some(topic));
             self.trie.find(filters, topic, party, &at_end)
-        })
+        });
+        found.or_else(|| self.rule_by_thing(root, party, topic))
     }
 
     /// The first rule of a list that makes no exception for this party or topic.
-    fn entry_for(&self, mut mark: u32, party: &Party<'_>, topic: Option<&[u8]>) -> Option<Entry> {
+    pub(super) fn entry_for(&self, mut mark: u32, party: &Party<'_>, topic: Option<&[u8]>) -> Option<Entry> {
         loop {
             let entry = self.entries[mark.checked_sub(1)? as usize];
             let Some(root) = entry.exceptions else {
@@ -191,6 +205,8 @@ impl Rules {
             let roots = if row.denies { self.denying } else { self.allowing };
             let node = self.add_party(roots[action as usize], who);
             let ends = match action {
+                // Its only recipient is `${thing}`.
+                Action::Message if who.kind() == PartyKind::Thing => vec![node],
                 Action::Message => self.add_recipients(node, row),
                 _ => self.add_filters(node, &row.topics, row.denies),
             };
@@ -235,6 +251,10 @@ impl Rules {
     fn add_recipients(&mut self, root: NodeId, row: &RuleRow) -> Vec<NodeId> {
         let mut ends = Vec::new();
         for to in &row.to {
+            if to.kind() == PartyKind::Thing {
+                ends.push(self.add_party(root, to));
+                continue;
+            }
             let (kind, name) = self.resolved(to);
             let names = self.trie.add(root, Edge::from(kind), &[]);
             ends.extend(self.trie.add_filter(names, &checked_parts(&name), row.denies));

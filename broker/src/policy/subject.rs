@@ -2,7 +2,7 @@
 
 use heronry_xmpp::sasl::is_reserved;
 
-use super::PartyKind;
+use super::{Owners, PartyKind};
 use crate::identity::Identity;
 
 /// What a rule allows or denies.
@@ -38,6 +38,8 @@ pub struct Subject<'a> {
     pub client: Option<&'a str>,
     /// `None` for an account without a registered name, roles and attributes.
     pub identity: Option<&'a Identity>,
+    /// Without them no rule with `thing:` holds.
+    pub(crate) owners: Option<&'a Owners<'a>>,
 }
 
 impl<'a> Subject<'a> {
@@ -49,7 +51,15 @@ impl<'a> Subject<'a> {
             account: slash.map_or(jid, |at| &jid[..at]),
             client: slash.map(|at| &jid[at + 1..]),
             identity,
+            owners: None,
         }
+    }
+
+    /// The subject in a shard that knows these owners of things.
+    #[inline]
+    pub(crate) fn among(self, owners: &'a Owners<'a>) -> Self {
+        let owners = Some(owners);
+        Self { owners, ..self }
     }
 
     /// Its full JID, or the bare one if it has no client.
@@ -90,6 +100,8 @@ impl<'a> Subject<'a> {
             name: (kind == Some(PartyKind::Everybody)).then_some(registered.unwrap_or(local)),
             client: self.client,
             identity,
+            thing: None,
+            owners: self.owners,
         }
     }
 }
@@ -97,13 +109,16 @@ impl<'a> Subject<'a> {
 /// A subject in the eyes of one domain's policy.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Party<'a> {
-    account: &'a str,
+    pub(super) account: &'a str,
     /// The one of `*`, `anonymous` and `*@DOMAIN` that includes it.
-    group: Option<(PartyKind, &'a str)>,
+    pub(super) group: Option<(PartyKind, &'a str)>,
     /// The value of `${account}`.
     pub(super) name: Option<&'a str>,
     pub(super) client: Option<&'a str>,
     pub(super) identity: Option<&'a Identity>,
+    /// The value of `${thing}`, while a rule with `thing:` is tried.
+    pub(super) thing: Option<&'a str>,
+    pub(super) owners: Option<&'a Owners<'a>>,
 }
 
 impl<'a> Party<'a> {

@@ -11,6 +11,8 @@ pub enum Placeholder<'a> {
     Attribute(&'a str),
     /// `${claim.NAME}`.
     Claim(&'a str),
+    /// `${thing}`: the name of a thing to which the client has the relation that `who` names.
+    Thing,
 }
 
 /// A part of a template.
@@ -47,6 +49,7 @@ pub fn parts(mut template: &str) -> Result<Vec<Part<'_>>, InvalidTemplate<'_>> {
         let placeholder = match name.split_once('.') {
             None if name == "account" => Placeholder::Account,
             None if name == "client" => Placeholder::Client,
+            None if name == "thing" => Placeholder::Thing,
             Some(("attribute", key)) if !key.is_empty() => Placeholder::Attribute(key),
             Some(("claim", key)) if !key.is_empty() => Placeholder::Claim(key),
             _ => return Err(InvalidTemplate::Unknown(name)),

@@ -16,6 +16,7 @@ pub(crate) fn written(text: &str) -> Vec<RuleRow> {
     let party = |entry: &str| match (entry, entry.strip_prefix("role:"), entry.strip_prefix("*@")) {
         ("*", ..) => PartyRow::new(PartyKind::Everybody, ""),
         ("anonymous", ..) => PartyRow::new(PartyKind::Anonymous, ""),
+        _ if entry.starts_with("thing:") => PartyRow::new(PartyKind::Thing, &entry["thing:".len()..]),
         (_, Some(role), _) => PartyRow::new(PartyKind::Role, role),
         (_, _, Some(domain)) => PartyRow::new(PartyKind::Domain, domain),
         _ => PartyRow::new(PartyKind::Account, entry),
@@ -204,6 +205,7 @@ impl Someone {
             PartyKind::Anonymous => local == ANONYMOUS,
             PartyKind::Role => is_own && self.identity.roles.contains(&entry.name),
             PartyKind::Domain => domain == entry.name,
+            PartyKind::Thing => false,
         })
     }
 

@@ -12,7 +12,7 @@ pub struct RulesRequest {
     #[prost(string, tag = "1")]
     pub domain: String,
     /// What is asked.
-    #[prost(oneof = "RulesQuery", tags = "2, 3")]
+    #[prost(oneof = "RulesQuery", tags = "2, 3, 102")]
     pub query: Option<RulesQuery>,
 }
 
@@ -26,6 +26,10 @@ pub enum RulesQuery {
     /// For every shard.
     #[prost(message, tag = "3")]
     Trial(Trial),
+    /// For every shard, until it answers `Done`: all shards are to know the owners of the domain's things. From feature
+    /// level 16 on.
+    #[prost(message, tag = "102")]
+    ShareOwners(()),
 }
 
 /// The question of `heronry policy explain`.
@@ -69,6 +73,9 @@ pub struct Explanation {
     /// The domain whose policy has decided.
     #[prost(string, tag = "6")]
     pub domain: String,
+    /// What the owner of a thing has to do with it, as a clause; empty if no rule with `thing:` was tried.
+    #[prost(string, tag = "102")]
+    pub owner_rule: String,
 }
 
 /// A step of a dry run. A shard keeps the rules for as long as steps keep coming, and answers each with its new counts.

@@ -37,17 +37,23 @@ pub(super) enum Edge {
     Client,
     Attribute,
     Claim,
+    Thing,
     // Entries of `who` and `to`.
     Everybody,
     Anonymous,
     Domain,
     Role,
     Account,
+    Relation,
 }
 
 /// The edges that are a part of a level.
-const TEMPLATES: u16 =
-    Edge::Piece.bit() | Edge::Name.bit() | Edge::Client.bit() | Edge::Attribute.bit() | Edge::Claim.bit();
+const TEMPLATES: u16 = Edge::Piece.bit()
+    | Edge::Name.bit()
+    | Edge::Client.bit()
+    | Edge::Attribute.bit()
+    | Edge::Claim.bit()
+    | Edge::Thing.bit();
 
 #[derive(Debug, Default)]
 struct Node {
@@ -88,6 +94,7 @@ impl Edge {
             Placeholder::Client => (Self::Client, &[]),
             Placeholder::Attribute(name) => (Self::Attribute, name.as_bytes()),
             Placeholder::Claim(name) => (Self::Claim, name.as_bytes()),
+            Placeholder::Thing => (Self::Thing, &[]),
         }
     }
 }
@@ -100,6 +107,7 @@ impl From<PartyKind> for Edge {
             PartyKind::Domain => Self::Domain,
             PartyKind::Role => Self::Role,
             PartyKind::Account => Self::Account,
+            PartyKind::Thing => Self::Relation,
         }
     }
 }
@@ -230,6 +238,11 @@ impl Trie {
     }
 
     #[inline]
+    pub(super) fn has_edge(&self, node: NodeId, edge: Edge) -> bool {
+        self.nodes[node as usize].edges & edge.bit() != 0
+    }
+
+    #[inline]
     pub(super) fn child(&self, parent: NodeId, edge: Edge, label: &[u8]) -> Option<NodeId> {
         let node = &self.nodes[parent as usize];
         if node.edges & edge.bit() == 0 {
@@ -344,7 +357,11 @@ impl Trie {
             let child = self.child(node, edge, name.as_bytes())?;
             is_usable(value).then(|| self.after_level(child, rest, party, next))?
         };
-        for (edge, value) in [(Edge::Name, party.name), (Edge::Client, party.client)] {
+        for (edge, value) in [
+            (Edge::Name, party.name),
+            (Edge::Client, party.client),
+            (Edge::Thing, party.thing),
+        ] {
             if edges & edge.bit() != 0
                 && let Some(value) = value
                 && let found @ Some(_) = after_value(edge, "", value)
@@ -391,6 +408,7 @@ pub(super) fn value_of<'p>(party: &Party<'p>, edge: Edge, name: &[u8]) -> Option
     let value = match edge {
         Edge::Name => party.name?,
         Edge::Client => party.client?,
+        Edge::Thing => party.thing?,
         Edge::Attribute => party.identity?.attributes.get(name()?)?.as_str(),
         Edge::Claim => party.identity?.claims.get(name()?)?.as_str(),
         _ => return None,

@@ -32,7 +32,7 @@ dispatch::services! {
     Mqtt: mqtt::MqttService(mqtt::Mqtt, pubsub, streams),
     Pubsub: pubsub::PubsubService(pubsub::Pubsub),
     Rooms: muc::RoomService(muc::Rooms),
-    Things: things::ThingsService(things::Things),
+    Things: things::ThingsService(things::Things, mqtt),
     Upload: upload::UploadService(()),
     Archive: archive::ArchiveService(archive::Expiry),
     Streams: streams::StreamsService(streams::Streams),

@@ -142,6 +142,10 @@ impl Table {
             Self::MqttPayload => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubSpare | Self::PubsubCreated => OnRestore::MadeAnew,
             Self::PubsubReview => OnRestore::BeginsAnew,
+            Self::ThingAccess => OnRestore::Belonging,
+            Self::Rollout | Self::RolloutDocument | Self::RolloutMember | Self::ThingJob => OnRestore::Belonging,
+            Self::ThingAccessCopy => OnRestore::MadeAnew,
+            Self::HeldResult => OnRestore::LeftOut(LeftOut::Sessions),
             Self::Room => OnRestore::BelongingFirst,
             Self::RoomAffiliation | Self::RoomNick | Self::RoomHats | Self::RoomVcard => OnRestore::Belonging,
             Self::RoomDirectory | Self::RoomOfUser => OnRestore::MadeAnew,
@@ -173,6 +177,7 @@ impl Table {
             | Self::ThingCall
             | Self::ThingTwin
             | Self::ThingTeds
+            | Self::ThingDescription
             | Self::ThingToken
             | Self::ThingCount
             | Self::ThingSearch
@@ -244,6 +249,11 @@ impl Table {
             Self::MqttSequenced | Self::MqttPayload => OnRemoval::Forgotten,
             Self::MqttProgress | Self::MqttSplit | Self::MqttWill => OnRemoval::Stay,
             Self::PubsubSpare | Self::PubsubReview => OnRemoval::Stay,
+            Self::ThingAccess => OnRemoval::Deleted,
+            Self::ThingAccessCopy => OnRemoval::Forgotten,
+            Self::HeldResult => OnRemoval::Stay,
+            Self::Rollout | Self::RolloutDocument => OnRemoval::Stay,
+            Self::RolloutMember | Self::ThingJob => OnRemoval::Forgotten,
             // Each of its nodes gives its place back.
             Self::PubsubCreated => OnRemoval::Forgotten,
             // At their deadline.
@@ -257,6 +267,7 @@ impl Table {
             | Self::ThingCall
             | Self::ThingTwin
             | Self::ThingTeds
+            | Self::ThingDescription
             | Self::ThingToken
             | Self::ThingCount
             | Self::ThingSearch

@@ -228,6 +228,8 @@ pub enum Table {
     GeoSubscription = 94,
     /// (service, time): a change of an item that is being announced. Written by the things service.
     GeoChange = 95,
+    /// (thing, topic or device): what a thing with a profile has said about itself. Written by the things service.
+    ThingDescription = 99,
     /// (client): an MQTT session, with its connection and its will. Written by the account.
     MqttSession = 110,
     /// (client, filter). Written by the account.
@@ -248,6 +250,21 @@ pub enum Table {
     MqttWill = 118,
     /// A payload that several queues hold, its holders, and when they are looked at. Written by the shard.
     MqttPayload = 119,
+    /// (thing): its owner and that one's rules, as all shards were told. Written by the shard.
+    ThingAccess = 102,
+    /// (kind, name): the copies of those rows for the things of all shards, the accounts that they name, and the domains
+    /// that have them. Written by the shard.
+    ThingAccessCopy = 103,
+    /// (stamp): an iq result that waits until all shards have a change of rights. Written by the shard.
+    HeldResult = 104,
+    /// (service, name): a rollout with its progress. Written by the things service.
+    Rollout = 105,
+    /// (service, name): its document. Written by the things service.
+    RolloutDocument = 106,
+    /// (service, name, thing): how far a thing is in a rollout. Written by the things service.
+    RolloutMember = 107,
+    /// (thing, rollout): a job that the thing has, or has slept through. Written by the things service.
+    ThingJob = 108,
     /// (domain): its policy. Written by the shard.
     Policy = 120,
     /// (service, queue, time, node): the shard's topics that would make room. Written by the pubsub node.

@@ -58,6 +58,12 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
     let owner = OwnSlot::of_key(key).map(OwnSlot::shard);
     match table.on_restore() {
         OnRestore::BelongingFirst => in_slot(Phase::Belongings, true),
+        // Each shard makes its copy of it.
+        OnRestore::Belonging if table == Table::ThingAccess => Ok(Some(RestorePlace {
+            phase: Phase::Belongings,
+            first: false,
+            shard: None,
+        })),
         OnRestore::Belonging => in_slot(Phase::Belongings, false),
         OnRestore::Account => in_slot(Phase::Accounts, false),
         OnRestore::Catalog => Ok((owner == Some(FIRST_SHARD)).then_some(RestorePlace {
@@ -106,6 +112,10 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         Durable::Mqtt(_) => return Ok(None),
                         // All shards get the first one's catalog.
                         Durable::Streams(_) => return Ok(None),
+                        // The thing's own row has the change.
+                        Durable::Owners(_) => return Ok(None),
+                        // A restored rollout asks again.
+                        Durable::Rollout(_) => return Ok(None),
                         // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
                         Durable::Registration(_) => return Ok(None),
                         // Stanzas of one sender stay in order.

@@ -59,6 +59,9 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::Restored => Heirs::All,
         // No durable effect is under way at the cut, and their numbers begin anew.
         Table::Outbox | Table::OutboxLast | Table::InboxLast => Heirs::None,
+        // Nor does a result wait for one.
+        Table::HeldResult => Heirs::None,
+        Table::ThingAccessCopy => Heirs::All,
 
         Table::MqttFleet
         | Table::MqttPayload
@@ -150,6 +153,9 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::Queue
         | Table::RegistrationKey
         | Table::Reservation
+        | Table::Rollout
+        | Table::RolloutDocument
+        | Table::RolloutMember
         | Table::Room
         | Table::RoomAffiliation
         | Table::RoomClient
@@ -164,9 +170,12 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::SoftwareSubscriber
         | Table::Stored
         | Table::StoredCount
+        | Table::ThingAccess
         | Table::ThingCall
         | Table::ThingCount
+        | Table::ThingDescription
         | Table::ThingDevice
+        | Table::ThingJob
         | Table::ThingNotice
         | Table::ThingQuestion
         | Table::ThingRecord

@@ -283,12 +283,26 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.extend([Table::FederationQueue as u8, Table::Losses as u8]);
     // Policies come over the admin port: `mqtt::policy` restores one.
     seen.insert(Table::Policy as u8);
+    // `mqtt::owners` has these.
+    seen.extend([Table::ThingAccess, Table::ThingAccessCopy, Table::HeldResult].map(|table| table as u8));
     // So do domains: `mqtt::domains` restores one.
     seen.insert(Table::Domain as u8);
     // `admin_access_tests` has these.
     seen.extend([Table::ApiKey, Table::AdminSession, Table::Audit].map(|table| table as u8));
     // `mqtt::usage` has these.
     seen.extend([Table::PubsubSpare, Table::PubsubReview, Table::PubsubCreated].map(|table| table as u8));
+    // `things::profiles` restores these.
+    seen.insert(Table::ThingDescription as u8);
+    // `things::rollouts` restores these.
+    seen.extend(
+        [
+            Table::Rollout,
+            Table::RolloutDocument,
+            Table::RolloutMember,
+            Table::ThingJob,
+        ]
+        .map(|table| table as u8),
+    );
     // The domain has no stream.
     seen.insert(Table::StreamRequest as u8);
     // `streams` restores these.

@@ -9,7 +9,7 @@ use heronry_xmpp::{
     jid::{BareJid, Jid},
     stanza::{Condition, ErrorType, StanzaError},
     xep::iot::{
-        Generation, Selection,
+        Generation, NodeRef, Selection,
         provisioning::{Action, Query},
     },
     xml::Element,
@@ -70,9 +70,6 @@ impl Access {
         action: Action,
         selection: Selection,
     ) -> Result<Selection, StanzaError> {
-        if !selection.nodes.iter().all(|node| node.is_device()) {
-            return Err(StanzaError::item_not_found().with_text("this thing has no nodes"));
-        }
         if self.is_service(caller) {
             // The bridge has checked the rights of the real caller.
             return Ok(selection);
@@ -83,6 +80,11 @@ impl Access {
             selection,
         };
         match self.decision(caller, query).await {
+            // The decision is about the thing itself, and its nodes may have other owners.
+            Ok(Some(allowed)) if allowed.nodes.is_empty() => Ok(Selection {
+                nodes: vec![NodeRef::default()],
+                ..allowed
+            }),
             Ok(Some(allowed)) => Ok(allowed),
             Ok(None) => Err(StanzaError::forbidden()
                 .with_type(ErrorType::Cancel)

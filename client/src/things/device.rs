@@ -83,6 +83,7 @@ pub(super) struct Command {
 
 #[derive(Default)]
 pub(super) struct Device {
+    pub(super) node: NodeRef,
     pub(super) sensors: Vec<Sensor>,
     pub(super) controls: Vec<Control>,
     pub(super) commands: Vec<Command>,
@@ -98,6 +99,7 @@ impl Device {
         };
         for sensor in &mut self.sensors {
             let field = Field {
+                node: self.node.clone(),
                 unit: sensor.unit.clone(),
                 writable: self.controls.iter().any(|control| control.name == sensor.name),
                 ..Field::momentary(&sensor.name, "", &now)
@@ -108,7 +110,7 @@ impl Device {
             match (sensor.read)(&()) {
                 Ok(value) => readout.fields.push(Field { value, ..field }),
                 Err(reason) => readout.failures.push(Failure {
-                    node: NodeRef::default(),
+                    node: self.node.clone(),
                     timestamp: now.clone(),
                     text: format!("{}: {reason}", sensor.name),
                 }),
@@ -117,14 +119,12 @@ impl Device {
         readout
     }
 
-    /// XEP-0325 §3.1: sets parameters in their order, after all names and types have been checked. The result names
-    /// them.
-    pub(super) fn set(&mut self, request: SetRequest, generation: Generation) -> Result<Element, StanzaError> {
-        let refusal = |error: StanzaError, name: &str, reason: &str| {
-            error
-                .with_text(format!("{name}: {reason}"))
-                .with_application(control::parameter_error(generation, name, reason))
-        };
+    /// The controls that a request sets, each with its value; an error when a name or a type is wrong.
+    pub(super) fn check(
+        &self,
+        request: &SetRequest,
+        generation: Generation,
+    ) -> Result<Vec<(usize, Value)>, StanzaError> {
         let form = request
             .form
             .as_ref()
@@ -136,26 +136,31 @@ impl Device {
             .flat_map(Form::own_fields)
             .filter_map(|field| Some((field.var.clone(), field.values.first()?.as_str().into())));
         let mut checked = Vec::new();
-        for (name, value) in request.parameters.into_iter().chain(in_form) {
+        for (name, value) in request.parameters.iter().cloned().chain(in_form) {
+            let refused = |error, reason| Err(refusal(error, generation, &name, reason));
             match self.controls.iter().position(|control| control.name == name) {
                 Some(index) if (self.controls[index].accepts)(&value) => checked.push((index, value)),
-                Some(_) => return Err(refusal(StanzaError::bad_request(), &name, "the value has another type")),
-                None => {
-                    return Err(refusal(
-                        StanzaError::item_not_found(),
-                        &name,
-                        "there is no such parameter",
-                    ));
-                }
+                Some(_) => return refused(StanzaError::bad_request(), "the value has another type"),
+                None => return refused(StanzaError::item_not_found(), "there is no such parameter"),
             }
         }
-        let mut set = Selection::default();
+        Ok(checked)
+    }
+
+    /// Sets what was [checked](Self::check), and returns the names.
+    pub(super) fn set(
+        &mut self,
+        checked: Vec<(usize, Value)>,
+        generation: Generation,
+    ) -> Result<Vec<String>, StanzaError> {
+        let mut names = Vec::new();
         for (index, value) in checked {
             let control = &mut self.controls[index];
-            (control.set)(&value).map_err(|reason| refusal(StanzaError::bad_request(), &control.name, &reason))?;
-            set.names.push(control.name.clone());
+            (control.set)(&value)
+                .map_err(|reason| refusal(StanzaError::bad_request(), generation, &control.name, &reason))?;
+            names.push(control.name.clone());
         }
-        Ok(control::response(generation, &set))
+        Ok(names)
     }
 
     /// XEP-0325 §3.3: the allowed parameters, each with the value of the sensor of its name.
@@ -211,6 +216,12 @@ impl Device {
         let note = (command.execute)(&values).map_err(|reason| StanzaError::not_acceptable().with_text(reason))?;
         Ok(answer(Status::Completed).with_child(commands::note("info", note)))
     }
+}
+
+fn refusal(error: StanzaError, generation: Generation, name: &str, reason: &str) -> StanzaError {
+    error
+        .with_text(format!("{name}: {reason}"))
+        .with_application(control::parameter_error(generation, name, reason))
 }
 
 fn form(fields: impl Iterator<Item = data_forms::Field>) -> Form {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use heronry_xmpp::{
     stanza::{Kind, PresenceType, Stanza, StanzaError},
-    xep::iot::{Generation, Interface},
+    xep::iot::{Generation, Interface, NodeRef},
 };
 use tokio::{
     sync::{Notify, mpsc},
@@ -32,6 +32,8 @@ pub(super) enum Job {
     Stanza(Box<Stanza>),
     /// An item of a node of orders.
     Order(Item),
+    /// A node behind the thing was claimed or disowned.
+    Register(NodeRef),
 }
 
 pub(super) struct Inbox<'a> {
@@ -91,8 +93,11 @@ impl Inbox<'_> {
             // XEP-0347 §3.17: a disowned thing registers again. For a claimed one that fills its twin.
             (Some((_, Interface::Registry)), _) => {
                 self.access.clear_cache();
+                let node = NodeRef::of(request.payload());
                 request.reply(None);
-                self.register.notify_one();
+                if node.is_device() || self.jobs.try_send(Job::Register(node)).is_err() {
+                    self.register.notify_one();
+                }
             }
             _ => match self.jobs.try_reserve() {
                 Ok(place) => place.send(Job::Request(Box::new(request))),

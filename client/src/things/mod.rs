@@ -8,6 +8,8 @@ mod access;
 mod device;
 mod duration;
 mod inbox;
+mod lock;
+mod node;
 mod owner;
 mod remote;
 mod routes;
@@ -16,7 +18,7 @@ mod thing;
 mod worker;
 
 pub use heronry_xmpp::xep::iot::{
-    Field, Selection, TagValue, Tags, Value,
+    Field, NodeRef, Selection, TagValue, Tags, Value,
     provisioning::{Action, Question, Rule, Scope},
     search::{Found, FoundThing, Search},
     sensor_data::Readout,
@@ -24,6 +26,8 @@ pub use heronry_xmpp::xep::iot::{
 
 pub use self::{
     device::Parameter,
+    lock::Lock,
+    node::Node,
     owner::{Listed, Owner},
     remote::{Order, Report, Reports, Trigger, Watch},
     thing::{RunningThing, Thing, ThingError},

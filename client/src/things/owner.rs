@@ -105,9 +105,30 @@ impl Owner {
         self.claim_as(label, true).await
     }
 
+    /// Claims the thing or node that has exactly these tags, at another `registry` if one is named. Returns its address
+    /// and its node.
+    pub async fn claim_tags(
+        &self,
+        tags: Tags,
+        registry: Option<&BareJid>,
+        public: bool,
+    ) -> Result<(BareJid, NodeRef), RequestError> {
+        let claim = Request::set(registry::Request::Claim { tags, public }.to_element(Generation::Xep));
+        let result = self.client.request(claim.to(registry.unwrap_or(&self.service))).await?;
+        match result.as_ref().map(Notice::parse) {
+            Some(Ok(Notice::Claimed { jid, node, .. })) => Ok((jid, node)),
+            _ => Err(RequestError::Malformed),
+        }
+    }
+
     /// Gives a thing up, with its rules (XEP-0347 §3.17). `not-allowed`: it is offline.
     pub async fn disown(&self, thing: &BareJid) -> Result<(), RequestError> {
-        self.change(registry::Request::Disown(thing.clone(), NodeRef::default()).to_element(Generation::Xep))
+        self.disown_node(thing, &NodeRef::default()).await
+    }
+
+    /// As [`disown`](Self::disown), for a node that was claimed by itself.
+    pub async fn disown_node(&self, thing: &BareJid, node: &NodeRef) -> Result<(), RequestError> {
+        self.change(registry::Request::Disown(thing.clone(), node.clone()).to_element(Generation::Xep))
             .await
     }
 
@@ -156,14 +177,22 @@ impl Owner {
         self.change(rule.to_element(Generation::Xep)).await
     }
 
+    /// The rules of a thing, or of a node that was claimed by itself.
+    pub async fn rules(&self, thing: &BareJid, node: &NodeRef) -> Result<Vec<Rule>, RequestError> {
+        self.query(about("getRules", thing, node), |rules| {
+            rules.children().map(Rule::parse).collect()
+        })
+        .await
+    }
+
     /// Deletes all rules and questions of a thing.
     pub async fn delete_rules(&self, thing: &BareJid) -> Result<(), RequestError> {
-        self.change(
-            Generation::Xep
-                .element(Interface::Rules, "deleteRules")
-                .with_attr("jid", thing.as_str()),
-        )
-        .await
+        self.delete_node_rules(thing, &NodeRef::default()).await
+    }
+
+    /// As [`delete_rules`](Self::delete_rules), for a node that was claimed by itself.
+    pub async fn delete_node_rules(&self, thing: &BareJid, node: &NodeRef) -> Result<(), RequestError> {
+        self.change(about("deleteRules", thing, node)).await
     }
 
     /// Waits for the next request that no rule decides; `None` when the session is over. Cancel safe.
@@ -194,15 +223,7 @@ impl Owner {
 
     async fn claim_as(&self, label: &str, public: bool) -> Result<BareJid, RequestError> {
         let (tags, registry) = Tags::from_uri(label).map_err(|error| RequestError::Refused(Box::new(error)))?;
-        let claim = Request::set(registry::Request::Claim { tags, public }.to_element(Generation::Xep));
-        let result = self
-            .client
-            .request(claim.to(registry.as_ref().unwrap_or(&self.service)))
-            .await?;
-        match result.as_ref().map(Notice::parse) {
-            Some(Ok(Notice::Claimed { jid, .. })) => Ok(jid),
-            _ => Err(RequestError::Malformed),
-        }
+        Ok(self.claim_tags(tags, registry.as_ref(), public).await?.0)
     }
 
     async fn change(&self, payload: Element) -> Result<(), RequestError> {
@@ -233,6 +254,11 @@ fn listed<T>(page: &Element, items: Vec<T>) -> Result<Listed<T>, StanzaError> {
     let next = (iot::flag(page, "more")? == Some(true)).then(|| iot::required(page, CURSOR));
     let next = next.transpose()?.map(str::to_owned);
     Ok(Listed { items, next })
+}
+
+fn about(name: &'static str, thing: &BareJid, node: &NodeRef) -> Element {
+    let request = Generation::Xep.element(Interface::Rules, name);
+    node.onto(request.with_attr("jid", thing.as_str()))
 }
 
 fn list(name: &'static str, offset: usize) -> Element {

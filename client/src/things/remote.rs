@@ -12,7 +12,7 @@ use heronry_xmpp::{
         commands,
         data_forms::{self, Form},
         iot::{
-            FieldTypes, Generation, NS_HERONRY, Selection, Value,
+            FieldTypes, Generation, Interface, NS_HERONRY, NodeRef, Selection, Value,
             control::SetRequest,
             events::{self, Subscription, Threshold},
             sensor_data::{ReadRequest, Readout, Response},
@@ -80,9 +80,20 @@ impl Owner {
     /// Reads the momentary values of these names, or all (XEP-0323). A bare address also answers while the thing
     /// sleeps, with its last values.
     pub async fn read(&self, thing: impl Into<Jid>, names: &[&str]) -> Result<Readout, RequestError> {
+        self.read_nodes(thing, &[], names).await
+    }
+
+    /// As [`read`](Self::read), for these nodes of a concentrator.
+    pub async fn read_nodes(
+        &self,
+        thing: impl Into<Jid>,
+        nodes: &[NodeRef],
+        names: &[&str],
+    ) -> Result<Readout, RequestError> {
         let to = target(thing.into());
         let (id, mut readouts) = self.expect_readouts(&to);
         let selection = Selection {
+            nodes: nodes.to_vec(),
             names: names.iter().map(ToString::to_string).collect(),
             types: FieldTypes::MOMENTARY,
             ..Selection::default()
@@ -96,6 +107,14 @@ impl Owner {
             .request(Request::get(request.to_element(Generation::Xep)).to(to))
             .await?;
         self.in_time(Duration::ZERO, readouts.next()).await
+    }
+
+    /// The nodes of a concentrator that is awake (XEP-0326 §3.3.7). At a bare address only its owner may ask.
+    pub async fn nodes(&self, thing: impl Into<Jid>) -> Result<Vec<NodeRef>, RequestError> {
+        let request = Generation::Xep.element(Interface::Concentrator, "getAllNodes");
+        let request = Request::get(request.with_attr("sourceId", "")).to(target(thing.into()));
+        let result = self.client.request(request).await?.ok_or(RequestError::Malformed)?;
+        Ok(result.children().map(NodeRef::of).collect())
     }
 
     /// Subscribes to events; the first has the present values. At a bare address the subscription outlives restarts of
@@ -228,12 +247,18 @@ impl Owner {
 impl Order {
     /// Sets these parameters, in this order.
     pub fn set<'a>(parameters: impl IntoIterator<Item = (&'a str, Value)>) -> Self {
+        Self::set_nodes(&[], parameters)
+    }
+
+    /// As [`set`](Self::set), at each of these nodes of a concentrator.
+    pub fn set_nodes<'a>(nodes: &[NodeRef], parameters: impl IntoIterator<Item = (&'a str, Value)>) -> Self {
         let parameters = parameters
             .into_iter()
             .map(|(name, value)| (name.to_owned(), value))
             .collect();
         Self(
             SetRequest {
+                nodes: nodes.to_vec(),
                 parameters,
                 ..SetRequest::default()
             }

@@ -6,7 +6,7 @@ use heronry_xmpp::{
     jid::Jid,
     stanza::StanzaError,
     xep::iot::{
-        self, Field, Generation,
+        self, Field, Generation, Value,
         events::{Subscription, Threshold},
     },
 };
@@ -65,14 +65,23 @@ impl Subscriber {
     }
 }
 
-/// A value that is no number crosses every threshold when it changes.
+/// Whether the threshold is crossed at any node.
 fn is_crossed(threshold: &Threshold, known: &[Field], fields: &[Field]) -> bool {
-    let [before, now] = [known, fields].map(|fields| {
-        fields
-            .iter()
-            .find(|field| field.name == threshold.name)
-            .map(|field| &field.value)
-    });
+    let named = known.iter().chain(fields).filter(|field| field.name == threshold.name);
+    let mut nodes = named.map(|field| &field.node);
+    nodes.any(|node| {
+        let [before, now] = [known, fields].map(|fields| {
+            let field = fields
+                .iter()
+                .find(|field| field.name == threshold.name && field.node == *node);
+            field.map(|field| &field.value)
+        });
+        is_step(threshold, before, now)
+    })
+}
+
+/// A value that is no number crosses every threshold when it changes.
+fn is_step(threshold: &Threshold, before: Option<&Value>, now: Option<&Value>) -> bool {
     let (up, down) = (threshold.up.or(threshold.by), threshold.down.or(threshold.by));
     match (
         threshold.current.or_else(|| before?.number()),

@@ -1,6 +1,6 @@
 //! Thing: the description of a device, and its start.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
 use heronry_xmpp::{
     backoff::{Backoff, jittered},
@@ -8,7 +8,7 @@ use heronry_xmpp::{
     stanza::StanzaError,
     xep::{
         commands,
-        iot::{self, Generation, Interface, TagValue, Tags, Value},
+        iot::{Generation, Interface, TagValue, Value},
     },
 };
 use tokio::{
@@ -21,8 +21,9 @@ use tracing::warn;
 
 use super::{
     access::Access,
-    device::{Command, Control, Device, Parameter, Sensor},
+    device::{Command, Parameter},
     inbox::{self, Inbox},
+    node::{Node, Nodes},
     worker::Worker,
 };
 use crate::{
@@ -37,12 +38,10 @@ use crate::{
 pub struct Thing {
     options: Options,
     registration: Option<Registration>,
-    invalid_tag: Option<StanzaError>,
     /// Service and id of each node of orders.
     orders: Vec<(Jid, String)>,
     pub(super) telemetry: Option<(Jid, String)>,
-    pub(super) tags: Tags,
-    pub(super) device: Device,
+    pub(super) nodes: Nodes,
     pub(super) sample_interval: Duration,
     pub(super) report_interval: Option<Duration>,
 }
@@ -52,7 +51,8 @@ pub struct Thing {
 #[must_use]
 pub struct RunningThing {
     client: Client,
-    label: String,
+    /// By the id of the node; the thing's own is empty.
+    labels: HashMap<String, String>,
     task: AbortOnDropHandle<Result<(), ThingError>>,
 }
 
@@ -93,11 +93,9 @@ impl Thing {
         Self {
             options,
             registration: None,
-            invalid_tag: None,
             orders: Vec::new(),
             telemetry: None,
-            tags: Tags::default(),
-            device: Device::default(),
+            nodes: Nodes::default(),
             sample_interval: Duration::from_secs(1),
             report_interval: None,
         }
@@ -112,15 +110,14 @@ impl Thing {
     /// A tag for the registry, such as `SN`, `MODEL` or `LAT`. `KEY` is required: the secret that an owner claims the
     /// thing with.
     pub fn tag(mut self, name: &str, value: impl Into<TagValue>) -> Self {
-        if let Err(error) = self.tags.insert(name, value) {
-            self.invalid_tag.get_or_insert(error);
-        }
+        self.nodes.own = self.nodes.own.tag(name, value);
         self
     }
 
     /// A momentary value; `unit` may be empty.
-    pub fn sensor<V: Into<Value>>(self, name: &str, unit: &str, mut read: impl FnMut() -> V + Send + 'static) -> Self {
-        self.try_sensor(name, unit, move || Ok(read()))
+    pub fn sensor<V: Into<Value>>(mut self, name: &str, unit: &str, read: impl FnMut() -> V + Send + 'static) -> Self {
+        self.nodes.own = self.nodes.own.sensor(name, unit, read);
+        self
     }
 
     /// As [`sensor`](Self::sensor); a reader gets the error as a failure beside the other values.
@@ -128,22 +125,16 @@ impl Thing {
         mut self,
         name: &str,
         unit: &str,
-        mut read: impl FnMut() -> Result<V, String> + Send + 'static,
+        read: impl FnMut() -> Result<V, String> + Send + 'static,
     ) -> Self {
-        self.device.sensors.push(Sensor {
-            name: name.to_owned(),
-            unit: unit.to_owned(),
-            read: Box::new(move |()| read().map(Into::into)),
-        });
+        self.nodes.own = self.nodes.own.try_sensor(name, unit, read);
         self
     }
 
     /// A parameter that callers set.
-    pub fn control<P: Parameter>(self, name: &str, mut set: impl FnMut(P) + Send + 'static) -> Self {
-        self.try_control(name, move |value| {
-            set(value);
-            Ok(())
-        })
+    pub fn control<P: Parameter>(mut self, name: &str, set: impl FnMut(P) + Send + 'static) -> Self {
+        self.nodes.own = self.nodes.own.control(name, set);
+        self
     }
 
     /// As [`control`](Self::control); an error refuses the value with `bad-request`. Earlier parameters of that request
@@ -151,14 +142,9 @@ impl Thing {
     pub fn try_control<P: Parameter>(
         mut self,
         name: &str,
-        mut set: impl FnMut(P) -> Result<(), String> + Send + 'static,
+        set: impl FnMut(P) -> Result<(), String> + Send + 'static,
     ) -> Self {
-        self.device.controls.push(Control {
-            name: name.to_owned(),
-            field_type: P::FIELD_TYPE,
-            accepts: |value| P::from_value(value).is_some(),
-            set: Box::new(move |value| set(P::from_value(value).ok_or("the value has another type")?)),
-        });
+        self.nodes.own = self.nodes.own.try_control(name, set);
         self
     }
 
@@ -170,11 +156,21 @@ impl Thing {
         arguments: [&str; N],
         mut execute: impl FnMut([&str; N]) -> Result<String, String> + Send + 'static,
     ) -> Self {
-        self.device.commands.push(Command {
+        self.nodes.own.device.commands.push(Command {
             name: name.to_owned(),
             arguments: arguments.map(str::to_owned).into(),
             execute: Box::new(move |values| execute(std::array::from_fn(|index| values[index].as_str()))),
         });
+        self
+    }
+
+    /// Makes the thing a concentrator (XEP-0326) with this node behind it. A node replaces an earlier one with its id.
+    pub fn node(mut self, node: Node) -> Self {
+        if !self.nodes.is_concentrator() {
+            let feature = Generation::Xep.ns(Interface::Concentrator).to_owned();
+            Arc::make_mut(&mut self.options.info).features.extend([feature]);
+        }
+        self.nodes.add(node);
         self
     }
 
@@ -209,14 +205,9 @@ impl Thing {
     /// # Errors
     /// A failure that another attempt would not mend.
     pub async fn start(mut self) -> Result<RunningThing, ThingError> {
-        let has_key = self.tags.get(Tags::KEY).is_some_and(|key| !key.to_string().is_empty());
-        if let Some(error) = self
-            .invalid_tag
-            .take()
-            .or_else(|| (!has_key).then(|| iot::malformed("a thing needs the tag KEY")))
-        {
-            return Err(ThingError::Tags(Box::new(error)));
-        }
+        self.nodes
+            .check_tags()
+            .map_err(|error| ThingError::Tags(Box::new(error)))?;
         let service = super::service_of(&self.options)?;
         let mut retries = Retries(match self.options.reconnect {
             Reconnect::Automatic { first, max } => Some(Backoff::new(first, max)),
@@ -234,7 +225,9 @@ impl Thing {
                 Err(error) => retries.wait_after(error).await?,
             }
         };
-        let (requests, label) = (client.requests(), self.tags.to_uri(None));
+        let registered = self.nodes.iter().filter(|node| node.is_registered());
+        let labels = registered.map(|node| (node.device.node.id.clone(), node.tags.to_uri(None)));
+        let (requests, labels) = (client.requests(), labels.collect());
         let access = Access::new(client.clone(), service);
         while let Err(error) = Worker::new(&mut self, &access).register().await {
             retries.wait_after(error.into()).await?;
@@ -262,14 +255,19 @@ impl Thing {
         // A new session repeats the presence, and a final failure ends the task.
         let _ = client.set_presence(&Presence::available()).await;
         let _ = client.flush().await;
-        Ok(RunningThing { client, label, task })
+        Ok(RunningThing { client, labels, task })
     }
 }
 
 impl RunningThing {
     /// The `iotdisco:` URI that claims it. It contains the key.
     pub fn label(&self) -> &str {
-        &self.label
+        self.label_of("").unwrap_or_default()
+    }
+
+    /// The same for the [node](Thing::node) with this id; `None` for one without tags.
+    pub fn label_of(&self, node: &str) -> Option<&str> {
+        self.labels.get(node).map(String::as_str)
     }
 
     /// Its session, for sending and publishing. Closing it stops the thing.

@@ -14,7 +14,7 @@ use heronry_xmpp::{
             events::Subscription,
             provisioning::Action,
             registry,
-            sensor_data::{self, ReadRequest, Response},
+            sensor_data::{self, ReadRequest},
             twin,
         },
     },
@@ -26,7 +26,13 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use super::{REPORT, Thing, access::Access, inbox::Job, subscriptions::Subscriber};
+use super::{
+    REPORT, Thing,
+    access::Access,
+    inbox::Job,
+    node::{Node, payloads},
+    subscriptions::Subscriber,
+};
 use crate::{Delay, IncomingRequest, RequestError, pubsub::Item};
 
 /// Event subscriptions of one thing. Full: `resource-constraint`.
@@ -60,41 +66,42 @@ impl<'a> Worker<'a> {
         loop {
             // All are cancel safe. An idle thing has no timer running.
             tokio::select! {
-                Some(job) = jobs.recv() => self.work(job).await,
+                Some(job) = jobs.recv() => match job {
+                    Job::Request(request) => self.serve(*request).await,
+                    Job::Stanza(stanza) => self.receive(&stanza).await,
+                    Job::Order(item) => self.obey(item).await,
+                    Job::Register(node) => is_registered &= self.register_again(node).await.is_ok(),
+                },
                 () = register.notified() => is_registered = self.register().await.is_ok(),
                 _ = attempts.tick(), if !is_registered => register.notify_one(),
                 _ = samples.tick(), if !self.subscribers.is_empty() => self.send_events().await,
-                _ = reports.tick(), if self.thing.report_interval.is_some() => self.report().await,
+                _ = reports.tick(), if self.thing.report_interval.is_some() => self.report(Vec::new()).await,
             }
         }
     }
 
     /// XEP-0347 §3.6; for a thing that is claimed it changes nothing.
     pub(super) async fn register(&mut self) -> Result<(), RequestError> {
-        let request = registry::Request::Register {
-            node: NodeRef::default(),
-            tags: self.thing.tags.clone(),
-            self_owned: false,
-        };
-        for payload in [
-            request.to_element(Generation::Xep),
-            twin::accept_bridge(Generation::Xep),
-        ] {
+        let registered = self.thing.nodes.iter().filter(|node| node.is_registered());
+        let requests: Vec<_> = registered.map(registration).collect();
+        for payload in requests.into_iter().chain([twin::accept_bridge(Generation::Xep)]) {
             self.access
                 .tell(payload)
                 .await
                 .inspect_err(|error| warn!(%error, "the thing is not registered"))?;
         }
-        self.report().await;
+        self.report(Vec::new()).await;
         Ok(())
     }
 
-    async fn work(&mut self, job: Job) {
-        match job {
-            Job::Request(request) => self.serve(*request).await,
-            Job::Stanza(stanza) => self.receive(&stanza).await,
-            Job::Order(item) => self.obey(item).await,
+    /// As [`register`](Self::register), for one node.
+    async fn register_again(&mut self, node: NodeRef) -> Result<(), RequestError> {
+        let known = self.thing.nodes.get(&node).ok().filter(|node| node.is_registered());
+        if let Some(payload) = known.map(|node| registration(node)) {
+            self.access.tell(payload).await?;
+            self.report(vec![node]).await;
         }
+        Ok(())
     }
 
     async fn serve(&mut self, request: IncomingRequest) {
@@ -127,7 +134,12 @@ impl<'a> Worker<'a> {
                     .access
                     .check(caller, Action::Control, Selection::of(payload)?)
                     .await?;
-                self.thing.device.control_form(&allowed)
+                let node = allowed.nodes.first().cloned().unwrap_or_default();
+                self.thing.nodes.get(&node)?.device.control_form(&allowed)
+            }
+            (Some((generation, Interface::Concentrator)), _) if self.thing.nodes.is_concentrator() => {
+                self.access.check(caller, Action::Read, Selection::default()).await?;
+                self.thing.nodes.browse(payload, generation)?
             }
             _ if payload.is("query", NS_ITEMS) && payload.attr("node") == Some(commands::NS) => {
                 self.list_commands(caller).await?
@@ -145,10 +157,10 @@ impl<'a> Worker<'a> {
         if !request.when.is_empty() {
             return Err(StanzaError::feature_not_implemented().with_text("reads are not scheduled"));
         }
-        let readout = Response::Readout(self.thing.device.read(&allowed));
+        let readout = self.thing.nodes.read(&allowed)?;
         Ok((
             Some(sensor_data::with_id(generation, "accepted", &request.id)),
-            readout.to_elements(generation, &request.id),
+            payloads(readout, generation, &request.id),
         ))
     }
 
@@ -184,11 +196,11 @@ impl<'a> Worker<'a> {
                 subscriber.subscription.selection.clone(),
             )
             .await?;
-        let readout = self.thing.device.read(&allowed);
+        let readout = self.thing.nodes.read(&allowed)?;
         if !subscriber.sample(&readout.fields, Instant::now()) {
             return Ok(Vec::new());
         }
-        Ok(Response::Readout(readout).to_elements(subscriber.generation, &subscriber.subscription.id))
+        Ok(payloads(readout, subscriber.generation, &subscriber.subscription.id))
     }
 
     async fn send_events(&mut self) {
@@ -210,7 +222,7 @@ impl<'a> Worker<'a> {
                 ..Selection::default()
             };
             self.access.check(caller, Action::Control, selection).await?;
-            return self.thing.device.execute(&request);
+            return self.thing.nodes.own.device.execute(&request);
         }
         let (Some((generation, Interface::Control)), "set") = (Generation::of(payload.ns()), payload.name()) else {
             return Err(StanzaError::service_unavailable());
@@ -218,7 +230,7 @@ impl<'a> Worker<'a> {
         let mut request = SetRequest::parse(payload)?;
         let allowed = self.access.check(caller, Action::Control, request.selection()).await?;
         request.restrict(&allowed);
-        self.thing.device.set(request, generation)
+        self.thing.nodes.set(&request, generation)
     }
 
     /// XEP-0050 §2.2.
@@ -227,6 +239,8 @@ impl<'a> Worker<'a> {
         let own = self.access.client.jid();
         let names = self
             .thing
+            .nodes
+            .own
             .device
             .commands
             .iter()
@@ -296,12 +310,20 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Gives all values to the twin, and to the telemetry node.
-    async fn report(&mut self) {
-        let parts = Response::Readout(self.thing.device.read(&Selection::default())).to_elements(Generation::Xep, "0");
+    /// Gives the values of these nodes, or of all, to the twin; and the thing's own to the telemetry node.
+    async fn report(&mut self, nodes: Vec<NodeRef>) {
+        let selection = Selection {
+            nodes,
+            ..Selection::default()
+        };
+        let mut readout = self.thing.nodes.read(&selection).unwrap_or_default();
+        let parts = payloads(readout.clone(), Generation::Xep, "0");
         send(self.access, &(&self.access.service).into(), &parts).await;
+        readout.fields.retain(|field| field.node.is_device());
+        let own = payloads(readout, Generation::Xep, "0").into_iter().next();
+        let own = own.filter(|_| selection.nodes.is_empty());
         let client = &self.access.client;
-        if let Some(((service, node), fields)) = self.thing.telemetry.clone().zip(parts.into_iter().next())
+        if let Some(((service, node), fields)) = self.thing.telemetry.clone().zip(own)
             && let Err(error) = client
                 .pubsub(service)
                 .node(node)
@@ -311,6 +333,15 @@ impl<'a> Worker<'a> {
             debug!(%error, "telemetry is not published");
         }
     }
+}
+
+fn registration(node: &Node) -> Element {
+    let request = registry::Request::Register {
+        node: node.device.node.clone(),
+        tags: node.tags.clone(),
+        self_owned: false,
+    };
+    request.to_element(Generation::Xep)
 }
 
 /// XEP-0324 §3.2.1. Without a decision a request stays pending, and the server delivers it again in the next session.

@@ -3,6 +3,7 @@
 pub(crate) const TEXT: u32 = 0;
 pub(crate) const LINKS: u32 = 40;
 pub(crate) const OCTETS: u32 = 42;
+pub(crate) const JSON: u32 = 50;
 
 /// Followed by the number, for formats that are not in the table, so that other CoAP clients get the same number.
 const UNNAMED: &str = "application/octet-stream; ct=";
@@ -16,7 +17,7 @@ const NAMES: [(u32, &str); 16] = [
     (41, "application/xml"),
     (OCTETS, "application/octet-stream"),
     (47, "application/exi"),
-    (50, "application/json"),
+    (JSON, "application/json"),
     (60, "application/cbor"),
     (110, "application/senml+json"),
     (112, "application/senml+cbor"),

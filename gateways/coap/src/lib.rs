@@ -1,7 +1,7 @@
-//! The CoAP gateway: topics, messages and LwM2M registration over UDP, DTLS, TCP and TLS.
+//! The CoAP gateway: topics, messages, things and LwM2M registration over UDP, DTLS, TCP and TLS.
 //!
 //! `transport` turns sockets into one `link` for each client. A `peer` answers that client's requests in order, from
-//! `topics`, `observe` and `lwm2m`. The manual is `docs/gateways/coap.md`.
+//! `topics`, `things`, `observe` and `lwm2m`. The manual is `docs/gateways/coap.md`.
 
 mod blocks;
 mod config;
@@ -12,6 +12,7 @@ mod message;
 mod observe;
 mod peer;
 mod request;
+mod things;
 mod topics;
 mod transport;
 

@@ -1,4 +1,4 @@
-//! Observations (RFC 7641): values of a topic, or messages, as confirmable notifications.
+//! Observations (RFC 7641): values of a topic, messages, or the events of a thing, as confirmable notifications.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -10,7 +10,7 @@ use std::{
 };
 
 use coap_lite::{CoapOption, Packet, ResponseType};
-use heronry_gateway::{Delivery, ErrorKind, Inbox, Session, Subscription, Topic};
+use heronry_gateway::{Delivery, ErrorKind, Inbox, Session, Subscription, Topic, things::device::Events};
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -20,6 +20,7 @@ use crate::{
     lock,
     message::{Failure, PacketExt, response},
     request::Request,
+    things::with_json,
     transport::MAX_TRANSMIT_WAIT,
 };
 
@@ -43,6 +44,7 @@ impl From<Packet> for Reply {
 pub(crate) enum Source {
     Topic(Box<Subscription>, Box<Topic>),
     Messages(Box<Inbox>),
+    Events(Events),
 }
 
 impl Source {
@@ -50,7 +52,7 @@ impl Source {
     async fn why_ended(&mut self, session: &Session) -> Failure {
         let refusal = match self {
             Self::Topic(_, topic) => Box::pin(topic.position()).await.err(),
-            Self::Messages(_) => None,
+            Self::Messages(_) | Self::Events(_) => None,
         };
         match refusal {
             Some(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Forbidden) => error.into(),
@@ -65,6 +67,11 @@ impl Source {
             Self::Topic(subscription, _) => Notification {
                 content: content.with_payload(&subscription.next().await?.payload),
                 expires: subscription.expires(),
+                delivery: None,
+            },
+            Self::Events(events) => Notification {
+                content: with_json(content, &events.next().await?),
+                expires: None,
                 delivery: None,
             },
             Self::Messages(inbox) => {

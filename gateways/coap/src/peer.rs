@@ -27,7 +27,7 @@ use crate::{
     message::{Failure, PacketExt, response},
     observe::{Observations, Reply, Source},
     request::Request,
-    topics,
+    things, topics,
     transport::{EXCHANGE_LIFETIME, MAX_TRANSMIT_WAIT},
 };
 
@@ -255,6 +255,7 @@ impl Peer {
             ("ps", name) => topics::serve(session, name, request).await,
             ("msg", "") => inbox(session, request).await,
             ("msg", to) => Ok(send(session, to, request).await?.into()),
+            ("things" | "questions", _) => things::serve(session, request).await,
             ("rd", "") => {
                 let registration = Registration::new(&self.server, &self.link, session, request).await?;
                 Ok(self.registration.insert(registration).created().into())

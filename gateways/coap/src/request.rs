@@ -44,9 +44,12 @@ impl Request {
     }
 
     pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
-        self.query
-            .iter()
-            .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+        self.query.iter().find_map(|pair| value_of(pair, name))
+    }
+
+    /// The values of a parameter that may be repeated.
+    pub(crate) fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.query.iter().filter_map(move |pair| value_of(pair, name))
     }
 
     /// The credentials in the query.
@@ -85,6 +88,10 @@ impl Request {
             _ => Ok(response),
         }
     }
+}
+
+fn value_of<'a>(pair: &'a str, name: &str) -> Option<&'a str> {
+    pair.strip_prefix(name)?.strip_prefix('=')
 }
 
 /// Critical options have odd numbers. One that is too long or repeated counts as unknown (§5.4.3, §5.4.5).

@@ -16,7 +16,12 @@ pub(crate) const DISCOVERY: &str = ".well-known/core";
 /// Topics in one listing. A longer prefix in `href` finds the others.
 const LISTED_MAX: usize = 1000;
 /// Paths and resource types.
-const ENTRY_POINTS: [(&str, &str); 3] = [("/ps", "core.ps"), ("/msg", "heronry.msg"), ("/rd", "core.rd")];
+const ENTRY_POINTS: [(&str, &str); 4] = [
+    ("/ps", "core.ps"),
+    ("/msg", "heronry.msg"),
+    ("/rd", "core.rd"),
+    ("/things", "heronry.things"),
+];
 const TOPIC_TYPE: &str = "core.ps.data";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')

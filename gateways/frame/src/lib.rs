@@ -41,6 +41,7 @@ mod session;
 mod store;
 mod subscription;
 mod targets;
+pub mod things;
 pub mod tls;
 mod tokens;
 mod topic;

@@ -13,6 +13,7 @@ mod problem;
 mod records;
 mod request;
 mod stream;
+mod things;
 mod tokens;
 mod topics;
 mod webhooks;
@@ -64,6 +65,8 @@ fn router(api: Api) -> Router {
         .put(topics::publish)
         .post(topics::publish)
         .delete(topics::delete);
+    let thing = get(things::read).patch(things::set).delete(things::disown);
+    let rules = get(things::rules).post(things::set_rule).delete(things::delete_rules);
     Router::new()
         .route("/openapi.json", get(([(CONTENT_TYPE, "application/json")], OPENAPI)))
         .route("/v1/tokens", get(tokens::list).post(tokens::create))
@@ -78,9 +81,12 @@ fn router(api: Api) -> Router {
         .route("/v1/queues/{stream}/{consumer}/{verb}", post(records::settle))
         .route("/v1/inbox/{receipt}", delete(inbox::accept))
         .route("/v1/messages/{*jid}", post(devices::send))
-        .route("/v1/things", get(devices::list))
-        .route("/v1/things/{jid}", get(devices::read).patch(devices::set))
-        .route("/v1/things/{jid}/commands/{name}", post(devices::execute))
+        .route("/v1/things", get(things::list).post(things::register))
+        .route("/v1/things/{jid}", thing.post(things::post))
+        .route("/v1/things/{jid}/commands/{name}", post(things::execute))
+        .route("/v1/things/{jid}/state", get(things::state).patch(things::update_state))
+        .route("/v1/things/{jid}/rules", rules)
+        .route("/v1/questions", get(things::questions))
         .route("/v1/webhooks", get(webhooks::list))
         .route(
             "/v1/webhooks/{id}",

@@ -154,7 +154,7 @@ fn start(text: &str) -> Start {
     Start::Time(u64::try_from(time.as_micros()).unwrap_or(u64::MAX))
 }
 
-fn wait(query: &Query) -> Answer<Duration> {
+pub(crate) fn wait(query: &Query) -> Answer<Duration> {
     let wait = query.get("wait").ok();
     let wait = wait.map(|seconds| Duration::from_secs(seconds.unwrap_or(0)));
     wait.filter(|wait| *wait <= WAIT_MAX).ok_or_else(|| {

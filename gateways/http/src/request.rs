@@ -7,7 +7,7 @@ use axum::{
     http::{HeaderMap, Uri, header::CONTENT_TYPE, request::Parts},
 };
 use bytes::Bytes;
-use heronry_client::jid::Jid;
+pub(crate) use heronry_gateway::things::address;
 use heronry_gateway::{Credentials, Payload, Peer, Session, server};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
@@ -112,14 +112,4 @@ pub(crate) fn payload(headers: &HeaderMap, body: Bytes) -> Answer<Payload> {
         body,
         content_type.filter(|_| essence != "application/x-www-form-urlencoded"),
     ))
-}
-
-/// A JID; a name without `@` is an account of the caller's domain.
-pub(crate) fn address(session: &Session, text: &str) -> Answer<Jid> {
-    let (bare, resource) = text.split_at(text.find('/').unwrap_or(text.len()));
-    let parsed = match bare.contains('@') {
-        true => Jid::parse(text),
-        false => Jid::parse(&format!("{bare}@{}{resource}", session.account().domain())),
-    };
-    parsed.map_err(|error| Problem::bad_request(format!("the address is not a JID: {error}")))
 }

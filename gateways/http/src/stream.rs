@@ -15,7 +15,7 @@ use futures::{
     future::ready,
     stream::{self, BoxStream},
 };
-use heronry_gateway::{Position, Session, Subscription, is_wildcard};
+use heronry_gateway::{Position, Session, Subscription, is_wildcard, things::device::Events};
 use serde_json::json;
 
 use crate::{
@@ -46,10 +46,12 @@ struct Id {
 }
 
 pub(crate) async fn open(Caller(session): Caller, uri: Uri, headers: HeaderMap) -> Answer<impl IntoResponse> {
-    let query = Query::of(&uri, &["topic", "messages", "connections", "accept"])?;
+    let query = Query::of(&uri, &["topic", "messages", "connections", "thing", "accept"])?;
     let (topics, messages, connections) = (query.all("topic"), query.get("messages")?, query.get("connections")?);
-    if topics.len() > TOPICS_MAX || (topics.is_empty() && messages != Some(true) && connections != Some(true)) {
-        let text = format!("name 1 to {TOPICS_MAX} topics with topic=NAME, or messages=true, or connections=true");
+    let thing = query.get("thing")?;
+    if topics.len() > TOPICS_MAX || (topics.is_empty() && ![messages, connections, thing].contains(&Some(true))) {
+        let text =
+            format!("name 1 to {TOPICS_MAX} topics with topic=NAME, or messages=true, connections=true or thing=true");
         return Err(Problem::bad_request(text));
     }
     let is_explicit = match query.all("accept")[..] {
@@ -79,6 +81,14 @@ pub(crate) async fn open(Caller(session): Caller, uri: Uri, headers: HeaderMap) 
     if connections == Some(true) {
         let events = stream::unfold(session.connections(), |mut events| async move {
             Some(((event::connection(&events.next().await?), None), events))
+        });
+        sources.push(events.boxed());
+    }
+    if thing == Some(true) {
+        let events = stream::unfold(Events::open(&session).await?, |mut events| async move {
+            let mut event = events.next().await?;
+            event["type"] = "thing".into();
+            Some(((event, None), events))
         });
         sources.push(events.boxed());
     }

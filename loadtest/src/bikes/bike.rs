@@ -1,16 +1,14 @@
-//! Bike: a simulated ride, as the sensors, the control and the command of a thing.
+//! Bike: a simulated ride, as the sensors and controls of a thing.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Instant, UNIX_EPOCH},
+    time::Instant,
 };
 
-use heronry_client::things::{RunningThing, Thing, ThingError};
+use heronry_client::things::{Lock, Thing};
+use serde_json::{Value, json};
 
-use super::{
-    city::{self, Position},
-    lock::Lock,
-};
+use super::city::{self, Position};
 
 /// The highest level of the motor's assistance.
 pub(super) const ASSISTANCE_MAX: i32 = 4;
@@ -30,13 +28,14 @@ pub(super) const SENSORS: [Sensor; 7] = [
     ("South", "m", |ride| ride.position[1]),
 ];
 
-pub(super) struct Bike {
-    ride: SharedRide,
-    pub(super) thing: RunningThing,
-}
-
 #[derive(Clone)]
-struct SharedRide(Arc<Mutex<Ride>>);
+pub(super) struct Bike(Arc<Mutex<Ride>>);
+
+/// What a protocol reads and sets.
+pub(super) struct Equipment {
+    pub(super) bike: Bike,
+    pub(super) lock: Lock,
+}
 
 pub(super) struct Ride {
     number: usize,
@@ -50,10 +49,39 @@ pub(super) struct Ride {
     updated: Instant,
 }
 
+impl Equipment {
+    /// Gives a thing of the SDK the sensors and controls.
+    pub(super) fn onto(self, mut thing: Thing) -> Thing {
+        for (name, unit, read) in SENSORS {
+            let bike = self.bike.clone();
+            thing = thing.sensor(name, unit, move || bike.read(read));
+        }
+        let (motor, locked) = (self.bike.clone(), self.bike);
+        thing
+            .try_control("Assistance", move |level: i64| motor.assist(level))
+            .try_control("Unlock", self.lock.guard(move || locked.unlock()))
+    }
+
+    /// The sensors, as a report in JSON.
+    pub(super) fn report(&self) -> Value {
+        let fields = SENSORS.map(|(name, unit, read)| (name, json!({"value": self.bike.read(read), "unit": unit})));
+        fields.into_iter().collect()
+    }
+
+    /// Sets a control to a value in JSON.
+    pub(super) fn set(&mut self, name: &str, value: &Value) -> Result<(), String> {
+        match (name, value.as_i64(), value.as_str()) {
+            ("Assistance", Some(level), _) => self.bike.assist(level),
+            ("Unlock", _, Some(code)) => self.lock.open(code).map(|()| self.bike.unlock()),
+            _ => Err(format!("{name} is no control for such a value")),
+        }
+    }
+}
+
 impl Bike {
-    /// Equips a thing as bike `number`, locked at its station, and starts it.
-    pub(super) async fn start(mut thing: Thing, number: usize, mut lock: Lock) -> Result<Self, ThingError> {
-        let ride = SharedRide(Arc::new(Mutex::new(Ride {
+    /// Bike `number`, locked at its station.
+    pub(super) fn new(number: usize) -> Self {
+        Self(Arc::new(Mutex::new(Ride {
             number,
             is_unlocked: false,
             position: city::station(number),
@@ -61,37 +89,29 @@ impl Bike {
             battery: (30 + number * 13 % 71) as f64,
             assistance: 1,
             updated: Instant::now(),
-        })));
-        for (name, unit, read) in SENSORS {
-            let ride = ride.clone();
-            thing = thing.sensor(name, unit, move || (read(&ride.now()) * 10.0).round() / 10.0);
-        }
-        let (motor, locked) = (ride.clone(), ride.clone());
-        let thing = thing
-            .try_control("Assistance", move |level: i32| {
-                if !(0..=ASSISTANCE_MAX).contains(&level) {
-                    return Err(format!("a level from 0 to {ASSISTANCE_MAX}"));
-                }
-                motor.now().assistance = level;
-                Ok(())
-            })
-            .command("unlock", ["code"], move |[code]| {
-                lock.open(code, UNIX_EPOCH.elapsed().unwrap_or_default().as_secs())?;
-                locked.now().is_unlocked = true;
-                Ok("unlocked".to_owned())
-            });
-        Ok(Self {
-            ride,
-            thing: thing.start().await?,
-        })
+        })))
     }
 
     pub(super) fn position(&self) -> Position {
-        self.ride.now().position
+        self.now().position
     }
-}
 
-impl SharedRide {
+    fn read(&self, sensor: fn(&Ride) -> f64) -> f64 {
+        (sensor(&self.now()) * 10.0).round() / 10.0
+    }
+
+    fn assist(&self, level: i64) -> Result<(), String> {
+        let level = i32::try_from(level)
+            .ok()
+            .filter(|level| (0..=ASSISTANCE_MAX).contains(level));
+        self.now().assistance = level.ok_or_else(|| format!("a level from 0 to {ASSISTANCE_MAX}"))?;
+        Ok(())
+    }
+
+    fn unlock(&self) {
+        self.now().is_unlocked = true;
+    }
+
     /// The ride, advanced to the present.
     fn now(&self) -> MutexGuard<'_, Ride> {
         let mut ride = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -5,14 +5,15 @@
 
 mod bike;
 mod city;
-mod lock;
+mod coap;
+mod json;
 mod page;
 mod phone;
 mod rental;
 
 use std::{collections::HashSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, ensure};
 use tokio::{
     net::TcpListener,
     sync::Semaphore,
@@ -20,7 +21,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use self::{page::Map, rental::Rental};
+use self::{json::Protocol, page::Map, rental::Rental};
 use crate::measure::machine;
 
 /// Bikes that are set up at a time.
@@ -35,6 +36,12 @@ pub struct BikesOptions {
     /// A broker for the domain localhost, without accounts.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:5222")]
     pub server: SocketAddr,
+    /// The broker's listener for MQTT with TLS. With it a third of the bikes speak MQTT.
+    #[arg(long, value_name = "IP:PORT")]
+    pub mqtt: Option<SocketAddr>,
+    /// The broker's listener for CoAP with TLS. With it a ninth of the bikes speak CoAP.
+    #[arg(long, value_name = "IP:PORT")]
+    pub coap: Option<SocketAddr>,
     /// The certificate to trust (PEM).
     #[arg(long, value_name = "FILE")]
     pub ca: PathBuf,
@@ -80,8 +87,9 @@ pub async fn run(options: &BikesOptions) -> anyhow::Result<()> {
     })
     .await?;
     let bikes = for_each(count, &rental, async |rental, number| rental.add_bike(number).await).await?;
+    let [mqtt, coap] = [Protocol::Mqtt, Protocol::Coap].map(|protocol| rental.speaking(protocol));
     println!(
-        "{count} bikes and {} stations have made their accounts and are claimed.",
+        "{count} bikes and {} stations have made their accounts and are claimed; {mqtt} bikes speak MQTT, {coap} CoAP.",
         city::STATIONS
     );
 
@@ -92,7 +100,7 @@ pub async fn run(options: &BikesOptions) -> anyhow::Result<()> {
     })
     .await?;
 
-    let away: Vec<_> = bikes.iter().step_by(5).map(|(_, phone)| phone).collect();
+    let away: Vec<_> = bikes.iter().step_by(5).map(|(_, phone, _)| phone).collect();
     away.iter().for_each(|phone| phone.set_coverage(false));
     let mut reports = rental.set_assistance(3).await?;
     let mut confirmed = HashSet::new();
@@ -100,15 +108,13 @@ pub async fn run(options: &BikesOptions) -> anyhow::Result<()> {
         if confirmed.len() == count - away.len() {
             away.iter().for_each(|phone| phone.set_coverage(true));
         }
-        let report = timeout(PATIENCE, reports.next())
+        let (bike, result) = timeout(PATIENCE, reports.recv())
             .await
             .ok()
             .flatten()
             .context("not all bikes confirm the assistance")?;
-        report
-            .result
-            .map_err(|error| anyhow!("{} refuses the assistance: {error}", report.thing))?;
-        ensure!(confirmed.insert(report.thing), "a bike has carried out an order twice");
+        result.with_context(|| format!("{bike} refuses the assistance"))?;
+        ensure!(confirmed.insert(bike), "a bike has carried out an order twice");
     }
     until("all motors assist", || {
         (map.count(|bike| bike["Assistance"] == 3.0) == count).then_some(())
@@ -131,7 +137,7 @@ pub async fn run(options: &BikesOptions) -> anyhow::Result<()> {
     while !page.is_finished() {
         bikes
             .iter()
-            .for_each(|(bike, phone)| phone.set_coverage(city::has_coverage(bike.position())));
+            .for_each(|(bike, phone, _)| phone.set_coverage(city::has_coverage(bike.position())));
         sleep(Duration::from_secs(1)).await;
     }
     page.await?.context("serving the page")

@@ -25,7 +25,7 @@ use tokio::net::TcpListener;
 use super::{
     bike::{ASSISTANCE_MAX, SENSORS},
     city,
-    rental::{Rental, SPEED, TELEMETRY},
+    rental::{OWNER, Rental, SPEED, TELEMETRY},
 };
 
 /// A value for each of [`SENSORS`].
@@ -118,7 +118,10 @@ fn report(item: Item) -> Option<(String, (Values, Instant))> {
     };
     let value = |name| readout.fields.iter().find(|field| field.name == name)?.value.number();
     let values = SENSORS.iter().map(|(name, ..)| Some((*name, value(*name)?)));
-    Some((item.publisher?, (values.collect::<Option<_>>()?, Instant::now())))
+    // The owner publishes for the bikes that report only to their twins.
+    let publisher = item.publisher?;
+    let bike = if publisher == OWNER { item.id } else { publisher };
+    Some((bike, (values.collect::<Option<_>>()?, Instant::now())))
 }
 
 fn mean(item: Item) -> Option<f64> {

@@ -8,18 +8,32 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use heronry_client::{
     Client, Options, Password, Reconnect, Registration, RequestError, Server, Tls, Trust,
     jid::BareJid,
-    pubsub::{AccessModel, Affiliation, NodeConfig, Service},
+    pubsub::{AccessModel, Affiliation, Item, NodeConfig, Service},
     stanza::Condition,
-    things::{Action, Order, Owner, Reports, Rule, RunningThing, Scope, Selection, Thing},
+    things::{Action, Lock, Order, Owner, Readout, Rule, RunningThing, Scope, Selection, Thing},
 };
-use totp_rs::Totp;
+use heronry_xmpp::xep::iot::{Generation, json::tags, sensor_data::Response};
+use serde_json::json;
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinSet,
+    time::sleep,
+};
 
-use super::{BikesOptions, bike::Bike, city::STATIONS, lock::Lock, phone::Phone};
+use super::{
+    BikesOptions,
+    bike::{Bike, Equipment},
+    city::STATIONS,
+    json::{Firmware, Protocol},
+    phone::Phone,
+};
+
+pub(super) const OWNER: &str = "owner-0@localhost";
 
 /// The node with the last report of each bike.
 pub(super) const TELEMETRY: &str = "bikes/telemetry";
@@ -29,13 +43,21 @@ pub(super) const SPEED: &str = "bikes/speed";
 
 const ORDERS: &str = "bikes/orders";
 
+/// How long the twin of a bike without coverage keeps an order.
+const ORDER_EXPIRY: Duration = Duration::from_secs(3600);
+
+/// A bike, and what it has done with an order.
+type Confirmation = (BareJid, anyhow::Result<()>);
+
 pub(super) struct Rental {
     accounts: Accounts,
     owner: Owner,
     pubsub: Service,
     pub(super) report_interval: Duration,
     /// By bike. Its lock and its station share the secret; a rider never has it.
-    codes: Vec<Totp>,
+    locks: Vec<Lock>,
+    mqtt: Option<SocketAddr>,
+    coap: Option<SocketAddr>,
 }
 
 /// How all parties get their accounts.
@@ -57,7 +79,7 @@ impl Rental {
                 secret: options.secret.clone(),
             },
         };
-        let owner = Owner::connect(accounts.register(address("owner", 0)?, options.server).await?).await?;
+        let owner = Owner::connect(accounts.register(BareJid::parse(OWNER)?, options.server).await?).await?;
         let pubsub = owner.client().pubsub(BareJid::parse("pubsub.localhost")?);
         let private = || NodeConfig::new().access(AccessModel::Whitelist);
         let speed = private()
@@ -71,14 +93,15 @@ impl Rental {
             .within(&[SPEED]);
         pubsub.node(TELEMETRY).create(&telemetry).await?;
         pubsub.node(ORDERS).create(&Order::node_config()).await?;
-        let codes =
-            (0..options.bikes).map(|_| Ok(totp_rs::Builder::new().with_secret(secret()?.into_bytes()).build()?));
+        let locks = (0..options.bikes).map(|_| random().map(Lock::new));
         Ok(Self {
             accounts,
             owner,
             pubsub,
             report_interval: Duration::from_secs(options.report_seconds.into()),
-            codes: codes.collect::<anyhow::Result<_>>()?,
+            locks: locks.collect::<io::Result<_>>()?,
+            mqtt: options.mqtt,
+            coap: options.coap,
         })
     }
 
@@ -96,38 +119,43 @@ impl Rental {
 
     /// A station gives out one code for each of its bikes.
     pub(super) async fn add_station(&self, number: usize) -> anyhow::Result<RunningThing> {
-        let docked = self.codes.iter().enumerate().skip(number).step_by(STATIONS);
-        let mut docked: HashMap<String, Totp> = docked.map(|(bike, codes)| (bike.to_string(), codes.clone())).collect();
+        let docked = self.locks.iter().enumerate().skip(number).step_by(STATIONS);
+        let mut docked: HashMap<String, Lock> = docked.map(|(bike, lock)| (bike.to_string(), lock.clone())).collect();
         let station =
             self.thing("station", number, self.accounts.server)
                 .await?
                 .command("rent", ["bike"], move |[bike]| {
-                    Ok(docked
-                        .remove(bike)
-                        .ok_or("that bike is not here")?
-                        .generate_current()
-                        .to_string())
+                    Ok(docked.remove(bike).ok_or("that bike is not here")?.code())
                 });
         let station = station.start().await?;
-        self.claim(&station, "rent").await?;
+        self.claim(station.label(), "rent").await?;
         Ok(station)
     }
 
-    pub(super) async fn add_bike(&self, number: usize) -> anyhow::Result<(Bike, Phone)> {
-        let phone = Phone::start(self.accounts.server).await?;
-        let thing = self
-            .thing("bike", number, phone.address)
-            .await?
-            .report_every(self.report_interval)
-            .telemetry_to(self.pubsub.address().clone(), TELEMETRY)
-            .orders_from(self.pubsub.address().clone(), ORDERS);
-        self.pubsub
-            .node(TELEMETRY)
-            .affiliate(&address("bike", number)?, Affiliation::PublishOnly)
-            .await?;
-        let bike = Bike::start(thing, number, Lock::new(self.codes[number].clone())).await?;
-        self.claim(&bike.thing, "unlock").await?;
-        Ok((bike, phone))
+    /// The bike runs as long as its tasks.
+    pub(super) async fn add_bike(&self, number: usize) -> anyhow::Result<(Bike, Phone, JoinSet<()>)> {
+        let (bike, mut tasks) = (Bike::new(number), JoinSet::new());
+        let equipment = Equipment {
+            bike: bike.clone(),
+            lock: self.locks[number].clone(),
+        };
+        let protocol = self.protocol(number);
+        let phone = Phone::start(protocol.map_or(self.accounts.server, |(_, listener)| listener)).await?;
+        let label = match protocol {
+            Some((protocol, _)) => {
+                self.start_in_json(protocol, number, &phone, equipment, &mut tasks)
+                    .await?
+            }
+            None => self.start_with_sdk(number, &phone, equipment, &mut tasks).await?,
+        };
+        self.claim(&label, "Unlock").await?;
+        Ok((bike, phone, tasks))
+    }
+
+    /// How many bikes speak this protocol.
+    pub(super) fn speaking(&self, protocol: Protocol) -> usize {
+        let protocols = (0..self.locks.len()).filter_map(|number| self.protocol(number));
+        protocols.filter(|(spoken, _)| *spoken == protocol).count()
     }
 
     /// A rider gets a code at the station and unlocks the bike with it.
@@ -143,10 +171,10 @@ impl Rental {
             .execute(&station, Order::command("rent", &[("bike", &number.to_string())]))
             .await
             .context("renting")?;
-        let unlock = Order::command("unlock", &[("code", &code.concat())]);
-        rider.execute(&bike, unlock.clone()).await.context("unlocking")?;
+        rider.set(&bike, "Unlock", code.concat()).await.context("unlocking")?;
+        let again = rider.set(&bike, "Unlock", code.concat()).await;
         ensure!(
-            is_refused(rider.execute(&bike, unlock).await, Condition::NotAcceptable),
+            matches!(again, Err(RequestError::Refused(error)) if error.text.as_deref().is_some_and(|text| text.contains("used"))),
             "{bike} does not refuse a used code"
         );
         ensure!(
@@ -157,11 +185,109 @@ impl Rental {
         Ok(())
     }
 
-    /// Publishes one order for all bikes.
-    pub(super) async fn set_assistance(&self, level: i32) -> Result<Reports, RequestError> {
-        self.owner
-            .broadcast(&self.pubsub.node(ORDERS), Order::set([("Assistance", level.into())]))
-            .await
+    /// Publishes one order for the bikes that speak XMPP, and leaves it at the twins of the others.
+    pub(super) async fn set_assistance(&self, level: i32) -> anyhow::Result<mpsc::Receiver<Confirmation>> {
+        let (confirm, confirmations) = mpsc::channel(self.locks.len());
+        let parameters = move || [("Assistance", level.into())];
+        let orders = self.pubsub.node(ORDERS);
+        let mut reports = self.owner.broadcast(&orders, Order::set(parameters())).await?;
+        for number in (0..self.locks.len()).filter(|number| self.protocol(*number).is_some()) {
+            let (owner, bike, confirm) = (self.owner.clone(), address("bike", number)?, confirm.clone());
+            tokio::spawn(async move {
+                let result = owner.set_when_awake(&bike, parameters(), ORDER_EXPIRY).await;
+                let _ = confirm.send((bike, result.map(drop).map_err(Into::into))).await;
+            });
+        }
+        tokio::spawn(async move {
+            loop {
+                let report = tokio::select! {
+                    report = reports.next() => report,
+                    () = confirm.closed() => None,
+                };
+                let Some(report) = report else { return };
+                let result = report.result.map(drop).map_err(|error| anyhow!("{error}"));
+                let _ = confirm.send((report.thing, result)).await;
+            }
+        });
+        Ok(confirmations)
+    }
+
+    /// The protocol of a bike that speaks no XMPP, and its listener.
+    fn protocol(&self, number: usize) -> Option<(Protocol, SocketAddr)> {
+        match number % 9 {
+            1 | 4 | 7 => Some((Protocol::Mqtt, self.mqtt?)),
+            2 => Some((Protocol::Coap, self.coap?)),
+            _ => None,
+        }
+    }
+
+    /// Returns the bike's label.
+    async fn start_with_sdk(
+        &self,
+        number: usize,
+        phone: &Phone,
+        equipment: Equipment,
+        tasks: &mut JoinSet<()>,
+    ) -> anyhow::Result<String> {
+        let thing = self
+            .thing("bike", number, phone.address)
+            .await?
+            .report_every(self.report_interval)
+            .telemetry_to(self.pubsub.address().clone(), TELEMETRY)
+            .orders_from(self.pubsub.address().clone(), ORDERS);
+        self.pubsub
+            .node(TELEMETRY)
+            .affiliate(&address("bike", number)?, Affiliation::PublishOnly)
+            .await?;
+        let thing = equipment.onto(thing).start().await?;
+        let label = thing.label().to_owned();
+        tasks.spawn(async move { drop(thing.run().await) });
+        Ok(label)
+    }
+
+    /// Returns the bike's label. Its account is made in the factory, as only XMPP can do that.
+    async fn start_in_json(
+        &self,
+        protocol: Protocol,
+        number: usize,
+        phone: &Phone,
+        equipment: Equipment,
+        tasks: &mut JoinSet<()>,
+    ) -> anyhow::Result<String> {
+        let firmware = Firmware {
+            protocol,
+            phone: phone.address,
+            trust: self.accounts.trust.clone(),
+            account: address("bike", number)?,
+            password: secret()?,
+            tags: json!({"CLASS": "bike", "SN": number.to_string(), "KEY": secret()?}),
+            report_interval: self.report_interval,
+        };
+        let (account, server) = (firmware.account.clone(), self.accounts.server);
+        self.accounts
+            .register_with(account.clone(), &firmware.password, server)
+            .await?;
+        let label = tags(&firmware.tags).map_err(|error| anyhow!("{error}"))?.to_uri(None);
+        let (registered, outcome) = oneshot::channel();
+        tasks.spawn(firmware.run(equipment, registered));
+        outcome.await??;
+        let (owner, telemetry, interval) = (self.owner.clone(), self.pubsub.node(TELEMETRY), self.report_interval);
+        tasks.spawn(async move {
+            let mut known = Readout::default();
+            loop {
+                sleep(interval).await;
+                let read = owner.read(&account, &[]).await.ok();
+                let Some(readout) = read.filter(|readout| *readout != known) else {
+                    continue;
+                };
+                for fields in Response::Readout(readout.clone()).to_elements(Generation::Xep, "0") {
+                    // The next report replaces one that is lost.
+                    let _ = telemetry.publish(&Item::named(account.as_str(), fields)).await;
+                }
+                known = readout;
+            }
+        });
+        Ok(label)
     }
 
     async fn thing(&self, class: &str, number: usize, through: SocketAddr) -> anyhow::Result<Thing> {
@@ -172,12 +298,12 @@ impl Rental {
             .tag("KEY", &*secret()?))
     }
 
-    /// Claims a thing, and lets the accounts of the domain execute one command.
-    async fn claim(&self, thing: &RunningThing, command: &str) -> Result<(), RequestError> {
-        let thing = self.owner.claim(thing.label()).await?;
+    /// Claims a thing, and lets the accounts of the domain use one command or control.
+    async fn claim(&self, label: &str, name: &str) -> Result<(), RequestError> {
+        let thing = self.owner.claim(label).await?;
         let allow = |action| Rule::new(thing.clone(), action, Scope::Domain(thing.to_domain()), true);
         let partial = Some(Selection {
-            names: vec![command.to_owned()],
+            names: vec![name.to_owned()],
             ..Selection::default()
         });
         self.owner.set_rule(&allow(Action::Befriend)).await?;
@@ -193,7 +319,11 @@ impl Rental {
 impl Accounts {
     /// Makes an account with a password that only the returned options have.
     async fn register(&self, account: BareJid, through: SocketAddr) -> anyhow::Result<Options> {
-        let options = Options::new(account.clone(), Password::new(&secret()?)?)
+        self.register_with(account, &secret()?, through).await
+    }
+
+    async fn register_with(&self, account: BareJid, password: &str, through: SocketAddr) -> anyhow::Result<Options> {
+        let options = Options::new(account.clone(), Password::new(password)?)
             .server(Server::Address(through))
             .tls(Tls::StartTls(self.trust.clone()))
             .reconnect(Reconnect::Automatic {
@@ -212,9 +342,13 @@ fn address(class: &str, number: usize) -> anyhow::Result<BareJid> {
 }
 
 fn secret() -> io::Result<String> {
-    let mut bytes = [0; 18];
+    random().map(|bytes| URL_SAFE_NO_PAD.encode(bytes))
+}
+
+fn random() -> io::Result<[u8; 20]> {
+    let mut bytes = [0; 20];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(URL_SAFE_NO_PAD.encode(bytes))
+    Ok(bytes)
 }
 
 fn is_refused<T>(result: Result<T, RequestError>, condition: Condition) -> bool {

@@ -11,7 +11,7 @@ import { choice, field, form, names, submitButton } from "../ui/form.js";
 import { button, card, code, head, muted, notice } from "../ui/parts.js";
 import { table } from "../ui/table.js";
 import { failure, view } from "../ui/view.js";
-import { reason } from "./why-not.js";
+import { ownerRule, reason } from "./why-not.js";
 
 /** @import { Visit } from "../lib/router.js" */
 /** @import { Schema } from "../types.js" */
@@ -255,6 +255,7 @@ function explainer(domain) {
         found.allowed ? "good" : "bad",
         `${found.account} may ${found.allowed ? "" : "not "}${verbs[action]} ${target}`,
         reason(found.allowed, found.line, found.rule),
+        ownerRule(found.owner_rule),
         found.roles.length > 0 && h("p", { class: "muted" }, `Its roles: ${found.roles.join(", ")}.`),
         found.account_missing && h("p", { class: "muted" }, "This account does not exist."),
       ),

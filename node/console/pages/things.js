@@ -1,42 +1,49 @@
-// The things of the registry, on a map and in a list, and one thing with its twin.
+// The things of the registry on a map and in a list, those of an owner, and one thing with its twin and its rules.
 
-import { call } from "../lib/api.js";
+import { call, Problem } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { count } from "../lib/format.js";
 import { href } from "../lib/router.js";
-import { may } from "../lib/session.js";
+import { caller, may } from "../lib/session.js";
 import { searchBox } from "../ui/form.js";
 import { map } from "../ui/map.js";
-import { ago, badge, button, card, empty, facts, head, link, muted } from "../ui/parts.js";
+import { ago, badge, button, card, code, empty, facts, head, link, muted } from "../ui/parts.js";
 import { pagedTable, table } from "../ui/table.js";
 import { view } from "../ui/view.js";
 import { disconnect, send } from "./device-actions.js";
 import { presence } from "./devices.js";
+import * as act from "./thing-actions.js";
 
 /** @import { Query, Visit } from "../lib/router.js" */
+/** @import { Column } from "../ui/table.js" */
+/** @import { View } from "../ui/view.js" */
 /** @import { Schema } from "../types.js" */
 /** @typedef {Schema<"Thing">} Thing */
+/** @import { Name } from "./thing-actions.js" */
 
 /** The most things on the map. */
 const PLACES_MAX = 1000;
 
+const QUESTIONS = "Requests that were refused, because no rule decides them";
+
 /** @param {Visit} visit */
 export function things({ query, signal }) {
   if (query.address) return thing(signal, query.address, query);
+  if (query.owner) return owned(signal, query.owner);
   const list = pagedTable(signal, {
     label: "Things",
     load: (page, signal) => call("GET /things", { params: { ...page, search: query.search }, signal }),
     columns: [
       ["Thing", (thing) => link(nameOf(thing), addressOf(thing))],
-      ["Owner", ({ owner }) => owner ?? muted("Not claimed")],
-      ["Description", ({ tags }) => [tags.NAME, tags.CLASS, tags.MAN, tags.MODEL].filter(Boolean).join(", "), "wide"],
+      ["Owner", ownerOf],
+      ["Description", (thing) => description(thing), "wide"],
       ["Position", ({ position }) => position && coordinates(position), "wide"],
     ],
     empty: () =>
       query.search
         ? empty("search", "No thing matches", "Try a shorter part of its address, its owner or a tag.")
         : empty("place", "No things are registered", [
-            "A thing is an XMPP device that has put itself into the registry. All others are among the ",
+            "A thing is a device that was put into the registry, by itself or by an operator. All others are among the ",
             link("devices", href("devices")),
             ".",
           ]),
@@ -65,11 +72,50 @@ export function things({ query, signal }) {
     list.filter(query, { search });
     positions.refresh();
   });
+  const actions = may("operator") && [
+    button("Import", () => act.importFile(list.refresh), { icon: "upload" }),
+    button("Add a thing", () => act.add(list.refresh), { icon: "plus" }),
+    button("Claim a thing", () => act.claim(undefined), { kind: "primary", icon: "key" }),
+  ];
   return [
-    head("Things", "Devices in the registry, with their owners and positions."),
+    head("Things", "Devices in the registry, with their owners and positions.", actions),
     search,
     mapCard,
     card({}, list.element),
+  ];
+}
+
+/**
+ * @param {AbortSignal} lifetime
+ * @param {string} owner
+ */
+function owned(lifetime, owner) {
+  const list = pagedTable(lifetime, {
+    label: "Things",
+    load: (page, signal) => call("GET /owners/{owner}/things", { params: { ...page, owner }, signal }),
+    orderBy: (thing) => nameOf(thing),
+    columns: [
+      ["Thing", (thing) => link(nameOf(thing), addressOf(thing))],
+      ["Description", (thing) => description(thing), "wide"],
+    ],
+    empty: () => empty("place", "It owns no things", "The code on a thing’s label claims it."),
+  });
+  /** @type {View} */
+  const questions = pagedTable(lifetime, {
+    label: "Open questions",
+    every: 5000,
+    load: (page, signal) => call("GET /owners/{owner}/questions", { params: { ...page, owner }, signal }),
+    columns: [
+      ["Thing", (question) => link(nameOf(question), addressOf(question))],
+      ...questionColumns(() => questions.refresh()),
+    ],
+    empty: () => muted("There are none."),
+  });
+  const actions = may("operator") && button("Claim a thing", () => act.claim(owner), { kind: "primary", icon: "key" });
+  return [
+    head(owner, "What this account owns in its domain.", actions, { label: "Things", href: href("things") }),
+    card({ title: "Open questions", about: QUESTIONS }, questions.element),
+    card({ title: "Things" }, list.element),
   ];
 }
 
@@ -82,9 +128,21 @@ function thing(lifetime, address, { node, source, partition }) {
   const picture = map(lifetime);
   const mapCard = card({ title: "Position" }, picture.element);
   mapCard.hidden = true;
-  const load = (/** @type {AbortSignal} */ signal) =>
-    call("GET /things/{address}", { params: { address, node, source, partition }, signal });
-  const details = view(lifetime, 5000, load, (thing) => {
+  const params = { address, node, source, partition };
+  async function load(/** @type {AbortSignal} */ signal) {
+    const thing = await call("GET /things/{address}", { params, signal });
+    // Nobody acts here for an owner of another server, and a user of one domain for none of another.
+    const ownerDomain = thing.owner?.split("@").pop();
+    const isOurs = thing.owner && (!caller.domain || caller.domain === ownerDomain);
+    const [state, access] = await Promise.all([
+      call("GET /things/{address}/state", { params, signal }).catch(unlessRefused),
+      isOurs ? call("GET /things/{address}/rules", { params, signal }).catch(unlessRefused) : undefined,
+    ]);
+    return { thing, state, access };
+  }
+  /** @type {View} */
+  const details = view(lifetime, 5000, load, ({ thing, state, access }) => {
+    const acts = Boolean(access) && may("operator");
     mapCard.hidden = !thing.position;
     picture.show(placeOf(thing));
     const tags = Object.entries(thing.tags).map(([name, value]) => [name, String(value)]);
@@ -93,11 +151,17 @@ function thing(lifetime, address, { node, source, partition }) {
         "div",
         { class: "columns" },
         card(
-          { title: "Thing" },
+          {
+            title: "Thing",
+            actions: acts && [
+              thing.public && button("Hide", () => act.hide(params, details.refresh)),
+              button("Disown", () => act.disown(params, details.refresh), { kind: "danger" }),
+            ],
+          },
           facts({
             State: presence(thing.connected),
             Device: link(address, href("device", { device: address })),
-            Owner: thing.owner ?? muted("Not claimed"),
+            Owner: ownerOf(thing),
             "Found by searches": thing.public ? "Yes" : "No",
             Position: thing.position && coordinates(thing.position),
           }),
@@ -110,7 +174,14 @@ function thing(lifetime, address, { node, source, partition }) {
         ),
       ),
       card(
-        { title: "Twin", about: "The last value of each field" },
+        {
+          title: "Twin",
+          about: "The last value of each field",
+          actions: acts && [
+            button("Read", () => act.read(params, details.refresh)),
+            button("Control", () => act.control(params, details.refresh), { kind: "primary" }),
+          ],
+        },
         thing.twin.length === 0
           ? muted("It has reported no value.")
           : table("Twin", thing.twin, [
@@ -119,11 +190,14 @@ function thing(lifetime, address, { node, source, partition }) {
               ["Reported", ({ at }) => ago(at)],
             ]),
       ),
+      state && desiredCard(state, acts && (() => act.desire(params, state.desired, details.refresh))),
+      access && accessCards(params, access, details.refresh),
     ];
   });
   const actions = may("operator") && [
     button("Send a message", () => send(address), { icon: "send" }),
     button("Disconnect", () => disconnect(address, details.refresh)),
+    button("Remove", () => act.remove(params), { kind: "danger" }),
   ];
   return [
     head(nameOf({ address, node }), "", actions, { label: "Things", href: href("things") }),
@@ -132,10 +206,98 @@ function thing(lifetime, address, { node, source, partition }) {
   ];
 }
 
+/**
+ * @param {Schema<"TwinState">} state
+ * @param {(() => void) | false} edit
+ */
+function desiredCard({ reported, desired, delta, version }, edit) {
+  const names = Object.keys(desired).sort();
+  const shown = (/** @type {typeof desired} */ part, /** @type {string} */ name) =>
+    Object.hasOwn(part, name) && code(JSON.stringify(part[name]));
+  return card(
+    {
+      title: "Desired state",
+      about: `What the thing should have. Its twin has the version ${version}`,
+      actions: edit && button("Edit", edit, { of: "the desired state" }),
+    },
+    names.length === 0
+      ? muted("Nothing is desired.")
+      : table("Desired state", names, [
+          ["Field", (name) => name],
+          ["Reported", (name) => shown(reported, name)],
+          ["Desired", (name) => shown(desired, name)],
+          ["Difference", (name) => shown(delta, name) || badge("none", "good")],
+        ]),
+  );
+}
+
+/**
+ * @param {Name} thing
+ * @param {Schema<"ThingRules">} access
+ * @param {() => void} changed
+ */
+function accessCards(thing, { rules, questions }, changed) {
+  const actions = may("operator") && [
+    rules.length + questions.length > 0 && button("Delete all", () => act.clearRules(thing, changed)),
+    button("Add a rule", () => act.setRule(thing, {}, changed), { icon: "plus" }),
+  ];
+  return [
+    card(
+      { title: "Rules", about: "Who else may read and control it", actions },
+      rules.length === 0
+        ? muted("There are none, so only its owner may.")
+        : table("Rules", rules, [
+            ["Who", ({ who }) => (who === "*" ? "Everybody" : who)],
+            ["Decision", ({ allow }) => (allow ? badge("allow", "good") : badge("deny", "bad"))],
+            ["Action", ({ action, node }) => [action, node && muted(` · ${node}`)]],
+            ["Fields", (rule) => [fieldsOf(rule), rule.limits_types && muted(" of some types")], "wide"],
+          ]),
+    ),
+    questions.length > 0 &&
+      card({ title: "Open questions", about: QUESTIONS }, table("Open questions", questions, questionColumns(changed))),
+  ];
+}
+
+/**
+ * @param {() => void} changed
+ * @returns {Column<Schema<"ThingQuestion">>[]}
+ */
+function questionColumns(changed) {
+  /** @type {(label: string, allow: boolean, question: Schema<"ThingQuestion">) => HTMLElement} */
+  const answer = (label, allow, { address, node, source, partition, action, who }) => {
+    const thing = { address, node: node ?? "", source: source ?? "", partition: partition ?? "" };
+    return button(label, () => act.setRule(thing, { allow, action, who }, changed), { of: `${who} to ${action}` });
+  };
+  return [
+    ["Who", ({ who }) => who],
+    ["Wants to", ({ action }) => action],
+    ["Fields", fieldsOf, "wide"],
+    may("operator") && ["Answer", (it) => [answer("Allow", true, it), answer("Deny", false, it)], "actions"],
+  ];
+}
+
+/**
+ * `undefined` in place of what the cluster does not give, for `catch`.
+ * @param {unknown} error
+ */
+function unlessRefused(error) {
+  if (error instanceof Problem && [404, 409].includes(error.status)) return undefined;
+  throw error;
+}
+
+/** @param {{ fields: string[] }} selection */
+const fieldsOf = ({ fields }) => fields.join(", ") || "all";
+
+/** @param {Thing} thing */
+const ownerOf = ({ owner }) => (owner ? link(owner, href("things", { owner })) : muted("Not claimed"));
+
+/** @param {{ tags: Thing["tags"] }} thing */
+const description = ({ tags }) => [tags.NAME, tags.CLASS, tags.MAN, tags.MODEL].filter(Boolean).join(", ");
+
 /** @param {{ address: string, node?: string | null }} thing */
 const nameOf = ({ address, node }) => (node ? `${address} · ${node}` : address);
 
-/** @param {Thing} thing */
+/** @param {Schema<"ThingName">} thing */
 const addressOf = ({ address, node, source, partition }) => href("things", { address, node, source, partition });
 
 /** @param {Thing} thing */

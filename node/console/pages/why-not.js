@@ -126,11 +126,12 @@ function answer({ outcome, verdict, device, incidents, silent_nodes: silent, top
  * @param {string} topic
  * @param {Schema<"WhyNotRule">} rule
  */
-function decision(action, topic, { allowed, line, rule }) {
+function decision(action, topic, { allowed, line, rule, owner_rule }) {
   return notice(
     allowed ? "good" : "bad",
     `It may ${allowed ? "" : "not "}${action} ${topic}`,
     reason(allowed, line, rule),
+    ownerRule(owner_rule),
   );
 }
 
@@ -143,6 +144,14 @@ function decision(action, topic, { allowed, line, rule }) {
 export function reason(isAllowed, line, rule) {
   if (!line) return isAllowed ? "No rule restricts it." : "No rule allows it.";
   return [h("p", {}, `The rule in line ${line} ${isAllowed ? "allows" : "denies"} it.`), h("pre", {}, rule)];
+}
+
+/**
+ * What the owner of a thing has to do with a decision.
+ * @param {string | null} clause
+ */
+export function ownerRule(clause) {
+  return clause !== null && h("p", {}, `The rule in ${clause}.`);
 }
 
 /**

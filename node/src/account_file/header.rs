@@ -70,6 +70,26 @@ impl Header {
         }
     }
 
+    /// Reads up to the first line that has the column `jid` and another. Gives its number and its cells, too.
+    ///
+    /// # Errors
+    /// When there is none, as a sentence.
+    pub(super) fn with_jid(lines: &mut Lines<impl Read>) -> Result<(Self, u64, Vec<Cell>), String> {
+        loop {
+            let line = lines.next().map_err(|error: io::Error| error.to_string())?;
+            let line = line.filter(|line| line.number <= LINES_MAX).ok_or_else(|| {
+                format!("a header with jid and tags, such as jid,SN,KEY, is not in the first {LINES_MAX} lines")
+            })?;
+            for separator in SEPARATORS {
+                let cells = cells(&line.text, separator).unwrap_or_default();
+                let header = Self::of(&cells, separator);
+                if header.has("jid") && cells.len() > 1 {
+                    return Ok((header, line.number, cells));
+                }
+            }
+        }
+    }
+
     fn of(cells: &[Cell], separator: u8) -> Self {
         let later = cells.get(1..).unwrap_or_default();
         let is_padded = |cell: &Cell| !cell.quoted && cell.text.starts_with(b" ");
@@ -126,6 +146,11 @@ impl Header {
     /// Where a column is.
     pub(super) fn place(&self, column: &str) -> Option<usize> {
         self.names.iter().position(|name| name == column)
+    }
+
+    /// The name of a column, in lower case; empty if it has none.
+    pub(super) fn name_at(&self, place: usize) -> &str {
+        self.names.get(place).map_or("", String::as_str)
     }
 
     /// Whether somebody reads this column.

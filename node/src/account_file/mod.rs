@@ -7,6 +7,7 @@
 
 mod header;
 pub(crate) mod rows;
+pub(crate) mod things;
 pub(crate) mod writing;
 
 use std::{
@@ -65,7 +66,9 @@ pub(crate) struct Reading {
 }
 
 /// Blanks at the beginning and at the end of a password.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Blanks {
     /// They belong to the password
@@ -107,10 +110,18 @@ impl Accounts {
     /// # Errors
     /// When there is none that we know, as a sentence.
     pub(crate) fn new(file: impl Read + Send + 'static, reading: Reading) -> Result<Self, String> {
+        Self::with_header(file, reading, Header::read)
+    }
+
+    fn with_header(
+        file: impl Read + Send + 'static,
+        reading: Reading,
+        header: impl FnOnce(&mut Lines<Box<dyn Read + Send>>) -> Result<Header, String>,
+    ) -> Result<Self, String> {
         let bytes = Arc::new(AtomicU64::default());
         let text = text_file::as_utf8(Counted(file, Arc::clone(&bytes)), reading.encoding);
         let mut lines = Lines::new(Box::new(text.map_err(|error| error.to_string())?) as Box<dyn Read + Send>);
-        let header = Header::read(&mut lines)?;
+        let header = header(&mut lines)?;
         Ok(Self {
             lines,
             header,
@@ -307,7 +318,7 @@ impl Accounts {
         let is_padded = self.header.padded && self.header.place("password") != Some(0);
         let text = text.strip_prefix(' ').filter(|_| is_padded).unwrap_or(&text);
         if let Some(problem) = mangled(text) {
-            return Err(problem.to_owned());
+            return Err(format!("the password {problem}"));
         }
         let bare = text.trim_matches(is_invisible);
         match self.blanks {
@@ -371,14 +382,14 @@ fn in_any_latin_code_page(bytes: &[u8]) -> Option<String> {
 fn mangled(text: &str) -> Option<&'static str> {
     if ["#NAME?", "#VALUE!", "#REF!", "#DIV/0!", "#N/A", "#NUM!", "#NULL!"].contains(&text) {
         return Some(
-            "the password is an error of the spreadsheet, which took it for a formula: format the column as text and type it again",
+            "is an error of the spreadsheet, which took it for a formula: format the column as text and type it again",
         );
     }
     let (digits, exponent) = text.split_once("E+")?;
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let (whole, part) = digits.split_once(['.', ',']).unwrap_or((digits, "0"));
     (whole.len() == 1 && is_number(whole) && is_number(part) && is_number(exponent)).then_some(
-        "the password is a number that the spreadsheet has rounded: format the column as text and type it again, or put it in quotes if it is right",
+        "is a number that the spreadsheet has rounded: format the column as text and type it again, or put it in quotes if it is right",
     )
 }
 

@@ -77,6 +77,7 @@ static FILES: &[File] = files![
     "pages/rooms.js",
     "pages/stream-actions.js",
     "pages/streams.js",
+    "pages/thing-actions.js",
     "pages/things.js",
     "pages/topic.js",
     "pages/topics-live.js",

@@ -254,6 +254,16 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
             .map(Response::new)
     }
 
+    async fn thing_call(&self, request: Request<browse::ThingJson>) -> Answer<browse::ThingJson> {
+        self.answer_thing_call(request.into_inner()).await.map(Response::new)
+    }
+
+    type ThingImportStream = Replies<browse::ThingJson>;
+
+    async fn thing_import(&self, request: Request<browse::ThingFile>) -> Answer<Self::ThingImportStream> {
+        self.thing_import_replies(request.into_inner()).await.map(Response::new)
+    }
+
     type RoomListStream = Replies<browse::Rooms>;
 
     async fn room_list(&self, request: Request<browse::SearchRequest>) -> Answer<Self::RoomListStream> {

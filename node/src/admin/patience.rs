@@ -9,7 +9,8 @@ use super::BrokerError;
 /// How long it is asked again. The command line waits longer.
 pub(super) const PATIENCE: Duration = Duration::from_secs(12);
 
-const TRY_AGAIN: Duration = Duration::from_millis(200);
+/// The pause before it is asked again.
+pub(super) const TRY_AGAIN: Duration = Duration::from_millis(200);
 
 /// The first result that is not [`BrokerError::Unavailable`], or that error when the patience is over.
 pub(crate) async fn patiently<T, F>(ask: impl FnMut() -> F) -> Result<T, BrokerError>

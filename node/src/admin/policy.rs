@@ -32,6 +32,7 @@ impl<B: Broker> AdminService<B> {
     ) -> Result<PolicyApplyReply, Status> {
         let domain = self.served_domain(&request.domain)?;
         let mut policy = self.checked_policy(&request.text, &domain)?;
+        self.share_owners(&domain, &policy.rules).await?;
         // Rules open private topics, which must wait until no shard is without rules.
         policy.is_provisional = !self.config().pubsub.open_topics;
         let (topics, rules) = (policy.topics.len() as u64, policy.rules.len() as u64);

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use futures::{StreamExt as _, future::join_all};
+use futures::{
+    StreamExt as _,
+    future::{join_all, try_join_all},
+};
 use heronry_broker::{
     identity::{self, Identity},
     mqtt::{is_private, is_topic, link::ANONYMOUS},
@@ -19,7 +22,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::{
-    Broker, ShardOfMap, Target,
+    Broker, BrokerError, ShardOfMap, Target,
+    patience::patiently,
     service::{AdminService, Replies},
     stanzas::random,
 };
@@ -101,6 +105,7 @@ impl<B: Broker> AdminService<B> {
             },
             is_missing: is_ours && !is_anonymous && !found.exists,
             domain: found.domain,
+            owner_rule: found.owner_rule,
             roles: found.identity.roles,
             attributes: found.identity.attributes,
         })
@@ -127,6 +132,31 @@ impl<B: Broker> AdminService<B> {
         Ok(ReceiverStream::new(receiver).boxed())
     }
 
+    /// Waits until all shards know the owners of a domain's things, if these rules need them. The shards go on with that
+    /// when the patience is over.
+    pub(super) async fn share_owners(&self, domain: &str, rules: &[RuleRow]) -> Result<(), Status> {
+        if !rules.iter().any(RuleRow::names_things) {
+            return Ok(());
+        }
+        let ask = |shard: ShardOfMap| async move {
+            let asked = self
+                .broker()
+                .ask_shard(shard, request(domain, RulesQuery::ShareOwners(())));
+            match asked.await? {
+                Administered::Done => Ok(()),
+                _ => Err(BrokerError::Unavailable(
+                    "the policy is unchanged, as the shards are still telling each other who owns the things"
+                        .to_owned(),
+                )),
+            }
+        };
+        let ask_all = |all: Vec<ShardOfMap>| async move {
+            try_join_all(all.into_iter().map(|shard| patiently(move || ask(shard)))).await?;
+            Ok(())
+        };
+        self.on_all_shards(ask_all).await
+    }
+
     /// Takes steps until the time is over or the caller is gone.
     async fn count_refusals(
         &self,
@@ -134,6 +164,7 @@ impl<B: Broker> AdminService<B> {
         time: Duration,
         replies: &mpsc::Sender<Result<PolicyDryRunReply, Status>>,
     ) -> Result<(), Status> {
+        self.share_owners(&run.domain, &run.rules).await?;
         // No shard knows the dry run at first, which leaves no gap.
         let mut reply = PolicyDryRunReply {
             has_gap: false,
@@ -248,6 +279,7 @@ fn subject(name: &str, domain: &str) -> Result<BareJid, Status> {
 fn topic_for(action: Action, name: &str) -> Result<&str, Status> {
     let filter = topic::shared(name).map_or(name, |(_, filter)| filter);
     let problem = match action {
+        _ if filter.starts_with("$things/") => "is private to each account, and no rule is about it",
         _ if is_private(filter) => "stands for 1:1 messages, which only the action `message` is about",
         Action::Subscribe if topic::is_filter(name) => return Ok(filter),
         Action::Subscribe => "is no topic filter",

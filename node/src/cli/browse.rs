@@ -1,11 +1,11 @@
-//! `heronry pubsub watch`, `heronry thing list|show` and `heronry room`.
+//! `heronry pubsub watch`, `heronry thing list` and `heronry room`.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use clap::{Args, Subcommand};
 use futures::TryStreamExt as _;
-use heronry_proto::browse::{Occupant, Publish, Room, RoomRequest, SearchRequest, Thing, ThingRequest, WatchRequest};
+use heronry_proto::browse::{Occupant, Publish, Room, RoomRequest, SearchRequest, Thing, WatchRequest};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -44,28 +44,10 @@ pub(super) struct SearchArgs {
     text: String,
     /// Only those of this domain
     #[arg(long, default_value = "", hide_default_value = true)]
-    domain: String,
+    pub(super) domain: String,
     /// Print JSON
     #[arg(long)]
-    json: bool,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct ThingArgs {
-    /// The thing's account
-    address: String,
-    /// A node behind a concentrator
-    #[arg(long, default_value = "", hide_default_value = true)]
-    node: String,
-    /// That node's data source
-    #[arg(long, default_value = "", hide_default_value = true)]
-    source: String,
-    /// That node's partition
-    #[arg(long, default_value = "", hide_default_value = true)]
-    partition: String,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
+    pub(super) json: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -134,28 +116,6 @@ pub(super) fn list_things(args: &SearchArgs, config: &Config) -> Result<(), Fail
         true => say(things.iter().map(thing_json).collect::<Value>()),
         false => say(table("thing owner public tags", things.iter().map(row))),
     }
-    Ok(())
-}
-
-pub(super) fn show_thing(args: ThingArgs, config: &Config) -> Result<(), Failure> {
-    let request = ThingRequest {
-        address: args.address,
-        node: args.node,
-        source: args.source,
-        partition: args.partition,
-    };
-    let thing = client::call(config, Client::thing_show, request)?;
-    if args.json {
-        let mut object = thing_json(&thing);
-        object["twin"] = json!(thing.twin);
-        say(object);
-        return Ok(());
-    }
-    let rows = |pairs: &BTreeMap<String, String>| Vec::from_iter(pairs.iter().map(|(name, it)| cells([name, it])));
-    say(printable(&thing_name(&thing)));
-    say(format!("owner: {}\npublic: {}\n", or_dash(&thing.owner), thing.public));
-    say(table("tag value", rows(&thing.tags).into_iter()) + "\n");
-    say(table("field value", rows(&thing.twin).into_iter()));
     Ok(())
 }
 
@@ -234,13 +194,13 @@ fn publish_line(publish: &Publish, json: bool) -> String {
 }
 
 /// The account, and the node if there is one.
-fn thing_name(thing: &Thing) -> String {
+pub(super) fn thing_name(thing: &Thing) -> String {
     let name = thing.name.clone().unwrap_or_default();
     let parts = [name.address, name.node, name.source, name.partition];
     parts.join(" ").trim_end().to_owned()
 }
 
-fn thing_json(thing: &Thing) -> Value {
+pub(super) fn thing_json(thing: &Thing) -> Value {
     let name = thing.name.clone().unwrap_or_default();
     json!({
         "address": name.address, "node": name.node, "source": name.source, "partition": name.partition,
@@ -267,6 +227,6 @@ fn cells<const N: usize>(texts: [&str; N]) -> Vec<String> {
     texts.map(printable).into()
 }
 
-const fn or_dash(text: &str) -> &str {
+pub(super) const fn or_dash(text: &str) -> &str {
     if text.is_empty() { "-" } else { text }
 }

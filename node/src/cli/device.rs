@@ -198,5 +198,9 @@ fn decision(action: &str, rule: &PolicyExplainReply) -> Vec<String> {
         (false, line) => format!("denied by the rule in line {line}"),
     };
     let text = rule.rule.lines().map(|line| format!("  {line}"));
-    std::iter::once(format!("{action}: {said}")).chain(text).collect()
+    let of_owner = (!rule.owner_rule.is_empty()).then(|| format!("  thing: {}", rule.owner_rule));
+    std::iter::once(format!("{action}: {said}"))
+        .chain(text)
+        .chain(of_owner)
+        .collect()
 }

@@ -116,7 +116,7 @@ pub(super) fn run(args: &ImportArgs, config: &Config) -> Result<(), Failure> {
 }
 
 /// The file and, where that is known, how long it is.
-fn open(file: &Path) -> io::Result<(Box<dyn Read + Send>, Option<u64>)> {
+pub(super) fn open(file: &Path) -> io::Result<(Box<dyn Read + Send>, Option<u64>)> {
     if file == Path::new("-") {
         return Ok((Box::new(io::stdin()), None));
     }

@@ -130,7 +130,7 @@ enum Command {
     /// Chat rooms of a running broker
     #[command(subcommand)]
     Room(browse::RoomCommand),
-    /// Things of a running broker, and their labels
+    /// Add, claim, read and control things, set their owners' rules, and print their labels
     #[command(subcommand)]
     Thing(thing::ThingCommand),
     /// Print each step of the stanzas and MQTT packets from and to an address, as they happen

@@ -327,21 +327,7 @@ impl NewPassword {
             Failure::usage(format!("the password cannot be read from {what}: {error}"))
         };
         if let Some(file) = &self.password_file {
-            let text = text_file::read(file, PASSWORD_FILE_BYTES_MAX);
-            let text = text.map_err(|error| refused(&file.display(), error))?;
-            let password = first_line(&text);
-            if password.is_empty() {
-                let empty = io::Error::new(io::ErrorKind::InvalidData, "its first line is empty");
-                return Err(refused(&file.display(), empty));
-            }
-            if password.trim() != password {
-                let _ = writeln!(
-                    io::stderr(),
-                    "heronry: the first line of {} begins or ends with a blank, which is part of the password",
-                    file.display()
-                );
-            }
-            return Ok(password.to_owned());
+            return password_in(file);
         }
         if io::stdin().is_terminal() {
             let ask =
@@ -361,6 +347,23 @@ impl NewPassword {
         let password = text.map(|text| first_line(&text).to_owned());
         password.map_err(|error| refused(&"standard input", error))
     }
+}
+
+/// The password that a file has.
+pub(super) fn password_in(file: &std::path::Path) -> Result<String, Failure> {
+    let name = file.display();
+    let refused = |problem: &str| Failure::usage(format!("the password cannot be read from {name}: {problem}"));
+    let text = text_file::read(file, PASSWORD_FILE_BYTES_MAX).map_err(|error| refused(&error.to_string()))?;
+    let password = first_line(&text);
+    if password.is_empty() {
+        return Err(refused("its first line is empty"));
+    }
+    if password.trim() != password {
+        super::note(format!(
+            "the first line of {name} begins or ends with a blank, which is part of the password"
+        ));
+    }
+    Ok(password.to_owned())
 }
 
 /// A password is the first line as it is, blanks included.

@@ -162,7 +162,7 @@ impl Config {
             stream_domains: std::collections::BTreeSet::new(),
             policies: heronry_broker::policy::Policies::default(),
             contact_addresses: self.contact.addresses(),
-            things: self.things.settings(),
+            things: self.things.settings()?,
             upload: self.upload_service(upload_key),
             started: Timestamp::default(),
             version: env!("CARGO_PKG_VERSION"),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use heronry_broker::{
     levels,
     link::{Conn, NodeId, ShardId},
-    policy::PolicyRequest,
+    policy::{PolicyRequest, RulesQuery},
     shard::{Administer, Administered, ImportedAccount, ShardMap, accounts_beginning},
     tables::SHARD_SLOTS,
 };
@@ -203,6 +203,9 @@ impl Accounts {
                     levels::IDENTITIES
                 )),
             });
+        }
+        if matches!(request, Administer::Rules(rules) if rules.query == Some(RulesQuery::ShareOwners(()))) {
+            self.require_level(levels::EVERY_THING, "a rule with `thing:`", shard)?;
         }
         if matches!(request, Administer::Access(_)) {
             self.require_level(levels::ADMIN_ACCESS, "a key or a stored audit entry", shard)?;

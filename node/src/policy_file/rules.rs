@@ -3,14 +3,16 @@
 use toml::de::DeTable;
 
 use heronry_broker::identity::{self, Identity};
-use heronry_broker::policy::{Action, InvalidTemplate, Part, PartyKind, PartyRow, Placeholder, RuleRow, parts};
+use heronry_broker::policy::{
+    Action, InvalidTemplate, Part, PartyKind, PartyRow, Placeholder, Relation, RuleRow, names_one_thing, parts,
+};
 use heronry_xmpp::jid::BareJid;
 
 use super::{Problem, Value, filter_problem, nearest, only_keys, shortened, wrong};
 
 pub(super) const KEYS: [&str; 7] = ["who", "allow", "deny", "topics", "to", "except_who", "except_topics"];
 
-const PLACEHOLDERS: &str = "there are `${account}`, `${client}`, `${attribute.NAME}` and `${claim.NAME}`";
+const PLACEHOLDERS: &str = "there are `${account}`, `${client}`, `${thing}`, `${attribute.NAME}` and `${claim.NAME}`";
 
 /// The rule of an entry that begins at this offset and in this line.
 pub(super) fn rule(table: &DeTable<'_>, start: usize, line: u32) -> Result<RuleRow, Problem> {
@@ -43,9 +45,38 @@ pub(super) fn rule(table: &DeTable<'_>, start: usize, line: u32) -> Result<RuleR
         () if !has_message && is_within(&row.topics, &row.except_topics, |filter| (0, filter)) => {
             "can never match: `except_topics` has all of `topics`"
         }
-        () => return Ok(row),
+        () => match misuse_of_things(&row) {
+            Some(problem) => problem,
+            None => return Ok(row),
+        },
     };
     Err((start, format!("this rule {problem}")))
+}
+
+/// What is wrong with a rule's use of `thing:` and `${thing}`.
+fn misuse_of_things(rule: &RuleRow) -> Option<&'static str> {
+    let is_relation = |party: &PartyRow| party.kind() == PartyKind::Thing;
+    let has_thing = |template: &String| parts(template).is_ok_and(|it| it.contains(&Part::Value(Placeholder::Thing)));
+    let is_the_thing = |to: &PartyRow| to.kind() == PartyKind::Account && to.name == "${thing}";
+    let recipients = rule.to.iter().map(|to| &to.name);
+    let mut templates = rule.topics.iter().chain(&rule.except_topics).chain(recipients);
+    Some(match () {
+        () if rule.except_who.iter().any(is_relation) || (rule.denies && rule.names_things()) => {
+            "has `thing:` in a deny or in `except_who`: it only allows, and what no rule allows is refused"
+        }
+        () if !rule.who.iter().any(is_relation) => match templates.any(has_thing) {
+            true => "has `${thing}`, which needs \"thing:owner\", \"thing:reader\" or \"thing:controller\" in `who`",
+            false => return None,
+        },
+        () if !rule.who.iter().all(is_relation) => {
+            "has `thing:` and other entries in `who`: give those a rule of their own, with `+` in the place of `${thing}`"
+        }
+        () if !rule.topics.iter().all(|filter| names_one_thing(filter)) => {
+            "has `thing:` in `who`, so each of its `topics` needs `${thing}` once, in a level without another placeholder"
+        }
+        () if !rule.to.iter().all(is_the_thing) => "has `thing:` in `who`, so its `to` must be `[\"${thing}\"]`",
+        () => return None,
+    })
 }
 
 /// The steps that a shard's index takes for a rule, at most.
@@ -59,7 +90,7 @@ pub(super) fn size(rule: &RuleRow) -> usize {
 /// A placeholder of a rule that has a value for none of its subjects, in the policy of this domain.
 pub(super) fn placeholder_without_value(rule: &RuleRow, domain: &str) -> Option<String> {
     let is_own = |who: &PartyRow| match who.kind() {
-        PartyKind::Everybody | PartyKind::Role => true,
+        PartyKind::Everybody | PartyKind::Role | PartyKind::Thing => true,
         PartyKind::Anonymous => false,
         PartyKind::Domain => who.name == domain,
         PartyKind::Account => who.name.split_once('@').is_none_or(|(_, of)| of == domain),
@@ -74,7 +105,7 @@ pub(super) fn placeholder_without_value(rule: &RuleRow, domain: &str) -> Option<
         Part::Value(Placeholder::Account) => Some("${account}".to_owned()),
         Part::Value(Placeholder::Attribute(name)) => Some(format!("${{attribute.{name}}}")),
         Part::Value(Placeholder::Claim(name)) => Some(format!("${{claim.{name}}}")),
-        Part::Value(Placeholder::Client) | Part::Text(_) => None,
+        Part::Value(Placeholder::Client | Placeholder::Thing) | Part::Text(_) => None,
     })
 }
 
@@ -140,6 +171,13 @@ fn party(entry: &str) -> Result<PartyRow, String> {
     if let Some(role) = entry.strip_prefix("role:") {
         Identity::check_role(role).map_err(|error| error.to_string())?;
         return Ok(PartyRow::new(PartyKind::Role, role));
+    }
+    if entry.to_lowercase().starts_with("thing:") && !entry.contains('@') {
+        let is_it = |relation: &Relation| entry.strip_prefix("thing:") == Some(relation.name());
+        let relation = Relation::ALL.into_iter().find(is_it).ok_or_else(|| {
+            invalid(&"there are `thing:owner`, `thing:reader` and `thing:controller`, and an account of such a name follows `account:`")
+        })?;
+        return Ok(PartyRow::new(PartyKind::Thing, relation.name()));
     }
     if let Some(domain) = entry.strip_prefix("*@") {
         let domain = BareJid::new(None, domain).ok().filter(|_| !domain.contains('*'));
@@ -213,10 +251,10 @@ fn unknown_placeholder(name: &str) -> String {
     let meant = match word {
         "username" | "user" => Some("account"),
         "attr" | "client_attrs" => Some("attribute"),
-        _ => nearest(word, &["account", "client", "attribute", "claim"]),
+        _ => nearest(word, &["account", "client", "thing", "attribute", "claim"]),
     };
     let advice = match meant {
-        Some(word @ ("account" | "client")) => format!("did you mean `${{{word}}}`?"),
+        Some(word @ ("account" | "client" | "thing")) => format!("did you mean `${{{word}}}`?"),
         Some(word) => format!("did you mean `${{{word}.{}}}`?", key.escape_debug()),
         None => PLACEHOLDERS.to_owned(),
     };
@@ -264,6 +302,8 @@ mod tests {
             ("anonymous@example.org", PartyKind::Account, "anonymous@example.org"),
             ("role:Ops", PartyKind::Role, "Ops"),
             ("*@Partner.example", PartyKind::Domain, "partner.example"),
+            ("thing:reader", PartyKind::Thing, "reader"),
+            ("account:thing:reader", PartyKind::Account, "thing\\3areader"),
         ] {
             assert_eq!(party(entry), Ok(PartyRow::new(kind, name)));
             assert_eq!(recipient(entry), party(entry));
@@ -334,6 +374,29 @@ mod tests {
             let error = rules(&CLEAN.replacen(right, mistaken, 1)).unwrap_err();
             let is_named = error.starts_with(&format!("line {line}: ")) && error.contains(sentence);
             assert!(is_named, "{error}, not {line}: {sentence}");
+        }
+    }
+
+    #[test]
+    fn a_misuse_of_things_is_named() {
+        let right = "[[rule]]\nwho = ['thing:owner']\nallow = ['publish', 'message']\ntopics = 'd/x-${thing}/#'\nto = '${thing}'";
+        assert!(rules(right).unwrap()[0].names_things());
+        for (part, mistaken, sentence) in [
+            ("owner", "ownr", "there are `thing:owner`, "),
+            ("thing:", "Thing:", "there are `thing:owner`, "),
+            ("allow", "deny", "it only allows"),
+            ("allow", "except_who = 'thing:reader'\nallow", "it only allows"),
+            ("thing:owner", "*", "has `${thing}`, which needs"),
+            ("'thing:owner'", "'thing:owner', 'role:ops'", "a rule of their own"),
+            ("x-${thing}", "+", "needs `${thing}` once"),
+            ("x-", "${thing}/", "needs `${thing}` once"),
+            ("x-", "${client}", "needs `${thing}` once"),
+            ("x-${thing}", "${things}", "did you mean `${thing}`?"),
+            ("'${thing}'", "'*'", "`to` must be"),
+            ("'${thing}'", "'${thing}-twin'", "`to` must be"),
+        ] {
+            let error = rules(&right.replacen(part, mistaken, 1)).unwrap_err();
+            assert!(error.contains(sentence), "{error}, not {sentence}");
         }
     }
 

@@ -18,9 +18,15 @@ pub(crate) const METRICS: &[Metric] = &[
     Metric::counter("heronry_things_bridge_requests_total", "Requests to twins")
         .with(&[(
             "what",
-            "`relayed` to the thing, answered by its `twin`, `queued` until it wakes, `timeout`",
+            "`relayed` to the thing, answered by its `twin`, `queued` until it wakes, `timeout`, values `reported` in JSON or `desired`",
         )])
-        .each(&[&["relayed", "twin", "queued", "timeout"]]),
+        .each(&[&["relayed", "twin", "queued", "timeout", "reported", "desired"]]),
+    Metric::counter("heronry_things_profile_events_total", "Events of things with a profile")
+        .with(&[(
+            "what",
+            "a message was `read` into a twin, a value `unreadable`, a command `sent`, a stranger's message `withheld`",
+        )])
+        .each(&[&["read", "unreadable", "sent", "withheld"]]),
     Metric::counter("heronry_things_search_rows_total", "Rows that searches have examined"),
     Metric::counter("heronry_things_requests_refused_total", "Requests that got an error")
         .with(&[(
@@ -36,6 +42,7 @@ pub(super) fn count(activity: Activity) {
         Activity::Decision(result) => counter!("heronry_things_decisions_total", "result" => result).increment(1),
         Activity::Question => counter!("heronry_things_questions_total").increment(1),
         Activity::Bridge(what) => counter!("heronry_things_bridge_requests_total", "what" => what).increment(1),
+        Activity::Profile(what) => counter!("heronry_things_profile_events_total", "what" => what).increment(1),
         Activity::Searched(rows) => counter!("heronry_things_search_rows_total").increment(rows as u64),
         Activity::Refused(condition) => {
             counter!("heronry_things_requests_refused_total", "condition" => condition).increment(1);

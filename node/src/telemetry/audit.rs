@@ -59,6 +59,18 @@ const ACTS: &[&str] = &[
     "clear-topic",
     "delete-topic",
     "watch-topics",
+    "add-thing",
+    "import-things",
+    "try-claim",
+    "claim-thing",
+    "read-thing",
+    "set-thing",
+    "desire-state",
+    "set-thing-rule",
+    "clear-thing-rules",
+    "hide-thing",
+    "disown-thing",
+    "remove-thing",
     "destroy-room",
     "ban-address",
     "unban-address",
@@ -81,6 +93,7 @@ pub(crate) const METRICS: &[Metric] = &[Metric::counter(
     "`report-spam`, `report-abuse` (XEP-0377); `add-account`, `delete-account`, `disable-account`, `enable-account`, `set-password`, \
      `set-identity`, `revoke-tokens`, `end-sessions`, `drop-messages`, `log-filter`, `stop`, `read-roster`, `read-account`, `list-accounts`, `announce`, `import-accounts`, `export-accounts`, `ban-address`, `unban-address`, \
      `apply-policy`, `dry-run-policy`, `add-domain`, `change-domain`, `remove-domain`, `import-retained`, `publish`, `clear-topic`, `delete-topic`, `watch-topics`, `destroy-room`, `backup`, `restore`, `cluster`, \
+     `add-thing`, `import-things`, `try-claim`, `claim-thing`, `read-thing`, `set-thing`, `desire-state`, `set-thing-rule`, `clear-thing-rules`, `hide-thing`, `disown-thing`, `remove-thing`, \
      `add-api-key`, `remove-api-key`, `log-in`, `log-out`",
 )])
     .each(&[ACTS]),

@@ -7,11 +7,17 @@ use crate::{load::http, process::Place};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bikes_are_rented_controlled_and_on_the_map() {
-    let place = Place::new().with(&["--set=registration.signed=true", "--set=auth.mechanisms=SCRAM-SHA-256"]);
+    let place = Place::new();
+    let listeners = [("mqtt", 8883), ("coap", 5684)];
+    let [mqtt, coap] = listeners.map(|(name, port)| format!("--set=gateway.{name}.listen_tls={}:{port}", place.ip));
+    let accounts = ["--set=registration.signed=true", "--set=auth.mechanisms=SCRAM-SHA-256"];
+    let place = place.with(&accounts).with(&[&mqtt, &coap]);
     let _broker = place.start();
     let secret = place.run(&["key", "add", "bikes", "--quota", "100"]).ok().stdout;
     let options = BikesOptions {
         server: (place.ip, 5222).into(),
+        mqtt: Some((place.ip, 8883).into()),
+        coap: Some((place.ip, 5684).into()),
         ca: place.data().join("tls/self-signed.pem"),
         secret: secret.trim().to_owned(),
         bikes: 25,

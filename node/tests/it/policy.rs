@@ -3,6 +3,9 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
+use heronry_client::things::{Action, Owner, Rule, Scope, Selection, Thing};
+use heronry_client::{Options, Password, Server, Tls, Trust, jid::BareJid};
+
 use crate::process::{PATIENCE, Place, ended};
 
 const POLICY: &str =
@@ -152,6 +155,68 @@ fn the_rules_of_the_manual_are_tried_out_applied_explained_and_enforced() {
             "{question}: {said:?}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rules_of_an_owner_cover_the_topics_of_a_thing_that_was_claimed_before() {
+    let place = crate::gateways::mqtt::place();
+    let _broker = place.start();
+    let jid = |name: &str| BareJid::parse(&format!("{name}@localhost")).unwrap();
+    let [lamp, juliet, _] = ["lamp", "juliet", "romeo"].map(|name| {
+        place.run(&["user", "add", name, "--password", "secret"]).ok();
+        Options::new(jid(name), Password::new("secret").unwrap())
+            .server(Server::Address((place.ip, 5222).into()))
+            .tls(Tls::StartTls(Trust::dangerous_accept_any()))
+    });
+    let lamp = Thing::new(lamp).tag("KEY", "on the label").start().await.unwrap();
+    let owner = Owner::connect(juliet).await.unwrap();
+    let thing = owner.claim(lamp.label()).await.unwrap();
+    let for_romeo = |action| Rule::new(thing.clone(), action, Scope::Caller(jid("romeo")), true);
+    let partial = Some(Selection {
+        names: vec!["Power".to_owned()],
+        ..Selection::default()
+    });
+    let read = for_romeo(Action::Read);
+    owner.set_rule(&Rule { partial, ..read }).await.unwrap();
+
+    let (_, manual) = include_str!("../../../docs/policy.md")
+        .split_once("### Owners of things")
+        .unwrap();
+    let block = |kind: &str, text: &str| {
+        let mut blocks = manual.split(kind).skip(1).filter_map(|rest| rest.split("```").next());
+        blocks.find(|block| block.contains(text)).unwrap()
+    };
+    let rules = block("```toml\n", "thing:");
+    let misused = saved(&place, rules.replacen("${thing}", "+", 1).as_bytes());
+    let refused = place.run(&["policy", "apply", &misused]);
+    let is_named = refused
+        .stderr
+        .contains("line 6: this rule has `thing:` in `who`, so each");
+    assert!(refused.code == Some(2) && is_named, "{refused:?}");
+    place.run(&["policy", "apply", &saved(&place, rules.as_bytes())]).ok();
+
+    let explained = place.run(&["policy", "explain", "romeo", "subscribe", "devices/lamp/state"]);
+    assert_eq!(
+        (explained.code, &*explained.stdout),
+        (Some(1), block("```text\n", "thing:"))
+    );
+    let why_not = place.run(&["why-not", "romeo", "devices/lamp/state"]).stdout;
+    let verdict =
+        "devices/lamp/state: the rule in line 6 is for `thing:reader`, and a rule of the owner juliet@localhost";
+    assert!(why_not.contains(verdict), "{why_not}");
+    let commands = |user: &str| {
+        let mut command = Command::new("mosquitto_pub");
+        command.args(["-h", &place.ip.to_string(), "-u", user]);
+        command.args("-V 5 -P secret -t devices/lamp/set -q 1 -m on".split(' '));
+        let said = ended(command.output().unwrap()).stderr;
+        assert!(said.is_empty() || said.contains("Not authorized"), "{said}");
+        said.is_empty()
+    };
+    assert_eq!(["juliet", "romeo"].map(commands), [true, false]);
+    owner.set_rule(&for_romeo(Action::Control)).await.unwrap();
+    assert_eq!(["juliet", "romeo"].map(commands), [true, true]);
+    owner.disown(&thing).await.unwrap();
+    assert_eq!(["juliet", "romeo"].map(commands), [false, false]);
 }
 
 #[test]

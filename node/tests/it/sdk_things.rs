@@ -14,7 +14,10 @@ use heronry_client::{
     jid::{BareJid, Jid},
     pubsub::PublishModel,
     stanza::{Condition, MessageType, Stanza},
-    things::{Action, Order, Owner, Readout, Rule, RunningThing, Scope, Search, Selection, Thing, ThingError, Trigger},
+    things::{
+        Action, Lock, Node, NodeRef, Order, Owner, Readout, Rule, RunningThing, Scope, Search, Selection, Thing,
+        ThingError, Trigger,
+    },
 };
 use heronry_node::admin::Broker as _;
 use heronry_xmpp::xep::{
@@ -244,6 +247,52 @@ async fn a_thing_makes_its_account_reconnects_and_changes_hands() {
 
     broker.node.broker().user_delete(lamp).await.unwrap();
     assert!(matches!(soon(thing.run()).await, Err(ThingError::Connect(_))));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_nodes_of_a_concentrator_are_listed_read_and_set_by_their_own_owners() {
+    let broker = Broker::start().await;
+    let (landlord, tenant) = (person(&broker, "landlord").await, person(&broker, "tenant").await);
+    broker.user("hub").await;
+    let (lock, opened) = (Lock::new([7; 20]), Arc::new(AtomicI32::new(0)));
+    let counted = Arc::clone(&opened);
+    let door = Node::new("door")
+        .sensor("Opened", "", move || opened.load(Relaxed))
+        .try_control("Unlock", lock.clone().guard(move || _ = counted.fetch_add(1, Relaxed)));
+    let meter = Node::new("meter").tag("KEY", "on the meter");
+    let hub = dimmer(&broker, "hub")
+        .node(door)
+        .node(meter.sensor("Energy", "kWh", || 7.5));
+    let thing = soon(hub.start()).await.unwrap();
+    let hub = landlord.claim(thing.label()).await.unwrap();
+    assert_eq!(thing.label_of("door"), None);
+    tenant.claim(thing.label_of("meter").unwrap()).await.unwrap();
+
+    let nodes = landlord.nodes(&hub).await.unwrap();
+    assert_eq!(nodes, ["door", "meter"].map(NodeRef::new));
+    let (door, meter) = nodes.split_at(1);
+    let direct = landlord.locate(&hub).await.unwrap();
+    assert_eq!(values(landlord.read(&hub, &[]).await), ["0", "230V", "0"]);
+    assert_eq!(values(landlord.read(direct.clone(), &[]).await), ["0", "230V"]);
+    let unlock = Order::set_nodes(door, [("Unlock", lock.code().into())]);
+    landlord.execute(&hub, unlock.clone()).await.unwrap();
+    for to in [Jid::from(&hub), direct] {
+        assert_eq!(values(landlord.read_nodes(to.clone(), &nodes, &[]).await), ["1"]);
+        assert_eq!(values(tenant.read_nodes(to.clone(), meter, &[]).await), ["7.5kWh"]);
+        assert_eq!(condition(tenant.nodes(to.clone()).await), Condition::Forbidden);
+        assert_eq!(
+            condition(tenant.execute(to.clone(), unlock.clone()).await),
+            Condition::Forbidden
+        );
+        assert_eq!(
+            condition(landlord.execute(to.clone(), unlock.clone()).await),
+            Condition::BadRequest
+        );
+        let missing = landlord.read_nodes(to, &[NodeRef::new("attic")], &[]).await;
+        assert_eq!(condition(missing), Condition::ItemNotFound);
+    }
+    tenant.disown_node(&hub, &meter[0]).await.unwrap();
+    eventually(async || landlord.claim(thing.label_of("meter").unwrap()).await.is_ok()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -47,6 +47,34 @@ fn the_guide_can_be_followed() {
     assert!(label.contains("<svg "), "{label}");
 }
 
+#[test]
+fn mosquitto_plays_a_tasmota_lamp_as_the_page_on_profiles_says() {
+    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/profiles.md"));
+}
+
+#[test]
+fn a_profile_with_a_wrong_pointer_is_refused_in_one_sentence() {
+    let place = Place::new();
+    let [config, profile] = ["heronry.toml", "meter.toml"].map(|name| place.directory.path().join(name));
+    let report = "[[report]]\ntopics = ['m']\nfields = [{ name = 'Power', pointer = 'ENERGY/Power' }]";
+    std::fs::write(&profile, format!("name = 'meter'\n{report}")).unwrap();
+    std::fs::write(
+        &config,
+        format!("things.profiles = ['tasmota', '{}']", profile.display()),
+    )
+    .unwrap();
+    let refused = place.run(&["config", "check", config.to_str().unwrap()]);
+    assert_eq!(
+        (refused.code, refused.stderr.lines().count()),
+        (Some(2), 1),
+        "{}",
+        refused.stderr
+    );
+    let sentence =
+        "meter.toml`, which cannot be used: the field `Power`: the pointer `ENERGY/Power` does not begin with";
+    assert!(refused.stderr.contains(sentence), "{}", refused.stderr);
+}
+
 #[tokio::test]
 async fn the_scenario_finds_what_it_has_registered() {
     let place = Place::new().with(&["--set=tls.required=false", "--set=limits.rate.enabled=false"]);

@@ -79,6 +79,11 @@ fn console_handles_streams_consumers_and_sinks() {
 }
 
 #[test]
+fn console_claims_reads_and_controls_things() {
+    checks_of("console.py", "things", 6);
+}
+
+#[test]
 fn console_logins_and_roles_hold() {
     checks_of("console.py", "logins", 7);
 }

@@ -79,6 +79,14 @@ impl Login {
         if self.listener.is_by_certificate {
             (connect.username, connect.password) = (None, None);
         }
+        // The device SDKs of AWS describe themselves after the user name, or in its place.
+        if let Some((name, _)) = connect
+            .username
+            .as_ref()
+            .and_then(|name| name.as_str().split_once("?SDK="))
+        {
+            connect.username = (!name.is_empty()).then(|| name.into());
+        }
         let (name, responder) = (connect.username.as_ref(), &cx.config.edge.responder);
         let named = name.map(|name| {
             self.listener

@@ -11,7 +11,7 @@ use super::stored::{StoredCountRow, StoredRow, stored_count_key, stored_key, sto
 use crate::engine::readers::Revealed;
 use crate::engine::{Engine, SessionIndex};
 use crate::feature::{Context, Feature, Payload, Said, Target};
-use crate::policy::Subject;
+use crate::policy::{Owners, Subject};
 use heronry_rows::{Key, Timestamp, Value};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -110,7 +110,11 @@ pub(super) fn deliverable(context: &Context<'_>, row: Value) -> Option<(String, 
     let age = context.now.0.saturating_sub(row.at);
     let (node, message) = (date_time_micros(row.at), row.delivered(context.account)?);
     let is_blocked = |from| blocking::matches(&context.rows.view(), context.account, from).unwrap_or(true);
-    let reader = Subject::at(context.origin.as_str(), context.identity.as_deref());
+    let owners = Owners::new(
+        context.rows.before,
+        context.config.own_slot_of(context.account.as_str()),
+    );
+    let reader = Subject::at(context.origin.as_str(), context.identity.as_deref()).among(&owners);
     let is_unwanted = message.from.as_ref().is_some_and(is_blocked)
         || !Revealed::by(&message, context.config).are_open_to(&reader, context.config)
         || Rules::has_expired(&message, context.now)

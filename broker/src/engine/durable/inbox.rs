@@ -13,7 +13,7 @@ use crate::engine::account::subscription::states::Verb;
 use crate::engine::foreign::Outgoing;
 use crate::engine::hooks::{Archives, AtOnce, ClientIndex, Clients, Nodes};
 use crate::engine::readers::Revealed;
-use crate::engine::{Engine, Hooks, Router, Service};
+use crate::engine::{Engine, Hooks, Router, Service, owners};
 use crate::extensions;
 use crate::link::{Durable, ShardId, ToPeer};
 use crate::tables::{Table, shard_key};
@@ -115,14 +115,17 @@ impl<H: Hooks> Router<'_, H> {
             Durable::Pubsub(effect) => Transaction::of_node(effect.address()),
             Durable::RoomDispatch(_) | Durable::RoomInbound(_) => Transaction::of_shard(),
             Durable::Mqtt(effect) => effect.transaction(),
-            Durable::Gone(_) | Durable::Streams(_) => Transaction::of_shard(),
+            Durable::Rollout(_) => Transaction::of_shard(),
+            Durable::Gone(_) | Durable::Owners(_) | Durable::Streams(_) => Transaction::of_shard(),
         };
         transaction.put(self.engine.inbox_last_key(from), &LastRow { number });
         match effect {
             Durable::Stanza(stanza) => self.route_durable(&mut transaction, stanza, io),
             Durable::Registration(effect) => self.registrar().registration_arrives(&mut transaction, &effect, io),
 
+            Durable::Owners(effect) => owners::arrive(self.engine, &mut transaction, &effect, io),
             Durable::Gone(account) => {
+                owners::forget(self.engine, &mut transaction, &account, io);
                 self.engine.dismiss_admin(&mut transaction, &account, io);
                 self.dismiss_domain_admin(&mut transaction, &account);
                 self.engine.departs(&mut transaction, account);

@@ -28,7 +28,7 @@ pub(crate) enum News {
     /// From a host: the state of the client's session.
     #[prost(message, tag = "5")]
     Member(Report),
-    /// From a host: a subscription of the client below `$xmpp/`.
+    /// From a host: a subscription of the client below `$xmpp/`, or as a thing.
     #[prost(message, tag = "6")]
     Listens(Listens),
     /// From a host: losses of the session or the account.

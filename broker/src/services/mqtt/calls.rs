@@ -143,16 +143,21 @@ impl Calls {
         send_query(engine, to, number, PeerBody::Publish(publish.clone()));
     }
 
-    fn add(&mut self, call: Call, is_held: bool, io: &mut Io<'_>) -> u64 {
+    /// The number for the next call, or for [`Self::ask_reserved`].
+    pub(super) fn next_number(&mut self, io: &mut Io<'_>) -> u64 {
         let last = self.last.get_or_insert_with(|| {
             let mut start = [0; 8];
             io.random.fill(&mut start);
             u64::from_be_bytes(start) >> 1
         });
         *last += 1;
-        let since = io.elapsed;
-        self.open.insert(*last, Pending { call, since, is_held });
         *last
+    }
+
+    fn add(&mut self, call: Call, is_held: bool, io: &mut Io<'_>) -> u64 {
+        let (number, since) = (self.next_number(io), io.elapsed);
+        self.open.insert(number, Pending { call, since, is_held });
+        number
     }
 }
 

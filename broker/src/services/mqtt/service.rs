@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::recovery::is_session_row;
-use super::session::{Sent, Whom};
+use super::session::{Sent, Whom, things};
 use super::{Mqtt, Task};
 use crate::actors::{Answer, Entity};
 use crate::browse::Browse;
@@ -131,6 +131,9 @@ impl Service for MqttService<'_> {
         };
         match effect.body? {
             EffectBody::Fleet(effect) => self.fleet_news_arrives(transaction, effect, io),
+            EffectBody::Told(told) => things::tell(self, transaction, told, io),
+            EffectBody::Screened(screened) => self.topics().screen(transaction, screened, io),
+            subscribed @ EffectBody::Subscribed(_) => return Some(subscribed.into()),
             EffectBody::State(state) => self.topics().state_arrives(transaction, state, io),
             EffectBody::Route(route) => self.topics().set_route(transaction, route),
             EffectBody::Announced(()) => self.topics().routes_announced(transaction, source.0),

@@ -4,6 +4,7 @@
 //! its [`place`](super::rows::place).
 
 use crate::pubsub::rows::{order_key, order_prefix, read_order};
+use crate::pubsub::rules::is_shown;
 use crate::pubsub::{Answer, Evaluation, ItemRow, Node, errors, item_element, items_event};
 use heronry_rows::Timestamp;
 use heronry_xmpp::spec::Spec;
@@ -93,7 +94,7 @@ impl Evaluation<'_> {
             return Err(errors::unsupported("persistent-items").into());
         }
         let (read, is_complete) = self.archived(&node, query)?;
-        let items: Vec<_> = read.iter().filter(|(_, item)| !self.is_void(item)).collect();
+        let items: Vec<_> = read.iter().filter(|(_, item)| is_shown(self, item)).collect();
         let uid = |(_, item): &(String, ItemRow)| format!("{:016x}", item.place);
         // A page of only void items has the count 0, and still shows where the next page begins.
         let is_void = items.is_empty() && !read.is_empty();

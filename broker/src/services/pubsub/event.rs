@@ -6,6 +6,7 @@ use super::config::{Config, ItemReply, NotificationType};
 use super::evaluation::{Evaluation, Node};
 use super::payload::SubscriptionState;
 use super::rows::ItemRow;
+use super::rules::hides;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xep::data_forms::{self, Field, FieldType, Form};
@@ -45,6 +46,9 @@ impl Evaluation<'_> {
 
     /// Sends the last item to one address (§6.1.7).
     pub(crate) fn send_last_item_of_node(&mut self, node: &Node, to: &Jid, id: &str, item: &ItemRow) {
+        if hides(self, item, to) {
+            return;
+        }
         let mut message = self.last_item_message(node, id, item);
         if self.wants_body(node, to)
             && let Some(body) = body::of_notification(&message)

@@ -7,6 +7,7 @@ use super::event::item_element;
 use super::limits::Limits;
 use super::payload::{ItemsQuery, Since};
 use super::rows::{ItemRow, item_key, order_key, order_prefix, read_order};
+use super::rules::is_shown;
 use crate::engine::account::disco;
 use crate::pubsub::compare_and_publish;
 use heronry_rows::{Key, Value};
@@ -80,7 +81,7 @@ impl Evaluation<'_> {
             return Err(errors::unsupported("persistent-items").into());
         }
         let mut slice = self.slice(&node, query)?;
-        slice.items.retain(|(_, item)| !self.is_void(item));
+        slice.items.retain(|(_, item)| is_shown(self, item));
         let mut items = Element::new("items", NS).with_attr("node", self.address.node.as_str());
         for (id, row) in &slice.items {
             items.push_child(item_element(NS, &node.config, id, row, true));
@@ -298,7 +299,7 @@ impl Evaluation<'_> {
             return self.list_children(&node, page.as_ref());
         }
         let slice = self.page(&node, page.as_ref())?;
-        let items = slice.items.iter().filter(|(_, item)| !self.is_void(item));
+        let items = slice.items.iter().filter(|(_, item)| is_shown(self, item));
         let items = items.map(|(id, _)| {
             Element::new("item", disco::NS_ITEMS)
                 .with_attr("jid", self.address.service.as_str())

@@ -6,11 +6,11 @@
 use std::borrow::Cow;
 
 use super::collection_nodes::Kinship;
-use super::rows::ReaderRow;
+use super::rows::{ItemRow, ReaderRow};
 use super::{Action, Answer, Evaluation, Node, NodeAddress, NodeId, attachments, node_of_notification};
 use crate::engine::Config;
 use crate::identity::SessionIdentity;
-use crate::policy::{Action as Right, Attempt, Subject};
+use crate::policy::{Action as Right, Attempt, Owners, Subject};
 use crate::pubsub::topic::rows::retained_key;
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -37,8 +37,8 @@ impl Governed {
     }
 
     /// Whether the requester may read a node. Nothing is counted: a list is not refused, only shorter.
-    pub(crate) fn reads(&self, config: &Config, origin: &Jid, node: &NodeAddress) -> bool {
-        let subject = Subject::at(origin.as_str(), self.identity.as_deref());
+    pub(crate) fn reads(&self, config: &Config, owners: &Owners<'_>, origin: &Jid, node: &NodeAddress) -> bool {
+        let subject = Subject::at(origin.as_str(), self.identity.as_deref()).among(owners);
         config.verdict(&subject, Right::Subscribe, &topic_of(node)).permits()
     }
 }
@@ -127,7 +127,7 @@ impl Evaluation<'_> {
     pub(super) fn rules_show(&self, node: &NodeId) -> bool {
         self.governed.as_ref().is_none_or(|governed| {
             let node = NodeAddress::new(self.address.service.clone(), node.clone());
-            governed.reads(self.config, self.origin, &node)
+            governed.reads(self.config, &owners_at(self), self.origin, &node)
         })
     }
 
@@ -154,16 +154,19 @@ impl Evaluation<'_> {
             None => Subject::at(&node.row.creator, None),
         };
         let source = NodeAddress::new(self.address.service.clone(), source.clone());
-        let topic = topic_of(&source);
-        self.config.verdict(&subject, Right::Subscribe, &topic).permits()
+        let (topic, owners) = (topic_of(&source), owners_at(self));
+        self.config
+            .verdict(&subject.among(&owners), Right::Subscribe, &topic)
+            .permits()
     }
 
     fn needs_at(&mut self, right: Right, node: &NodeId) -> Result<(), StanzaError> {
+        let owners = owners_at(self);
         let Some(governed) = &mut self.governed else {
             return Ok(());
         };
         let topic = topic_of(&NodeAddress::new(self.address.service.clone(), node.clone())).into_owned();
-        let subject = Subject::at(self.origin.as_str(), governed.identity.as_deref());
+        let subject = Subject::at(self.origin.as_str(), governed.identity.as_deref()).among(&owners);
         let is_allowed = self.config.verdict(&subject, right, &topic).permits();
         governed.needed.push((right, topic));
         match is_allowed {
@@ -178,7 +181,8 @@ impl Evaluation<'_> {
 
     fn needs_any_right(&mut self) -> Result<(), StanzaError> {
         let identity = self.governed.as_ref().and_then(|governed| governed.identity.as_deref());
-        let subject = Subject::at(self.origin.as_str(), identity);
+        let owners = owners_at(self);
+        let subject = Subject::at(self.origin.as_str(), identity).among(&owners);
         let (config, topic) = (self.config, topic_of(self.address));
         let publishing = Attempt::of(Right::Publish, &topic);
         // A dry run counts the request only if it would refuse both.
@@ -204,6 +208,29 @@ impl Evaluation<'_> {
         let mut children = children.iter().flatten();
         children.try_for_each(|child| self.needs_at(Right::Subscribe, child))
     }
+}
+
+/// Whether an item is kept from a reader because it is from before the owner of the thing that its node names.
+/// Only the requester's roles are known here.
+pub(super) fn hides(cx: &Evaluation<'_>, item: &ItemRow, reader: &Jid) -> bool {
+    if !cx.config.policies.name_things() || cx.config.is_operator(reader) {
+        return false;
+    }
+    let requester = cx
+        .governed
+        .as_ref()
+        .filter(|_| reader.bare_str() == cx.origin.bare_str());
+    let reader = Subject::at(reader.as_str(), requester.and_then(|it| it.identity.as_deref()));
+    cx.config.hides(&owners_at(cx), &reader, &topic_of(cx.address), item.at)
+}
+
+/// Whether the requester gets an item of the history.
+pub(super) fn is_shown(cx: &Evaluation<'_>, item: &ItemRow) -> bool {
+    !cx.is_void(item) && !hides(cx, item, cx.origin)
+}
+
+fn owners_at<'a>(cx: &Evaluation<'a>) -> Owners<'a> {
+    Owners::new(cx.rows.before, cx.own_slot())
 }
 
 /// Whether rules apply to the nodes at this address, or are tried on them.

@@ -8,6 +8,7 @@ use super::bridge::{control, read};
 use super::evaluation::{Evaluation, Reply};
 use super::index::IndexTerm;
 use super::provisioning::tokens::{self, Proofs};
+use super::rollouts::jobs;
 use super::route::Request;
 use super::row::{Quota, Row};
 use super::{Limits, Result, notices, registry};
@@ -180,6 +181,16 @@ pub(super) fn all(cx: &Evaluation<'_>) -> Result<Vec<CallRow>> {
     Ok(cx.all::<CallRow>("", max)?.into_iter().map(|(_, call)| call).collect())
 }
 
+/// The calls of the home for one purpose, the oldest first.
+pub(super) fn with_purpose(cx: &Evaluation<'_>, purpose: Purpose) -> Result<Vec<CallRow>> {
+    if !cx.has_any::<CallRow>(&i32::from(purpose).to_be_bytes())? {
+        return Ok(Vec::new());
+    }
+    let mut calls = all(cx)?;
+    calls.retain(|call| call.purpose() == purpose);
+    Ok(calls)
+}
+
 /// An iq result or error. It counts only from the party that was asked.
 pub(super) fn answered(cx: &mut Evaluation<'_>, answer: &Request) -> Result<Reply> {
     let id = answer.stanza.id.as_deref().unwrap_or_default();
@@ -190,6 +201,7 @@ pub(super) fn answered(cx: &mut Evaluation<'_>, answer: &Request) -> Result<Repl
     };
     match CallRow::find(cx, id)?.filter(was_asked) {
         Some(call) => call.conclude(cx, Some(answer))?,
+        None if is_of_thing && id.starts_with(jobs::IQ_ID) => jobs::answered(cx, id, &answer.stanza)?,
         None if is_of_thing => notices::answered(cx, id)?,
         None => {}
     }
@@ -206,7 +218,7 @@ pub(super) fn resume(cx: &mut Evaluation<'_>, number: u32) -> Result<()> {
     }
     let request = call.reopen(cx)?;
     match call.purpose() {
-        Purpose::Set if call.replied => control::send(cx, call, &request, thing),
+        Purpose::Set if call.replied => control::send(cx, call, &request),
         Purpose::Events => read::send(cx, call, &request, thing),
         _ => Ok(()),
     }

@@ -15,8 +15,12 @@ pub struct Settings {
     pub enabled: bool,
     /// The generations of namespaces that it answers in.
     pub generations: Vec<Generation>,
+    /// The profiles that things may choose.
+    pub profiles: Vec<super::Profile>,
     /// The registries of other brokers that take part in distributed searches.
     pub peers: Vec<BareJid>,
+    /// The levels before a thing's name in the MQTT topics of its shadows; empty for no shadows.
+    pub shadow_prefix: Box<str>,
 }
 
 impl Default for Settings {
@@ -24,7 +28,9 @@ impl Default for Settings {
         Self {
             enabled: true,
             generations: vec![Generation::Xep],
+            profiles: Vec::new(),
             peers: Vec::new(),
+            shadow_prefix: "$aws/things".into(),
         }
     }
 }
@@ -35,13 +41,13 @@ impl Default for Settings {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "ThingLimits")]
 pub struct Limits {
-    /// Bytes of a request. Beyond: `policy-violation`. Sensor data and answers of things may be as large as any stanza.
+    /// Bytes of a request, or of a document in JSON. Beyond: `policy-violation`. Sensor data and answers in XMPP may be as large as any stanza.
     #[serde(with = "units::Bytes")]
     pub request_bytes_max: usize,
     /// Bytes of one stored object, such as all rules of a thing or the twin of a node. Beyond: `resource-constraint`.
     #[serde(with = "units::Bytes")]
     pub row_bytes_max: usize,
-    /// Registered nodes, twins and data sheets of one account, each. Beyond: `resource-constraint`.
+    /// Registered nodes, twins, descriptions and data sheets of one account, each. Beyond: `resource-constraint`.
     #[serde(with = "units::U32")]
     pub nodes_max: usize,
     /// Nodes in one query, and in one read or update of a twin. Beyond: `policy-violation`.
@@ -71,7 +77,8 @@ pub struct Limits {
     /// Bridged reads, subscriptions and waiting control requests of one thing, each. Beyond: `resource-constraint`.
     #[serde(with = "units::U32")]
     pub calls_max: usize,
-    /// Fields in the twin of one node. Beyond: the one that was reported longest ago is dropped.
+    /// Fields in the twin of one node, and desired values. Beyond: the one that was reported longest ago is dropped; an update of the state,
+    /// or a report in JSON with more, is refused.
     #[serde(with = "units::U32")]
     pub twin_fields_max: usize,
     /// How long the service waits for the answer of a thing, and for the proof of a token.
@@ -89,6 +96,12 @@ pub struct Limits {
     /// Subscribers that hear of one software package in a second; the others hear later.
     #[serde(with = "units::U32")]
     pub package_notifications_per_second: usize,
+    /// Rollouts of one domain, with those that have ended. Beyond: one has to be deleted first.
+    #[serde(with = "units::U32")]
+    pub rollouts_max: usize,
+    /// Bytes of the document of a rollout. Beyond: the rollout is refused.
+    #[serde(with = "units::Bytes")]
+    pub job_bytes_max: usize,
     /// Positions, subscriptions to areas and undelivered changes of one account, each. Beyond: `resource-constraint`.
     #[serde(with = "units::U32")]
     pub geo_items_max: usize,
@@ -115,6 +128,8 @@ impl Default for Limits {
             lifetime_max: Duration::from_secs(7 * 24 * 3600),
             packages_max: 100,
             package_notifications_per_second: 100,
+            rollouts_max: 100,
+            job_bytes_max: 16 << 10,
             geo_items_max: 1000,
         }
     }

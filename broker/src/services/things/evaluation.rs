@@ -11,6 +11,10 @@ use super::row::Row;
 use super::{Limits, Result};
 use crate::engine::session::Session;
 use crate::engine::{Activity, Engine};
+use crate::link::ShardId;
+use crate::link::rollouts::RolloutEffect;
+use crate::pubsub::topic::peer::Deliver;
+use crate::pubsub::topic::things::Listeners;
 use crate::rows::{EvaluationRows, decode};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Value};
@@ -66,13 +70,19 @@ impl Row for CountRow {
 pub(super) struct Caused {
     /// Sent as durable effects, in this order.
     pub(super) stanzas: Vec<Stanza>,
+    /// Messages for MQTT clients, each a durable effect for that shard.
+    pub(super) told: Vec<(ShardId, Deliver)>,
     pub(super) counted: Vec<Activity>,
+    /// Durable effects for the homes that they name.
+    pub(super) rollouts: Vec<RolloutEffect>,
 }
 
 /// See the module's description.
 pub(super) struct Evaluation<'a> {
     pub(super) engine: &'a Engine,
     pub(super) limits: &'a Limits,
+    /// `None` where the evaluation sends nothing.
+    pub(super) listeners: Option<&'a dyn Listeners>,
     pub(super) home: BareJid,
     /// In the shard's microseconds; no two evaluations have the same.
     pub(super) now: u64,
@@ -95,6 +105,7 @@ impl<'a> Evaluation<'a> {
         Self {
             engine,
             limits: &engine.config().limits.things,
+            listeners: None,
             home,
             now,
             random,
@@ -102,6 +113,23 @@ impl<'a> Evaluation<'a> {
             caused: Caused::default(),
             rows: EvaluationRows::new(rows),
         }
+    }
+
+    /// Forgets all that it has written and caused, to go on after an error.
+    pub(super) fn start_over(&mut self) {
+        (self.rows, self.caused) = (EvaluationRows::new(self.rows.before), Caused::default());
+    }
+
+    /// See [`Listeners::listens`].
+    pub(super) fn listens(&self, topic: &str) -> bool {
+        self.listeners
+            .is_some_and(|listeners| listeners.listens(self.engine.config(), &self.home, topic))
+    }
+
+    /// Whether the home has a row in this group of a [quota](Row::quota). That is cheaper to know than the rows.
+    pub(super) fn has_any<R: Row>(&self, group: &[u8]) -> Result<bool> {
+        let key = self.key::<CountRow>([&[R::TABLE as u8], group].concat());
+        Ok(self.rows.read_bytes(&key)?.is_some())
     }
 
     /// The key of a row of this home.

@@ -27,12 +27,18 @@ pub(super) enum By {
     Question = 9,
     /// (token): its certificate.
     Token = 10,
+    /// (thing, topic): its descriptions of what it reports there.
+    Report = 99,
+    /// (thing, node, name): its description of that control.
+    Control = 100,
     /// (domain, latitude): positions.
     Latitude = 11,
     /// (domain, whole degrees of latitude, longitude): positions.
     Band = 12,
     /// (domain, level, column, row): subscriptions to areas that touch the cell.
     Cell = 13,
+    /// (service, rollout, phase, time): its things.
+    Member = 105,
 }
 
 /// A term, or the beginning of some. Terms sort as their parts do.

@@ -16,8 +16,10 @@ mod index;
 mod info;
 mod listing;
 mod notices;
+mod profiles;
 mod provisioning;
 mod registry;
+mod rollouts;
 mod route;
 mod row;
 mod shard;
@@ -27,9 +29,12 @@ pub use crate::engine::Activity;
 pub use config::{Limits, Settings};
 pub(crate) use info::SPECS;
 pub(crate) use listing::Listing;
+pub use profiles::Profile;
+pub use rollouts::requests::check_rollout;
 #[cfg(test)]
 pub(crate) use row::is_row;
 
+pub(crate) use shard::profiles::{ProfilePublish, has_profile, thing_hears};
 pub(crate) use shard::{Things, ThingsService};
 
 type Result<T> = std::result::Result<T, heronry_xmpp::stanza::StanzaError>;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::Result;
+use super::bridge::json;
 use super::evaluation::Evaluation;
 use super::index::IndexTerm;
 use super::row::{Row, node_key, stored_element, stored_generation};
@@ -44,6 +45,13 @@ impl Row for NoticeRow {
 
 /// Tells the thing of a change in the registry.
 pub(super) fn of_registry(cx: &mut Evaluation<'_>, notice: &Notice) -> Result<()> {
+    if cx.has_profile()? {
+        return Ok(());
+    }
+    if cx.speaks_json()? {
+        json::notify(cx, notice);
+        return Ok(());
+    }
     let subject = match notice {
         Notice::Claimed { node, .. } | Notice::Disowned(node) => about(node) + "owner",
         Notice::Removed(node) => about(node) + "removed",

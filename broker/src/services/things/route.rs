@@ -3,15 +3,17 @@
 
 use std::sync::Arc;
 
-use super::bridge::{self, control, read, sox, twin};
+use super::bridge::{self, control, json, read, sox, state, twin};
 use super::evaluation::{Evaluation, Reply, at_most};
 use super::index::IndexTerm;
 use super::listing::Lister;
 use super::provisioning::{self, questions, rules, tokens};
 use super::registry::{self, distributed, location, search, teds};
+use super::rollouts::jobs;
 use super::{Result, calls, geo, info, updates};
 use crate::engine::Config;
 use crate::engine::account::ping;
+use crate::pubsub::topic::things::PUBLISHED;
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::is_anonymous;
@@ -155,12 +157,14 @@ impl Request {
         let is_get = self.stanza.kind == Kind::Iq(IqType::Get);
         Ok(match (self.interface, self.payload.ns(), self.payload.name()) {
             (Some(Control), _, "set") if !is_get => control::set,
+            _ if json::is_publish(self) => json::published,
             _ if !self.stanza.kind.is_request() => return Err(StanzaError::service_unavailable()),
             (Some(Control), _, "getForm") | (Some(Concentrator), ..) => control::browse,
             (Some(SensorData), _, "req") => read::read,
             (Some(Events), _, "subscribe") => read::subscribe,
             (Some(SensorData), _, "cancel") | (Some(Events), _, "unsubscribe") => read::cancel,
             (_, pubsub::NS, "pubsub") => sox::request,
+            (_, NS_HERONRY, "state") => state::request,
             (_, location::NS, "locationquery") if is_get => location::of_thing,
             (_, NS_HERONRY, "teds") if is_get => teds::read,
             (_, disco::NS_INFO, "query") if is_get => info::describe,
@@ -194,7 +198,9 @@ impl Request {
                     location::of_reference,
                 )),
                 (Set, NS_HERONRY, "bridge") => own(bridge::accept),
+                (Set, NS_HERONRY, "json") => own(bridge::gateway::request),
                 (Set, NS_HERONRY, "teds") => own(teds::store),
+                (Set, NS_HERONRY, "jobState") => own(jobs::state),
                 (Set, NS_HERONRY, "publishPackage" | "deletePackage") => shared(updates::administer),
                 (Set, pubsub::NS, "pubsub") => shared(distributed::subscribe),
                 _ => Err(StanzaError::service_unavailable()),
@@ -227,6 +233,7 @@ impl Request {
             (Rules, Set, "clearCache" | "deleteRules") => owned(rules::reset),
             (Rules, Get, "getRules") => owned(rules::list),
             (Rules, Get, "getDevices") => Ok(Route::List(search::owned)),
+            (Rules, Get, "getQuestions") if self.payload.attr("jid").is_some() => owned(questions::of_thing),
             (Rules, Get, "getQuestions") => Ok(Route::List(questions::list)),
             (Tokens | Decisions, Get, "getToken") => own(tokens::apply),
             (Tokens | Decisions, Get, "getTokenChallengeResponse") => own(tokens::issue),
@@ -287,6 +294,7 @@ fn payload_of(stanza: &Stanza) -> Option<Element> {
     let mut children = stanza.root_element().ok()?.into_children();
     children.find_map(|child| match Generation::of(child.ns()) {
         Some(_) => Some(child),
+        None if child.is(PUBLISHED, NS_HERONRY) => Some(child),
         None => distributed::in_event(&child).cloned(),
     })
 }

@@ -4,7 +4,7 @@ use prost::Message;
 
 use super::evaluation::{CountRow, Evaluation};
 use super::index::IndexTerm;
-use super::{Limits, Result, bridge, calls, device, geo, notices, provisioning, registry, updates};
+use super::{Limits, Result, bridge, calls, device, geo, notices, provisioning, registry, rollouts, updates};
 use crate::rows::{decode, unreadable};
 use crate::tables::Table;
 use heronry_rows::{Key, Value};
@@ -66,7 +66,7 @@ pub(super) struct Kind {
 }
 
 /// All kinds of rows.
-pub(super) static KINDS: [Kind; 16] = [
+pub(super) static KINDS: [Kind; 21] = [
     Kind::new::<registry::RecordRow>(),
     Kind::new::<registry::teds::TedsRow>(),
     Kind::new::<registry::distributed::SearchRow>(),
@@ -76,9 +76,14 @@ pub(super) static KINDS: [Kind; 16] = [
     Kind::new::<device::DeviceRow>(),
     Kind::new::<notices::NoticeRow>(),
     Kind::new::<calls::CallRow>(),
+    Kind::new::<super::profiles::descriptions::DescriptionRow>(),
     Kind::new::<bridge::twin::TwinRow>(),
     Kind::new::<updates::PackageRow>(),
     Kind::new::<updates::SubscriberRow>(),
+    Kind::new::<rollouts::RolloutRow>(),
+    Kind::new::<rollouts::DocumentRow>(),
+    Kind::new::<rollouts::members::MemberRow>(),
+    Kind::new::<rollouts::jobs::JobRow>(),
     Kind::new::<geo::ItemRow>(),
     Kind::new::<geo::subscriptions::SubscriptionRow>(),
     Kind::new::<geo::subscriptions::ChangeRow>(),

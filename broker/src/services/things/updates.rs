@@ -8,6 +8,7 @@ use super::index::{IndexTerm, after};
 use super::route::Request;
 use super::row::{Quota, Row, stored_generation};
 use super::{Limits, Result};
+use crate::rollouts::Package;
 use crate::rows::{decode, unreadable};
 use crate::tables::Table;
 use heronry_rows::Key;
@@ -125,6 +126,40 @@ impl PackageRow {
         element
     }
 
+    /// The package that an operator describes for a rollout.
+    pub(super) fn described(package: &Package) -> Result<Self> {
+        let row = Self {
+            file_name: package.file_name.clone(),
+            url: package.url.clone(),
+            signature: package.signature.clone(),
+            bytes: package.bytes,
+            ..Self::default()
+        };
+        row.check().map(|()| row)
+    }
+
+    /// The document of a rollout for that package; without a URL, for the announced one of its name.
+    pub(super) fn job_document(cx: &Evaluation<'_>, package: &Package) -> Result<String> {
+        let name = &package.file_name;
+        let row = match package.url.is_empty() {
+            true => Self::named(cx, name)?,
+            false => Some(Self::described(package)?),
+        };
+        let row = row.ok_or_else(|| iot::malformed(format!("no package {name:?} is announced: give its URL")))?;
+        let package = serde_json::json!({
+            "fileName": row.file_name, "url": row.url, "signature": row.signature, "bytes": row.bytes,
+        });
+        Ok(serde_json::json!({ "package": package }).to_string())
+    }
+
+    fn check(&self) -> Result<()> {
+        if matches!(&*self.file_name, "" | "*") {
+            return Err(iot::malformed("fileName is not the name of a file"));
+        }
+        let bytes = self.file_name.len() + self.url.len() + self.signature.len();
+        at_most(DESCRIPTION_BYTES_MAX, "bytes in name, URL and signature", bytes)
+    }
+
     fn named(cx: &Evaluation<'_>, file_name: &str) -> Result<Option<Self>> {
         Ok(cx
             .get::<Self>(&cx.key::<Self>(file_name))?
@@ -145,7 +180,6 @@ pub(super) fn administer(cx: &mut Evaluation<'_>, request: &Request) -> Result<R
             deleted: true,
             ..before.ok_or_else(StanzaError::item_not_found)?
         },
-        _ if matches!(&*file_name, "" | "*") => return Err(iot::malformed("fileName is not the name of a file")),
         _ => PackageRow {
             file_name,
             url: attribute("url")?,
@@ -157,8 +191,7 @@ pub(super) fn administer(cx: &mut Evaluation<'_>, request: &Request) -> Result<R
             ..PackageRow::default()
         },
     };
-    let bytes = package.file_name.len() + package.url.len() + package.signature.len();
-    at_most(DESCRIPTION_BYTES_MAX, "bytes in name, URL and signature", bytes)?;
+    package.check()?;
     (package.deadline, package.cursor) = (Some(cx.now), Bytes::new());
     cx.store(&package.file_name, &package)?;
     Ok(Reply::Done)

@@ -1,9 +1,12 @@
 //! Tests of the things service that conversations cannot express: faults, time, random input, and cryptography.
 
 mod bridge;
+mod errands;
 mod faults;
 mod lifecycle;
 mod pages;
+mod profiles;
+mod rollouts;
 mod search;
 mod tokens;
 

@@ -1,13 +1,21 @@
 //! A registered device: commands go to it one at a time, and its notifications become values of topics.
+//! It is a thing, too: while it has an owner, notifications fill its twin, and control requests are writes.
 
 use std::{
     collections::HashMap,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use coap_lite::{CoapOption, Packet, RequestType};
-use heronry_gateway::{Delivery, ErrorKind, Inbox, Payload, Protocol, Session};
+use heronry_gateway::{
+    Delivery, ErrorKind, Inbox, Payload, Protocol, Session, random_id,
+    things::device::{self, Events, Verb},
+};
+use heronry_xmpp::xep::iot::Tags;
 use serde_json::{Value, json};
 use tokio::{
     sync::{oneshot, watch},
@@ -18,6 +26,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     Path,
     command::{self, Command, Operation},
+    fields,
     registration::Description,
     remote::{self, Remote},
     topic,
@@ -41,9 +50,13 @@ struct Context {
     server: Arc<Server>,
     session: Session,
     remote: Remote,
+    is_claimed: Arc<AtomicBool>,
+    /// False in an observation that is only for the twin: the readers of topics are not the owner's choice.
+    publishes: bool,
 }
 
 struct Observation {
+    publishes: bool,
     request: Packet,
     stop: oneshot::Sender<()>,
     task: AbortOnDropHandle<Exchange>,
@@ -60,6 +73,8 @@ impl Device {
                 server: server.clone(),
                 session: session.clone(),
                 remote,
+                is_claimed: Arc::default(),
+                publishes: true,
             },
             observations: HashMap::new(),
         }
@@ -74,11 +89,15 @@ impl Device {
     }
 
     async fn serve(&mut self, mut updates: watch::Receiver<Description>, mut commands: Inbox) {
-        let mut known = None;
+        let (mut known, mut events) = (None, None);
         loop {
             let description = updates.borrow_and_update().clone();
             if known.as_ref() != Some(&description) {
-                Box::pin(self.set_up(known.insert(description))).await;
+                Box::pin(self.set_up(known.insert(description.clone()))).await;
+                events = None;
+            }
+            if events.is_none() {
+                events = Box::pin(self.become_thing(&description)).await;
             }
             tokio::select! {
                 Ok(()) = updates.changed() => {}
@@ -86,8 +105,82 @@ impl Device {
                     Some(delivery) => Box::pin(self.answer(delivery)).await,
                     None => return,
                 },
+                event = next_event(&mut events) => match event {
+                    Some(event) if event["event"] == "set" => Box::pin(self.set(&event)).await,
+                    Some(event) if event["event"] == "claimed" => Box::pin(self.owned(true, &description)).await,
+                    Some(event) if event["event"] != "disowned" => {}
+                    _ => events = None,
+                },
             }
         }
+    }
+
+    /// Registers the device as a thing, unless somebody has given it a label. Nobody knows this key: an endpoint name
+    /// is no secret. After a failure the next update or command tries again.
+    async fn become_thing(&mut self, description: &Description) -> Option<Events> {
+        let session = self.context.session.clone();
+        let mut tags = json!({"KEY": random_id(), "CLASS": "LwM2M"});
+        let endpoint = description.endpoint.as_deref().unwrap_or_default();
+        if Tags::default().insert("SN", endpoint).is_ok() {
+            tags["SN"] = endpoint.into();
+        }
+        let document = json!({"tags": tags}).to_string();
+        let adopted = device::say(&session, Verb::Adopt, document.as_bytes()).await;
+        let adopted = adopted.inspect_err(|error| tracing::debug!(%error, "an LwM2M device is no thing"));
+        self.owned(adopted.ok()??["claimed"] == true, description).await;
+        Events::open(&session).await.ok()
+    }
+
+    /// Fills the twin of a claimed device and keeps it current, or ends the observations that only do that.
+    async fn owned(&mut self, is_claimed: bool, description: &Description) {
+        self.context.is_claimed.store(is_claimed, Ordering::Relaxed);
+        let main = description.objects.iter().flat_map(fields::main_resources);
+        let main = main.filter(|path| is_claimed && !self.observations.contains_key(path));
+        let paths: Vec<_> = self.observations.keys().cloned().chain(main).collect();
+        for path in paths {
+            let (request, publishes) = match self.observations.get(&path) {
+                Some(observation) => (observation.request.clone(), observation.publishes),
+                None => (remote::request(RequestType::Get, &path), false),
+            };
+            let outcome = match (is_claimed, publishes) {
+                (true, _) => self.observe(path, request, publishes).await,
+                (false, false) => self.cancel(&path).await,
+                (false, true) => continue,
+            };
+            let is_hopeless = outcome.is_err();
+            self.context.report(outcome.map(drop));
+            if is_hopeless {
+                return;
+            }
+        }
+    }
+
+    /// Writes the values of a control request, and answers it.
+    async fn set(&mut self, event: &Value) {
+        let mut answer = json!({"id": event["id"]});
+        if let Err(failure) = self.write_all(event).await {
+            answer["error"] = failure.error.text.into();
+        }
+        self.context.report(self.context.say(Verb::Answer, &answer).await);
+    }
+
+    /// Nothing is written unless all names are paths.
+    async fn write_all(&mut self, event: &Value) -> Result<(), Failure> {
+        if event.get("node").is_some() {
+            return Err(Failure::of(ErrorKind::NotFound, "an LwM2M device has no nodes"));
+        }
+        let values = event["values"].as_object().into_iter().flatten();
+        let writes = values.map(|(name, value)| Command::parse(&json!({"op": "write", "path": name, "value": value})));
+        let writes: Vec<_> = writes.collect::<Result<_, _>>()?;
+        for Command { path, request, .. } in writes {
+            let response = self.context.remote.write(request.clone()).await?;
+            if response.class() != 2 {
+                let text = format!("the device answers {} for /{}", response.header.get_code(), path.0);
+                return Err(Failure::of(ErrorKind::BadRequest, text));
+            }
+            self.context.report(self.context.tell_twin(&path, &request).await);
+        }
+        Ok(())
     }
 
     /// Publishes the registration, and observes the configured paths that the device has.
@@ -108,10 +201,10 @@ impl Device {
                 .objects
                 .iter()
                 .any(|listed| listed.object() == path.object())
-                && !self.observations.contains_key(path)
+                && !self.observations.get(path).is_some_and(|known| known.publishes)
             {
                 let observed = self
-                    .observe(path.clone(), remote::request(RequestType::Get, path))
+                    .observe(path.clone(), remote::request(RequestType::Get, path), true)
                     .await;
                 self.context.report(observed.map(drop));
             }
@@ -153,13 +246,16 @@ impl Device {
                 remote.read(&mut remote.link.exchange(), &path, &mut request).await
             }
             Operation::Write | Operation::Execute => remote.write(request).await,
-            Operation::Observe => self.observe(path, request).await,
+            Operation::Observe => self.observe(path, request, true).await,
             Operation::Cancel => self.cancel(&path).await,
         }
     }
 
-    async fn observe(&mut self, path: Path, request: Packet) -> Result<Packet, Failure> {
-        let context = self.context.clone();
+    async fn observe(&mut self, path: Path, request: Packet, publishes: bool) -> Result<Packet, Failure> {
+        let context = Context {
+            publishes,
+            ..self.context.clone()
+        };
         let mut exchange = self
             .stop(&path)
             .await
@@ -172,7 +268,7 @@ impl Device {
         let mut request = request.with_uint(CoapOption::Observe, 0);
         let response = context.remote.read(&mut exchange, &path, &mut request).await?;
         if response.class() == 2 {
-            context.publish(&path.0, &response.to_payload()).await?;
+            context.pass_on(&path, &response).await?;
         }
         if let Some(number) = response.uint(CoapOption::Observe) {
             let (stop, stopped) = oneshot::channel();
@@ -184,7 +280,15 @@ impl Device {
                 }
                 exchange
             }));
-            self.observations.insert(path, Observation { request, stop, task });
+            self.observations.insert(
+                path,
+                Observation {
+                    publishes,
+                    request,
+                    stop,
+                    task,
+                },
+            );
         }
         Ok(response)
     }
@@ -201,7 +305,9 @@ impl Device {
 
     /// Stops forwarding notifications, and returns the exchange and the request that began it.
     async fn stop(&mut self, path: &Path) -> Option<(Exchange, Packet)> {
-        let Observation { request, stop, task } = self.observations.remove(path)?;
+        let Observation {
+            request, stop, task, ..
+        } = self.observations.remove(path)?;
         drop(stop);
         let mut exchange = task.await.ok()?;
         while exchange.responses.try_recv().is_ok() {}
@@ -224,10 +330,33 @@ impl Context {
             (newest, newest_at) = (number, Instant::now());
             let published = Box::pin(async {
                 let whole = self.remote.complete(request, notification).await?;
-                self.publish(&path.0, &whole.to_payload()).await
+                self.pass_on(path, &whole).await
             });
             self.report(published.await);
         }
+    }
+
+    /// Gives an observed value to its topic and to the twin.
+    async fn pass_on(&self, path: &Path, content: &Packet) -> Result<(), Failure> {
+        if self.publishes {
+            self.publish(&path.0, &content.to_payload()).await?;
+        }
+        if let Err(failure) = self.tell_twin(path, content).await {
+            self.report(Err(failure));
+        }
+        Ok(())
+    }
+
+    async fn tell_twin(&self, path: &Path, content: &Packet) -> Result<(), Failure> {
+        match fields::value(path, content).filter(|_| self.is_claimed.load(Ordering::Relaxed)) {
+            Some(value) => self.say(Verb::Report, &json!({path.0.as_str(): value})).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn say(&self, verb: Verb, document: &Value) -> Result<(), Failure> {
+        device::say(&self.session, verb, document.to_string().as_bytes()).await?;
+        Ok(())
     }
 
     async fn publish(&self, path: &str, payload: &Payload) -> Result<(), Failure> {
@@ -246,6 +375,14 @@ impl Context {
         self.server
             .gateway
             .count(Protocol::Coap, outcome.map_err(|failure| failure.error.kind));
+    }
+}
+
+/// Never ready for a device that is no thing.
+async fn next_event(events: &mut Option<Events>) -> Option<Value> {
+    match events {
+        Some(events) => events.next().await,
+        None => std::future::pending().await,
     }
 }
 

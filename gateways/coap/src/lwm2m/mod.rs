@@ -2,6 +2,7 @@
 
 mod command;
 mod device;
+mod fields;
 mod registration;
 mod remote;
 

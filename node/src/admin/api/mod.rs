@@ -18,6 +18,7 @@ mod federation;
 mod frame;
 mod node;
 mod overview;
+mod owners;
 mod policies;
 mod pubsub;
 mod records;
@@ -45,6 +46,7 @@ fn operations<B: Broker>() -> Vec<Subject<B>> {
         Subject::new("consumers", "Queues of a stream's records.", streams::consumers()),
         Subject::new("sinks", "Consumers that write to other systems.", streams::sinks()),
         Subject::new("things", "The registry of things, and their twins.", things::operations()),
+        Subject::new("owners", "Adding, claiming, reading and controlling things for their owners.", owners::operations()),
         Subject::new("rooms", "Chat rooms and their occupants.", rooms::operations()),
         Subject::new("devices", "Finding a device, and why it does not get its messages.", devices::operations()),
         Subject::new("accounts", "Accounts, with which devices and people log in.", accounts::operations()),

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Json, Operation, Page, Paging, Path, Problem, Query, Time, non_empty};
-use crate::admin::{Broker, Role::Reader, browsing::Wanted, service::AdminService};
+use crate::admin::{Broker, Role::Reader, browsing::Wanted, service::AdminService, things::TagValue};
 
 pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
     vec![
@@ -33,21 +33,21 @@ struct ThingSearch {
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct ThingPath {
+pub(super) struct ThingPath {
     /// The thing's account.
     #[schemars(example = &"lamp@example.org")]
-    address: String,
+    pub(super) address: String,
 }
 
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
-struct NodeQuery {
+pub(super) struct NodeQuery {
     /// The id of a node behind a concentrator. Without it: the device itself.
-    node: String,
+    pub(super) node: String,
     /// That node's data source.
-    source: String,
+    pub(super) source: String,
     /// That node's partition.
-    partition: String,
+    pub(super) partition: String,
 }
 
 /// A device, or a node behind one, that is in the registry.
@@ -71,14 +71,6 @@ struct Thing {
     tags_are_secret: bool,
     /// From its tags `LAT`, `LON` and `ALT`.
     position: Option<Position>,
-}
-
-/// A number or a text.
-#[derive(Serialize, JsonSchema)]
-#[serde(untagged)]
-enum TagValue {
-    Number(f64),
-    Text(String),
 }
 
 /// A place on the earth.

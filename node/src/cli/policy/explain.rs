@@ -65,6 +65,7 @@ pub(super) fn run(args: ExplainArgs, config: &Config) -> Result<ExitCode, Failur
             "reason": reason(&reply),
             "line": (reply.line > 0).then_some(reply.line),
             "rule": (reply.line > 0).then_some(&reply.rule),
+            "owner_rule": (!reply.owner_rule.is_empty()).then_some(&reply.owner_rule),
             "domain": reply.domain,
             "account": reply.account,
             "roles": reply.roles,
@@ -137,6 +138,9 @@ fn text(request: &PolicyExplainRequest, reply: &PolicyExplainReply) -> String {
         reason(reply)
     )];
     lines.extend(reply.rule.lines().map(|line| format!("  {}", line.replace('\t', " "))));
+    if !reply.owner_rule.is_empty() {
+        lines.push(format!("thing: {}", reply.owner_rule));
+    }
     if !reply.roles.is_empty() {
         lines.push(format!("roles: {}", reply.roles.join(", ")));
     }

@@ -114,4 +114,5 @@ def check_registrations_and_who_may_command(bench: Bench) -> None:
     until(lambda: brief.send(GET, location) and brief.receive().code.dotted == "4.04")
 
 
-run(globals())
+if __name__ == "__main__":
+    run(globals())

@@ -75,16 +75,19 @@ class Events:
 
 
 def assert_described(method: str, path: str, answer: Answer) -> None:
-    (operation,) = [
-        item[method.lower()]
+    fitting = [
+        template
         for template, item in OPENAPI["paths"].items()
         if re.fullmatch(re.sub("{.*?}", ".+", template), path) and method.lower() in item
     ]
+    operation = OPENAPI["paths"][max(fitting, key=len)][method.lower()]
     if content := operation["responses"][str(answer.status)].get("content", {}).get("application/json"):
         assert_members(answer.json(), content["schema"])
 
 
 def assert_members(value: Any, schema: dict[str, Any]) -> None:
+    if not schema:
+        return
     if "$ref" in schema:
         schema = OPENAPI["components"]["schemas"][schema["$ref"].split("/")[-1]]
     if isinstance(value, dict) and "additionalProperties" in schema:

@@ -3,6 +3,7 @@
 mod frame;
 mod routes;
 mod streams;
+mod things;
 
 use std::{fs, path::Path, process::Command};
 

@@ -6,6 +6,7 @@ mod browsing;
 mod devices;
 mod events;
 mod quotas;
+mod things;
 mod why_not;
 
 use std::{

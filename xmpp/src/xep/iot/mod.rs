@@ -9,6 +9,7 @@ pub mod concentrator;
 pub mod control;
 pub mod events;
 mod field;
+pub mod json;
 pub mod provisioning;
 pub mod registry;
 pub mod search;

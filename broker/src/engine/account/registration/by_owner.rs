@@ -176,8 +176,10 @@ impl<H: Hooks> Registrar<'_, H> {
         if self.router().remove(&mut transaction, &account, io) == Administered::Done {
             io.out.push(Output::Count(Event::Account("removed")));
         }
-        // The answer and the end of the stream wait until all shards have ended the account's MQTT clients.
-        let is_held = |effect: &mut Effect| is_fleet && matches!(effect, Effect::Edge(..));
+        // The answer and the end of the stream wait until all shards have ended the account's MQTT clients, and the
+        // rights by its things.
+        let waits = is_fleet || crate::engine::owners::are_shared(self.engine);
+        let is_held = |effect: &mut Effect| waits && matches!(effect, Effect::Edge(..));
         for effect in transaction.effects.extract_if(.., is_held).collect::<Vec<_>>() {
             if let Effect::Edge(edge, message) = &effect {
                 let late = Effect::Edge(*edge, message.clone());

@@ -181,7 +181,7 @@ impl MqttService<'_> {
             Some(_) => super::qualified(config, name, topic).is_some_and(|topic| {
                 self.mqtt
                     .sessions
-                    .is(name, |client| !client.is_denied(config, name, &topic))
+                    .is(name, |client| client.reads_whoever_owns(config, name, &topic))
             }),
             None => Jid::parse(name).is_ok_and(|client| config.administers_own(&client)),
         }

@@ -162,7 +162,9 @@ impl MqttService<'_> {
         whom: Whom<'s>,
     ) -> Option<Vec<(&'s str, Recipient)>> {
         let (publication, sessions) = (&deliver.publication, &self.mqtt.sessions);
-        let may_open = sessions.opening.is_empty() || publication.messages.iter().any(|message| message.retain);
+        let may_open = sessions.opening.is_empty()
+            || deliver.readers.are_of_shadow
+            || publication.messages.iter().any(|message| message.retain);
         let matching = match whom {
             _ if deliver.is_for_members => Vec::new(),
             Whom::Few => sessions
@@ -195,6 +197,10 @@ impl MqttService<'_> {
             recipients.sort_by_key(|(client, _)| *client);
         }
         recipients.retain(|(client, _)| !is_client_barred(self.engine.config(), client));
+        if deliver.readers.are_of_shadow {
+            // A client that is away may have lost its right when it returns.
+            recipients.retain(|(client, _)| sessions.is(client, Client::has_connection));
+        }
         Some(recipients)
     }
 
@@ -268,7 +274,7 @@ impl MqttService<'_> {
                 && let Some(client) = self.mqtt.sessions.clients.get(name)
                 && self.mqtt.sessions.splits.reaches(client)
             {
-                if !self.may_read(name, &deliver.publication.topic, io) {
+                if !self.may_get(name, &deliver.publication, io) {
                     declined.extend(recipient.share.map(|share| (name.to_owned(), share)));
                     continue;
                 }
@@ -367,7 +373,7 @@ impl MqttService<'_> {
         let has_volatile = recipients.iter().any(|(_, recipient)| recipient.qos == 0);
         let recipients = recipients.into_iter().filter(|(_, recipient)| recipient.qos > 0);
         let recipients = recipients.map(|(name, recipient)| {
-            let may_read = self.may_read(name, &publication.topic, io);
+            let may_read = self.may_get(name, publication, io);
             (name.to_owned(), recipient, may_read)
         });
         let recipients = Vec::from_iter(recipients);

@@ -66,7 +66,7 @@ impl MqttService<'_> {
             false => match self.admit_client(name, &connect, io) {
                 Ok((account, identity)) => {
                     let former = self.close_former(name, &connect, io);
-                    if let Some(host) = self.referred_to(name) {
+                    if let Some(host) = self.referred_to(name, io) {
                         return self.refer((edge, conn), name, (connect.version, identity), host, io);
                     }
                     let row = self.open_session(edge, conn, former.as_ref(), connect, io);
@@ -108,6 +108,10 @@ impl MqttService<'_> {
         self.announce_client(&mut transaction, name, None, io);
         self.report_member(&mut transaction, name, &row, io);
         let arrival = if row.was_present {
+            super::things::returns(self, &mut transaction, name, io);
+            self.mqtt
+                .sessions
+                .await_commands(self.engine, &mut transaction, (name, "#"), io);
             Arrival::Resumed
         } else {
             Arrival::Login
@@ -158,7 +162,7 @@ impl MqttService<'_> {
         }
         // A take-over needs no place, and the host of a session takes it.
         if !sessions.is(name, super::Client::has_connection)
-            && self.referred_to(name).is_none()
+            && self.referred_to(name, io).is_none()
             && let Err(quota) = self.engine.meter().take_connection(self.engine.config(), name)
         {
             io.count_refusal(quota.refusal());

@@ -4,19 +4,21 @@ use std::sync::Arc;
 
 use percent_encoding::percent_decode_str;
 
-use super::FrameRef;
 use super::delivering::{Recipient, merged};
+use super::sequencing::shadows;
+use super::{FrameRef, things};
 use crate::engine::hooks::ClientIndex;
 use crate::engine::session::Receipt;
-use crate::engine::{Collector, Effect, Gathering, Io, Transaction};
+use crate::engine::{Collector, Effect, Engine, Gathering, Io, Transaction};
 use crate::link::mqtt::{FRAMES_MAX, Message, Publish, reason_of};
 use crate::link::{Forward, FrameId, ShardId};
 use crate::mqtt::{MqttService, Task};
-use crate::pubsub::topic::peer::session_id;
+use crate::pubsub::topic::peer::{account_of, session_id};
+use crate::pubsub::topic::things::{THINGS, TOLD};
 use crate::services::ServiceCollector;
 use heronry_mqtt::{Reason, topic};
 use heronry_xmpp::jid::Jid;
-use heronry_xmpp::stanza::{MessageType, Stanza};
+use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::payload::Payload;
 use heronry_xmpp::xml::{CLIENT, Element};
 
@@ -46,6 +48,34 @@ fn message_of(stanza: &Stanza, sender: &str) -> Option<Message> {
     Some(Message::of_payload(&[FROM_JID, sender].concat(), payload))
 }
 
+/// Makes a message that of a client's frame, if the frame has a number, so that a repeat is recognized.
+pub(super) fn number(service: &MqttService<'_>, forward: &mut Forward, frame_ref: &FrameRef, repeat: bool) {
+    if frame_ref.frame != 0 {
+        let (here, connection) = (service.engine.id(), frame_ref.connection);
+        let first = service
+            .mqtt
+            .sessions
+            .splits
+            .first_shard(connection, here)
+            .unwrap_or(here);
+        (forward.session, forward.frame) = (session_id(first, connection), frame_ref.frame);
+        (forward.settled, forward.repeat) = (frame_ref.frame.saturating_sub(FRAMES_MAX as u64), repeat);
+    }
+}
+
+/// Sends a client's message to a shard, whose answer comes to [`MqttService::mqtt_message_answered`].
+pub(super) fn await_answer(engine: &mut Engine, (shard, forward): (ShardId, Forward), sent: Sent) {
+    if let Some(from) = &forward.stanza.from {
+        let gathering = Gathering {
+            kind: "mqtt",
+            account: from.to_bare(),
+            collector: sent.into(),
+        };
+        engine.await_answers((forward.session, forward.frame), gathering, 1);
+    }
+    engine.defer(Effect::Forward(shard, forward));
+}
+
 impl MqttService<'_> {
     /// A message for a JID, with the shard of that address, or that of the account if the client is hosted. As
     /// returned, it belongs to no frame: its answer is ignored, and it is not repeated to a new leader of this shard.
@@ -57,6 +87,15 @@ impl MqttService<'_> {
         io: &Io<'_>,
     ) -> Result<(ShardId, Forward), Reason> {
         let from = Jid::parse(client).map_err(|_| Reason::NOT_AUTHORIZED)?;
+        if message.topic.starts_with(THINGS) {
+            return Ok(things::for_twin(
+                self.engine,
+                (from, account_of(client)),
+                to,
+                message,
+                io,
+            ));
+        }
         if !self.engine.config().is_account(&to) && !self.engine.reaches(&to) {
             return Err(Reason::TOPIC_NAME_INVALID);
         }
@@ -107,32 +146,31 @@ impl MqttService<'_> {
         io: &Io<'_>,
     ) -> Result<(), Reason> {
         let (shard, mut forward) = self.message_to_jid(&frame_ref.client, to, &publish.message, io)?;
-        if frame_ref.frame != 0 {
-            let (here, connection) = (self.engine.id(), frame_ref.connection);
-            let first = self.mqtt.sessions.splits.first_shard(connection, here).unwrap_or(here);
-            (forward.session, forward.frame) = (session_id(first, connection), frame_ref.frame);
-            (forward.settled, forward.repeat) = (frame_ref.frame.saturating_sub(FRAMES_MAX as u64), repeat);
-            let id = (publish.message.qos == 2).then_some(publish.id);
-            let account = forward.stanza.from.as_ref().ok_or(Reason::NOT_AUTHORIZED)?.to_bare();
-            let gathering = Gathering {
-                kind: "mqtt",
-                account,
-                collector: Sent::Frame(frame_ref, id).into(),
-            };
-            self.engine
-                .await_answers((forward.session, forward.frame), gathering, 1);
+        if frame_ref.frame == 0 {
+            self.engine.defer(Effect::Forward(shard, forward));
+            return Ok(());
         }
-        self.engine.defer(Effect::Forward(shard, forward));
+        number(self, &mut forward, &frame_ref, repeat);
+        let id = (publish.message.qos == 2).then_some(publish.id);
+        await_answer(
+            self.engine,
+            (shard, forward),
+            Sent::Frame(frame_ref, id, publish.is_strict),
+        );
         Ok(())
     }
 
     /// Takes the answer to a client's message to a JID, which the client's frame waits for.
     pub(crate) fn mqtt_message_answered(&mut self, sent: Sent, replies: &[Arc<Stanza>], io: &mut Io<'_>) {
-        let (frame_ref, id) = match sent {
-            Sent::Frame(frame_ref, id) => (frame_ref, id),
+        let (frame_ref, id, is_strict) = match sent {
+            Sent::Frame(frame_ref, id, is_strict) => (frame_ref, id, is_strict),
+            Sent::Shadow(frame_ref, call) => return shadows::answered(self, (frame_ref, call), replies, io),
             Sent::Relayed(receipt) => return self.engine.defer(Effect::Answer(receipt, replies.to_vec())),
         };
-        match (replies.iter().find_map(|reply| reply.stanza_error()), id) {
+        // MQTT 3.1.1 could only close the connection, and the client would send the same again.
+        let is_told = |error: &StanzaError| is_strict && error.application.iter().any(|told| told.name() == TOLD);
+        let error = replies.iter().find_map(|reply| reply.stanza_error());
+        match (error.filter(|error| !is_told(error)), id) {
             (None, Some(id)) => self.accept_exactly_once(frame_ref, id, io),
             (error, _) => self
                 .engine
@@ -206,8 +244,10 @@ impl MqttService<'_> {
 /// A message to an XMPP address that waits for the answer of the recipient's account.
 #[derive(Debug)]
 pub(crate) enum Sent {
-    /// By a client of this shard, with its packet identifier if it has QoS 2.
-    Frame(FrameRef, Option<u32>),
+    /// By a client of this shard, with its packet identifier if it has QoS 2, and whether it [is strict](Publish::is_strict).
+    Frame(FrameRef, Option<u32>, bool),
+    /// By a client of this shard to a shadow, with the call of its turn.
+    Shadow(FrameRef, u64),
     /// By a member of a fleet, whose host waits for the answer.
     Relayed(Receipt),
 }

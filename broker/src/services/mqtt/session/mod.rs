@@ -7,8 +7,8 @@
 //! and `queue` has their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`.
 //! Actors help with a `fanout` to many, for which later work waits in `lines`, and with a long queue, a `backlog`.
 //! `sharing` hands deliveries on within a group, and `retained` fetches retained values, for which `flushing` keeps the
-//! order. `rights` asks access rules, unless it has `permits`.
-//! `resources` and `messages` are how XMPP sees clients, `inspection` how operators do. `in_turn` queues the
+//! order. `rights` asks access rules, unless it has `permits`. `profiles` is for things that cannot be changed.
+//! `resources` and `messages` are how XMPP sees clients, `things` how twins do, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 //! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
 //! `consuming` makes clients members of the consumers of streams, and `split` announces routes after a split of shards.
@@ -30,6 +30,7 @@ mod lines;
 mod messages;
 mod payloads;
 mod permits;
+mod profiles;
 mod publishing;
 mod queue;
 mod resent;
@@ -44,6 +45,7 @@ mod shortcut;
 mod split;
 mod subscribing;
 mod takeover;
+pub(super) mod things;
 mod wills;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -134,6 +136,8 @@ pub(super) struct Client {
     has_received: bool,
     /// Whether it may have a [`SequencedRow`](super::rows::SequencedRow).
     has_sequenced: bool,
+    /// Whether its account has a profile, once that is read.
+    has_profile: std::cell::Cell<Option<bool>>,
     /// The refusal that ends its connection. No later publish is taken.
     refusal: Option<heronry_mqtt::Reason>,
     shortcut: shortcut::Shortcut,

@@ -1,7 +1,7 @@
 //! Permits: what access rules have lately allowed the busy clients of a shard, so that a run of messages to one topic
 //! asks them once.
 //!
-//! A permit names the policies and the identity that it was given for, so no change has to find it.
+//! A permit names the policies, the owners and the identity that it was given for, so no change has to find it.
 
 use std::cell::RefCell;
 use std::hash::BuildHasher as _;
@@ -25,7 +25,7 @@ pub(super) struct Asked<'a> {
     pub(super) action: Action,
     /// Qualified.
     pub(super) topic: &'a str,
-    /// [`Policies::changes`](crate::policy::Policies::changes).
+    /// [`Policies::changes`](crate::policy::Policies::changes), plus those of the owners of things.
     pub(super) policies: u64,
 }
 

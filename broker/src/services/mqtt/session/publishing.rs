@@ -5,7 +5,7 @@
 
 use super::messages::TO_JID;
 use super::resources::is_client_barred;
-use super::{FrameRef, qualified, transaction_of};
+use super::{FrameRef, qualified, things, transaction_of};
 use crate::devices::events::is_event_topic;
 use crate::devices::{Cause, Incident};
 use crate::engine::{Engine, Io, RefusalReason, Transaction};
@@ -15,6 +15,7 @@ use crate::link::mqtt::Message;
 use crate::mqtt::rows::received_key;
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::index::{is_certificate, is_reserved};
+use crate::pubsub::topic::things::THINGS;
 use crate::quotas::Quota;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
@@ -24,6 +25,7 @@ use heronry_xmpp::xml::are_chars;
 pub(super) enum Target {
     /// To a qualified topic.
     Topic(String),
+    /// To an address, which is the client's twin for a topic below `$things/`.
     Jid(Jid),
 }
 
@@ -154,6 +156,9 @@ pub(super) fn target_of(engine: &Engine, client: &str, message: &Message) -> Res
     }
     if topic.len() > ID_BYTES_MAX || !are_chars(topic) {
         return Err(Reason::TOPIC_NAME_INVALID);
+    }
+    if topic.starts_with(THINGS) && !is_client_barred(engine.config(), client) {
+        return things::own_twin(engine, client).map(Target::Jid);
     }
     let is_of_broker = is_certificate(engine.config(), topic) || is_event_topic(topic);
     if is_reserved(topic) || is_of_broker || is_client_barred(engine.config(), client) {

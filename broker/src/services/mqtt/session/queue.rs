@@ -310,7 +310,7 @@ impl MqttService<'_> {
                 break;
             }
             let dup = position.seq <= queue.sent_before;
-            if client.has_lost_right(self.engine.config(), name, &row) {
+            if client.has_lost_right(self.engine, name, &row, io) {
                 let is_open = dup && row.message.as_ref().is_some_and(|message| message.qos == 2);
                 let row = std::mem::take(&mut row);
                 withheld.push(Withheld { position, row, is_open });

@@ -200,9 +200,10 @@ impl MqttService<'_> {
         frame_ref: FrameRef,
         from: ShardId,
         read: Read,
-        reply: Reply,
+        mut reply: Reply,
         io: &mut Io<'_>,
     ) {
+        self.hide_former_values(frame_ref.client(), &read.filter, &mut reply);
         let Some(retrieval) = self.mqtt.sessions.retrieval_of(&frame_ref) else {
             return;
         };
@@ -300,12 +301,13 @@ impl MqttService<'_> {
             self.answer_first_frame(name);
         }
         for (page, mut rows) in pages.iter().zip(rows).filter(|(_, rows)| !rows.is_empty()) {
-            if self.engine.config().policies.have_rules() {
-                let topic_of = |value: &Message| [account_of(&page.filter), "/", &value.topic].concat();
+            let sessions = &self.mqtt.sessions;
+            if self.engine.config().policies.have_rules() || sessions.has_profile(self.engine, name, io) {
                 rows.retain(|row| {
-                    row.message
-                        .iter()
-                        .all(|value| self.may_read(name, &topic_of(value), io))
+                    row.message.iter().all(|value| {
+                        let topic = [account_of(&page.filter), "/", &value.topic].concat();
+                        self.may_read(name, &topic, io) && sessions.hears(self.engine, name, (None, &topic), io)
+                    })
                 });
             }
             // Later messages with QoS 0 wait for these rows.

@@ -6,14 +6,14 @@ use super::permits::Asked;
 use super::publishing::{Target, target_of};
 use super::queue::Open;
 use super::{Client, qualified};
-use crate::engine::{Config, Io, Transaction, rules};
+use crate::engine::{Config, Engine, Io, Transaction, owners, rules};
 use crate::identity::{Identity, SessionIdentity};
 use crate::link::mqtt::{Connect, Message, client_id};
 use crate::mqtt::rows::{Position, QueueRow};
 use crate::mqtt::{MqttService, Task};
-use crate::policy::{Action, Policy, Subject};
+use crate::policy::{Action, Attempt, Policy, Subject};
 use crate::pubsub::topic::index::is_bridge_state;
-use crate::pubsub::topic::peer::{HandOn, PeerBody, Publication, Share, account_of};
+use crate::pubsub::topic::peer::{HandOn, PeerBody, Publication, Reply, Share, account_of};
 use heronry_mqtt::Reason;
 
 /// The answer to a publish that is acknowledged and dropped. MQTT 3.1.1 has no reason codes, so no client sees it.
@@ -46,16 +46,24 @@ fn ignores_denied(config: &Config, name: &str, message: &Message) -> bool {
 
 impl Client {
     /// Whether rules keep a message from it that was allowed when it was queued. Nothing is counted.
-    pub(super) fn has_lost_right(&self, config: &Config, name: &str, row: &QueueRow) -> bool {
+    pub(super) fn has_lost_right(&self, engine: &Engine, name: &str, row: &QueueRow, io: &Io<'_>) -> bool {
+        let config = engine.config();
         let message = row.message.as_ref().filter(|_| config.policies.have_rules());
         let topic = message.and_then(|message| qualified(config, name, &message.topic));
-        topic.is_some_and(|topic| self.is_denied(config, name, &topic))
+        topic.is_some_and(|topic| self.is_denied(engine, name, &topic, io))
     }
 
     /// The opposite of [`MqttService::may_read`], and nothing is counted.
-    pub(super) fn is_denied(&self, config: &Config, name: &str, topic: &str) -> bool {
-        let is_denied = |subject: &Subject<'_>| !config.verdict(subject, Action::Subscribe, topic).permits();
-        config.policies.have_rules() && as_subject(name, self.identity.as_deref(), is_denied)
+    pub(super) fn is_denied(&self, engine: &Engine, name: &str, topic: &str, io: &Io<'_>) -> bool {
+        let reading = Attempt::Topic(Action::Subscribe, topic);
+        let is_denied = |subject: &Subject<'_>| !rules::verdict(engine, subject, reading, io).permits();
+        engine.config().policies.have_rules() && as_subject(name, self.identity.as_deref(), is_denied)
+    }
+
+    /// Whether a rule without `thing:` lets it read a qualified topic. Nothing is counted.
+    pub(super) fn reads_whoever_owns(&self, config: &Config, name: &str, topic: &str) -> bool {
+        let permits = |subject: &Subject<'_>| config.verdict(subject, Action::Subscribe, topic).permits();
+        as_subject(name, self.identity.as_deref(), permits)
     }
 }
 
@@ -85,6 +93,17 @@ impl MqttService<'_> {
         client.is_none() || self.permits(name, client, Action::Subscribe, topic, io)
     }
 
+    /// As [`Self::may_read`]; the owner of a thing with a profile has to allow its publisher, too.
+    #[inline]
+    pub(super) fn may_get(&self, name: &str, publication: &Publication, io: &mut Io<'_>) -> bool {
+        let Publication { publisher, topic, .. } = publication;
+        self.may_read(name, topic, io)
+            && self
+                .mqtt
+                .sessions
+                .hears(self.engine, name, (Some(publisher), topic), io)
+    }
+
     fn permits(&self, name: &str, client: Option<&Client>, action: Action, topic: &str, io: &mut Io<'_>) -> bool {
         let (policies, plain) = (&self.engine.config().policies, SessionIdentity::default());
         let identity = client.map_or(&plain, |client| &client.identity);
@@ -102,9 +121,25 @@ impl MqttService<'_> {
             identity,
             action,
             topic,
-            policies: policies.changes(),
+            policies: policies.changes() + owners::changes(self.engine),
         };
         self.mqtt.sessions.permits.allow(&asked, ask)
+    }
+
+    /// Takes the retained values from before a thing's owner out of a page, unless the client may read them anyway.
+    pub(super) fn hide_former_values(&self, name: &str, filter: &str, page: &mut Reply) {
+        if !page.versions.iter().any(|version| version.is_former) {
+            return;
+        }
+        let reads = |value: &Message| {
+            let topic = [account_of(filter), "/", &value.topic].concat();
+            let reads = |client: &Client| client.reads_whoever_owns(self.engine.config(), name, &topic);
+            self.mqtt.sessions.is(name, reads)
+        };
+        let values = std::mem::take(&mut page.retained).into_iter();
+        let values = values.zip(std::mem::take(&mut page.versions));
+        let shown = values.filter(|(value, version)| !version.is_former || reads(value));
+        (page.retained, page.versions) = shown.unzip();
     }
 
     /// The answer to a publish that rules refuse. `is_strict`: an error would end the connection.
@@ -166,7 +201,7 @@ impl MqttService<'_> {
         let has_lost_any = |client: &Client| {
             let next = |open: &Open| {
                 let rowless = open.rowless.as_ref();
-                rowless.is_some_and(|rowless| client.has_lost_right(config, name, &rowless.row))
+                rowless.is_some_and(|rowless| client.has_lost_right(self.engine, name, &rowless.row, io))
             };
             let queue = client.queue.as_deref();
             queue.is_some_and(|queue| queue.rowless.iter().take(queue.room(client.window)).any(next))

@@ -2,12 +2,14 @@
 
 use super::publishing::{Target, target_of};
 use super::sequencing::births::is_birth;
+use super::{Client, profiles};
 use crate::engine::Engine;
 use crate::link::mqtt::{Action, Message, Request};
 use crate::mqtt::Mqtt;
 use crate::pubsub::Pubsub;
 use crate::pubsub::topic::peer::{PeerBody, PeerMessage};
 use crate::pubsub::topic::recording;
+use crate::pubsub::topic::things::ShadowTopic;
 
 impl Request {
     /// The message that it publishes, if that has QoS 0 and is not retained.
@@ -30,7 +32,9 @@ pub(crate) fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
     };
     only_publishes(mqtt, &request.client, Some(&topic))
         && !is_birth(engine.config(), &message.topic)
+        && ShadowTopic::of(engine, &message.topic).is_none()
         && !recording::matches(engine, &topic)
+        && !(profiles::are_offered(engine) && request_meets_profile(engine, mqtt, &request.client, &topic))
         && (engine.config().shard_of(&topic) != engine.id()
             || pubsub
                 .topics
@@ -41,6 +45,7 @@ pub(crate) fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
 /// Whether a message of another shard reads no row.
 pub(crate) fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message: &PeerMessage) -> bool {
     match &message.body {
+        _ if profiles::are_offered(engine) && message_meets_profile(engine, mqtt, message) => false,
         Some(PeerBody::Publish(publish)) => pubsub
             .topics
             .cached_access(engine, &publish.topic, &publish.publisher, &publish.message)
@@ -49,6 +54,30 @@ pub(crate) fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
             only_publishes(mqtt, client, None) && !asks_birth(engine, mqtt, client, message.call)
         }),
         Some(PeerBody::Deliver(_) | PeerBody::Probe(_) | PeerBody::Echo(_)) => true,
+        _ => false,
+    }
+}
+
+/// Whether the publisher may have a profile, or a subscriber that this step could deliver to.
+fn request_meets_profile(engine: &Engine, mqtt: &Mqtt, client: &str, topic: &str) -> bool {
+    !mqtt.sessions.is(client, Client::has_no_profile)
+        || (engine.config().shard_of(topic) == engine.id() && !mqtt.sessions.all_hear(topic))
+}
+
+/// Whether a subscriber that this step could deliver to may have a profile.
+fn message_meets_profile(engine: &Engine, mqtt: &Mqtt, message: &PeerMessage) -> bool {
+    let meets = |topic: &str| !mqtt.sessions.all_hear(topic);
+    match &message.body {
+        Some(PeerBody::Publish(publish)) => !publish.is_sequenced && meets(&publish.topic),
+        Some(PeerBody::Deliver(deliver)) => meets(&deliver.publication.topic),
+        Some(PeerBody::Reply(reply)) => {
+            let client = mqtt
+                .calls
+                .publisher(message.call)
+                .and_then(|name| mqtt.sessions.client(name));
+            let frames = client.and_then(|client| client.frames.as_deref());
+            frames.is_some_and(|frames| frames.turns.delivered_in(engine.id(), message.call, reply).any(meets))
+        }
         _ => false,
     }
 }

@@ -70,14 +70,14 @@ impl MqttService<'_> {
         let (has_volatile, topic) = (recipients.len() < all, &deliver.publication.topic);
         let takes = |(name, recipient): &(&str, Recipient)| {
             let is_handed_on =
-                |client: &Client| recipient.share.is_some() && client.is_denied(self.engine.config(), name, topic);
+                |client: &Client| recipient.share.is_some() && client.is_denied(self.engine, name, topic, io);
             let takes = |client: &Client| client.takes_rowless(max as u64) && !is_handed_on(client);
             recipient.qos.min(message.qos) == 1 && self.mqtt.sessions.is(name, takes)
         };
         if !recipients.iter().all(takes) {
             return AtOnce::No;
         }
-        recipients.retain(|(name, _)| self.may_read(name, topic, io));
+        recipients.retain(|(name, _)| self.may_get(name, &deliver.publication, io));
         let (is_for_many, mut alike) = (is_worth_sharing(message, recipients.len()), BTreeMap::new());
         let (names, deliveries): (Vec<Box<str>>, Vec<Arc<Rowless>>) = recipients
             .into_iter()

@@ -2,6 +2,7 @@
 //! (`docs/decisions/0034-path-of-a-publish.md`).
 
 pub(super) mod births;
+pub(super) mod shadows;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use crate::mqtt::rows::{SequencedRow, sequenced_key};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::{Audience, EffectBody, PeerBody, Publish, Reply, Routing};
 use crate::pubsub::topic::recording;
+use crate::pubsub::topic::things::ShadowTopic;
 use crate::pubsub::{Pubsub, PubsubService};
 use heronry_mqtt::Reason;
 
@@ -75,6 +77,24 @@ impl Turns {
         let is_answered = |turn: &Turn| turn.answer.is_some();
         let is_due = |first: &Turn| is_answered(first) || (first.is_dispensable && self.open.iter().any(is_answered));
         !self.is_strained && self.open.front().is_some_and(is_due)
+    }
+
+    /// The topics whose messages go to a shard once a call has this reply.
+    pub(super) fn delivered_in<'t>(
+        &'t self,
+        shard: ShardId,
+        call: u64,
+        reply: &'t Reply,
+    ) -> impl Iterator<Item = &'t str> {
+        let due = self.open.iter().map_while(move |turn| match &turn.answer {
+            Some(answer) => Some((turn, answer.as_ref().ok().and_then(Option::as_ref))),
+            None if turn.call == call => Some((turn, reply.routing.as_ref())),
+            None => turn.is_dispensable.then_some((turn, None)),
+        });
+        due.filter_map(move |(turn, routing)| {
+            let is_reached = routing?.audiences.iter().any(|audience| audience.shard() == shard);
+            is_reached.then_some(turn.publish.topic.as_str())
+        })
     }
 
     fn of_call(&mut self, call: u64) -> Option<&mut Turn> {
@@ -169,6 +189,10 @@ impl MqttService<'_> {
                 }
             }
         }
+        if known.is_none() {
+            let sessions = &self.mqtt.sessions;
+            sessions.report_to_twin(self.engine, &publish.publisher, &publish.message, io);
+        }
         match known {
             Some(_) if publish.frame == 0 => {}
             None if publish.frame == 0 && !publish.is_sequenced => {
@@ -190,7 +214,8 @@ impl MqttService<'_> {
         let is_possible = self.engine.is_alone()
             && publish.message.is_volatile()
             && !is_recorded
-            && !births::is_birth(self.engine.config(), &publish.message.topic);
+            && !births::is_birth(self.engine.config(), &publish.message.topic)
+            && ShadowTopic::of(self.engine, &publish.message.topic).is_none();
         if let Some(topic) = client.shortcut.choose(publish, is_possible, is_first) {
             self.fence(&publish.publisher, publish.connection, topic, io);
         }
@@ -222,8 +247,17 @@ impl MqttService<'_> {
             return;
         };
         let calls = &mut self.mqtt.calls;
+        let for_twin = match known {
+            Some(_) => None,
+            None => shadows::question(self.engine, &publish, io),
+        };
+        let for_twin = for_twin.map(|question| {
+            let frame_ref = client.frame_ref(&*publish.publisher, publish.frame);
+            (question, (frame_ref, publish.repeat))
+        });
         let call = match known {
             Some(_) => calls.last(),
+            None if for_twin.is_some() => calls.next_number(io),
             None => calls.ask_topic(
                 self.engine,
                 to,
@@ -256,6 +290,9 @@ impl MqttService<'_> {
                 }
             }),
         });
+        if let Some((question, frame)) = for_twin {
+            shadows::ask(self, question, frame, call);
+        }
     }
 
     /// The answer that a former leader has committed for a repeated frame.
@@ -394,7 +431,8 @@ impl Turning<'_> {
     /// Sends a message on, or refuses it. Its frame is done when that is committed.
     fn take(&mut self, mut turn: Turn, io: &mut Io<'_>) {
         let (frame, is_volatile) = (turn.publish.frame, turn.publish.message.is_volatile());
-        let is_exactly_once = turn.publish.message.qos == 2;
+        // The packet identifier of QoS 2, or the twin of a thing with a profile, is in an earlier batch.
+        let follows_batch = turn.publish.message.qos == 2 || self.client.has_profile.get() == Some(true);
         let answer = turn.answer.take().unwrap_or(Err(Reason::UNSPECIFIED_ERROR));
         let answer = self.client.refusal.map_or(answer, Err);
         let reason = answer.as_ref().err().copied().unwrap_or(Reason::SUCCESS);
@@ -409,9 +447,7 @@ impl Turning<'_> {
         let mut transaction = self.transaction_for(turn, answer, io);
         let Some(frames) = &mut self.client.frames else { return };
         match frame_ref {
-            Some(frame_ref)
-                if is_exactly_once || !(transaction.writes.is_empty() && transaction.effects.is_empty()) =>
-            {
+            Some(frame_ref) if follows_batch || !(transaction.writes.is_empty() && transaction.effects.is_empty()) => {
                 transaction.cause(match frame {
                     0 => Task::Sent(frame_ref.client),
                     _ => Task::Step(frame_ref, reason),

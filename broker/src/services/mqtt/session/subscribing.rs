@@ -8,7 +8,7 @@ use prost::Message;
 use super::frames::Running;
 use super::resources::is_client_barred;
 use super::retained::Retrieval;
-use super::{FrameRef, State, qualified, transaction_of};
+use super::{FrameRef, State, qualified, things, transaction_of};
 use crate::devices::Incident;
 use crate::engine::{Config, Io, RefusalReason, Transaction};
 use crate::link::ShardId;
@@ -302,6 +302,12 @@ impl MqttService<'_> {
                 self.send_routes(&mut transaction, name, &scope, options, connected, io);
             }
             self.report_subscription(&mut transaction, name, filter, options, io);
+            if row.is_some() {
+                things::subscribes(self.engine, &mut transaction, name, filter, io);
+                self.mqtt
+                    .sessions
+                    .await_commands(self.engine, &mut transaction, (name, filter), io);
+            }
             self.mqtt.sessions.consuming.note(name, filter, options);
             self.want_records(name);
         }

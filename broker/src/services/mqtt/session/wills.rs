@@ -137,6 +137,7 @@ impl MqttService<'_> {
         match target_of(self.engine, name, &message) {
             Ok(Target::Topic(topic)) if !self.may_publish(name, &topic, &message, io) => {}
             Ok(Target::Topic(topic)) => {
+                self.mqtt.sessions.report_to_twin(self.engine, name, &message, io);
                 let to = self.engine.config().shard_of(&topic);
                 let number = self.engine.last_durable(to, io) + 1;
                 let is_sequenced = self.engine.feature_level() >= levels::SEQUENCER;

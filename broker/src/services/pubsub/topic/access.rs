@@ -20,7 +20,7 @@ use heronry_xmpp::stanza::StanzaError;
 
 const DIGEST_BYTES: usize = 16;
 
-/// A set of accounts: all but the listed ones, or only those. Administrators are always in it.
+/// A set of accounts: all but the listed ones, or only those. Administrators are in it, unless it is of a shadow.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Accounts {
     #[prost(bool, tag = "1")]
@@ -28,6 +28,9 @@ pub(crate) struct Accounts {
     /// Sorted digests of bare JIDs: their size does not depend on the names that an owner chooses.
     #[prost(bytes = "bytes", tag = "2")]
     listed: Bytes,
+    /// They are the readers of a shadow at one moment, so only their connected clients count. Not below feature level 16.
+    #[prost(bool, tag = "96")]
+    pub(crate) are_of_shadow: bool,
 }
 
 impl Accounts {
@@ -35,7 +38,19 @@ impl Accounts {
         let mut digests: Vec<_> = listed.into_iter().map(digest).collect();
         digests.sort_unstable();
         let listed = digests.concat().into();
-        Self { only, listed }
+        Self {
+            only,
+            listed,
+            are_of_shadow: false,
+        }
+    }
+
+    /// The readers of a message of a shadow.
+    pub(crate) fn of_shadow<'a>(only: bool, listed: impl IntoIterator<Item = &'a str>) -> Self {
+        Self {
+            are_of_shadow: true,
+            ..Self::new(only, listed)
+        }
     }
 
     /// Whether it is limited to listed accounts other than this one.
@@ -48,7 +63,8 @@ impl Accounts {
     }
 
     pub(crate) fn contains(&self, account: &str, config: &Config) -> bool {
-        self.lists(account) == self.only || Jid::parse(account).is_ok_and(|account| config.administers_own(&account))
+        self.lists(account) == self.only
+            || (!self.are_of_shadow && Jid::parse(account).is_ok_and(|account| config.administers_own(&account)))
     }
 
     fn lists(&self, account: &str) -> bool {
@@ -62,7 +78,7 @@ fn digest(account: &str) -> [u8; DIGEST_BYTES] {
 }
 
 /// Which accounts of its domain may do what at a topic.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Access {
     /// Others may be allowed by `pubsub#publish_model` *subscribers*, which the node itself decides.
     pub(super) publishers: Accounts,
@@ -86,6 +102,14 @@ pub(crate) struct Access {
 }
 
 impl Access {
+    /// The rights to one message that has no node.
+    pub(super) fn of_readers(readers: Accounts) -> Self {
+        Self {
+            readers: (BTreeMap::new(), readers),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn readers_in(&self, shard: ShardId) -> &Accounts {
         self.readers.0.get(&shard).unwrap_or(&self.readers.1)
     }

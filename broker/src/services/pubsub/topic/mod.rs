@@ -7,7 +7,7 @@
 //! `import` takes the retained values of another broker, and `recording` gives messages to streams.
 //! `states` has the retained values that say whether devices are connected, and `bridging` takes what sinks bring in.
 //! `index` matches filters, `credit` bounds QoS 0, `peer` has the messages between shards, and `rows` the stored forms.
-//! `usage` removes the topics that nobody needs.
+//! `usage` removes the topics that nobody needs, and `things` has those of things and their shadows.
 //! `browsing` answers operators, with `level` for the tree of topics and `watch` for live views and rates.
 
 mod access;
@@ -31,13 +31,14 @@ mod routes;
 pub(crate) mod rows;
 mod sending;
 pub(super) mod states;
+pub(crate) mod things;
 pub(crate) mod usage;
 mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::link::ShardId;
-pub(super) use access::Accounts;
+pub(crate) use access::Accounts;
 use credit::Credit;
 pub(crate) use node::AsTopic;
 

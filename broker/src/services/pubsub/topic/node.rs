@@ -391,7 +391,7 @@ impl PubsubService<'_> {
         if let Some(publication) = outcome.routed {
             let acknowledged = publication.messages.iter().filter(|message| message.qos > 0).count();
             let audiences = self.audiences(&publication.topic, &access, acknowledged, io);
-            self.send_publication(transaction, publication, audiences, io);
+            self.send_screened(transaction, publication, audiences, io);
         }
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::Accounts;
+use super::things::{Screened, Subscribed};
 use crate::engine::streams::Inheritance;
 use crate::engine::{Effect, Io, Transaction};
 use crate::link::mqtt::fleet::FleetEffect;
@@ -212,6 +213,9 @@ pub(crate) struct Version {
     /// Only if it is so recent that earlier messages may still be there.
     #[prost(message, optional, tag = "2")]
     pub(crate) sequencer: Option<Sequencer>,
+    /// No rule with `thing:` gives the value: it is from before the thing's owner, or this shard knows of no owner.
+    #[prost(bool, tag = "102")]
+    pub(crate) is_former: bool,
 }
 
 impl Reply {
@@ -356,7 +360,7 @@ pub(crate) struct Route {
 /// A durable effect: done exactly once, in order.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MqttEffect {
-    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 4, 5, 30, 270, 370")]
+    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 4, 5, 30, 96, 97, 98, 270, 370")]
     pub(crate) body: Option<EffectBody>,
 }
 
@@ -380,6 +384,14 @@ pub(crate) enum EffectBody {
     HandOn(HandOn),
     #[prost(message, tag = "30")]
     Fleet(FleetEffect),
+    /// A message of the things service. As the next two, not below feature level 16.
+    #[prost(message, tag = "96")]
+    Told(Deliver),
+    #[prost(message, tag = "97")]
+    Screened(Screened),
+    /// For the things service.
+    #[prost(message, tag = "98")]
+    Subscribed(Subscribed),
     /// Not below feature level 14.
     #[prost(message, tag = "270")]
     State(DeviceState),
@@ -425,7 +437,7 @@ impl MqttEffect {
     pub(crate) fn carried(&self) -> Option<(&str, &str, &Message)> {
         match self.body.as_ref()? {
             EffectBody::Publish(publish) => Some(publish.carried()),
-            EffectBody::Deliver(deliver) => deliver.carried(),
+            EffectBody::Deliver(deliver) | EffectBody::Told(deliver) => deliver.carried(),
             EffectBody::Returned(returned) => Some(returned.will.carried()),
             _ => None,
         }

@@ -6,8 +6,10 @@ use prost::Message as _;
 
 use super::access::reads;
 use super::rows::shard_of_session;
+use super::things::ShadowTopic;
 use crate::engine::{Io, Transaction};
 use crate::link::ShardId;
+use crate::policy::Owners;
 
 use crate::pubsub::PubsubService;
 use crate::pubsub::topic::index::{is_wild, literal_prefix, seek_after, unqualified};
@@ -31,6 +33,8 @@ impl PubsubService<'_> {
             Some(reads(&node, evaluation.asks_as(&node).ok()?))
         });
         let reason = match may_read {
+            // Whoever makes a node of this name must not keep a thing from its shadow. Each message names its readers.
+            _ if ShadowTopic::of(self.engine, unqualified(&read.filter)).is_some() => Reason::SUCCESS,
             Some(false) => Reason::NOT_AUTHORIZED,
             Some(true) | None => Reason::SUCCESS,
         };
@@ -89,6 +93,10 @@ impl PubsubService<'_> {
 
     /// Adds a retained value to a page, if the account may read it. Returns its bytes.
     fn add_retained(&self, page: &mut Reply, account: &str, topic: &str, row: RetainedRow, io: &Io<'_>) -> usize {
+        if ShadowTopic::of(self.engine, unqualified(topic)).is_some_and(ShadowTopic::is_response) {
+            // Anybody may have left it there before the name became a thing's.
+            return 0;
+        }
         let message = self.look_at_topic(topic, account, io, |evaluation| {
             let node = evaluation.node().ok()?;
             let may_read = evaluation.has_topic_name() && reads(&node, evaluation.asks_as(&node).ok()?);
@@ -112,7 +120,14 @@ impl PubsubService<'_> {
                 ..Sequencer::default()
             };
             let sequencer = is_recent.then(|| sequencer.unwrap_or_else(own));
-            page.versions.push(Version { at, sequencer });
+            let (config, rows) = (self.engine.config(), self.engine.rows(io));
+            let since = || config.owned_since(&Owners::new(&rows, self.engine.own_slot()), topic);
+            let is_former = config.policies.name_things() && since().is_none_or(|since| at < since);
+            page.versions.push(Version {
+                at,
+                sequencer,
+                is_former,
+            });
         }
         let bytes = message.encoded_len();
         page.retained.push(message);

@@ -24,13 +24,17 @@ impl PubsubService<'_> {
         if routing.drops_payload {
             publish.message.payload.clear();
         }
+        let is_will = publish.is_will();
         let publication = Publication {
             topic: publish.topic,
             publisher: publish.publisher,
             messages: vec![publish.message],
             at: routing.at,
         };
-        self.send_publication(transaction, publication, routing.audiences, io);
+        match is_will {
+            true => self.send_screened(transaction, publication, routing.audiences, io),
+            false => self.send_publication(transaction, publication, routing.audiences, io),
+        }
     }
 
     /// Sends a publication to each audience: as a durable effect, unless it has QoS 0.

@@ -5,7 +5,7 @@ use crate::engine::streams;
 use crate::engine::{Engine, Io};
 use crate::link::mqtt::queue::PREFIX;
 use crate::link::streams::{Consumer, ConsumerName, Record, Refusal, RefusalKind};
-use crate::policy::{Action, Subject};
+use crate::policy::{Action, Owners, Subject};
 use heronry_xmpp::jid::{BareJid, Jid};
 
 /// The refusal for a consumer that does not exist.
@@ -77,7 +77,17 @@ pub(crate) fn may_read(engine: &Engine, subject: &Subject<'_>, record: &Record, 
         || (!record.is_private && policies.rules_of(domain).is_some() && !policies.is_provisional(domain))
         || has_published(engine, subject.account, record, io)
         || Jid::parse(subject.account).is_ok_and(|account| config.administers_own(&account));
-    is_open && may_subscribe(engine, subject, &[&record.message.topic], io)
+    is_open && may_subscribe(engine, subject, &[&record.message.topic], io) && !is_hidden(engine, subject, record, io)
+}
+
+/// Whether a record is from before the owner of the thing by which a subject may read it.
+fn is_hidden(engine: &Engine, subject: &Subject<'_>, record: &Record, io: &Io<'_>) -> bool {
+    let config = engine.config();
+    config.policies.name_things() && {
+        let (rows, topic) = (engine.rows(io), &*record.message.topic);
+        let qualified = format!("{}.{}/{topic}", config.pubsub_label, subject.domain());
+        config.hides(&Owners::new(&rows, engine.own_slot()), subject, &qualified, record.at)
+    }
 }
 
 /// Whether a record is of this account, and not of a removed one with its address. Only the account's shard can tell.

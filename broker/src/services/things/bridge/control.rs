@@ -1,14 +1,13 @@
 //! Control through the bridge: at once, or when the thing wakes. Also control forms and the operations of
 //! concentrators.
 
-use super::{Protocol, asleep, if_allowed, result_of, sox};
+use super::{Protocol, asleep, if_allowed, json, result_of, sox, state};
 use crate::engine::Activity;
-use crate::engine::session::Session;
 use crate::things::calls::{CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
-use crate::things::{Result, provisioning};
+use crate::things::{Result, profiles, provisioning};
 use heronry_xmpp::stanza::{IqType, Kind, StanzaError};
 use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::iot::control::{self, SetRequest};
@@ -24,7 +23,7 @@ pub(in crate::services::things) fn set(cx: &mut Evaluation<'_>, request: &Reques
     }
     let seconds = |wait| iot::integer(wait, "seconds")?.ok_or_else(|| iot::missing(wait, "seconds"));
     let wait = request.payload.child("wait", NS_HERONRY).map(seconds).transpose()?;
-    if_allowed(cx, request, &query, |cx, _| {
+    if_allowed(cx, request, &query, |cx, protocol| {
         let mut call = CallRow::new(cx, Purpose::Set, request)?;
         let mut reply = Reply::Later;
         if let Some(seconds) = wait {
@@ -32,25 +31,33 @@ pub(in crate::services::things) fn set(cx: &mut Evaluation<'_>, request: &Reques
             let queued = Element::new("queued", NS_HERONRY).with_attr("id", call.id());
             reply = Reply::With(queued.with_attr("expires", date_time(call.deadline)));
         }
-        match cx.awake()? {
-            Some(thing) => send(cx, call, request, thing)?,
-            None if wait.is_some() => {
+        if let Some(allowed) = provisioning::allowed(cx, &query)? {
+            state::supersede(cx, &allowed)?;
+        }
+        match is_awake(cx, protocol, &query.selection.nodes)? {
+            true => send(cx, call, request)?,
+            false if wait.is_some() => {
                 call.store(cx)?;
                 cx.count(Activity::Bridge("queued"));
             }
-            None => return Err(asleep()),
+            false => return Err(asleep()),
         }
         Ok(reply)
     })
 }
 
-/// Sends the thing the part of the request that is allowed at this moment.
-pub(in crate::services::things) fn send(
-    cx: &mut Evaluation<'_>,
-    mut call: CallRow,
-    request: &Request,
-    thing: &Session,
-) -> Result<()> {
+/// Whether the thing would get control for these nodes now.
+pub(super) fn is_awake(cx: &Evaluation<'_>, protocol: Protocol, nodes: &[NodeRef]) -> Result<bool> {
+    match protocol {
+        Protocol::Iq(_) | Protocol::Sox => Ok(cx.awake()?.is_some()),
+        Protocol::Json => json::is_awake(cx, nodes),
+        // That depends on the topics of the commands, so `actuate` finds out.
+        Protocol::Profile => Ok(true),
+    }
+}
+
+/// Sends a thing that [is awake](is_awake) the part of the request that is allowed at this moment.
+pub(in crate::services::things) fn send(cx: &mut Evaluation<'_>, mut call: CallRow, request: &Request) -> Result<()> {
     let mut set = set_request(cx, request)?;
     let allowed = provisioning::allowed(cx, &query(request, set.selection()))?;
     let (protocol, allowed) = match (Protocol::of_thing(cx), allowed) {
@@ -63,9 +70,12 @@ pub(in crate::services::things) fn send(
     (call.nodes, call.names) = (allowed.nodes, allowed.names);
     call.deadline = call.deadline.max(cx.after(cx.limits.answer_timeout));
     cx.count(Activity::Bridge("relayed"));
+    let thing = cx.awake()?.ok_or_else(asleep);
     match protocol {
-        Protocol::Iq(generation) => call.ask(cx, thing, IqType::Set, &set.to_element(generation)),
-        Protocol::Sox if set.form.is_none() && set.nodes.is_empty() => sox::actuate(cx, call, thing, &set),
+        Protocol::Iq(generation) => call.ask(cx, thing?, IqType::Set, &set.to_element(generation)),
+        Protocol::Json => json::actuate(cx, call, request, &set),
+        Protocol::Profile => profiles::commands::actuate(cx, call, request),
+        Protocol::Sox if set.form.is_none() && set.nodes.is_empty() => sox::actuate(cx, call, thing?, &set),
         Protocol::Sox => {
             let error = iot::malformed("a Sensor-Over-XMPP thing has no forms and no nodes");
             report(cx, &call, request, Err(error))
@@ -84,6 +94,7 @@ pub(in crate::services::things) fn conclude(
         Err(asleep().with_text("the thing has not woken in time; nothing was set"))
     } else if !call.confirmed.is_empty() {
         Ok(Selection {
+            nodes: call.nodes.clone(),
             names: call.confirmed.clone(),
             ..Selection::default()
         })
@@ -109,6 +120,9 @@ pub(in crate::services::things) fn browse(cx: &mut Evaluation<'_>, request: &Req
             let payload = control::form_request(protocol.generation()?, &form_rights(cx, request)?.nodes);
             ask(cx, payload)
         });
+    }
+    if cx.has_profile()? {
+        return profiles::nodes::browse(cx, request);
     }
     RecordRow::owned_by(RecordRow::of(cx, &NodeRef::default())?, &request.sender)
         .map_err(|_| provisioning::denied())?;
@@ -138,14 +152,14 @@ pub(in crate::services::things) fn browsed(
     })
 }
 
-pub(super) fn set_request(cx: &Evaluation<'_>, request: &Request) -> Result<SetRequest> {
+pub(in crate::services::things) fn set_request(cx: &Evaluation<'_>, request: &Request) -> Result<SetRequest> {
     match sox::is_request(request) {
         true => sox::set_request(cx, request),
         false => SetRequest::parse(&request.payload),
     }
 }
 
-fn query(request: &Request, selection: Selection) -> Query {
+pub(super) fn query(request: &Request, selection: Selection) -> Query {
     Query {
         action: Action::Control,
         caller: request.sender.clone(),
@@ -172,7 +186,12 @@ fn what_was_set(call: &CallRow, response: &Element) -> Result<Selection> {
 }
 
 /// Ends the call. A caller that has waited may be gone, so its outcome goes to its account.
-fn report(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, outcome: Result<Selection>) -> Result<()> {
+pub(in crate::services::things) fn report(
+    cx: &mut Evaluation<'_>,
+    call: &CallRow,
+    request: &Request,
+    outcome: Result<Selection>,
+) -> Result<()> {
     let outcome = outcome.map(|set| control::response(request.generation, &set));
     if call.replied {
         let report = Element::new("outcome", NS_HERONRY).with_attr("id", call.id());

@@ -4,14 +4,19 @@
 //! are durable effects of the thing's shard, so an iq result and the messages that follow it stay in order.
 
 pub(super) mod control;
+mod document;
+pub(super) mod gateway;
+pub(super) mod json;
 pub(super) mod read;
+mod shadow;
 pub(super) mod sox;
+pub(super) mod state;
 pub(super) mod twin;
 
 use super::calls::{self, CallRow, Purpose};
 use super::evaluation::{Evaluation, Reply};
 use super::route::Request;
-use super::{Result, notices, provisioning, registry};
+use super::{Result, notices, profiles, provisioning, registry};
 use crate::engine::Activity;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::provisioning::Query;
@@ -27,6 +32,10 @@ enum Protocol {
     Iq(Generation),
     /// It publishes its values and cannot be asked for them.
     Sox,
+    /// Likewise, in JSON over MQTT.
+    Json,
+    /// Likewise, in topics and payloads of its own.
+    Profile,
 }
 
 impl Protocol {
@@ -36,6 +45,8 @@ impl Protocol {
         generation
             .map(Self::Iq)
             .or_else(|| (name == "sox").then_some(Self::Sox))
+            .or_else(|| (name == json::NAME).then_some(Self::Json))
+            .or_else(|| (name == profiles::BRIDGE).then_some(Self::Profile))
     }
 
     fn of_thing(cx: &Evaluation<'_>) -> Result<Self> {
@@ -50,6 +61,13 @@ impl Protocol {
                 Err(StanzaError::feature_not_implemented()
                     .with_text("a Sensor-Over-XMPP thing can only be read and set"))
             }
+            Self::Profile => {
+                Err(StanzaError::feature_not_implemented().with_text("a thing with a profile can only be read and set"))
+            }
+            Self::Json => {
+                Err(StanzaError::feature_not_implemented()
+                    .with_text("a thing that speaks JSON can only be read and set"))
+            }
         }
     }
 }
@@ -58,10 +76,17 @@ impl Protocol {
 pub(super) fn accept(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let name = match iot::required(&request.payload, "generation")? {
         "none" => "",
-        name if Protocol::named(cx, name).is_some() => name,
+        profiles::BRIDGE => {
+            let (profile, name) = (
+                iot::required(&request.payload, "profile")?,
+                request.payload.attr("name"),
+            );
+            return profiles::accept(cx, profile, name).map(|()| Reply::Done);
+        }
+        name if matches!(Protocol::named(cx, name), Some(Protocol::Iq(_) | Protocol::Sox)) => name,
         _ => {
             return Err(iot::malformed(
-                "generation is sox, none, or one of those in [things] generations",
+                "generation is sox, profile, none, or one of those in [things] generations",
             ));
         }
     };
@@ -109,8 +134,8 @@ fn if_allowed(
 
 /// The calls that the sender of a request has under way for one purpose.
 fn calls_of(cx: &Evaluation<'_>, request: &Request, purpose: Purpose) -> Result<Vec<CallRow>> {
-    let mut calls = calls::all(cx)?;
-    calls.retain(|call| call.purpose() == purpose && call.caller == request.from.as_str());
+    let mut calls = calls::with_purpose(cx, purpose)?;
+    calls.retain(|call| call.caller == request.from.as_str());
     Ok(calls)
 }
 
@@ -129,6 +154,6 @@ fn result_of<'r>(cx: &mut Evaluation<'_>, request: &Request, answer: Option<&'r 
     }
 }
 
-fn asleep() -> StanzaError {
+pub(super) fn asleep() -> StanzaError {
     StanzaError::recipient_unavailable().with_text("the thing is asleep")
 }

@@ -22,7 +22,7 @@ const FIELDS_PER_MESSAGE: usize = 256;
 pub(in crate::services::things) fn read(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     read_request(request)?;
     if_allowed(cx, request, &query(request)?, |cx, protocol| {
-        let Some(thing) = cx.awake()?.filter(|_| protocol != Protocol::Sox) else {
+        let Some(thing) = cx.awake()?.filter(|_| matches!(protocol, Protocol::Iq(_))) else {
             return twin::answer(cx, request);
         };
         let call = CallRow::new(cx, Purpose::Read, request)?;

@@ -100,8 +100,7 @@ pub(super) fn notify(cx: &mut Evaluation<'_>, fields: Vec<Field>) -> Result<()> 
         fields,
         ..Readout::default()
     };
-    let calls = calls::all(cx)?.into_iter();
-    for call in calls.filter(|call| call.purpose() == Purpose::Watch) {
+    for call in calls::with_purpose(cx, Purpose::Watch)? {
         let (request, mut readout) = (call.request()?, all.clone());
         // The proofs of this evaluation are another caller's.
         let proofs = std::mem::replace(&mut cx.proofs, call.proofs.clone());
@@ -153,16 +152,17 @@ fn published(cx: &mut Evaluation<'_>, payload: &Element) -> Result<Reply> {
 }
 
 /// A parameter counts as set when the thing publishes the value that was asked for.
-fn confirm(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
-    let calls = calls::all(cx)?.into_iter();
-    for mut call in calls.filter(|call| call.purpose() == Purpose::Set && !call.session.is_empty()) {
-        let request = call.request()?;
+pub(super) fn confirm(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
+    let calls = calls::with_purpose(cx, Purpose::Set)?.into_iter();
+    for mut call in calls.filter(|call| !call.session.is_empty()) {
+        let (request, node) = (call.request()?, call.nodes.first().cloned().unwrap_or_default());
         for (name, wanted) in control::set_request(cx, &request)?.parameters {
             let is_wanted = |value: &Value| {
                 value.text == wanted.text || value.number().is_some_and(|number| Some(number) == wanted.number())
             };
             let is_open = call.names.contains(&name) && !call.confirmed.contains(&name);
-            if is_open && fields.iter().any(|field| field.name == name && is_wanted(&field.value)) {
+            let confirms = |field: &Field| field.node == node && field.name == name && is_wanted(&field.value);
+            if is_open && fields.iter().any(confirms) {
                 call.confirmed.push(name);
             }
         }

@@ -4,39 +4,52 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Protocol, asleep, read, sox};
+use super::document::{Leaf, State, keys_of};
+use super::{Protocol, asleep, read, shadow, sox, state};
 use crate::engine::Activity;
+use crate::levels;
 use crate::tables::Table;
 use crate::things::calls::{CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply, at_most};
+use crate::things::index::IndexTerm;
 use crate::things::listing::PAGE_BYTES;
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
 use crate::things::row::{Quota, Row, node_key, stored_element};
 use crate::things::{Limits, Result, provisioning};
+use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Condition, StanzaError};
 use heronry_xmpp::xep::delay::delayed;
 use heronry_xmpp::xep::iot::sensor_data::{Readout, Response, id_of};
-use heronry_xmpp::xep::iot::{Field, FieldTypes, Generation, NS_HERONRY, NodeRef};
+use heronry_xmpp::xep::iot::{Field, FieldTypes, Generation, NS_HERONRY, NodeRef, json};
 use heronry_xmpp::xml::Element;
 
 /// The twin of one node.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::services::things) struct TwinRow {
     #[prost(message, required, tag = "1")]
-    node: NodeRef,
+    pub(super) node: NodeRef,
     /// The owner when it was written, if any. Under another owner it counts as empty.
     #[prost(string, tag = "2")]
-    owner: String,
+    pub(super) owner: String,
     /// The most recently reported last.
     #[prost(message, repeated, tag = "3")]
-    fields: Vec<StoredField>,
+    pub(super) fields: Vec<StoredField>,
+    /// Not all of them may [count](state::of). As the next two, not below feature level 16.
+    #[prost(message, repeated, tag = "96")]
+    pub(super) desired: Vec<Leaf>,
+    /// Counts its updates, and the reports that have changed a value.
+    #[prost(uint64, tag = "97")]
+    pub(super) version: u64,
+    /// Its shadow is in use, so reports of any kind are announced there.
+    #[prost(bool, tag = "98")]
+    pub(super) is_shadow: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct StoredField {
+pub(super) struct StoredField {
     #[prost(string, tag = "1")]
-    name: String,
+    pub(super) name: String,
     /// Empty for a transducer that is described and has no value yet.
     #[prost(string, tag = "2")]
     timestamp: String,
@@ -46,10 +59,51 @@ struct StoredField {
     /// When the service got it. Ages do not depend on the thing's clock.
     #[prost(uint64, tag = "4")]
     received: u64,
+    /// The value as an update of the state had it; empty for a field of another source.
+    #[prost(string, tag = "96")]
+    json: String,
+    /// Its keys there, unless they are the parts of its name.
+    #[prost(string, repeated, tag = "97")]
+    keys: Vec<String>,
+}
+
+impl StoredField {
+    fn new(field: &Field, received: u64) -> Self {
+        Self {
+            name: field.name.clone(),
+            timestamp: field.timestamp.clone(),
+            element: field.to_element(Generation::Xep).to_bytes(),
+            received,
+            json: String::new(),
+            keys: Vec::new(),
+        }
+    }
+
+    /// A field that gives back the leaf that it was made of.
+    pub(super) fn of_leaf(field: &Field, leaf: &Leaf) -> Self {
+        let keys = Some(&leaf.keys).filter(|keys| **keys != keys_of(&field.name));
+        Self {
+            json: leaf.json.clone(),
+            keys: keys.cloned().unwrap_or_default(),
+            ..Self::new(field, leaf.at)
+        }
+    }
+
+    pub(super) fn keys(&self) -> Vec<String> {
+        match self.keys.is_empty() {
+            true => keys_of(&self.name),
+            false => self.keys.clone(),
+        }
+    }
 }
 
 impl Row for TwinRow {
     const TABLE: Table = Table::ThingTwin;
+
+    /// [`state::desiring`] finds it by this.
+    fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
+        Vec::from_iter((!self.desired.is_empty()).then(|| IndexTerm::mention(home.as_str())))
+    }
 
     fn quota(&self, limits: &Limits) -> Option<Quota> {
         Quota::of("twins of one account", "", limits.nodes_max)
@@ -57,6 +111,44 @@ impl Row for TwinRow {
 }
 
 impl TwinRow {
+    /// The twin of a node, which may be empty; `None` if no record governs the node.
+    pub(super) fn of(cx: &Evaluation<'_>, node: &NodeRef) -> Result<Option<Self>> {
+        let Some(record) = RecordRow::governing(cx, node)? else {
+            return Ok(None);
+        };
+        let stored = cx.get::<Self>(&cx.key::<Self>(node_key(node)))?;
+        let twin = stored.filter(|twin| twin.is_of(&record)).unwrap_or_default();
+        Ok(Some(Self {
+            node: node.clone(),
+            owner: record.owner,
+            ..twin
+        }))
+    }
+
+    pub(super) fn store(&self, cx: &mut Evaluation<'_>) -> Result<()> {
+        cx.store(node_key(&self.node), self)
+    }
+
+    /// Its values as a state document has them.
+    pub(super) fn reported(&self) -> Result<Vec<Leaf>> {
+        let leaf = |stored: &StoredField| {
+            let (mut json, mut types) = (stored.json.clone(), FieldTypes::MOMENTARY);
+            if json.is_empty() {
+                let field = Field::parse(&stored_element(&stored.element)?, &self.node, &stored.timestamp)?;
+                (json, types) = (json::of_value(&field.value).to_string(), field.types);
+            }
+            Ok(Leaf {
+                keys: stored.keys(),
+                json,
+                at: stored.received,
+                by: String::new(),
+                types: types.0,
+            })
+        };
+        let with_values = self.fields.iter().filter(|stored| !stored.timestamp.is_empty());
+        with_values.map(leaf).collect()
+    }
+
     fn is_of(&self, record: &RecordRow) -> bool {
         self.owner.is_empty() || self.owner == record.owner
     }
@@ -79,7 +171,7 @@ pub(in crate::services::things) fn reported(cx: &mut Evaluation<'_>, message: &R
 }
 
 /// Keeps the fields that are not history, and notifies Sensor-Over-XMPP subscribers.
-pub(super) fn update(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
+pub(in crate::services::things) fn update(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
     let is_current = |field: &&Field| field.types.is_empty() || field.types.and(FieldTypes::HISTORICAL) != field.types;
     let current: Vec<Field> = fields.iter().filter(is_current).cloned().collect();
     store(cx, &current)?;
@@ -87,7 +179,7 @@ pub(super) fn update(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
 }
 
 /// As [`update`]; a read does not fail because the twin is full.
-pub(super) fn update_if_room(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
+pub(in crate::services::things) fn update_if_room(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
     update(cx, fields).or_else(|error| match error.condition {
         Condition::ResourceConstraint | Condition::PolicyViolation => Ok(()),
         _ => Err(error),
@@ -102,29 +194,37 @@ pub(super) fn store(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
     }
     at_most(cx.limits.nodes_per_request_max, "nodes", nodes.len())?;
     for (node, fields) in nodes {
-        let Some(record) = RecordRow::governing(cx, node)? else {
+        let Some(mut twin) = TwinRow::of(cx, node)? else {
             continue;
         };
-        let key = cx.key::<TwinRow>(node_key(node));
-        let before = cx.get::<TwinRow>(&key)?.filter(|twin| twin.is_of(&record));
-        let mut kept = before.unwrap_or_default().fields;
+        let before = twin.is_shadow.then(|| state::of(cx, &twin)).transpose()?;
+        let (kept, mut has_changed) = (&mut twin.fields, false);
         for field in fields {
-            kept.retain(|old| old.name != field.name);
-            let element = field.to_element(Generation::Xep).to_bytes();
-            kept.push(StoredField {
-                name: field.name.clone(),
-                timestamp: field.timestamp.clone(),
-                element,
-                received: cx.now,
-            });
+            let new = StoredField::new(field, cx.now);
+            let old = kept
+                .iter()
+                .position(|old| old.name == new.name)
+                .map(|at| kept.remove(at));
+            has_changed |= old.is_none_or(|old| old.element != new.element);
+            kept.push(new);
             kept.drain(..kept.len().saturating_sub(cx.limits.twin_fields_max));
         }
-        let twin = TwinRow {
-            node: node.clone(),
-            owner: record.owner,
-            fields: kept,
-        };
-        cx.put(&key, &twin)?;
+        twin.version += u64::from(has_changed && cx.engine.feature_level() >= levels::EVERY_THING);
+        twin.store(cx)?;
+        if let Some(before) = before.filter(|_| has_changed) {
+            let after = state::of(cx, &twin)?;
+            let changes = State {
+                reported: after
+                    .reported
+                    .iter()
+                    .filter(|leaf| leaf.at == cx.now)
+                    .cloned()
+                    .collect(),
+                version: after.version,
+                ..State::default()
+            };
+            shadow::announce(cx, node, [&before, &changes, &after], None)?;
+        }
     }
     Ok(())
 }

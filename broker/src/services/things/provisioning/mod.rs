@@ -94,6 +94,17 @@ pub(super) fn rights_at(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> R
     })
 }
 
+/// Whether the caller may do this with all names, at the device and at each node that its rules govern.
+pub(super) fn is_unrestricted(cx: &Evaluation<'_>, query: &Query) -> Result<bool> {
+    let rules = RulesRow::of(cx, &DEVICE)?;
+    for node in std::iter::once(&DEVICE).chain(rules.nodes_for(query)) {
+        if rights_at(cx, query, node)?.is_none_or(|rights| !rights.names.is_empty()) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
 /// The query for what the registry knows of a node, as identity fields of these names.
 pub(super) fn about_metadata(request: &Request, node: &NodeRef, names: &[&str]) -> Query {
     let names = names.iter().map(|name| (*name).to_owned()).collect();

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use crate::engine::{Activity, Config};
 use crate::rows::{decode, unreadable};
 use crate::tables::Table;
-use crate::things::evaluation::Evaluation;
+use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::index::{By, IndexTerm};
 use crate::things::listing::Query as List;
 use crate::things::registry::RecordRow;
@@ -113,6 +113,16 @@ pub(super) fn close(
         }
     }
     Ok(callers)
+}
+
+/// An owner's `<getQuestions/>` with the `jid` of one thing.
+pub(in crate::services::things) fn of_thing(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
+    let record = RecordRow::owned_by(RecordRow::of(cx, &NodeRef::of(&request.payload))?, &request.sender)?;
+    let mut questions = request.element("questions").with_attr("more", "false");
+    for (_, row) in cx.all::<QuestionRow>(node_key(&record.node), QUESTIONS)? {
+        questions.push_child(row.question()?.to_element(request.generation));
+    }
+    Ok(Reply::With(questions))
 }
 
 /// An owner's `<getQuestions/>`.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::questions;
 use super::tokens::{self, Proofs};
+use crate::policy::{Callers, Extent, OwnerRule};
 use crate::tables::Table;
 use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::index::IndexTerm;
@@ -135,8 +136,7 @@ impl Row for RulesRow {
     const TABLE: Table = Table::ThingRules;
 
     fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
-        let of_callers = self.rules.iter().filter(|rule| rule.scope() == ScopeKind::Caller);
-        of_callers.map(|rule| IndexTerm::mention(&rule.subject)).collect()
+        self.callers().map(IndexTerm::mention).collect()
     }
 
     fn forget(mut self, cx: &mut Evaluation<'_>, key: &Key, account: &BareJid) -> Result<()> {
@@ -147,8 +147,34 @@ impl Row for RulesRow {
 }
 
 impl RulesRow {
-    pub(super) fn of(cx: &Evaluation<'_>, record: &NodeRef) -> Result<Self> {
+    pub(in crate::services::things) fn of(cx: &Evaluation<'_>, record: &NodeRef) -> Result<Self> {
         Ok(cx.get(&cx.key::<Self>(node_key(record)))?.unwrap_or_default())
+    }
+
+    /// The rules that bear on whole topics. No client proves a token there, and a right to one node is not enough.
+    pub(in crate::services::things) fn for_policy(&self) -> Vec<OwnerRule> {
+        let for_policy = |rule: &StoredRule| {
+            let callers = match rule.scope() {
+                ScopeKind::Caller => Callers::Account,
+                ScopeKind::Token => return None,
+                ScopeKind::Domain => Callers::Domain,
+                ScopeKind::All => Callers::All,
+            };
+            let extent = match (rule.node.is_device(), rule.allow, rule.is_partial()) {
+                (true, true, false) => Extent::Everything,
+                (true, true, true) => Extent::Part,
+                (true, false, _) => Extent::Nothing,
+                (false, true, false) => return None,
+                (false, ..) => Extent::LessAtNode,
+            };
+            (rule.action != Action::Befriend as u32).then(|| OwnerRule {
+                is_for_control: rule.action == Action::Control as u32,
+                callers: callers.into(),
+                name: rule.subject.clone(),
+                extent: extent.into(),
+            })
+        };
+        self.rules.iter().filter_map(for_policy).collect()
     }
 
     /// The rule with the narrowest scope, then the one for this very node, then the most forgiving among tokens
@@ -160,6 +186,18 @@ impl RulesRow {
             .into_iter()
             .filter(|rule| rule.applies(query, node) && !has_failed(rule));
         applying.min_by_key(|rule| (rule.scope, rule.node.is_device(), !rule.allow, rule.is_partial()))
+    }
+
+    /// The nodes that have a rule of their own for a query.
+    pub(super) fn nodes_for<'r>(&'r self, query: &'r Query) -> impl Iterator<Item = &'r NodeRef> {
+        let applying = self.rules.iter().filter(|rule| rule.applies(query, &rule.node));
+        applying.map(|rule| &rule.node).filter(|node| !node.is_device())
+    }
+
+    /// The accounts that have a rule of their own.
+    pub(in crate::services::things) fn callers(&self) -> impl Iterator<Item = &str> {
+        let of_callers = self.rules.iter().filter(|rule| rule.scope() == ScopeKind::Caller);
+        of_callers.map(|rule| rule.subject.as_str())
     }
 }
 

@@ -27,7 +27,7 @@ use heronry_xmpp::xep::iot::{self, Generation, NodeRef, TagValue, Tags};
 use heronry_xmpp::xml::Element;
 
 /// Bytes of the id, source and partition of a node together: they are part of each of its index entries.
-const NODE_BYTES_MAX: usize = 256;
+pub(super) const NODE_BYTES_MAX: usize = 256;
 
 /// Every change but a claim.
 pub(super) fn change(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
@@ -52,6 +52,11 @@ pub(super) fn change(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
         Change::Unregister(node) => unregister(cx, node),
         Change::Disown(_, node) => {
             owned(cx, node)?;
+            if cx.speaks_json()? || cx.has_profile()? {
+                // The former learns of this whenever it subscribes, and the latter cannot be asked.
+                release(cx, node)?;
+                return notices::of_registry(cx, &Notice::Disowned(node.clone())).map(|()| Reply::Done);
+            }
             let thing = cx.connected()?.ok_or_else(no_consent)?;
             let notice = Notice::Disowned(node.clone()).to_element(cx.device()?.generation());
             CallRow::new(cx, Purpose::Disown, request)?.ask(cx, thing, IqType::Set, &notice)?;
@@ -89,6 +94,14 @@ pub(super) fn check_registered(cx: &Evaluation<'_>) -> Result<()> {
     }
 }
 
+/// The notice that still holds for a thing: that it is claimed, or that it has not registered since it was disowned.
+pub(super) fn standing(record: &RecordRow) -> Result<Option<Notice>> {
+    match record.owner.is_empty() {
+        true => Ok(record.claim.is_empty().then(|| Notice::Disowned(record.node.clone()))),
+        false => claimed(record).map(Some),
+    }
+}
+
 /// §3.9: the first claim gets the thing; its owner may repeat it, which changes nothing.
 pub(super) fn claim(cx: &mut Evaluation<'_>, request: &Request, key: &Key) -> Result<Option<Element>> {
     let Some(mut record) = cx.get::<RecordRow>(key)? else {
@@ -122,7 +135,7 @@ pub(super) fn disowned(cx: &mut Evaluation<'_>, request: &Request, answer: Optio
 }
 
 /// §3.6 to §3.8.
-fn register(
+pub(super) fn register(
     cx: &mut Evaluation<'_>,
     request: &Request,
     node: &NodeRef,
@@ -131,10 +144,12 @@ fn register(
 ) -> Result<Reply> {
     let bytes = node.id.len() + node.source.len() + node.partition.len();
     at_most(NODE_BYTES_MAX, "bytes in the name of a node", bytes)?;
-    cx.change_device(|device| {
-        device.speaks_from(request);
-        device.registers_in = request.generation as u32;
-    })?;
+    if !request.is_errand() || cx.device()?.resource.is_empty() {
+        cx.change_device(|device| {
+            device.speaks_from(request);
+            device.registers_in = request.generation as u32;
+        })?;
+    }
     if let Some(record) = RecordRow::of(cx, node)?.filter(|record| !record.owner.is_empty()) {
         return Ok(Reply::With(claimed(&record)?.to_element(request.generation)));
     }
@@ -167,7 +182,7 @@ fn update(cx: &mut Evaluation<'_>, mut record: RecordRow, tags: &Tags) -> Result
 }
 
 /// §3.16.
-fn unregister(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<Reply> {
+pub(super) fn unregister(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<Reply> {
     if RecordRow::of(cx, node)?.is_some() {
         cx.delete::<RecordRow>(&cx.key::<RecordRow>(node_key(node)))?;
         cx.delete::<teds::TedsRow>(&cx.key::<teds::TedsRow>(node_key(node)))?;

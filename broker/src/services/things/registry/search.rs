@@ -9,12 +9,12 @@ use super::RecordRow;
 use super::record::{name_term, tag_term};
 use crate::engine::Config;
 use crate::rows::decode;
-use crate::things::Result;
 use crate::things::evaluation::at_most;
 use crate::things::index::{By, IndexTerm};
 use crate::things::listing::Query;
 use crate::things::route::Request;
 use crate::things::row::home_of;
+use crate::things::{Limits, Result};
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::iot::search::{Comparison, Condition, FoundThing, Search, Test};
@@ -30,7 +30,7 @@ const COMPILED_BYTES_MAX: usize = 256 << 10;
 const PATTERNS_MAX: usize = 4;
 
 /// A condition as the terms that may meet it.
-struct Matcher {
+pub(in crate::services::things) struct Matcher {
     name: String,
     /// They do not overlap.
     ranges: Vec<Range<IndexTerm>>,
@@ -78,7 +78,7 @@ impl Matcher {
         Ok(Self { name, ranges, pattern })
     }
 
-    fn matches(&self, domain: &str, record: &RecordRow) -> bool {
+    pub(in crate::services::things) fn matches(&self, domain: &str, record: &RecordRow) -> bool {
         record.tag(&self.name).is_some_and(|value| {
             let term = tag_term(domain, &self.name, &value);
             self.ranges.iter().any(|range| range.contains(&term))
@@ -114,10 +114,10 @@ pub(in crate::services::things) fn compiled(pattern: &str) -> Result<Regex> {
     })
 }
 
-/// The public things that meet all conditions. The key is not stored, so a condition on it finds nothing.
-pub(in crate::services::things) fn public(request: &Request, config: &Config) -> Result<Query> {
-    let mut conditions = Search::parse(&request.payload)?.conditions;
-    at_most(config.limits.things.tags_max, "conditions", conditions.len())?;
+/// The conditions of a `<search/>`, the most promising first.
+pub(in crate::services::things) fn matchers(domain: &str, search: &Element, limits: &Limits) -> Result<Vec<Matcher>> {
+    let mut conditions = Search::parse(search)?.conditions;
+    at_most(limits.tags_max, "conditions", conditions.len())?;
     let patterns = conditions
         .iter()
         .filter(|condition| matches!(condition.test, Test::Mask { .. } | Test::Regex(_)));
@@ -128,11 +128,16 @@ pub(in crate::services::things) fn public(request: &Request, config: &Config) ->
         Test::Compare(..) | Test::Outside(..) => 2,
         Test::Regex(_) => 3,
     });
-    let (domain, generation) = (request.domain().to_owned(), request.generation);
-    let matchers = conditions
+    conditions
         .into_iter()
-        .map(|condition| Matcher::new(&domain, condition))
-        .collect::<Result<Vec<_>>>()?;
+        .map(|condition| Matcher::new(domain, condition))
+        .collect()
+}
+
+/// The public things that meet all conditions. The key is not stored, so a condition on it finds nothing.
+pub(in crate::services::things) fn public(request: &Request, config: &Config) -> Result<Query> {
+    let (domain, generation) = (request.domain().to_owned(), request.generation);
+    let matchers = matchers(&domain, &request.payload, &config.limits.things)?;
     let mut sources: Vec<_> = matchers.iter().map(|matcher| matcher.ranges.clone()).collect();
     if sources.is_empty() {
         sources.push(vec![IndexTerm::new(By::Public).text(&domain).all()]);

@@ -1,16 +1,20 @@
 //! The things service in a shard: a request goes to the shard of its home, and its evaluation becomes a transaction.
 
 mod bookmarks;
+mod errands;
 mod housekeeping;
+pub(super) mod profiles;
+mod rollouts;
+mod sharing;
 mod tour;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
+use super::bridge::json;
 use super::evaluation::{Evaluation, Reply};
 use super::index::{IndexTerm, deadline_of};
 use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
@@ -24,6 +28,8 @@ use crate::engine::{
     Transaction,
 };
 use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use crate::pubsub::topic::peer::EffectBody;
+use crate::pubsub::topic::things::Listeners;
 use crate::rows::{Deadlines, unreadable};
 use crate::services::Service;
 use bookmarks::Bookmarks;
@@ -48,6 +54,7 @@ const BATCH_BYTES_MAX: usize = 768 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct Things {
     bookmarks: Bookmarks,
+    errands: errands::Errands,
     /// When rows expire.
     deadlines: Deadlines,
     /// Whether the shard has an index, once that is read.
@@ -70,6 +77,10 @@ impl ThingsService<'_> {
         }
         let request = Request::read(Arc::clone(&forward.stanza), None)?;
         request.check_size(self.engine.config())?;
+        if json::is_publish(&request) {
+            // Only the shard of an MQTT client makes one, after the access rules.
+            return Err(StanzaError::service_unavailable());
+        }
         match request.route(self.engine.config())? {
             Route::Home(home, _) => {
                 forward.query = Some(request.payload);
@@ -105,7 +116,13 @@ impl ThingsService<'_> {
                 self.engine.scan(receipt, forward.clone(), Box::new(listing), io);
                 return Ok(());
             }
-            Route::LookUp(terms, finder) => self.look_up_thing(&request, &terms, finder, io)?,
+            Route::LookUp(terms, finder) => match self.look_up_thing(&request, &terms, finder, io)? {
+                None => {
+                    self.engine.reply(receipt, Some(request.stanza.result(None)), io);
+                    return Ok(());
+                }
+                found => found,
+            },
             Route::Sweep(..) if self.engine.executed_part(forward, io).is_some() => None,
             Route::Sweep(term, change) => {
                 let before = self.engine.pipeline().waits_for(None);
@@ -116,7 +133,8 @@ impl ThingsService<'_> {
                 next
             }
         };
-        transaction.answer(receipt, vec![Arc::new(request.stanza.result(part.as_ref()))]);
+        let replies = vec![Arc::new(request.stanza.result(part.as_ref()))];
+        self.answer_when_known(&mut transaction, receipt, &request, replies, io);
         self.engine.finish(transaction, io);
         Ok(())
     }
@@ -135,7 +153,7 @@ impl ThingsService<'_> {
         if forward.repeat
             && let Some(replies) = self.engine.executed(home, session, frame, io)
         {
-            transaction.answer(receipt, replies);
+            self.answer_when_known(&mut transaction, receipt, request, replies, io);
             return self.engine.finish(transaction, io);
         }
         let reply = self
@@ -144,13 +162,16 @@ impl ThingsService<'_> {
         if let Reply::Refused(error) = &reply {
             count_refusal(&request.stanza, error, io);
         }
-        let is_noted = !transaction.writes.is_empty() && !matches!(reply, Reply::Decision(_) | Reply::Followed(..));
+        // A lone node has no failover that the connection of an MQTT client survives.
+        let is_once = json::is_publish(request) && (self.engine.is_alone() || json::is_volatile(request));
+        let is_noted =
+            !transaction.writes.is_empty() && !is_once && !matches!(reply, Reply::Decision(_) | Reply::Followed(..));
         let replies: Vec<_> = reply.into_stanzas(&request.stanza).into_iter().map(Arc::new).collect();
         if is_noted {
             self.engine
                 .note_executed(&mut transaction, home, forward.id(), &replies, io);
         }
-        transaction.answer(receipt, replies);
+        self.answer_when_known(&mut transaction, receipt, request, replies, io);
         self.engine.finish(transaction, io);
         if is_noted && home.local().is_none() {
             // Subscribers need not wait for the next tick.
@@ -230,11 +251,15 @@ impl ThingsService<'_> {
         let now = self.engine.stamp(io).0;
         let rows = self.engine.rows(io);
         let mut cx = Evaluation::new(self.engine, &rows, home.clone(), now, &mut *io.random);
+        cx.listeners = Some(self.listeners);
         let result = evaluate(&mut cx)?;
+        let announcement = sharing::follow(&mut cx)?;
         let (writes, caused) = (cx.rows.into_last_writes(), cx.caused);
         let sizes = writes
             .iter()
             .map(Write::size)
+            .chain(caused.told.iter().map(|(_, told)| prost::Message::encoded_len(told)))
+            .chain(caused.rollouts.iter().map(prost::Message::encoded_len))
             .chain(caused.stanzas.iter().map(Stanza::size));
         if sizes.sum::<usize>() > BATCH_BYTES_MAX {
             return Err(StanzaError::resource_constraint().with_text("too much at once; send it in parts"));
@@ -246,11 +271,18 @@ impl ThingsService<'_> {
             self.things.in_use = Some(true);
             transaction.writes.push(write);
         }
-        for stanza in caused.stanzas {
-            self.engine.durably(transaction, Arc::new(stanza), io);
+        self.send_caused(transaction, announcement, caused.stanzas, io);
+        for effect in caused.rollouts {
+            let to = self.engine.config().map.shard_of(effect.slot());
+            self.engine
+                .enqueue_effect(transaction, to, Durable::Rollout(Box::new(effect)), io);
         }
         for activity in caused.counted {
             count(activity, io);
+        }
+        for (to, told) in caused.told {
+            self.engine
+                .enqueue_effect(transaction, to, EffectBody::Told(told).into(), io);
         }
         Ok(result)
     }
@@ -327,38 +359,65 @@ fn count(activity: Activity, io: &mut Io<'_>) {
 pub(crate) struct ThingsService<'a> {
     engine: &'a mut Engine,
     things: &'a mut Things,
+    listeners: &'a dyn Listeners,
 }
 
 impl<'a> ThingsService<'a> {
     /// The service for one step.
-    pub(crate) fn new(engine: &'a mut Engine, things: &'a mut Things) -> Self {
-        Self { engine, things }
+    pub(crate) fn new(engine: &'a mut Engine, things: &'a mut Things, listeners: &'a dyn Listeners) -> Self {
+        Self {
+            engine,
+            things,
+            listeners,
+        }
     }
 }
 
 impl Service for ThingsService<'_> {
-    type Task = Infallible;
+    type Task = Box<profiles::ProfilePublish>;
     type Collector = Box<Tour>;
 
     fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, _: &mut Io<'_>) {}
 
     fn tick(&mut self, io: &mut Io<'_>) {
+        self.tick_errands(io);
         self.tick_things(io);
+        self.share_former_things(io);
     }
 
-    fn perform(&mut self, _: Infallible, _: &mut Io<'_>) {}
+    fn perform(&mut self, publish: Self::Task, io: &mut Io<'_>) {
+        self.profile_publishes(&publish, io);
+    }
 
     fn durable_arrives(
         &mut self,
-        _: &mut Transaction,
+        transaction: &mut Transaction,
         _: (ShardId, u64),
         effect: Durable,
-        _: &mut Io<'_>,
+        io: &mut Io<'_>,
     ) -> Option<Durable> {
+        if let Durable::Mqtt(of_mqtt) = &effect
+            && let Some(EffectBody::Subscribed(subscribed)) = &of_mqtt.body
+        {
+            self.thing_subscribes(subscribed, io);
+            return None;
+        }
+        if let Durable::Rollout(effect) = &effect {
+            self.rollout_proceeds(transaction, effect, io);
+            return None;
+        }
         Some(effect)
     }
 
     fn browse(&mut self, ticket: u64, request: &Browse, io: &mut Io<'_>) -> bool {
+        if let Browse::Errand(errand) = request {
+            self.run_errand(ticket, errand, io);
+            return true;
+        }
+        if let Browse::Rollouts(request) = request {
+            self.answer_about_rollouts(ticket, request, io);
+            return true;
+        }
         super::browsing::browse(self.engine, ticket, request, io)
     }
 
@@ -387,7 +446,8 @@ impl Service for ThingsService<'_> {
         io: &mut Io<'_>,
     ) -> std::result::Result<(), NotRestored> {
         for (key, value) in rows.extract_if(.., |(key, _)| is_row(key)) {
-            self.restore_thing(key, value, io).ok_or(NotRestored::Damaged)?;
+            let value = super::rollouts::restored(key, value);
+            self.restore_thing(key, &value, io).ok_or(NotRestored::Damaged)?;
         }
         Ok(())
     }
@@ -397,11 +457,17 @@ impl Service for ThingsService<'_> {
     }
 
     fn collect(&mut self, tour: Box<Tour>, replies: Vec<Arc<Stanza>>, _: bool, io: &mut Io<'_>) -> Next {
-        self.toured(tour, replies, io)
+        match (errands::of_session(tour.session()), self.toured(tour, replies, io)) {
+            (Some(errand), Next::Reply(replies)) => {
+                self.errand_toured(errand, replies, io);
+                Next::Done
+            }
+            (_, next) => next,
+        }
     }
 
     fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
-        self.route_of_things(transaction, stanza, io)
+        self.errand_takes(stanza, io) || self.route_of_things(transaction, stanza, io)
     }
 
     fn account_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::count_refusal;
 use crate::engine::{Collector, Config, Gathering, Io, Next, ShardMap};
-use crate::link::{Forward, ShardId};
+use crate::link::{Forward, SessionId, ShardId};
 use crate::services::ServiceCollector;
 use crate::tables::SHARD_SLOTS;
 use crate::things::listing::{PAGE_BYTES, POSITIONS, unknown_cursor};
@@ -100,7 +100,12 @@ impl Tour {
             _ => (request.clone(), None),
         };
         let max = config.limits.things.page_max;
+        let mut shard = ShardId(0);
         let progress = match question.route(config)? {
+            Route::Home(home, _) => {
+                shard = config.shard_of(home.as_str());
+                Progress::Home
+            }
             Route::List(_) => {
                 let mut page = Page::of(&question.payload)?;
                 page.max_count = Some(page.max_count.unwrap_or(max).min(max));
@@ -119,13 +124,18 @@ impl Tour {
             request,
             question,
             home,
-            shard: ShardId(0),
+            shard,
             map: config.map.clone(),
             progress,
             cursor: None,
             bytes: 0,
             result,
         })
+    }
+
+    /// The session that has sent the request.
+    pub(super) const fn session(&self) -> SessionId {
+        self.forward.session
     }
 
     /// The labels and positions in the cursor that hold in the shard that is asked, the newest first.

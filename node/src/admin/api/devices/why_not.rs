@@ -70,6 +70,8 @@ struct WhyNotRule {
     line: Option<u32>,
     /// The first lines of that rule.
     rule: Option<String>,
+    /// What the owner of a thing has to do with it, as a clause; null when no rule with `thing:` was tried.
+    owner_rule: Option<String>,
 }
 
 /// Something that has gone wrong for a device, once or several times.
@@ -147,6 +149,7 @@ impl From<proto::PolicyExplainReply> for WhyNotRule {
             allowed: reply.allowed,
             line: (reply.line > 0).then_some(reply.line),
             rule: non_empty(reply.rule),
+            owner_rule: non_empty(reply.owner_rule),
         }
     }
 }

@@ -120,6 +120,8 @@ struct Explanation {
     line: Option<u32>,
     /// The first lines of that rule.
     rule: Option<String>,
+    /// What the owner of a thing has to do with it, as a clause; null when no rule with `thing:` was tried.
+    owner_rule: Option<String>,
     /// The action that has decided: retaining needs `publish` too.
     action: String,
     /// The address, or `anonymous`.
@@ -267,6 +269,7 @@ async fn explain<B: Broker>(
         domain: found.domain,
         line: Some(found.line).filter(|line| *line > 0),
         rule: non_empty(found.rule),
+        owner_rule: non_empty(found.owner_rule),
         action: found.action,
         account: found.account,
         account_missing: found.is_missing,

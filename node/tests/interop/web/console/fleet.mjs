@@ -29,7 +29,7 @@ export function mqtt(username, clientId, options = {}) {
 }
 
 /** An XMPP client with a session. `say` writes, and waits until a text has come, at any time. */
-async function xmpp(name) {
+export async function xmpp(name) {
   const socket = connect({ host: setting.host, port: setting.ports.xmpp, servername: "localhost" }).setEncoding("utf8");
   let heard = "";
   socket.on("data", (text) => (heard += text)).on("error", () => {});
@@ -46,7 +46,7 @@ async function xmpp(name) {
   );
   await say(header, "xmpp-bind");
   await say("<iq type='set' id='bind'><bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'/></iq>", "</jid>");
-  return { say };
+  return { say, socket };
 }
 
 export async function populate() {

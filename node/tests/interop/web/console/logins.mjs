@@ -10,6 +10,8 @@ const ACTIONS = [
   ["operator", false, "device", { device: "pump@localhost" }, "Disable"],
   ["operator", false, "why-not", { device: "pump-7" }, "Start the trace"],
   ["operator", false, "topics", { topic: "plant/7/state" }, "Clear"],
+  ["operator", false, "things", {}, "Claim a thing"],
+  ["operator", false, "things", { address: "juliet@localhost" }, "Remove"],
   ["operator", false, "rooms", { address: "hall@conference.localhost" }, "Destroy"],
   ["operator", false, "accounts", {}, "Import"],
   ["operator", true, "bans", {}, "Ban networks"],

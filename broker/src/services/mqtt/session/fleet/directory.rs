@@ -27,7 +27,7 @@ pub(in super::super) struct Directory {
     members: BTreeMap<Box<str>, BTreeMap<Box<str>, Member>>,
     /// How many wills of a digest are in their grace period in a host.
     in_grace: BTreeMap<(u64, ShardId), usize>,
-    /// Their subscriptions below `$xmpp/`, by qualified filter and client.
+    /// Their subscriptions below `$xmpp/`, and those of a thing, by qualified filter and client.
     pub(super) listeners: Index<Options>,
 }
 
@@ -69,6 +69,14 @@ impl Directory {
     /// Whether a member of the account may have subscribed to messages.
     pub(in super::super) fn may_listen(&self, account: &str) -> bool {
         !self.listeners.is_empty() && self.members.contains_key(account)
+    }
+
+    /// Whether a connected member of the account has subscribed to a topic.
+    pub(in super::super) fn listens(&self, account: &str, topic: &str) -> bool {
+        self.may_listen(account) && {
+            let mut members = self.listeners.matching_by_owner(&[account, "/", topic].concat(), "");
+            members.any(|(name, ..)| self.at(name).any(|(_, is_connected)| is_connected))
+        }
     }
 
     /// The hosts in which a will with this digest is in its grace period.

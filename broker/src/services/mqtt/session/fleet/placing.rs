@@ -29,7 +29,7 @@ pub(super) struct Left {
 
 impl MqttService<'_> {
     /// The other shard in which a client without a session here is to have one, if any.
-    pub(in super::super) fn referred_to(&self, name: &str) -> Option<ShardId> {
+    pub(in super::super) fn referred_to(&self, name: &str, io: &Io<'_>) -> Option<ShardId> {
         let (sessions, account) = (&self.mqtt.sessions, account_of(name));
         if sessions.contains(name) || self.home_of(name).is_some() {
             return None;
@@ -39,6 +39,7 @@ impl MqttService<'_> {
             sessions.count_of(account) >= AT_HOME_MAX
                 && self.engine.feature_level() >= crate::levels::FLEETS
                 && self.other_shards().all(|shard| self.engine.peers().is_led(shard))
+                && !sessions.has_profile(self.engine, name, io)
         };
         self.host_of(name)
             .filter(|_| sessions.fleets.contains(account) || becomes_fleet())

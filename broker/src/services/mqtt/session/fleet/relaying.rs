@@ -8,6 +8,7 @@ use prost::Message as _;
 
 use super::super::messages::Sent;
 use super::super::payloads::BATCH_BYTES;
+use super::super::things;
 use crate::engine::session::Receipt;
 use crate::engine::{Effect, Gathering, Io, Loss, RefusalReason, Transaction};
 use crate::link::mqtt::fleet::{Listens, News};
@@ -23,10 +24,11 @@ use heronry_xmpp::stanza::StanzaError;
 impl MqttService<'_> {
     /// The other shard that has to know of a client's subscription to this filter, if any.
     pub(in super::super) fn relay_for(&self, name: &str, filter: &str) -> Option<ShardId> {
-        filter.starts_with("$xmpp/").then(|| self.home_of(name)).flatten()
+        let is_relayed = filter.starts_with("$xmpp/") || things::awaits(self.engine, name, filter);
+        is_relayed.then(|| self.home_of(name)).flatten()
     }
 
-    /// Reports a hosted client's subscription to messages from JIDs, or its end.
+    /// Reports a hosted client's subscription to messages from JIDs or for a thing, or its end.
     pub(in super::super) fn report_subscription(
         &mut self,
         transaction: &mut Transaction,

@@ -24,7 +24,7 @@ const NOTES_PER_EXPIRY: u64 = 8;
 pub(super) type Unnoted = BTreeMap<Box<str>, u64>;
 
 /// The last publish that a cached topic has passed on. Both times are the shard's microseconds.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct LastPassed {
     at: AtomicU64,
     used_until: AtomicU64,

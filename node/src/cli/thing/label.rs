@@ -1,6 +1,6 @@
-//! `heronry thing`, and the label with which an owner claims a thing. A label needs no running broker.
+//! `heronry thing qr`: the label with which an owner claims a thing. A label needs no running broker.
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, ValueEnum};
 use heronry_xmpp::{
     jid::BareJid,
     stanza::StanzaError,
@@ -12,21 +12,13 @@ use qrcode::{
     render::{svg, unicode::Dense1x2},
 };
 
-use super::{Failure, browse, printable, write_line};
-use crate::config::Config;
-
-#[derive(Debug, Subcommand)]
-pub(super) enum ThingCommand {
-    /// Print the things of the registry, whether they are public or not
-    List(browse::SearchArgs),
-    /// Print a thing's owner, its tags and the values of its twin
-    Show(browse::ThingArgs),
-    /// Print the QR code that claims a thing, for example: heronry thing qr SN=1042 MAN=example.org KEY=7f3a9c1e55d2
-    Qr(QrArgs),
-}
+use crate::{
+    admin::things::tag_name,
+    cli::{Failure, printable, write_line},
+};
 
 #[derive(Debug, Args)]
-pub(super) struct QrArgs {
+pub(in crate::cli) struct QrArgs {
     /// The tags that the thing registers. '#NAME=1.2' is a number; V, LAT, LON and ALT always are
     #[arg(value_name = "NAME=VALUE", required = true)]
     tags: Vec<String>,
@@ -51,16 +43,13 @@ enum Format {
     Text,
 }
 
-pub(super) fn run(command: ThingCommand, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
-    match command {
-        ThingCommand::List(args) => browse::list_things(&args, &config()?),
-        ThingCommand::Show(args) => browse::show_thing(args, &config()?),
-        ThingCommand::Qr(args) => qr(&args),
+pub(super) fn qr(args: &QrArgs) -> Result<(), Failure> {
+    let tags = tags(&args.tags)?;
+    if tags.get(Tags::KEY).is_none() {
+        return Err(Failure::usage(
+            "add the thing's secret as KEY=…: without one, its other tags are enough to claim it",
+        ));
     }
-}
-
-fn qr(args: &QrArgs) -> Result<(), Failure> {
-    let tags = tags(&args.tags).map_err(|error| Failure::usage(printable(&error.text.unwrap_or_default())))?;
     let text = if args.xep {
         tags.to_xep_label()
     } else {
@@ -97,19 +86,16 @@ fn encoded(text: &str) -> Option<QrCode> {
     })
 }
 
-fn tags(arguments: &[String]) -> Result<Tags, StanzaError> {
+/// The tags of arguments such as `SN=1042`.
+pub(super) fn tags(arguments: &[String]) -> Result<Tags, Failure> {
     let mut tags = Tags::default();
-    for argument in arguments {
+    let add = |argument: &String| -> Result<(), StanzaError> {
         let pair = argument.split_once('=').filter(|(_, value)| !value.is_empty());
         let (name, value) = pair.ok_or_else(|| malformed(format!("`{argument}` is not NAME=VALUE")))?;
-        let numeric = name.starts_with('#') || ["V", "LAT", "LON", "ALT"].contains(&name.to_uppercase().as_str());
-        let name = name.strip_prefix('#').unwrap_or(name);
-        tags.insert(name, TagValue::parse(name, value, numeric)?)?;
-    }
-    match tags.get(Tags::KEY) {
-        Some(_) => Ok(tags),
-        None => Err(malformed(
-            "add the thing's secret as KEY=…: without one, its other tags are enough to claim it",
-        )),
-    }
+        let (name, is_number) = tag_name(name);
+        tags.insert(name, TagValue::parse(name, value, is_number)?)
+    };
+    let added = arguments.iter().try_for_each(add);
+    added.map_err(|error| Failure::usage(printable(&error.text.unwrap_or_default())))?;
+    Ok(tags)
 }

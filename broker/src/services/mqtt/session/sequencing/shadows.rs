@@ -1,0 +1,84 @@
+//! Turns of publishes to shadows. Such a turn asks the twin first, and its topic only if the name is no thing's. Its call
+//! has a number from the beginning, which keeps turns sorted.
+
+use std::sync::Arc;
+
+use crate::devices::Incident;
+use crate::engine::{Engine, Io, RefusalReason};
+use crate::link::{Forward, ShardId};
+use crate::mqtt::MqttService;
+use crate::mqtt::session::messages::{Sent, await_answer, number};
+use crate::mqtt::session::{FrameRef, things};
+use crate::pubsub::topic::peer::{Publish, Reply, Routing};
+use crate::pubsub::topic::things::ShadowTopic;
+use heronry_mqtt::Reason;
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::{Condition, Stanza};
+
+/// The question to a twin, if the message is for a shadow.
+#[inline]
+pub(super) fn question(engine: &mut Engine, publish: &Publish, io: &Io<'_>) -> Option<(ShardId, Forward)> {
+    let shadow = ShadowTopic::of(engine, &publish.message.topic)?;
+    let client = Jid::parse(&publish.publisher).ok()?;
+    let thing = shadow.account(client.domain())?;
+    let twin = things::twin_of(engine, &thing)?;
+    Some(things::for_twin(
+        engine,
+        (client, thing.as_str()),
+        twin,
+        &publish.message,
+        io,
+    ))
+}
+
+/// Sends the question of the turn that has this call.
+pub(super) fn ask(
+    service: &mut MqttService<'_>,
+    (home, mut question): (ShardId, Forward),
+    (frame_ref, repeat): (FrameRef, bool),
+    call: u64,
+) {
+    number(service, &mut question, &frame_ref, repeat);
+    await_answer(service.engine, (home, question), Sent::Shadow(frame_ref, call));
+}
+
+/// Takes the answer of a twin.
+pub(in crate::services::mqtt::session) fn answered(
+    service: &mut MqttService<'_>,
+    (frame_ref, call): (FrameRef, u64),
+    replies: &[Arc<Stanza>],
+    io: &mut Io<'_>,
+) {
+    let Some(turns) = service
+        .mqtt
+        .sessions
+        .frames_of(&frame_ref)
+        .map(|frames| &mut frames.turns)
+    else {
+        return;
+    };
+    let Some(turn) = turns.of_call(call) else { return };
+    let error = replies.iter().find_map(|reply| reply.stanza_error());
+    let condition = error.as_ref().map(|error| error.condition);
+    if condition == Some(Condition::Redirect) {
+        let calls = &mut service.mqtt.calls;
+        return calls.ask_reserved(service.engine, (call, turn.since), &turn.publish, frame_ref);
+    }
+    // No stream records it, and its routing leads nowhere.
+    let (message, is_strict) = (turn.publish.message.clone(), turn.is_strict);
+    let was_kept = std::mem::take(&mut turn.is_recorded) && message.is_volatile();
+    turns.kept -= usize::from(was_kept);
+    let reason = match condition {
+        None => Reason::SUCCESS,
+        Some(Condition::Forbidden) => {
+            io.count_refusal(RefusalReason::MqttPublish);
+            let incident = Incident::of_mqtt_refusal(&frame_ref.client, &message.topic, Reason::NOT_AUTHORIZED);
+            io.report(incident.with_detail("only the broker publishes to this topic of a thing's shadow"));
+            service.denied_publish(&frame_ref.client, &message, is_strict)
+        }
+        Some(_) => Reason::UNSPECIFIED_ERROR,
+    };
+    let mut reply = Reply::of(reason);
+    reply.routing = Some(Routing::default());
+    service.topic_answered(&frame_ref, call, reply, io);
+}

@@ -1,0 +1,150 @@
+//! Clients as things: what they publish below `$things/` or to a shadow goes to the things service, which also hears
+//! when they subscribe.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+
+use super::{Client, qualified};
+use crate::engine::{Config, Engine, Io, Transaction};
+use crate::link::mqtt::Message;
+use crate::link::{Forward, FrameId, ShardId};
+use crate::mqtt::{Mqtt, MqttService};
+use crate::pubsub::topic::index::is_private;
+use crate::pubsub::topic::peer::{Deliver, EffectBody, account_of, session_id};
+use crate::pubsub::topic::things::{EVENTS, Listeners, PUBLISHED, Subscribed, THINGS, below_prefix};
+use crate::{extensions, levels};
+use heronry_mqtt::{Reason, topic};
+use heronry_xmpp::jid::{BareJid, Jid, local_account};
+use heronry_xmpp::stanza::{MessageType, Stanza};
+use heronry_xmpp::xep::iot::{self, NS_HERONRY};
+use heronry_xmpp::xml::Element;
+
+impl Listeners for Mqtt {
+    fn listens(&self, config: &Config, account: &BareJid, topic: &str) -> bool {
+        let (sessions, clients) = (&self.sessions, [account.as_str(), "/"].concat());
+        let is_here = qualified(config, account.as_str(), topic).is_some_and(|topic| {
+            let subscribers = sessions.subscriptions.matching_by_owner(&topic, &clients);
+            let mut own = subscribers.take_while(|(client, ..)| client.starts_with(&clients));
+            own.any(|(client, ..)| sessions.is(client, Client::has_connection))
+        });
+        is_here || sessions.fleets.directory.listens(account.as_str(), topic)
+    }
+
+    fn profile_changes(&self, account: &BareJid) {
+        for (_, client) in self.sessions.of_account(account.as_str()) {
+            client.has_profile.set(None);
+        }
+    }
+}
+
+/// The address of an account's twin, if there is a service that takes publishes for it.
+pub(super) fn twin_of(engine: &Engine, account: &BareJid) -> Option<Jid> {
+    let twin = Jid::from(iot::twin::twin_of(account)?);
+    (engine.feature_level() >= levels::EVERY_THING && extensions::is_service(engine.config(), &twin)).then_some(twin)
+}
+
+/// The twin that a client publishes to below `$things/`.
+pub(super) fn own_twin(engine: &Engine, client: &str) -> Result<Jid, Reason> {
+    let account = BareJid::parse(account_of(client)).map_err(|_| Reason::NOT_AUTHORIZED)?;
+    twin_of(engine, &account).ok_or(Reason::TOPIC_NAME_INVALID)
+}
+
+/// A client's publish as a message to a twin, with the shard of its thing. As returned, it belongs to no frame.
+pub(super) fn for_twin(
+    engine: &mut Engine,
+    (client, thing): (Jid, &str),
+    twin: Jid,
+    message: &Message,
+    io: &Io<'_>,
+) -> (ShardId, Forward) {
+    // The service needs no more of a payload to see that it is too large.
+    let bytes = message
+        .payload
+        .len()
+        .min(engine.config().limits.things.request_bytes_max + 1);
+    let published = Element::new(PUBLISHED, NS_HERONRY)
+        .with_attr("topic", &message.topic)
+        .with_attr("qos", message.qos.to_string())
+        .with_text(BASE64.encode(&message.payload[..bytes]));
+    let stanza = Stanza::message(MessageType::Normal, [&published]);
+    let id = FrameId {
+        session: session_id(engine.id(), engine.stamp(io).0),
+        frame: 1,
+        settled: 0,
+    };
+    let mut forward = id.forward(false, Arc::new(stanza.with_from(client).with_to(twin)));
+    forward.query = Some(Arc::new(published));
+    (engine.config().shard_of(thing), forward)
+}
+
+/// Whether a filter is for what may wait for the client's account as a thing: its events, or a delta of its shadows.
+pub(super) fn awaits(engine: &Engine, client: &str, filter: &str) -> bool {
+    if filter.starts_with(THINGS) {
+        return engine.feature_level() >= levels::EVERY_THING && topic::matches(filter, EVENTS);
+    }
+    let Some(levels) = below_prefix(engine, filter) else {
+        return false;
+    };
+    let (thing, account) = (levels.split('/').next().unwrap_or_default(), account_of(client));
+    let domain = account.split_once('@').unwrap_or_default().1;
+    (filter.ends_with("/delta") || filter.ends_with(['#', '+']))
+        && (matches!(thing, "#" | "+") || local_account(thing, domain).is_ok_and(|thing| thing.as_str() == account))
+}
+
+/// Tells the things service of a client's subscription, if that [`awaits`] anything.
+pub(super) fn subscribes(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    client: &str,
+    filter: &str,
+    io: &mut Io<'_>,
+) {
+    if awaits(engine, client, filter) {
+        let (account, filter) = (account_of(client).to_owned(), filter.to_owned());
+        let home = engine.config().shard_of(&account);
+        let subscribed = EffectBody::Subscribed(Subscribed { account, filter });
+        engine.enqueue_effect(transaction, home, subscribed.into(), io);
+    }
+}
+
+/// As [`subscribes`], for the subscriptions of a session that a client returns to. No row is read in a shard that has
+/// none below these prefixes.
+pub(super) fn returns(service: &mut MqttService<'_>, transaction: &mut Transaction, client: &str, io: &mut Io<'_>) {
+    let config = Arc::clone(service.engine.config());
+    for start in [THINGS, &*config.things.shadow_prefix] {
+        let is_used = |start: String| {
+            let first = service.mqtt.sessions.subscriptions.first_filter_from(&start);
+            first.is_some_and(|filter| filter.starts_with(&start))
+        };
+        if !start.is_empty() && qualified(&config, client, start).is_some_and(is_used) {
+            for (filter, _) in service.subscriptions_of_client(client, start, io) {
+                subscribes(service.engine, transaction, client, &filter, io);
+            }
+        }
+    }
+}
+
+/// Takes a message of the things service: an event in the shard of its account, or else in that of its topic.
+pub(in crate::services::mqtt) fn tell(
+    service: &mut MqttService<'_>,
+    transaction: &mut Transaction,
+    told: Deliver,
+    io: &mut Io<'_>,
+) {
+    let Some(message) = told
+        .publication
+        .messages
+        .first()
+        .filter(|message| is_private(&message.topic))
+    else {
+        return service.topics().tell_readers(transaction, told, io);
+    };
+    if let Ok(to) = Jid::parse(account_of(&told.publication.topic)) {
+        let recipients = service.clients_subscribed(&to, &message.topic, io);
+        let members = service.members_subscribed(&to, &message.topic, io);
+        service.give_to_clients(transaction, recipients, message, io);
+        service.message_for_members(transaction, &to, &members, message, io);
+    }
+}

@@ -1,0 +1,176 @@
+//! Topics of things: those below `$things/`, which are private to an account, and those of device shadows
+//! (`docs/decisions/0045-things-in-json.md`).
+//!
+//! The topics of a thing's shadow have no node. The things service publishes to them along their routes, and names the
+//! readers of each message. Only the thing's shard knows whether a name is a thing's, so all else passes that shard first.
+
+use super::Accounts;
+use super::access::Access;
+use super::index::unqualified;
+use super::peer::{Audience, Deliver, EffectBody, Publication, account_of};
+use crate::engine::{Config, Engine, Io, RefusalReason, Transaction};
+use crate::levels;
+use crate::link::mqtt::Message;
+use crate::pubsub::PubsubService;
+use crate::tables::{Table, account_key};
+use heronry_xmpp::jid::{BareJid, local_account};
+
+/// What the topics begin with by which a thing speaks JSON.
+pub(crate) const THINGS: &str = "$things/";
+
+/// The topic of the events for a thing.
+pub(crate) const EVENTS: &str = "$things/events";
+
+/// The element of a message in which a publish goes to the things service: it has `topic`, `qos`, and the payload in
+/// base64.
+pub(crate) const PUBLISHED: &str = "published";
+
+/// The application condition of a refusal that the client has been told on [`EVENTS`].
+pub(crate) const TOLD: &str = "told";
+
+/// A view of the MQTT clients of a shard's accounts, wherever their sessions are.
+pub(crate) trait Listeners {
+    /// Whether a connected client of the account has subscribed to [`EVENTS`], to a delta of the account's shadows, or to
+    /// a command of its profile.
+    fn listens(&self, config: &Config, account: &BareJid, topic: &str) -> bool;
+
+    /// Has the clients of an account read again whether it has a profile.
+    fn profile_changes(&self, account: &BareJid);
+}
+
+/// A topic of a device shadow: `PREFIX/THING/shadow/ACTION` or `PREFIX/THING/shadow/name/NAME/ACTION`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ShadowTopic<'t> {
+    /// The user name of the thing, as it is written.
+    pub(crate) thing: &'t str,
+    /// Empty for the unnamed shadow.
+    pub(crate) name: &'t str,
+    /// Such as `get` or `update/delta`.
+    pub(crate) action: &'t str,
+}
+
+impl<'t> ShadowTopic<'t> {
+    /// Reads a topic as clients write it. There are no shadows below feature level 16.
+    #[inline]
+    pub(crate) fn of(engine: &Engine, topic: &'t str) -> Option<Self> {
+        let (thing, rest) = below_prefix(engine, topic)?.split_once('/')?;
+        let rest = rest.strip_prefix("shadow/")?;
+        let named = rest.strip_prefix("name/").and_then(|named| named.split_once('/'));
+        let (name, action) = named.filter(|(name, _)| !name.is_empty()).unwrap_or(("", rest));
+        Some(Self { thing, name, action })
+    }
+
+    /// The account of a domain that it is about.
+    pub(crate) fn account(self, domain: &str) -> Option<BareJid> {
+        local_account(self.thing, domain).ok()
+    }
+
+    /// Another topic of the same shadow.
+    pub(crate) fn at(self, action: &'t str) -> Self {
+        Self { action, ..self }
+    }
+
+    /// Whether only the things service publishes to it, if it is a thing's.
+    pub(crate) fn is_response(self) -> bool {
+        self.action.contains('/')
+    }
+
+    /// As clients write it.
+    pub(crate) fn written(self, config: &Config) -> String {
+        let (prefix, Self { thing, name, action }) = (&config.things.shadow_prefix, self);
+        match name {
+            "" => format!("{prefix}/{thing}/shadow/{action}"),
+            _ => format!("{prefix}/{thing}/shadow/name/{name}/{action}"),
+        }
+    }
+}
+
+/// The levels of a topic or filter that follow the prefix of shadows.
+#[inline]
+pub(crate) fn below_prefix<'t>(engine: &Engine, topic: &'t str) -> Option<&'t str> {
+    let things = &engine.config().things;
+    let rest = topic.strip_prefix(&*things.shadow_prefix)?.strip_prefix('/')?;
+    (things.enabled && !things.shadow_prefix.is_empty() && engine.feature_level() >= levels::EVERY_THING)
+        .then_some(rest)
+}
+
+/// A client of an account has subscribed to what waits for a thing, or has returned with such a subscription.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Subscribed {
+    #[prost(string, tag = "1")]
+    pub(crate) account: String,
+    #[prost(string, tag = "2")]
+    pub(crate) filter: String,
+}
+
+/// A publication to the topic of a shadow, which goes on to its audiences only if that account is no thing.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Screened {
+    #[prost(string, tag = "1")]
+    account: String,
+    #[prost(message, required, tag = "2")]
+    publication: Publication,
+    #[prost(message, repeated, tag = "3")]
+    audiences: Vec<Audience>,
+}
+
+impl PubsubService<'_> {
+    /// As [`Self::send_publication`], for one that nobody has asked a thing's shard about: an item, or a will.
+    pub(super) fn send_screened(
+        &mut self,
+        transaction: &mut Transaction,
+        publication: Publication,
+        audiences: Vec<Audience>,
+        io: &mut Io<'_>,
+    ) {
+        let shadow = ShadowTopic::of(self.engine, unqualified(&publication.topic)).filter(|_| !audiences.is_empty());
+        let domain = || account_of(&publication.topic).strip_prefix(&*self.engine.config().pubsub_label);
+        let account = shadow.and_then(|shadow| shadow.account(domain()?.strip_prefix('.')?));
+        let Some(account) = account else {
+            return self.send_publication(transaction, publication, audiences, io);
+        };
+        let home = self.engine.config().shard_of(account.as_str());
+        let screened = EffectBody::Screened(Screened {
+            account: account.to_string(),
+            publication,
+            audiences,
+        });
+        self.engine.enqueue_effect(transaction, home, screened.into(), io);
+    }
+
+    /// Sends a publication on, unless its topic is a thing's.
+    pub(crate) fn screen(&mut self, transaction: &mut Transaction, screened: Screened, io: &mut Io<'_>) {
+        let records = account_key(Table::ThingRecord, &screened.account, &[]);
+        if self.engine.scan_or_log(&records, &records, 1, io).is_empty() {
+            self.send_publication(transaction, screened.publication, screened.audiences, io);
+        } else {
+            io.count_refusal(RefusalReason::MqttPublish);
+        }
+    }
+
+    /// Sends a message of the things service to those subscribers of its topic that are its readers.
+    pub(crate) fn tell_readers(&mut self, transaction: &mut Transaction, told: Deliver, io: &mut Io<'_>) {
+        let mut audiences = self.audiences(&told.publication.topic, &Access::of_readers(told.readers), 1, io);
+        for member in audiences.iter_mut().flat_map(|audience| &mut audience.members) {
+            // The member that it would be handed on to may be no reader.
+            member.share = None;
+        }
+        self.send_publication(transaction, told.publication, audiences, io);
+    }
+}
+
+impl Deliver {
+    /// A message of the things service to a qualified topic.
+    pub(crate) fn of_things(topic: String, message: Message, readers: Accounts, at: u64) -> Self {
+        Self {
+            publication: Publication {
+                topic,
+                publisher: String::new(),
+                messages: vec![message],
+                at,
+            },
+            readers,
+            ..Self::default()
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Jobs: the part of a rollout that is at a thing's home, from its turn to its result.
+
+use super::send;
+use crate::link::rollouts::{Phase, Report, Step};
+use crate::tables::Table;
+use crate::things::Result;
+use crate::things::evaluation::{Evaluation, Reply};
+use crate::things::index::IndexTerm;
+use crate::things::registry::RecordRow;
+use crate::things::route::{Request, service_of};
+use crate::things::row::Row;
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::{ErrorType, IqType, Stanza, StanzaError};
+use heronry_xmpp::xep::iot::{self, NS_HERONRY, NodeRef};
+use heronry_xmpp::xml::Element;
+
+/// What the id of the iq with a job begins with.
+pub(in crate::services::things) const IQ_ID: &str = "job:";
+
+/// Bytes of a detail that are kept.
+const DETAIL_BYTES_MAX: usize = 256;
+
+/// A thing's job, by the name of its rollout.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::services::things) struct JobRow {
+    #[prost(string, tag = "1")]
+    rollout: String,
+    #[prost(uint64, tag = "2")]
+    created: u64,
+    /// `None`: the thing was asleep at its turn, and the rollout wants to know when it returns.
+    #[prost(string, optional, tag = "3")]
+    document: Option<String>,
+    /// The XMPP session that was given it last.
+    #[prost(bytes = "vec", tag = "4")]
+    session: Vec<u8>,
+}
+
+impl Row for JobRow {
+    const TABLE: Table = Table::ThingJob;
+
+    /// Things wake only in a shard that has an index.
+    fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
+        vec![IndexTerm::mention(home.as_str())]
+    }
+}
+
+impl JobRow {
+    fn named(cx: &Evaluation<'_>, rollout: &str) -> Result<Option<Self>> {
+        cx.get(&cx.key::<Self>(rollout))
+    }
+
+    /// Gives the thing its document, unless this session has had it. Returns whether the thing is awake.
+    fn give(&mut self, cx: &mut Evaluation<'_>, document: &str) -> Result<bool> {
+        let Some(thing) = cx.awake()? else {
+            return Ok(false);
+        };
+        if self.session != thing.id.to_bytes() {
+            self.session = thing.id.to_bytes().to_vec();
+            let job = Element::new("job", NS_HERONRY).with_attr("id", &self.rollout);
+            let id = format!("{IQ_ID}{}", self.rollout);
+            cx.send(&thing.full, Stanza::iq(IqType::Set, id, Some(&job.with_text(document))));
+        }
+        Ok(true)
+    }
+
+    /// Tells the rollout, and keeps the row as long as the rollout waits for more.
+    fn report(&self, cx: &mut Evaluation<'_>, phase: Phase, detail: &str) -> Result<()> {
+        let service = service_of(&cx.home).ok_or_else(StanzaError::internal_server_error)?;
+        let report = Report {
+            thing: cx.home.as_str().to_owned(),
+            phase: phase.into(),
+            detail: detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)].to_owned(),
+        };
+        send(
+            cx,
+            service.as_str(),
+            (&self.rollout, self.created),
+            Step::Report(report),
+        );
+        match phase {
+            Phase::Asleep | Phase::Sent | Phase::Running => cx.store(&self.rollout, self),
+            _ => cx.delete::<Self>(&cx.key::<Self>(&self.rollout)),
+        }
+    }
+}
+
+/// The thing's turn has come.
+pub(super) fn offered(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64), document: &str) -> Result<()> {
+    let mut job = JobRow {
+        rollout: rollout.to_owned(),
+        created,
+        ..JobRow::default()
+    };
+    if cx.engine.is_departing(cx.home.as_str()) || RecordRow::of(cx, &NodeRef::default())?.is_none() {
+        return job.report(cx, Phase::Cancelled, "the thing has left the registry");
+    }
+    if !job.give(cx, document)? {
+        return job.report(cx, Phase::Asleep, "asleep");
+    }
+    job.document = Some(document.to_owned());
+    job.report(cx, Phase::Sent, "")
+}
+
+pub(super) fn withdrawn(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64)) -> Result<()> {
+    match JobRow::named(cx, rollout)? {
+        Some(job) if job.created == created => cx.delete::<JobRow>(&cx.key::<JobRow>(rollout)),
+        _ => Ok(()),
+    }
+}
+
+/// The rollouts that wait for the thing.
+pub(in crate::services::things) fn open(cx: &Evaluation<'_>) -> Result<Vec<String>> {
+    let jobs = cx.all::<JobRow>("", cx.limits.rollouts_max)?.into_iter();
+    Ok(jobs.map(|(_, job)| job.rollout).collect())
+}
+
+/// The thing has returned. It gets an unfinished job again; for one that it has slept through it asks for a turn, so
+/// that the rate and the state of the rollout hold.
+pub(in crate::services::things) fn resume(cx: &mut Evaluation<'_>, rollout: &str) -> Result<()> {
+    let Some(mut job) = JobRow::named(cx, rollout)? else {
+        return Ok(());
+    };
+    let Some(document) = job.document.clone() else {
+        return job.report(cx, Phase::Woken, "");
+    };
+    job.give(cx, &document)?;
+    cx.store(rollout, &job)
+}
+
+/// A thing's `<jobState/>`.
+pub(in crate::services::things) fn state(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
+    let attribute = |name| iot::required(&request.payload, name);
+    tell(cx, attribute("id")?, attribute("state")?, &request.payload.text()).map(|()| Reply::Done)
+}
+
+/// The thing has answered the iq with a job. After an error of the type `wait` its next session gets the job again.
+pub(in crate::services::things) fn answered(cx: &mut Evaluation<'_>, id: &str, answer: &Stanza) -> Result<()> {
+    let Some(error) = answer.stanza_error().filter(|error| error.type_ != ErrorType::Wait) else {
+        return Ok(());
+    };
+    let detail = format!("the thing has refused the job: {error}");
+    tell(cx, id.strip_prefix(IQ_ID).unwrap_or(id), "failed", &detail)
+}
+
+fn tell(cx: &mut Evaluation<'_>, rollout: &str, state: &str, detail: &str) -> Result<()> {
+    let phase = match state {
+        "running" => Phase::Running,
+        "succeeded" => Phase::Succeeded,
+        "failed" => Phase::Failed,
+        _ => return Err(iot::malformed("the state of a job is running, succeeded or failed")),
+    };
+    let job = JobRow::named(cx, rollout)?.filter(|job| job.document.is_some());
+    let job = job.ok_or_else(|| StanzaError::item_not_found().with_text("the thing has no such job, or it is over"))?;
+    job.report(cx, phase, detail)
+}

@@ -1,0 +1,223 @@
+//! Errands: requests that the admin port makes in the name of an account, which needs no session for them.
+//!
+//! The account's shard sends an errand on a [tour](super::tour), from a resource that only the errand has, and keeps what
+//! comes for that resource until the answer is whole. Nothing of this is stored: the admin port asks again, and homes
+//! recognize a repeat as they do a session's frame.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::tour::Tour;
+use crate::browse::{self, Browsed};
+use crate::engine::{Io, OPERATOR_RESOURCE, Transaction, browsing};
+use crate::link::{FrameId, SessionId};
+use crate::services::Service as _;
+use crate::things::route::Request;
+use crate::things::{Result, ThingsService};
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
+use heronry_xmpp::xep::iot::sensor_data::Response;
+use heronry_xmpp::xep::iot::{Generation, Interface};
+
+/// How long the admin port waits before it is told to ask again.
+const WAIT: Duration = Duration::from_secs(2);
+
+/// How long an errand is kept that nobody asks for.
+const KEEP: Duration = Duration::from_secs(10);
+
+/// The session of every errand, but for its term, which is the errand's number. No shard has that number.
+const SESSION: SessionId = SessionId {
+    term: 0,
+    counter: 2,
+    shard: u16::MAX,
+};
+
+/// The errands of a shard's accounts, by their numbers: `limits.things.searches_max` at most. Full: `resource-constraint`.
+pub(super) type Errands = BTreeMap<u64, Errand>;
+
+/// A request under way, and what has come for it.
+#[derive(Debug)]
+pub(super) struct Errand {
+    request: Arc<Stanza>,
+    /// The admin port's request that waits.
+    ticket: Option<u64>,
+    /// When the admin port has last asked.
+    asked: Duration,
+    is_touring: bool,
+    /// The iq result or error.
+    result: Option<Arc<Stanza>>,
+    /// Whether the result has said that sensor data follows.
+    awaits_readout: bool,
+    /// Whether the last part of that has come.
+    has_readout: bool,
+    messages: Vec<Arc<Stanza>>,
+    bytes: usize,
+}
+
+impl Errand {
+    fn add(&mut self, stanza: Arc<Stanza>) {
+        let payload = stanza.payload_element().ok();
+        let of_data = payload.filter(|it| matches!(Generation::of(it.ns()), Some((_, Interface::SensorData))));
+        let response = of_data.and_then(|payload| Response::parse(&payload).ok());
+        self.bytes += stanza.size();
+        if self.bytes > browsing::PAGE_BYTES {
+            let error = StanzaError::policy_violation().with_text("the answer is too long; ask for less");
+            (self.result, self.awaits_readout) = (self.request.error(&error).map(Arc::new), false);
+            self.messages.clear();
+        } else if stanza.kind.is_iq() {
+            (self.result, self.awaits_readout) = (Some(stanza), response.is_some());
+        } else {
+            self.has_readout |= matches!(response, Some(Response::Readout(readout)) if readout.done);
+            self.messages.push(stanza);
+        }
+    }
+
+    fn is_whole(&self) -> bool {
+        !self.is_touring && self.result.is_some() && (self.has_readout || !self.awaits_readout)
+    }
+}
+
+impl Request {
+    /// Whether it comes from the resource of an errand, which says nothing about how a device speaks.
+    pub(in crate::services::things) fn is_errand(&self) -> bool {
+        number_of(&self.from).is_some()
+    }
+}
+
+impl ThingsService<'_> {
+    /// Begins an errand unless it is under way, and answers the ticket when its answer is whole, or after [`WAIT`].
+    pub(super) fn run_errand(&mut self, ticket: u64, asked: &browse::Errand, io: &mut Io<'_>) {
+        // The highest byte of a term is that of multicast.
+        let number = asked.id >> 8;
+        if !self.things.errands.contains_key(&number)
+            && let Err(error) = self.begin_errand(number, asked, io)
+        {
+            return browsing::answer(self.engine, Transaction::of_shard(), ticket, Err(error), io);
+        }
+        let Some(errand) = self.things.errands.get_mut(&number) else {
+            return;
+        };
+        errand.asked = io.elapsed;
+        if let Some(former) = errand.ticket.replace(ticket) {
+            self.tell_operator(former, Vec::new(), io);
+        }
+        self.end_if_whole(number, io);
+    }
+
+    /// The tour of an errand has ended with these replies.
+    pub(super) fn errand_toured(&mut self, number: u64, replies: Vec<Arc<Stanza>>, io: &mut Io<'_>) {
+        if let Some(errand) = self.things.errands.get_mut(&number) {
+            errand.is_touring = false;
+            replies.into_iter().for_each(|reply| errand.add(reply));
+            self.end_if_whole(number, io);
+        }
+    }
+
+    /// Takes a durable stanza if it is for an errand, from the address that this has asked.
+    pub(super) fn errand_takes(&mut self, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
+        let Some(number) = stanza.to.as_ref().and_then(number_of) else {
+            return false;
+        };
+        let errand = self.things.errands.get_mut(&number);
+        let Some(errand) = errand.filter(|it| it.request.from == stanza.to && it.request.to == stanza.from) else {
+            return false;
+        };
+        errand.add(Arc::clone(stanza));
+        self.end_if_whole(number, io);
+        true
+    }
+
+    /// Tells those that have waited long enough to ask again, and forgets the errands of those that do not.
+    pub(super) fn tick_errands(&mut self, io: &mut Io<'_>) {
+        let (now, mut late) = (io.elapsed, Vec::new());
+        self.things.errands.retain(|_, errand| {
+            late.extend(errand.ticket.take_if(|_| errand.asked + WAIT <= now));
+            errand.is_touring || errand.asked + KEEP > now
+        });
+        for ticket in late {
+            self.tell_operator(ticket, Vec::new(), io);
+        }
+    }
+
+    fn begin_errand(&mut self, number: u64, asked: &browse::Errand, io: &mut Io<'_>) -> Result<()> {
+        let stanza = Stanza::decode(asked.request.clone()).map_err(|_| StanzaError::bad_request())?;
+        let sender = stanza.from.as_ref().filter(|_| stanza.kind.is_request());
+        let account = sender.ok_or_else(StanzaError::bad_request)?.to_bare();
+        let config = Arc::clone(self.engine.config());
+        if !stanza.to.as_ref().is_some_and(|to| Self::has(&config, to)) {
+            return Err(StanzaError::service_unavailable().with_text("the domain has no things service"));
+        }
+        if config.bars(&stanza).is_some() {
+            return Err(StanzaError::not_allowed().with_text(format!("{account} may not reach that domain")));
+        }
+        if account.local().is_some() && !self.engine.account_exists(&account, io) {
+            return Err(StanzaError::item_not_found());
+        }
+        if self.things.errands.len() >= config.limits.things.searches_max
+            || self.engine.peers().forwards() >= config.limits.forwards_max
+        {
+            return Err(StanzaError::resource_constraint());
+        }
+        let from = Jid::parse(&format!("{account}/{OPERATOR_RESOURCE}/{number}"));
+        let stanza = Arc::new(stanza.with_from(from.map_err(|_| StanzaError::jid_malformed())?));
+        let frame = FrameId {
+            session: SessionId {
+                term: number,
+                ..SESSION
+            },
+            frame: 1,
+            settled: 0,
+        };
+        let refusal = Request::read(Arc::clone(&stanza), None).and_then(|request| {
+            request.check_size(&config)?;
+            let (route, forward) = (
+                request.route(&config)?,
+                frame.forward(asked.repeat, Arc::clone(&stanza)),
+            );
+            self.begin_tour(Tour::new(account, forward, request, route, &config)?, io)
+        });
+        let errand = Errand {
+            ticket: None,
+            asked: io.elapsed,
+            is_touring: refusal.is_ok(),
+            result: refusal.err().and_then(|error| stanza.error(&error)).map(Arc::new),
+            request: stanza,
+            awaits_readout: false,
+            has_readout: false,
+            messages: Vec::new(),
+            bytes: 0,
+        };
+        self.things.errands.insert(number, errand);
+        Ok(())
+    }
+
+    fn end_if_whole(&mut self, number: u64, io: &mut Io<'_>) {
+        let whole = self.things.errands.get(&number).filter(|errand| errand.is_whole());
+        if let Some(ticket) = whole.and_then(|errand| errand.ticket)
+            && let Some(errand) = self.things.errands.remove(&number)
+        {
+            let replies = errand.result.iter().chain(&errand.messages);
+            self.tell_operator(ticket, replies.map(|reply| reply.encode()).collect(), io);
+        }
+    }
+
+    fn tell_operator(&mut self, ticket: u64, replies: Vec<bytes::Bytes>, io: &mut Io<'_>) {
+        let found = Browsed {
+            replies,
+            ..Browsed::default()
+        };
+        browsing::answer(self.engine, Transaction::of_shard(), ticket, Ok(found), io);
+    }
+}
+
+/// The number of the errand that has this session.
+pub(super) fn of_session(session: SessionId) -> Option<u64> {
+    (SessionId { term: 0, ..session } == SESSION).then_some(session.term)
+}
+
+/// The number of the errand that would have this resource.
+fn number_of(address: &Jid) -> Option<u64> {
+    let rest = address.resource()?.strip_prefix(OPERATOR_RESOURCE)?;
+    rest.strip_prefix('/')?.parse().ok()
+}
