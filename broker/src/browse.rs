@@ -416,7 +416,7 @@ pub struct Thing {
     /// The last value of each field.
     #[prost(message, repeated, tag = "6")]
     pub twin: Vec<TwinField>,
-    /// Whether its account has an XMPP connection.
+    /// Whether its account has a connection.
     #[prost(bool, tag = "7")]
     pub is_connected: bool,
 }

@@ -26,7 +26,7 @@ const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(5);
 const FOLLOW_AGAIN: Duration = Duration::from_secs(30);
 
 /// Work that may need an access decision.
-pub(super) enum Job {
+pub(super) enum Work {
     Request(Box<IncomingRequest>),
     /// A message or a presence.
     Stanza(Box<Stanza>),
@@ -39,7 +39,7 @@ pub(super) enum Job {
 pub(super) struct Inbox<'a> {
     pub(super) access: &'a Access,
     /// Full: requests get `resource-constraint`, messages and presence are dropped, orders wait.
-    pub(super) jobs: mpsc::Sender<Job>,
+    pub(super) work: mpsc::Sender<Work>,
     /// Has the worker register the thing again.
     pub(super) register: &'a Notify,
 }
@@ -62,8 +62,8 @@ impl Inbox<'_> {
     fn take_event(&self, event: Event) -> Result<(), ThingError> {
         match event {
             Event::Presence(presence) if presence.kind == Kind::Presence(PresenceType::Available) => {}
-            Event::Message(stanza) | Event::Presence(stanza) => match self.jobs.try_reserve() {
-                Ok(place) => place.send(Job::Stanza(Box::new(stanza))),
+            Event::Message(stanza) | Event::Presence(stanza) => match self.work.try_reserve() {
+                Ok(place) => place.send(Work::Stanza(Box::new(stanza))),
                 Err(_) => debug!("a stanza is dropped: the thing is busy"),
             },
             Event::Reconnected(Resumption::NewSession { .. }) => {
@@ -95,12 +95,12 @@ impl Inbox<'_> {
                 self.access.clear_cache();
                 let node = NodeRef::of(request.payload());
                 request.reply(None);
-                if node.is_device() || self.jobs.try_send(Job::Register(node)).is_err() {
+                if node.is_device() || self.work.try_send(Work::Register(node)).is_err() {
                     self.register.notify_one();
                 }
             }
-            _ => match self.jobs.try_reserve() {
-                Ok(place) => place.send(Job::Request(Box::new(request))),
+            _ => match self.work.try_reserve() {
+                Ok(place) => place.send(Work::Request(Box::new(request))),
                 Err(_) => request.refuse(&StanzaError::resource_constraint()),
             },
         }
@@ -137,13 +137,13 @@ pub(super) async fn follow(node: &Node) -> Option<Following> {
 }
 
 /// Passes the items of a node on to the worker, and subscribes again when the subscription ends.
-pub(super) async fn forward_orders(node: Node, mut following: Option<Following>, jobs: mpsc::Sender<Job>) {
+pub(super) async fn forward_orders(node: Node, mut following: Option<Following>, work: mpsc::Sender<Work>) {
     loop {
         while let Some(changes) = &mut following
             && let Some(change) = changes.next().await
         {
             if let Change::Published(item) = change
-                && jobs.send(Job::Order(item)).await.is_err()
+                && work.send(Work::Order(item)).await.is_err()
             {
                 return;
             }

@@ -8,6 +8,7 @@ mod access;
 mod device;
 mod duration;
 mod inbox;
+mod jobs;
 mod lock;
 mod node;
 mod owner;
@@ -26,6 +27,7 @@ pub use heronry_xmpp::xep::iot::{
 
 pub use self::{
     device::Parameter,
+    jobs::Job,
     lock::Lock,
     node::Node,
     owner::{Listed, Owner},

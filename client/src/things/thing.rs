@@ -23,6 +23,7 @@ use super::{
     access::Access,
     device::{Command, Parameter},
     inbox::{self, Inbox},
+    jobs::{Job, Jobs},
     node::{Node, Nodes},
     worker::Worker,
 };
@@ -42,6 +43,7 @@ pub struct Thing {
     orders: Vec<(Jid, String)>,
     pub(super) telemetry: Option<(Jid, String)>,
     pub(super) nodes: Nodes,
+    pub(super) jobs: Jobs,
     pub(super) sample_interval: Duration,
     pub(super) report_interval: Option<Duration>,
 }
@@ -96,6 +98,7 @@ impl Thing {
             orders: Vec::new(),
             telemetry: None,
             nodes: Nodes::default(),
+            jobs: Jobs::default(),
             sample_interval: Duration::from_secs(1),
             report_interval: None,
         }
@@ -161,6 +164,17 @@ impl Thing {
             arguments: arguments.map(str::to_owned).into(),
             execute: Box::new(move |values| execute(std::array::from_fn(|index| values[index].as_str()))),
         });
+        self
+    }
+
+    /// Does the jobs of rollouts, each in a task of its own. The rollout learns that one runs, and then its result; an
+    /// error is the reason that operators see. After a restart the thing gets a job without a result again, so an update
+    /// that finds itself installed returns `Ok`.
+    pub fn jobs<F>(mut self, mut run: impl FnMut(Job) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        self.jobs.handler = Some(Box::new(move |job| Box::pin(run(job))));
         self
     }
 
@@ -232,18 +246,18 @@ impl Thing {
         while let Err(error) = Worker::new(&mut self, &access).register().await {
             retries.wait_after(error.into()).await?;
         }
-        let (jobs, queue) = mpsc::channel(self.options.limits.events_max.max(1));
+        let (work, queue) = mpsc::channel(self.options.limits.events_max.max(1));
         let mut followers = JoinSet::new();
         for (service, node) in std::mem::take(&mut self.orders) {
             let node = client.pubsub(service).node(node);
             let following = inbox::follow(&node).await;
-            followers.spawn(inbox::forward_orders(node, following, jobs.clone()));
+            followers.spawn(inbox::forward_orders(node, following, work.clone()));
         }
         let task = AbortOnDropHandle::new(tokio::spawn(async move {
             let (_followers, register) = (followers, Notify::new());
             let inbox = Inbox {
                 access: &access,
-                jobs,
+                work,
                 register: &register,
             };
             let mut worker = Worker::new(&mut self, &access);

@@ -29,7 +29,7 @@ use tracing::{debug, warn};
 use super::{
     REPORT, Thing,
     access::Access,
-    inbox::Job,
+    inbox::Work,
     node::{Node, payloads},
     subscriptions::Subscriber,
 };
@@ -38,8 +38,8 @@ use crate::{Delay, IncomingRequest, RequestError, pubsub::Item};
 /// Event subscriptions of one thing. Full: `resource-constraint`.
 const SUBSCRIBERS_MAX: usize = 64;
 
-/// The time between two attempts to register.
-const REGISTER_AGAIN: Duration = Duration::from_secs(30);
+/// The time between two attempts to register, or to tell the result of a job.
+const TRY_AGAIN: Duration = Duration::from_secs(30);
 
 /// The payload of a result, and those of the messages that follow it.
 type Answer = Result<(Option<Element>, Vec<Element>), StanzaError>;
@@ -59,19 +59,23 @@ impl<'a> Worker<'a> {
         }
     }
 
-    pub(super) async fn run(&mut self, mut jobs: mpsc::Receiver<Job>, register: &Notify) -> Infallible {
+    pub(super) async fn run(&mut self, mut work: mpsc::Receiver<Work>, register: &Notify) -> Infallible {
         let mut samples = every(self.thing.sample_interval);
         let mut reports = every(self.thing.report_interval.unwrap_or_default());
-        let (mut attempts, mut is_registered) = (every(REGISTER_AGAIN), true);
+        let (mut attempts, mut is_registered) = (every(TRY_AGAIN), true);
+        let mut repeats = every(TRY_AGAIN);
         loop {
+            let has_results = self.thing.jobs.has_results();
             // All are cancel safe. An idle thing has no timer running.
             tokio::select! {
-                Some(job) = jobs.recv() => match job {
-                    Job::Request(request) => self.serve(*request).await,
-                    Job::Stanza(stanza) => self.receive(&stanza).await,
-                    Job::Order(item) => self.obey(item).await,
-                    Job::Register(node) => is_registered &= self.register_again(node).await.is_ok(),
+                Some(next) = work.recv() => match next {
+                    Work::Request(request) => self.serve(*request).await,
+                    Work::Stanza(stanza) => self.receive(&stanza).await,
+                    Work::Order(item) => self.obey(item).await,
+                    Work::Register(node) => is_registered &= self.register_again(node).await.is_ok(),
                 },
+                Some(()) = self.thing.jobs.next_end() => self.thing.jobs.tell_results(self.access).await,
+                _ = repeats.tick(), if has_results => self.thing.jobs.tell_results(self.access).await,
                 () = register.notified() => is_registered = self.register().await.is_ok(),
                 _ = attempts.tick(), if !is_registered => register.notify_one(),
                 _ = samples.tick(), if !self.subscribers.is_empty() => self.send_events().await,
@@ -106,12 +110,27 @@ impl<'a> Worker<'a> {
 
     async fn serve(&mut self, request: IncomingRequest) {
         let Some(caller) = request.from().cloned() else { return };
+        if self.access.is_service(&caller) && request.payload().is("job", NS_HERONRY) {
+            return self.take_job(request).await;
+        }
         match self.answer(&caller, request.payload(), request.is_set()).await {
             Ok((result, messages)) => {
                 request.reply(result.as_ref());
                 send(self.access, &caller, &messages).await;
             }
             Err(error) => request.refuse(&error),
+        }
+    }
+
+    async fn take_job(&mut self, request: IncomingRequest) {
+        let new = match self.thing.jobs.accept(request.payload()) {
+            Ok(new) => new,
+            Err(error) => return request.refuse(&error),
+        };
+        request.reply(None);
+        match new {
+            Some(job) => self.thing.jobs.begin(self.access, job).await,
+            None => self.thing.jobs.tell_results(self.access).await,
         }
     }
 

@@ -59,6 +59,11 @@ impl Query {
         }
     }
 
+    /// Takes any parameter, for a request that has always done so.
+    pub(crate) fn open(uri: &Uri) -> Self {
+        Self(server::query(uri))
+    }
+
     pub(crate) fn all(&self, name: &str) -> Vec<&str> {
         self.0
             .iter()

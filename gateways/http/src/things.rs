@@ -65,7 +65,8 @@ pub(crate) async fn read(Caller(session): Caller, Path(jid): Path<String>, uri: 
 }
 
 pub(crate) async fn set(Caller(session): Caller, Path(jid): Path<String>, uri: Uri, body: Bytes) -> Answer<StatusCode> {
-    thing(&session, &jid, &uri)?.set(&body).await?;
+    let query = Query::open(&uri);
+    Thing::new(&session, &jid, query.all("node").pop())?.set(&body).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -9,17 +9,24 @@ use super::registry::RecordRow;
 use super::row::home_of;
 use crate::browse::{Browse, Browsed, Search, Thing, ThingName, TwinField};
 use crate::engine::{Engine, Io, Transaction, browsing};
+use crate::pubsub::topic::things::Listeners;
 use crate::rows::decode;
 use crate::tables::Table;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 
 /// Answers a request about things, and returns whether it was one.
-pub(super) fn browse(engine: &mut Engine, ticket: u64, request: &Browse, io: &mut Io<'_>) -> bool {
+pub(super) fn browse(
+    engine: &mut Engine,
+    clients: &dyn Listeners,
+    ticket: u64,
+    request: &Browse,
+    io: &mut Io<'_>,
+) -> bool {
     match request {
         Browse::Things(search) => list(engine, ticket, search, io),
         Browse::Thing(name) => {
-            let found = with_twin(engine, name, io).map(|thing| Browsed {
+            let found = with_twin(engine, clients, name, io).map(|thing| Browsed {
                 things: vec![thing],
                 ..Browsed::default()
             });
@@ -51,7 +58,7 @@ fn list(engine: &mut Engine, ticket: u64, search: &Search, io: &mut Io<'_>) {
     });
 }
 
-fn with_twin(engine: &Engine, name: &ThingName, io: &mut Io<'_>) -> Result<Thing> {
+fn with_twin(engine: &Engine, clients: &dyn Listeners, name: &ThingName, io: &mut Io<'_>) -> Result<Thing> {
     let home = BareJid::parse(&name.address).map_err(|_| StanzaError::item_not_found())?;
     let rows = engine.rows(io);
     let cx = Evaluation::new(engine, &rows, home, io.now.0, &mut *io.random);
@@ -70,7 +77,7 @@ fn with_twin(engine: &Engine, name: &ThingName, io: &mut Io<'_>) -> Result<Thing
     twin.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     Ok(Thing {
         twin,
-        is_connected: cx.connected()?.is_some(),
+        is_connected: cx.connected()?.is_some() || clients.is_connected(&cx.home),
         ..record.to_thing(&cx.home)
     })
 }

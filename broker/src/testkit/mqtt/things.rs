@@ -368,3 +368,80 @@ fn a_thing_of_xmpp_gets_the_delta_in_its_generation_when_it_wakes() {
         "<set xmlns='urn:nfi:iot:ctr:1.0'><db n='Level' v='1'/>",
     );
 }
+
+#[test]
+fn an_owner_claims_by_a_publish_also_while_leaders_fail() {
+    for seed in 0..20 {
+        let (mut world, mut draw) = (world(), Seed::new(seed));
+        let (lamp, ann) = (world.client("bob/pub"), world.subscriber("ann/c", EVENTS, 1));
+        world.tell(lamp, "$things/register", REGISTER);
+        for (claim, reason, why) in [
+            (
+                REGISTER.replace("1042", "1043"),
+                Reason::NOT_AUTHORIZED,
+                "no unclaimed thing",
+            ),
+            (
+                r#"{"tags": {}, "owner": "dan"}"#.to_owned(),
+                Reason::PAYLOAD_FORMAT_INVALID,
+                "only `public`",
+            ),
+        ] {
+            assert_eq!(world.tell(ann, "$things/claim", &claim), reason);
+            has(world.documents(ann)[0]["error"].as_str().unwrap(), why);
+        }
+        let claim = r#"{"code": "iotdisco:SN=1042;KEY=secret"}"#;
+        world.send_publish(ann, message("$things/claim", claim, 1));
+        take_steps(&mut world, &mut draw, 30);
+        leader_fails(&mut world, &mut draw);
+        world.calm();
+        assert_eq!(world.reason(ann), Reason::SUCCESS, "seed {seed}");
+        let owned = json!({"event": "owned", "thing": "bob@example.org"});
+        assert_eq!(world.documents(ann).pop(), Some(owned), "seed {seed}");
+        has(
+            &world.desire("ann", &json!({"state": {"desired": {"On": true}}})),
+            "type='result'",
+        );
+    }
+}
+
+#[test]
+fn other_topics_below_things_are_ordinary() {
+    let mut world = world();
+    let (publisher, subscriber) = (world.client("bob/pub"), world.subscriber("bob/sub", "$things/#", 1));
+    assert_eq!(world.tell(publisher, "$things/7/state", "1"), Reason::SUCCESS);
+    assert_eq!(world.tell(publisher, "$things/register", REGISTER), Reason::SUCCESS);
+    assert_eq!(world.documents(subscriber), [json!(1)]);
+}
+
+#[test]
+fn a_thing_gets_its_job_when_it_listens_and_again_until_it_has_a_result() {
+    use crate::testkit::things::rollouts::{FAST, create, plan, progress};
+    let mut world = world();
+    let lamp = world.client("bob/pub");
+    world.tell(lamp, "$things/register", r#"{"tags": {"MODEL": "lamp"}}"#);
+    let after_a_while = |world: &mut World| {
+        for _ in 0..12 {
+            world.drain();
+            world.pass(Duration::from_millis(250));
+        }
+        progress(world)
+    };
+    create(&mut world, plan(FAST));
+    assert_eq!(after_a_while(&mut world), "running: 1 queued");
+    let listener = world.subscriber("bob/sub", EVENTS, 1);
+    assert_eq!(after_a_while(&mut world), "running: 1 sent");
+    let job = [json!({"event": "job", "id": "v2", "document": {"version": "<2>"}})];
+    assert_eq!(world.documents(listener), job);
+    world.tell(lamp, "$things/answer", r#"{"job": "v2", "state": "running"}"#);
+    assert_eq!(after_a_while(&mut world), "running: 1 running");
+
+    world.leave_silently(listener);
+    world.reconnect(listener);
+    assert_eq!(world.documents(listener), job);
+    let result = r#"{"job": "v2", "state": "failed", "detail": "\u001b[31mno space"}"#;
+    assert_eq!(world.tell(lamp, "$things/answer", result), Reason::SUCCESS);
+    assert_eq!(after_a_while(&mut world), "finished: 1 failed");
+    world.tell(lamp, "$things/answer", result);
+    has(world.documents(listener)[0]["error"].as_str().unwrap(), "no such job");
+}

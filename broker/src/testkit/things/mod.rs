@@ -6,7 +6,7 @@ mod faults;
 mod lifecycle;
 mod pages;
 mod profiles;
-mod rollouts;
+pub(super) mod rollouts;
 mod search;
 mod tokens;
 

@@ -19,7 +19,7 @@ const TABLES: [Table; 4] = [
 ];
 
 /// As fast as can be, and without a judgement.
-const FAST: Pace = Pace {
+pub(in crate::testkit) const FAST: Pace = Pace {
     rate: RATE_MAX,
     double_after: None,
     rate_max: None,
@@ -50,7 +50,7 @@ fn fleet(seed: u64, lamps: usize) -> World {
     world
 }
 
-fn plan(pace: Pace) -> Plan {
+pub(in crate::testkit) fn plan(pace: Pace) -> Plan {
     Plan {
         document: r#"{ "version": "<2>" }"#.to_owned(),
         target: vec!["MODEL=lamp".to_owned()],
@@ -86,7 +86,7 @@ fn request(world: &mut World, name: &str, what: What) -> Result<Browsed, String>
     }
 }
 
-fn create(world: &mut World, plan: Plan) {
+pub(in crate::testkit) fn create(world: &mut World, plan: Plan) {
     request(world, NAME, What::Create(Box::new(plan))).unwrap();
 }
 
@@ -99,7 +99,7 @@ fn show(world: &mut World) -> Rollout {
 }
 
 /// Its state, and the counts of devices that are not 0.
-fn progress(world: &mut World) -> String {
+pub(in crate::testkit) fn progress(world: &mut World) -> String {
     let rollout = show(world);
     let counts = DeviceState::NAMES
         .iter()

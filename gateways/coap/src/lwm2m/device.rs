@@ -107,6 +107,7 @@ impl Device {
                 },
                 event = next_event(&mut events) => match event {
                     Some(event) if event["event"] == "set" => Box::pin(self.set(&event)).await,
+                    Some(event) if event["event"] == "job" => Box::pin(self.decline(&event)).await,
                     Some(event) if event["event"] == "claimed" => Box::pin(self.owned(true, &description)).await,
                     Some(event) if event["event"] != "disowned" => {}
                     _ => events = None,
@@ -161,6 +162,12 @@ impl Device {
         if let Err(failure) = self.write_all(event).await {
             answer["error"] = failure.error.text.into();
         }
+        self.context.report(self.context.say(Verb::Answer, &answer).await);
+    }
+
+    /// Tells a rollout that it need not wait.
+    async fn decline(&self, job: &Value) {
+        let answer = json!({"job": job["id"], "state": "failed", "detail": "an LwM2M device takes no jobs"});
         self.context.report(self.context.say(Verb::Answer, &answer).await);
     }
 

@@ -6,14 +6,13 @@
 use heronry_client::{
     Request,
     jid::Jid,
-    things::{FoundThing, Listed, NodeRef, Order, Search, Tags, Value},
+    things::{FoundThing, Listed, NodeRef, Order, Search, Value},
     xml::Element,
 };
 use heronry_xmpp::xep::iot::{NS_HERONRY, json, twin::twin_of};
-use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
 
-use super::{address, ask, check, invalid, object, parse, rules, with_document};
+use super::{address, ask, check, invalid, object, rules, with_document};
 use crate::{Error, Session};
 
 /// A thing or one of its nodes, as a session asks it.
@@ -24,26 +23,11 @@ pub struct Thing<'a> {
     node: NodeRef,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Claim {
-    tags: Option<Json>,
-    code: Option<String>,
-    #[serde(default)]
-    public: bool,
-}
-
 /// Claims the thing with exactly these `tags`, or with this `code` on its label.
 pub async fn claim(session: &Session, body: &[u8]) -> Result<Json, Error> {
-    let claim: Claim = parse(body)?;
-    let label = match (claim.tags, claim.code) {
-        (Some(tags), None) => json::tags(&tags).map(|tags| (tags, None)),
-        (None, Some(code)) => Tags::from_uri(&code),
-        _ => return Err(invalid("give either `tags` or `code`")),
-    };
-    let (tags, registry) = label.map_err(|error| Error::from(&error))?;
+    let (tags, registry, public) = json::claim(&object(body)?).map_err(|error| Error::from(&error))?;
     check(&[tags.to_uri(None)])?;
-    let claimed = session.things().claim_tags(tags, registry.as_ref(), claim.public);
+    let claimed = session.things().claim_tags(tags, registry.as_ref(), public);
     let (jid, node) = claimed.await?;
     Ok(json!({"jid": jid.as_str(), "node": node.id}))
 }

@@ -5,6 +5,7 @@
 use serde_json::{Map, Value as Json, json};
 
 use super::{Field, TagValue, Tags, Value, ValueType, malformed};
+use crate::jid::BareJid;
 use crate::stanza::StanzaError;
 use crate::xml::are_chars;
 
@@ -92,6 +93,28 @@ pub fn tags(json: &Json) -> Result<Tags, StanzaError> {
         tags.insert(name, value)?;
     }
     Ok(tags)
+}
+
+/// Reads a claim, which has `tags` or the `code` of a label, and may have `public`. Returns the tags, the registry that
+/// the code names, and whether the thing is to be public.
+///
+/// # Errors
+/// When it has another member, or one that cannot be read.
+pub fn claim(members: &Map<String, Json>) -> Result<(Tags, Option<BareJid>, bool), StanzaError> {
+    let member = |name: &str| members.get(name).filter(|json| !json.is_null());
+    let is_known = |name: &String| matches!(name.as_str(), "tags" | "code" | "public");
+    let public = member("public").map_or(Some(false), Json::as_bool);
+    let (tags, registry) = match (member("tags"), member("code")) {
+        (Some(json), None) => (tags(json)?, None),
+        (None, Some(Json::String(code))) => check_text(code).and_then(|()| Tags::from_uri(code))?,
+        _ => return Err(malformed("give either `tags` or `code`")),
+    };
+    match public.filter(|_| members.keys().all(is_known)) {
+        Some(public) => Ok((tags, registry, public)),
+        None => Err(malformed(
+            "beside them a claim has only `public`, which is true or false",
+        )),
+    }
 }
 
 /// Reads a report as momentary fields of the device, measured at `timestamp`.

@@ -15,7 +15,7 @@ use crate::link::mqtt::Message;
 use crate::mqtt::rows::received_key;
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::index::{is_certificate, is_reserved};
-use crate::pubsub::topic::things::THINGS;
+use crate::pubsub::topic::things::is_for_service;
 use crate::quotas::Quota;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
@@ -157,7 +157,7 @@ pub(super) fn target_of(engine: &Engine, client: &str, message: &Message) -> Res
     if topic.len() > ID_BYTES_MAX || !are_chars(topic) {
         return Err(Reason::TOPIC_NAME_INVALID);
     }
-    if topic.starts_with(THINGS) && !is_client_barred(engine.config(), client) {
+    if is_for_service(topic) && !is_client_barred(engine.config(), client) {
         return things::own_twin(engine, client).map(Target::Jid);
     }
     let is_of_broker = is_certificate(engine.config(), topic) || is_event_topic(topic);

@@ -13,9 +13,9 @@ use crate::link::{Forward, FrameId, ShardId};
 use crate::mqtt::{Mqtt, MqttService};
 use crate::pubsub::topic::index::is_private;
 use crate::pubsub::topic::peer::{Deliver, EffectBody, account_of, session_id};
-use crate::pubsub::topic::things::{EVENTS, Listeners, PUBLISHED, Subscribed, THINGS, below_prefix};
+use crate::pubsub::topic::things::{EVENTS, Listeners, PUBLISHED, Subscribed, below_prefix};
 use crate::{extensions, levels};
-use heronry_mqtt::{Reason, topic};
+use heronry_mqtt::Reason;
 use heronry_xmpp::jid::{BareJid, Jid, local_account};
 use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xep::iot::{self, NS_HERONRY};
@@ -30,6 +30,11 @@ impl Listeners for Mqtt {
             own.any(|(client, ..)| sessions.is(client, Client::has_connection))
         });
         is_here || sessions.fleets.directory.listens(account.as_str(), topic)
+    }
+
+    fn is_connected(&self, account: &BareJid) -> bool {
+        let mut clients = self.sessions.of_account(account.as_str());
+        clients.any(|(_, client)| client.has_connection())
     }
 
     fn profile_changes(&self, account: &BareJid) {
@@ -81,8 +86,8 @@ pub(super) fn for_twin(
 
 /// Whether a filter is for what may wait for the client's account as a thing: its events, or a delta of its shadows.
 pub(super) fn awaits(engine: &Engine, client: &str, filter: &str) -> bool {
-    if filter.starts_with(THINGS) {
-        return engine.feature_level() >= levels::EVERY_THING && topic::matches(filter, EVENTS);
+    if filter == EVENTS {
+        return engine.feature_level() >= levels::EVERY_THING;
     }
     let Some(levels) = below_prefix(engine, filter) else {
         return false;
@@ -113,7 +118,7 @@ pub(super) fn subscribes(
 /// none below these prefixes.
 pub(super) fn returns(service: &mut MqttService<'_>, transaction: &mut Transaction, client: &str, io: &mut Io<'_>) {
     let config = Arc::clone(service.engine.config());
-    for start in [THINGS, &*config.things.shadow_prefix] {
+    for start in [EVENTS, &*config.things.shadow_prefix] {
         let is_used = |start: String| {
             let first = service.mqtt.sessions.subscriptions.first_filter_from(&start);
             first.is_some_and(|filter| filter.starts_with(&start))

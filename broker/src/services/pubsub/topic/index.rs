@@ -41,7 +41,8 @@ pub(crate) fn unqualified(name: &str) -> &str {
 
 /// Whether a client's topic or filter is of its own account, and names no pubsub node.
 pub fn is_private(name: &str) -> bool {
-    name.starts_with('$') && matches!(name.split('/').next(), Some("$xmpp" | "$things" | "$share"))
+    name.starts_with('$')
+        && (matches!(name.split('/').next(), Some("$xmpp" | "$share")) || name == super::things::EVENTS)
 }
 
 /// Whether a client's topic or filter is below `$SYS`.

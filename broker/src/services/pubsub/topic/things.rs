@@ -1,4 +1,4 @@
-//! Topics of things: those below `$things/`, which are private to an account, and those of device shadows
+//! Topics of things: a few below `$things/`, which are private to an account, and those of device shadows
 //! (`docs/decisions/0045-things-in-json.md`).
 //!
 //! The topics of a thing's shadow have no node. The things service publishes to them along their routes, and names the
@@ -21,6 +21,18 @@ pub(crate) const THINGS: &str = "$things/";
 /// The topic of the events for a thing.
 pub(crate) const EVENTS: &str = "$things/events";
 
+/// The topic by which an owner claims a thing.
+pub(crate) const CLAIM: &str = "$things/claim";
+
+/// Whether a publish to this topic is for the things service. Other topics below [`THINGS`] are ordinary.
+pub(crate) fn is_for_service(topic: &str) -> bool {
+    let action = topic.strip_prefix(THINGS);
+    matches!(
+        action,
+        Some("register" | "report" | "answer" | "unregister" | "claim" | "events")
+    )
+}
+
 /// The element of a message in which a publish goes to the things service: it has `topic`, `qos`, and the payload in
 /// base64.
 pub(crate) const PUBLISHED: &str = "published";
@@ -33,6 +45,9 @@ pub(crate) trait Listeners {
     /// Whether a connected client of the account has subscribed to [`EVENTS`], to a delta of the account's shadows, or to
     /// a command of its profile.
     fn listens(&self, config: &Config, account: &BareJid, topic: &str) -> bool;
+
+    /// Whether a client in the account's own shard is connected.
+    fn is_connected(&self, account: &BareJid) -> bool;
 
     /// Has the clients of an account read again whether it has a profile.
     fn profile_changes(&self, account: &BareJid);

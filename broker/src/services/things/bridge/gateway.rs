@@ -13,6 +13,7 @@ use crate::levels;
 use crate::things::calls::{self, CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::registry::{self, RecordRow};
+use crate::things::rollouts::jobs;
 use crate::things::route::{Request, service_of};
 use crate::things::{Result, provisioning};
 use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
@@ -22,7 +23,7 @@ use heronry_xmpp::xep::iot::{self, NodeRef};
 /// What the resources of gateways begin with.
 const RESOURCE: &str = "gateway-";
 
-/// Bytes of control requests beyond which the others wait for the next fetch.
+/// Bytes of control requests, and of jobs, beyond which the others wait for the next fetch.
 const FETCH_BYTES: usize = 32 << 10;
 
 /// What [`fetched_owner`](crate::things::device::DeviceRow::fetched_owner) is for a thing that was disowned.
@@ -91,7 +92,7 @@ fn registration(cx: &mut Evaluation<'_>) -> Result<Json> {
     })
 }
 
-/// The `events`, and whether they are `urgent`: one that only repeats `disowned` lets a long poll go on waiting.
+/// The `events`, and whether they are `urgent`: one that only repeats `disowned`, or a running job, lets a long poll go on waiting.
 fn fetch(cx: &mut Evaluation<'_>) -> Result<Json> {
     let unknown = || StanzaError::registration_required().with_text("the thing is not in the registry");
     let record = RecordRow::of(cx, &NodeRef::default())?.ok_or_else(unknown)?;
@@ -110,8 +111,15 @@ fn fetch(cx: &mut Evaluation<'_>) -> Result<Json> {
         events.push(json!({"event": "claimed", "owner": owner}));
     }
     let requests = control_requests(cx)?;
-    let is_urgent = is_news || !requests.is_empty();
+    let mut is_urgent = is_news || !requests.is_empty();
     events.extend(requests);
+    let mut bytes = 0;
+    for (job, is_new) in jobs::fetch(cx)? {
+        if bytes < FETCH_BYTES {
+            (bytes, is_urgent) = (bytes + job.to_string().len(), is_urgent || is_new);
+            events.push(job);
+        }
+    }
     Ok(json!({"events": events, "urgent": is_urgent}))
 }
 
@@ -165,7 +173,11 @@ fn remind(cx: &mut Evaluation<'_>) -> Result<()> {
         if !delta(cx, &node)?.iter().any(|(_, at)| is_overdue || *at > since) {
             continue;
         }
-        let is_for_node = |call: &CallRow| call.nodes.first().map_or(node.is_device(), |first| *first == node);
+        let is_for_node = |call: &CallRow| {
+            call.nodes
+                .first()
+                .map_or_else(|| node.is_device(), |first| *first == node)
+        };
         let is_under_way = |call: &CallRow| is_delta(cx, call) && is_for_node(call) && call.deadline > now;
         if !calls::with_purpose(cx, Purpose::Set)?.iter().any(is_under_way) {
             state::remind(cx, &node, None)?;

@@ -1,7 +1,7 @@
 //! Things that speak JSON over MQTT: what they publish below `$things/`, and the events that they get
 //! (`docs/guides/things-mqtt.md`).
 //!
-//! No event is kept. A thing that subscribes or returns is told what holds then: its owner, waiting control, the delta.
+//! No event is kept. A thing that subscribes or returns is told what holds then: its owner, waiting control, the delta, its jobs.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -12,13 +12,14 @@ use crate::engine::Activity;
 use crate::link::mqtt::Message;
 use crate::pubsub::topic::Accounts;
 use crate::pubsub::topic::peer::Deliver;
-use crate::pubsub::topic::things::{EVENTS, PUBLISHED, THINGS, TOLD};
+use crate::pubsub::topic::things::{CLAIM, EVENTS, PUBLISHED, THINGS, TOLD};
 use crate::things::calls::{self, CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply, at_most};
 use crate::things::registry::{self, RecordRow};
-use crate::things::route::Request;
+use crate::things::rollouts::jobs;
+use crate::things::route::{Request, service_of};
 use crate::things::{Result, notices, profiles};
-use heronry_xmpp::stanza::{Condition, StanzaError};
+use heronry_xmpp::stanza::{Condition, IqType, Stanza, StanzaError};
 use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::iot::control::SetRequest;
 use heronry_xmpp::xep::iot::registry::Notice;
@@ -42,6 +43,12 @@ impl Evaluation<'_> {
     /// Whether a connected MQTT client of the home would get an event.
     pub(in crate::services::things) fn hears_json(&self) -> bool {
         self.listens(EVENTS)
+    }
+
+    /// A session that is away keeps the event only for as long as an answer is waited for.
+    fn tell_json_briefly(&mut self, event: &Json) {
+        let seconds = u32::try_from(self.limits.answer_timeout.as_secs()).unwrap_or(u32::MAX);
+        self.tell_json_within(Some(seconds.max(1)), event);
     }
 
     /// A session that is away keeps the event for so many seconds at most.
@@ -69,15 +76,55 @@ pub(in crate::services::things) fn is_volatile(request: &Request) -> bool {
 /// An MQTT client has published below `$things/`, or to a shadow. A refusal of the former is also an event.
 pub(in crate::services::things) fn published(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let topic = iot::required(&request.payload, "topic")?;
-    let payload = BASE64
-        .decode(request.payload.text())
-        .map_err(|_| StanzaError::bad_request())?;
+    let payload = payload_of(request)?;
     let Some(action) = topic.strip_prefix(THINGS) else {
         return shadow::published(cx, &request.sender, topic, &payload);
     };
-    let Err(error) = act(cx, request, action, &payload) else {
-        return Ok(Reply::Done);
-    };
+    act(cx, request, action, &payload).map_or_else(|error| refuse(cx, action, error), |()| Ok(Reply::Done))
+}
+
+/// Whether a request is the publish of a claim, which one home cannot answer.
+pub(in crate::services::things) fn is_claim(request: &Request) -> bool {
+    is_publish(request) && request.payload.attr("topic") == Some(CLAIM)
+}
+
+/// The iq for the registry that such a publish stands for.
+pub(in crate::services::things) fn claim(cx: &Evaluation<'_>, publish: &Request) -> Result<Stanza> {
+    let (tags, registry, public) = forms::claim(&document(cx, &payload_of(publish)?)?)?;
+    let registry = registry.or_else(|| service_of(&cx.home));
+    let generations = cx.engine.config().things.generations.iter();
+    let generation = generations.min_by_key(|it| **it as u8).copied().unwrap_or_default();
+    let claim = iot::registry::Request::Claim { tags, public }.to_element(generation);
+    let iq = Stanza::iq(IqType::Set, "claim", Some(&claim)).with_from(publish.member()?);
+    Ok(iq.with_to(registry.ok_or_else(StanzaError::item_not_found)?))
+}
+
+/// Tells the clients of an owner what has come of its claim.
+pub(in crate::services::things) fn claimed(cx: &mut Evaluation<'_>, answer: Result<Element>) -> Result<Reply> {
+    match answer.and_then(|payload| Notice::parse(&payload)) {
+        Ok(Notice::Claimed { jid, node, .. }) => {
+            let mut event = json!({"event": "owned", "thing": jid.as_str()});
+            name_node(&mut event, &node);
+            cx.tell_json(&event);
+            Ok(Reply::Done)
+        }
+        Err(error) if error.condition != Condition::ItemNotFound => refuse(cx, "claim", error),
+        _ => refuse(
+            cx,
+            "claim",
+            StanzaError::not_authorized().with_text("no unclaimed thing has exactly these tags"),
+        ),
+    }
+}
+
+fn payload_of(publish: &Request) -> Result<Vec<u8>> {
+    BASE64
+        .decode(publish.payload.text())
+        .map_err(|_| StanzaError::bad_request())
+}
+
+/// Forgets what a publish has done, and says why in an event: MQTT 3.1.1 has no negative acknowledgement.
+fn refuse(cx: &mut Evaluation<'_>, action: &str, error: StanzaError) -> Result<Reply> {
     let condition = match error.condition {
         _ if is_passing(&error) => return Err(error),
         // These have a reason code.
@@ -162,9 +209,17 @@ pub(super) fn actuate(cx: &mut Evaluation<'_>, mut call: CallRow, request: &Requ
             false => Ok(()),
         };
     }
-    let seconds = u32::try_from(cx.limits.answer_timeout.as_secs()).unwrap_or(u32::MAX);
-    cx.tell_json_within(Some(seconds.max(1)), &set_event(&call, set));
+    cx.tell_json_briefly(&set_event(&call, set));
     Ok(())
+}
+
+/// Sends an event that the rows give again when the thing returns. Returns whether it listens, or may fetch it.
+pub(in crate::services::things) fn announce(cx: &mut Evaluation<'_>, event: &Json) -> bool {
+    gateway::nudge(cx);
+    if cx.hears_json() {
+        cx.tell_json_briefly(event);
+    }
+    cx.hears_json() || gateway::is_awake(cx)
 }
 
 /// The event for a control request.
@@ -225,7 +280,7 @@ pub(super) fn act(cx: &mut Evaluation<'_>, request: &Request, action: &str, payl
         "register" => register(cx, request, &document(cx, payload)?),
         "unregister" => registry::unregister(cx, &NodeRef::default()).map(drop),
         _ => Err(iot::malformed(
-            "a thing publishes to register, report, answer or unregister",
+            "a client publishes to register, report, answer, unregister or claim",
         )),
     }
 }
@@ -273,6 +328,9 @@ fn report(cx: &mut Evaluation<'_>, document: &Map<String, Json>) -> Result<()> {
 
 /// An answer that comes too late, or twice, changes nothing.
 fn answer(cx: &mut Evaluation<'_>, document: &Map<String, Json>) -> Result<()> {
+    if document.contains_key("job") {
+        return jobs::state_in_json(cx, document);
+    }
     let id = match document.get("id") {
         Some(Json::String(id)) => id.clone(),
         Some(Json::Number(id)) => id.to_string(),

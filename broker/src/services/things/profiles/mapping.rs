@@ -141,7 +141,8 @@ impl Mapping {
     fn control(&self, node: &str, name: &str) -> Option<&Control> {
         let is_for_node = |control: &Control| match control.templates().any(|text| text.contains("${node}")) {
             // A node's id does not add levels to a topic.
-            true => !node.is_empty() && !(control.topic.contains("${node}") && node.contains(['/', '+', '#'])),
+            true if control.topic.contains("${node}") && node.contains(['/', '+', '#']) => false,
+            true => !node.is_empty(),
             false => node == self.node,
         };
         let mut controls = self.controls.iter();

@@ -1,9 +1,13 @@
 //! Jobs: the part of a rollout that is at a thing's home, from its turn to its result.
 
+use serde_json::{Map, Value as Json, json};
+
 use super::send;
 use crate::link::rollouts::{Phase, Report, Step};
+use crate::rows::unreadable;
 use crate::tables::Table;
 use crate::things::Result;
+use crate::things::bridge::json::announce;
 use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::index::IndexTerm;
 use crate::things::registry::RecordRow;
@@ -12,7 +16,7 @@ use crate::things::row::Row;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{ErrorType, IqType, Stanza, StanzaError};
 use heronry_xmpp::xep::iot::{self, NS_HERONRY, NodeRef};
-use heronry_xmpp::xml::Element;
+use heronry_xmpp::xml::{Element, are_chars};
 
 /// What the id of the iq with a job begins with.
 pub(in crate::services::things) const IQ_ID: &str = "job:";
@@ -33,6 +37,9 @@ pub(in crate::services::things) struct JobRow {
     /// The XMPP session that was given it last.
     #[prost(bytes = "vec", tag = "4")]
     session: Vec<u8>,
+    /// The thing has said that it works on it.
+    #[prost(bool, tag = "5")]
+    is_running: bool,
 }
 
 impl Row for JobRow {
@@ -49,8 +56,11 @@ impl JobRow {
         cx.get(&cx.key::<Self>(rollout))
     }
 
-    /// Gives the thing its document, unless this session has had it. Returns whether the thing is awake.
+    /// Gives the thing its document, unless this XMPP session has had it. Returns whether the thing is awake.
     fn give(&mut self, cx: &mut Evaluation<'_>, document: &str) -> Result<bool> {
+        if cx.speaks_json()? {
+            return Ok(announce(cx, &self.event(document)?));
+        }
         let Some(thing) = cx.awake()? else {
             return Ok(false);
         };
@@ -61,6 +71,11 @@ impl JobRow {
             cx.send(&thing.full, Stanza::iq(IqType::Set, id, Some(&job.with_text(document))));
         }
         Ok(true)
+    }
+
+    fn event(&self, document: &str) -> Result<Json> {
+        let document: Json = serde_json::from_str(document).map_err(unreadable)?;
+        Ok(json!({"event": "job", "id": self.rollout, "document": document}))
     }
 
     /// Tells the rollout, and keeps the row as long as the rollout waits for more.
@@ -93,6 +108,9 @@ pub(super) fn offered(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64), 
     };
     if cx.engine.is_departing(cx.home.as_str()) || RecordRow::of(cx, &NodeRef::default())?.is_none() {
         return job.report(cx, Phase::Cancelled, "the thing has left the registry");
+    }
+    if cx.has_profile()? {
+        return job.report(cx, Phase::Cancelled, "a thing with a profile takes no jobs");
     }
     if !job.give(cx, document)? {
         return job.report(cx, Phase::Asleep, "asleep");
@@ -127,6 +145,31 @@ pub(in crate::services::things) fn resume(cx: &mut Evaluation<'_>, rollout: &str
     cx.store(rollout, &job)
 }
 
+/// As [`resume`], for a thing that asks a gateway. Returns the event of each unfinished job, and whether the thing has
+/// yet to begin that.
+pub(in crate::services::things) fn fetch(cx: &mut Evaluation<'_>) -> Result<Vec<(Json, bool)>> {
+    let mut events = Vec::new();
+    for (_, job) in cx.all::<JobRow>("", cx.limits.rollouts_max)? {
+        match &job.document {
+            Some(document) => events.push((job.event(document)?, !job.is_running)),
+            None => job.report(cx, Phase::Woken, "")?,
+        }
+    }
+    Ok(events)
+}
+
+/// A thing's `{"job": …, "state": …, "detail": …}`.
+pub(in crate::services::things) fn state_in_json(cx: &mut Evaluation<'_>, document: &Map<String, Json>) -> Result<()> {
+    let text = |name: &str| match document.get(name) {
+        Some(Json::String(text)) => Ok(text.as_str()),
+        None | Some(Json::Null) => Ok(""),
+        Some(_) => Err(iot::malformed(format!("`{name}` is no string"))),
+    };
+    // An installer's output must not keep its result from counting.
+    let detail = text("detail")?.replace(|c: char| !are_chars(c.encode_utf8(&mut [0; 4])), " ");
+    tell(cx, text("job")?, text("state")?, &detail)
+}
+
 /// A thing's `<jobState/>`.
 pub(in crate::services::things) fn state(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let attribute = |name| iot::required(&request.payload, name);
@@ -151,5 +194,9 @@ fn tell(cx: &mut Evaluation<'_>, rollout: &str, state: &str, detail: &str) -> Re
     };
     let job = JobRow::named(cx, rollout)?.filter(|job| job.document.is_some());
     let job = job.ok_or_else(|| StanzaError::item_not_found().with_text("the thing has no such job, or it is over"))?;
-    job.report(cx, phase, detail)
+    JobRow {
+        is_running: true,
+        ..job
+    }
+    .report(cx, phase, detail)
 }

@@ -1,7 +1,8 @@
-//! Errands: requests that the admin port makes in the name of an account, which needs no session for them.
+//! Errands: requests in the name of an account that has no XMPP session for them: those of the admin port, and the
+//! claims of MQTT clients.
 //!
 //! The account's shard sends an errand on a [tour](super::tour), from a resource that only the errand has, and keeps what
-//! comes for that resource until the answer is whole. Nothing of this is stored: the admin port asks again, and homes
+//! comes for that resource until the answer is whole. Nothing of this is stored: its sender asks again, and homes
 //! recognize a repeat as they do a session's frame.
 
 use std::collections::BTreeMap;
@@ -10,15 +11,19 @@ use std::time::Duration;
 
 use super::tour::Tour;
 use crate::browse::{self, Browsed};
+use crate::engine::session::Receipt;
 use crate::engine::{Io, OPERATOR_RESOURCE, Transaction, browsing};
 use crate::link::{FrameId, SessionId};
 use crate::services::Service as _;
+use crate::things::bridge::json;
+use crate::things::evaluation::Reply;
 use crate::things::route::Request;
 use crate::things::{Result, ThingsService};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::iot::sensor_data::Response;
 use heronry_xmpp::xep::iot::{Generation, Interface};
+use heronry_xmpp::xml::Element;
 
 /// How long the admin port waits before it is told to ask again.
 const WAIT: Duration = Duration::from_secs(2);
@@ -42,6 +47,8 @@ pub(super) struct Errand {
     request: Arc<Stanza>,
     /// The admin port's request that waits.
     ticket: Option<u64>,
+    /// The publish of an MQTT client that waits instead.
+    publish: Option<(Receipt, Request)>,
     /// When the admin port has last asked.
     asked: Duration,
     is_touring: bool,
@@ -90,8 +97,9 @@ impl ThingsService<'_> {
     pub(super) fn run_errand(&mut self, ticket: u64, asked: &browse::Errand, io: &mut Io<'_>) {
         // The highest byte of a term is that of multicast.
         let number = asked.id >> 8;
+        let request = Stanza::decode(asked.request.clone()).map_err(|_| StanzaError::bad_request());
         if !self.things.errands.contains_key(&number)
-            && let Err(error) = self.begin_errand(number, asked, io)
+            && let Err(error) = request.and_then(|request| self.begin_errand(number, request, asked.repeat, io))
         {
             return browsing::answer(self.engine, Transaction::of_shard(), ticket, Err(error), io);
         }
@@ -101,6 +109,19 @@ impl ThingsService<'_> {
         errand.asked = io.elapsed;
         if let Some(former) = errand.ticket.replace(ticket) {
             self.tell_operator(former, Vec::new(), io);
+        }
+        self.end_if_whole(number, io);
+    }
+
+    /// Begins the claim that an MQTT client has published. Its repeat is another errand: an owner may claim twice.
+    pub(super) fn run_claim(&mut self, receipt: Receipt, publish: Request, io: &mut Io<'_>) {
+        let number = self.engine.stamp(io).0;
+        let claim = self.transact_at_home(&publish.sender, io, |cx| json::claim(cx, &publish));
+        if let Err(error) = claim.and_then(|claim| self.begin_errand(number, claim, false, io)) {
+            return self.end_claim((receipt, publish), Err(error), io);
+        }
+        if let Some(errand) = self.things.errands.get_mut(&number) {
+            errand.publish = Some((receipt, publish));
         }
         self.end_if_whole(number, io);
     }
@@ -140,8 +161,7 @@ impl ThingsService<'_> {
         }
     }
 
-    fn begin_errand(&mut self, number: u64, asked: &browse::Errand, io: &mut Io<'_>) -> Result<()> {
-        let stanza = Stanza::decode(asked.request.clone()).map_err(|_| StanzaError::bad_request())?;
+    fn begin_errand(&mut self, number: u64, stanza: Stanza, repeat: bool, io: &mut Io<'_>) -> Result<()> {
         let sender = stanza.from.as_ref().filter(|_| stanza.kind.is_request());
         let account = sender.ok_or_else(StanzaError::bad_request)?.to_bare();
         let config = Arc::clone(self.engine.config());
@@ -171,14 +191,12 @@ impl ThingsService<'_> {
         };
         let refusal = Request::read(Arc::clone(&stanza), None).and_then(|request| {
             request.check_size(&config)?;
-            let (route, forward) = (
-                request.route(&config)?,
-                frame.forward(asked.repeat, Arc::clone(&stanza)),
-            );
+            let (route, forward) = (request.route(&config)?, frame.forward(repeat, Arc::clone(&stanza)));
             self.begin_tour(Tour::new(account, forward, request, route, &config)?, io)
         });
         let errand = Errand {
             ticket: None,
+            publish: None,
             asked: io.elapsed,
             is_touring: refusal.is_ok(),
             result: refusal.err().and_then(|error| stanza.error(&error)).map(Arc::new),
@@ -194,12 +212,25 @@ impl ThingsService<'_> {
 
     fn end_if_whole(&mut self, number: u64, io: &mut Io<'_>) {
         let whole = self.things.errands.get(&number).filter(|errand| errand.is_whole());
-        if let Some(ticket) = whole.and_then(|errand| errand.ticket)
-            && let Some(errand) = self.things.errands.remove(&number)
-        {
+        let is_awaited = whole.is_some_and(|errand| errand.ticket.is_some() || errand.publish.is_some());
+        let Some(errand) = is_awaited.then(|| self.things.errands.remove(&number)).flatten() else {
+            return;
+        };
+        if let Some(ticket) = errand.ticket {
             let replies = errand.result.iter().chain(&errand.messages);
             self.tell_operator(ticket, replies.map(|reply| reply.encode()).collect(), io);
+        } else if let Some((publish, result)) = errand.publish.zip(errand.result) {
+            let payload = || result.payload_element().map_err(|_| StanzaError::item_not_found());
+            self.end_claim(publish, result.stanza_error().map_or_else(payload, Err), io);
         }
+    }
+
+    fn end_claim(&mut self, (receipt, publish): (Receipt, Request), answer: Result<Element>, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of(&publish.sender);
+        let reply = self.at_home(&mut transaction, &publish.sender, io, |cx| json::claimed(cx, answer));
+        let replies = reply.unwrap_or_else(Reply::Refused).into_stanzas(&publish.stanza);
+        transaction.answer(receipt, replies.into_iter().map(Arc::new).collect());
+        self.engine.finish(transaction, io);
     }
 
     fn tell_operator(&mut self, ticket: u64, replies: Vec<bytes::Bytes>, io: &mut Io<'_>) {

@@ -68,6 +68,9 @@ impl ThingsService<'_> {
         {
             let of_shadow = Some(filter.as_str()).filter(|filter| !filter.starts_with(THINGS));
             self.send_waiting(&account, (numbers, json::resume), of_shadow, io);
+            if of_shadow.is_none() {
+                self.resume_jobs(&account, io);
+            }
         }
     }
 

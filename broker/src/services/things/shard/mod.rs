@@ -99,6 +99,10 @@ impl ThingsService<'_> {
             // Rows still take it for the removed account that had its address.
             return Err(StanzaError::recipient_unavailable());
         }
+        if json::is_claim(&request) {
+            self.run_claim(receipt, request, io);
+            return Ok(());
+        }
         // The rows that the request reads may be in a batch of any home.
         let mut transaction = Transaction::of_shard();
         let part = match request.route(self.engine.config())? {
@@ -418,7 +422,7 @@ impl Service for ThingsService<'_> {
             self.answer_about_rollouts(ticket, request, io);
             return true;
         }
-        super::browsing::browse(self.engine, ticket, request, io)
+        super::browsing::browse(self.engine, self.listeners, ticket, request, io)
     }
 
     fn session_ended(&mut self, _: &mut Transaction, _: &Departure, _: &mut Io<'_>) {}
