@@ -17,6 +17,7 @@ import { domains } from "./pages/domains.js";
 import { federation } from "./pages/federation.js";
 import { keys } from "./pages/keys.js";
 import { overview } from "./pages/overview.js";
+import { rollouts } from "./pages/rollouts.js";
 import { rooms } from "./pages/rooms.js";
 import { streams } from "./pages/streams.js";
 import { things } from "./pages/things.js";
@@ -50,6 +51,7 @@ const PAGES = {
   topics: { open: topics, entry: ["Fleet", "Topics", "topic"] },
   streams: { open: streams, entry: ["Fleet", "Streams", "stream"] },
   things: { open: things, entry: ["Fleet", "Things", "place"] },
+  rollouts: { open: rollouts, entry: ["Fleet", "Rollouts", "upload"] },
   rooms: { open: rooms, entry: ["Fleet", "Rooms", "room"] },
   accounts: { open: accounts, entry: ["Security", "Accounts", "account"] },
   access: { open: access, entry: ["Security", "Access", "shield"] },

@@ -74,6 +74,7 @@ static FILES: &[File] = files![
     "pages/keys.js",
     "pages/login.js",
     "pages/overview.js",
+    "pages/rollouts.js",
     "pages/rooms.js",
     "pages/stream-actions.js",
     "pages/streams.js",

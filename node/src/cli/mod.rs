@@ -133,6 +133,9 @@ enum Command {
     /// Add, claim, read and control things, set their owners' rules, and print their labels
     #[command(subcommand)]
     Thing(thing::ThingCommand),
+    /// Rollouts, which send an update or another job to many things
+    #[command(subcommand)]
+    Rollout(thing::rollouts::RolloutCommand),
     /// Print each step of the stanzas and MQTT packets from and to an address, as they happen
     Trace(watch::TraceArgs),
     /// Show a node's rates, its busiest shards and entities, and the cluster's members, again and again
@@ -229,6 +232,7 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::Sink(command) => streams::sink(command, flags)?,
         Command::Room(command) => browse::room(command, &config()?)?,
         Command::Thing(command) => thing::run(command, config)?,
+        Command::Rollout(command) => thing::rollouts::run(command, &config()?)?,
         Command::Trace(args) => watch::trace(&args, &config()?)?,
         Command::Top(args) => watch::top(&args, &config()?)?,
         Command::SelfTest(args) => self_test::run(&args, &config()?)?,

@@ -1,5 +1,7 @@
 //! `[things]`: the things service.
 
+use std::path::Path;
+
 use heronry_broker::{
     mqtt::is_topic,
     things::{Profile, Settings},
@@ -76,6 +78,13 @@ impl Things {
             "things.peers",
             format!("names `{peer}`, which is not the address of a registry: {error}"),
         ))
+    }
+
+    /// Whether none of its profiles has this name. Files are read only if none is called so.
+    pub(crate) fn lacks_profile(&self, name: &str) -> bool {
+        let is_called_so = |entry: &String| Path::new(entry).file_stem().is_some_and(|stem| stem == name);
+        let has_none = |profiles: Vec<Profile>| profiles.iter().all(|profile| profile.name() != name);
+        !self.profiles.iter().any(is_called_so) && self.read_profiles().is_ok_and(has_none)
     }
 
     /// Reads the profiles. The error is a clause about the key.

@@ -1,6 +1,6 @@
 //! Metrics of the things service.
 
-use heronry_broker::things::Activity;
+use heronry_broker::{rollouts::DeviceState, things::Activity};
 use heronry_storage::Metric;
 use metrics::counter;
 
@@ -27,6 +27,12 @@ pub(crate) const METRICS: &[Metric] = &[
             "a message was `read` into a twin, a value `unreadable`, a command `sent`, a stranger's message `withheld`",
         )])
         .each(&[&["read", "unreadable", "sent", "withheld"]]),
+    Metric::counter("heronry_things_rollouts_total", "Rollouts that have entered a state")
+        .with(&[("state", "`running`, `paused`, `stopped` by failures, `finished`, `cancelled`, `deleting`")])
+        .each(&[&["running", "paused", "stopped", "finished", "cancelled", "deleting"]]),
+    Metric::counter("heronry_things_jobs_total", "Things that have entered a state in a rollout")
+        .with(&[("state", "`queued`, `sent`, `running`, `succeeded`, `failed`, `timed_out`, `cancelled`")])
+        .each(&[&DeviceState::NAMES]),
     Metric::counter("heronry_things_search_rows_total", "Rows that searches have examined"),
     Metric::counter("heronry_things_requests_refused_total", "Requests that got an error")
         .with(&[(
@@ -43,6 +49,8 @@ pub(super) fn count(activity: Activity) {
         Activity::Question => counter!("heronry_things_questions_total").increment(1),
         Activity::Bridge(what) => counter!("heronry_things_bridge_requests_total", "what" => what).increment(1),
         Activity::Profile(what) => counter!("heronry_things_profile_events_total", "what" => what).increment(1),
+        Activity::Rollout(state) => counter!("heronry_things_rollouts_total", "state" => state).increment(1),
+        Activity::Job(state) => counter!("heronry_things_jobs_total", "state" => state).increment(1),
         Activity::Searched(rows) => counter!("heronry_things_search_rows_total").increment(rows as u64),
         Activity::Refused(condition) => {
             counter!("heronry_things_requests_refused_total", "condition" => condition).increment(1);

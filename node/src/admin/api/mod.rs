@@ -23,6 +23,7 @@ mod policies;
 mod pubsub;
 mod records;
 mod registration_keys;
+mod rollouts;
 mod rooms;
 mod session;
 mod sessions;
@@ -47,6 +48,7 @@ fn operations<B: Broker>() -> Vec<Subject<B>> {
         Subject::new("sinks", "Consumers that write to other systems.", streams::sinks()),
         Subject::new("things", "The registry of things, and their twins.", things::operations()),
         Subject::new("owners", "Adding, claiming, reading and controlling things for their owners.", owners::operations()),
+        Subject::new("rollouts", "Updates and other jobs for many things.", rollouts::operations()),
         Subject::new("rooms", "Chat rooms and their occupants.", rooms::operations()),
         Subject::new("devices", "Finding a device, and why it does not get its messages.", devices::operations()),
         Subject::new("accounts", "Accounts, with which devices and people log in.", accounts::operations()),

@@ -89,7 +89,7 @@ struct Position {
 struct ThingDetails {
     #[serde(flatten)]
     thing: Thing,
-    /// Whether its account has an XMPP connection.
+    /// Whether its account has a connection.
     connected: bool,
     /// The last value of each field, in the order of their names.
     twin: Vec<TwinField>,

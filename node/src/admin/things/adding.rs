@@ -142,6 +142,16 @@ impl<B: Broker> AdminService<B> {
         if !has_key && self.generation() != Generation::Xep {
             return Err(Status::invalid_argument("a registration needs the tag KEY"));
         }
+        // Only cores need the profiles.
+        let (config, is_core) = (self.config(), self.config().roles.contains(&crate::config::Role::Core));
+        if let Some(unknown) = profile
+            .as_ref()
+            .filter(|name| is_core && config.things.lacks_profile(name))
+        {
+            return Err(Status::invalid_argument(format!(
+                "there is no profile `{unknown}`; `things.profiles` in the configuration lists them"
+            )));
+        }
         let bridge = |profile: String| {
             let bridge = Element::new("bridge", NS_HERONRY).with_attr("generation", "profile");
             bridge.with_attr("profile", profile)

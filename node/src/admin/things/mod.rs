@@ -6,6 +6,7 @@
 mod adding;
 mod import;
 mod owning;
+pub(crate) mod rollouts;
 mod rules;
 mod values;
 
@@ -63,6 +64,7 @@ pub(crate) enum Call {
     /// It is answered with nothing, as is the next.
     Rule(Acting, NewThingRule),
     Change(Acting, Change),
+    Rollout(rollouts::RolloutName, rollouts::RolloutCall),
 }
 
 /// A thing, and the account for which the caller acts.
@@ -125,6 +127,7 @@ impl<B: Broker> AdminService<B> {
             Call::Rules(thing) => json!(self.thing_rules(&thing).await?),
             Call::Rule(thing, rule) => json!(self.set_thing_rule(&thing, rule).await?),
             Call::Change(thing, change) => json!(self.change_thing(&thing, change).await?),
+            Call::Rollout(which, call) => self.answer_rollout_call(&which, call).await?,
         };
         let json = answer.to_string();
         Ok(ThingJson { json })

@@ -204,7 +204,7 @@ fn found_things(page: &Element) -> Result<Vec<FoundThing>, StanzaError> {
 }
 
 /// Conditions as those of an `iotdisco:` URI, but that `*` after `=` is any text, and that known numbers need no `#`.
-fn search(conditions: &[String]) -> Result<Search, Status> {
+pub(super) fn search(conditions: &[String]) -> Result<Search, Status> {
     let mut search = Search::default();
     for written in conditions {
         let name_end = written.find(['<', '>', '=', '~']).ok_or_else(|| {

@@ -3,6 +3,7 @@
 mod adding;
 mod label;
 mod lists;
+pub(super) mod rollouts;
 mod rules;
 mod values;
 

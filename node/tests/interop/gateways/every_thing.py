@@ -115,6 +115,36 @@ class Mqtt(Json):
         return next(event for event in map(json.loads, self.subscriber.stdout) if event["event"] != "registered")
 
 
+class MqttOwner(Mqtt):
+    """It reads and controls by the shadow, which has what the thing has reported."""
+
+    async def start(self) -> None:
+        pass
+
+    async def ask(self, topic: str, answers: str, body: dict) -> Any:
+        command = ["mosquitto_rr", *self.flags(), "-W", str(PATIENCE), "-t", topic, "-e", answers, "-m", json.dumps(body)]
+        return json.loads(await to_thread(subprocess.check_output, command))
+
+    async def shadow(self, lamp: str, action: str, body: dict) -> Any:
+        topic = f"$aws/things/{lamp}/shadow/{action}"
+        answer = await self.ask(topic, f"{topic}/{'accepted' if self.name == 'juliet' else 'rejected'}", body)
+        if "code" in answer:
+            raise RefusedError(answer["code"])
+        return answer["state"]
+
+    async def claim(self, lamp: str) -> None:
+        event = await self.ask("$things/claim", "$things/events", {"tags": {"KEY": lamp}})
+        if "no unclaimed thing" in event.get("error", ""):
+            raise RefusedError(404)
+        assert event == {"event": "owned", "thing": f"{lamp}@localhost"}, event
+
+    async def read(self, lamp: str) -> bool:
+        return (await self.shadow(lamp, "get", {}))["reported"]["On"]
+
+    async def switch_on(self, lamp: str) -> None:
+        await self.shadow(lamp, "update", {"state": {"desired": {"On": True}}})
+
+
 class Xmpp(Json):
     async def start(self) -> None:
         self.client, self.is_on = await xmpp(self.node, self.name), "false"
@@ -131,13 +161,23 @@ class Xmpp(Json):
         self.reading = asyncio.create_task(self.be_read(inbox(self.client, "iq", f"{{{DATA}}}req")))
         await self.ask("set", SERVICE, f"<register xmlns='{REGISTRY}'><str name='KEY' value='{self.name}'/></register>")
         await self.ask("set", SERVICE, "<bridge xmlns='urn:heronry:things:0' generation='xep'/>")
+        await self.report()
+
+    def send_values(self, number: str) -> None:
+        field = f"<boolean name='On' value='{self.is_on}' momentary='true'/>"
+        values = f"<node nodeId=''><timestamp value='2026-01-02T03:04:05Z'>{field}</timestamp></node>"
+        self.client.send_raw(f"<message to='{SERVICE}'><fields xmlns='{DATA}' seqnr='{number}' done='true'>{values}</fields></message>")
+
+    async def report(self) -> None:
+        """Returns when the twin has the value: the request follows it to the same shard."""
+        self.send_values("0")
+        await self.ask("get", f"{self.name}@{SERVICE}", "<state xmlns='urn:heronry:things:0'/>")
 
     async def be_read(self, requests: asyncio.Queue) -> None:
         while request := await requests.get():
-            number, field = request.xml[0].get("seqnr"), f"<boolean name='On' value='{self.is_on}' momentary='true'/>"
+            number = request.xml[0].get("seqnr")
             answer(request, f"<accepted xmlns='{DATA}' seqnr='{number}'/>")
-            values = f"<node nodeId=''><timestamp value='2026-01-02T03:04:05Z'>{field}</timestamp></node>"
-            self.client.send_raw(f"<message to='{SERVICE}'><fields xmlns='{DATA}' seqnr='{number}' done='true'>{values}</fields></message>")
+            self.send_values(number)
 
     async def owner(self) -> str:
         return (await take(self.claims)).xml[0].get("jid")
@@ -146,6 +186,7 @@ class Xmpp(Json):
         request = await take(self.sets)
         self.is_on = request.xml[0][0].get("value")
         request.reply().send()
+        await self.report()
 
     async def claim(self, lamp: str) -> None:
         await self.ask("set", SERVICE, f"<mine xmlns='{REGISTRY}'><str name='KEY' value='{lamp}'/></mine>")
@@ -159,7 +200,6 @@ class Xmpp(Json):
 
 
 def check_a_thing_of_each_protocol_obeys_an_owner_of_each_and_no_stranger(bench: Bench) -> None:
-    """MQTT has no requests of owners."""
     node = broker(bench)
 
     async def pair(lamp: Json, owner: Json, stranger: Json) -> None:
@@ -176,13 +216,13 @@ def check_a_thing_of_each_protocol_obeys_an_owner_of_each_and_no_stranger(bench:
         assert await owner.read(lamp.name) is True
 
     async def all_pairs() -> None:
-        for owning in (Xmpp, Coap, Http):
+        for owning in (Xmpp, MqttOwner, Coap, Http):
             owner, stranger = owning(node, "juliet"), owning(node, "romeo")
             await asyncio.gather(owner.start(), stranger.start())
             for being in (Xmpp, Mqtt, Coap, Http):
                 await pair(being(node, f"{being.__name__}-of-{owning.__name__}".lower()), owner, stranger)
 
-    asyncio.run(asyncio.wait_for(all_pairs(), PATIENCE))
+    asyncio.run(asyncio.wait_for(all_pairs(), 2 * PATIENCE))
 
 
 def check_a_things_life_with_each_request_at_another_process(bench: Bench) -> None:
@@ -260,6 +300,23 @@ def check_one_conditional_update_wins_over_http_and_coap(bench: Bench) -> None:
         twin = party.call("GET", path)
         assert (twin["state"]["delta"], twin["version"]) == ({"Level": statuses.index(200)}, version + 1), twin
     assert lamp.call("GET", "things/events")["events"][-1]["values"] == twin["state"]["delta"]
+
+
+def check_a_job_reaches_things_that_fetch_their_events(bench: Bench) -> None:
+    node = broker(bench)
+    lamps = [Http(node, "romeo"), Coap(node, "juliet")]
+    for lamp in lamps:
+        asyncio.run(lamp.register())
+    node.command("rollout", "add", "v2", "--all", "--document", '{"version": 2}', "--rate", "6000")
+    job = {"event": "job", "id": "v2", "document": {"version": 2}}
+    for lamp in lamps:
+        assert lamp.event() == job
+        lamp.call("POST", "things/answer", {"job": "v2", "state": "running"})
+    assert lamps[0].call("POST", "things/events")["events"] == [job]
+    for lamp in lamps:
+        lamp.call("POST", "things/answer", {"job": "v2", "state": "succeeded"})
+    node.command("rollout", "wait", "v2")
+    assert lamps[0].call("POST", "things/events")["events"] == []
 
 
 def check_an_lwm2m_device_is_claimed_read_and_set(bench: Bench) -> None:

@@ -175,7 +175,7 @@ fn a_file_is_read_as_it_was_saved_or_its_mistake_is_named() {
         ("jid,SN\na,1.04E+11\n", "the spreadsheet has rounded"),
         ("jid;ALT\na;1,250\n", "thousands or decimals"),
         ("jid,SN,profile_name\na,1,n\n", "needs a profile"),
-        ("jid,SN,profile\na,1,none-such\n", "without its profile"),
+        ("jid,SN,profile\na,1,none-such\n", "there is no profile"),
     ] {
         let text = api.upload("POST /thing-imports", "text/csv", file).text;
         assert!(text.contains(problem), "{file:?}: {text}");
@@ -245,6 +245,75 @@ fn roles_and_domains_hold_and_acts_are_audited() {
     let audited = || tenant.all("/audit?act=set-thing-rule", "subject");
     crate::fleet::until("the rule is in the audit log", || !audited().is_empty());
     assert_eq!(audited(), ["pump@acme.example as ann@acme.example allow read *"]);
+}
+
+#[test]
+fn a_rollout_stops_at_failures_and_goes_on_when_it_is_resumed() {
+    let place = Place::new();
+    let _broker = place.start();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let runs = Arc::new(AtomicI32::new(0));
+    let lamps = (0..3).map(|number| {
+        run(&place, &format!("user add lamp{number} --password wherefore")).ok();
+        let account = BareJid::parse(&format!("lamp{number}@localhost")).unwrap();
+        let options = Options::new(account, Password::new("wherefore").unwrap())
+            .server(Server::Address((place.ip, 5222).into()))
+            .tls(Tls::StartTls(Trust::dangerous_accept_any()));
+        let runs = Arc::clone(&runs);
+        let lamp = Thing::new(options)
+            .tag("KEY", &*format!("k{number}"))
+            .tag("V", 1.0)
+            .jobs(move |job| {
+                let is_first = runs.fetch_add(1, Relaxed) == 0;
+                let document: Value = serde_json::from_str(&job.document).unwrap();
+                assert_eq!(
+                    (&*job.id, &document["package"]["url"]),
+                    ("v2", &json!("https://example.org/2"))
+                );
+                async move { if is_first { Err("no space".to_owned()) } else { Ok(()) } }
+            });
+        runtime.block_on(lamp.start()).unwrap()
+    });
+    let _lamps = Vec::from_iter(lamps);
+    run(&place, "thing add current V=2 KEY=k").ok();
+    let add = "rollout add v2 V<2 --package 2.bin --url https://example.org/2 --rate 6000 --at-once 1 --stop-after 1";
+    run(&place, add).ok();
+    refused(&place, add, "already");
+    refused(&place, "rollout wait v2", "v2 is stopped");
+    let failed = said(&place, "rollout things v2 --state failed");
+    assert_eq!(json!([failed[0]["detail"], failed[1]]), json!(["no space", null]));
+    assert_eq!(runs.load(Relaxed), 1);
+
+    let api = Api::of(&place);
+    let reader = api.with_key(json!({"name": "eyes", "role": "reader"}));
+    assert_eq!(reader.ask("POST /rollouts/v2/resume").status, 403);
+    assert_eq!(api.ask("POST /rollouts/v2/resume").json(200)["state"], "running");
+    let jobs = &said(&place, "rollout wait v2")["jobs"];
+    assert_eq!(
+        json!([jobs["succeeded"], jobs["failed"], runs.load(Relaxed)]),
+        json!([2, 1, 3])
+    );
+    assert_eq!(reader.all("/rollouts/v2/things", "address").len(), 3);
+    for (body, status) in [
+        (json!({"name": "a b", "target": [], "document": {}}), 422),
+        (json!({"name": "a", "target": ["V"], "document": {}}), 422),
+        (
+            json!({"name": "a", "target": [], "document": {}, "pace": {"rate": 0}}),
+            422,
+        ),
+        (json!({"name": "a", "target": []}), 422),
+        (json!({"name": "v2", "target": [], "document": {}}), 409),
+    ] {
+        assert_eq!(api.send("POST /rollouts", body.clone()).status, status, "{body}");
+    }
+    assert_eq!(reader.all("/rollouts", "name"), ["v2"]);
+    assert_eq!(run(&place, "rollout remove v2").ok().stdout, "v2 is removed\n");
+    assert_eq!(api.ask("GET /rollouts/v2").status, 404);
+}
+
+#[test]
+fn the_page_of_rollouts_can_be_followed() {
+    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/rollouts.md"));
 }
 
 #[test]

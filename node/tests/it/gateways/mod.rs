@@ -45,7 +45,7 @@ fn one_value_is_the_same_over_all_six_protocols() {
 
 #[test]
 fn things_of_every_protocol_have_owners_of_every_protocol() {
-    checks("every_thing.py", 4);
+    checks("every_thing.py", 5);
 }
 
 #[test]

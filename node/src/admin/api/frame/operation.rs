@@ -165,3 +165,4 @@ handler_with!();
 handler_with!(first: First);
 handler_with!(first: First, second: Second);
 handler_with!(first: First, second: Second, third: Third);
+handler_with!(first: First, second: Second, third: Third, fourth: Fourth);

@@ -98,6 +98,22 @@ await run({
     assert.deepEqual((await api("GET", "/things/lamp/state")).desired, { Level: 40 });
   },
 
+  async a_rollout_is_added_resumed_and_removed() {
+    await user.open("rollouts");
+    await user.does("Add a rollout", { Name: "v2", Target: "SN=10*\nV<2", Job: JSON.stringify({ a: MARKUP }) }, "Add");
+    await inspect("rollout", "lamp@localhost", "0 of 1");
+    await user.does("Resume", {}, "Resume");
+    while ((await api("GET", "/rollouts/v2")).jobs.sent === 0) await page.waitForTimeout(50);
+    await user.does("Cancel the rollout", {}, "Cancel the rollout");
+    await user.open("rollouts");
+    await inspect("rollouts", "Cancelled");
+    await user.follow("v2");
+    await user.does("Remove", {}, "Remove");
+    await user.sees("There are no rollouts");
+    await user.open("things");
+    await user.follow("lamp@localhost");
+  },
+
   async it_is_disowned_and_removed() {
     await user.does("Disown", {}, "Disown");
     await user.sees("Not claimed");

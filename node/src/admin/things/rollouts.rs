@@ -1,0 +1,362 @@
+//! Rollouts in the Admin service (`docs/guides/rollouts.md`). The shard of a domain's things service has them.
+
+use std::collections::BTreeMap;
+
+use heronry_broker::{
+    browse::{Browse, Browsed},
+    rollouts::{self as shard, DevicePage, DeviceState, Plan, Request, State, What},
+    things::check_rollout,
+};
+use heronry_xmpp::{
+    jid,
+    xml::{Element, Limits},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tonic::Status;
+
+use super::owning::search;
+use crate::admin::{
+    Broker, Role, Target,
+    api::Time,
+    errands::{refused, service_of, unreadable},
+    service::AdminService,
+};
+
+/// What `heronry rollout` asks about a rollout.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RolloutCall {
+    /// It is answered with all [`Rollout`]s of the domain.
+    List,
+    /// It is answered with the [`Rollout`], as is the next.
+    Add(Box<NewRollout>),
+    Show,
+    /// It is answered with the [`Rollout`], unless that is gone.
+    Steer(Steering),
+    /// With the place of a page; it is answered with [`Jobs`].
+    Jobs(Option<JobState>, Vec<u8>),
+}
+
+/// A rollout of a domain.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct RolloutName {
+    /// Empty: the caller's own, or the first.
+    pub(crate) domain: String,
+    pub(crate) name: String,
+}
+
+/// A new rollout. It has either `package` or `document`.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewRollout {
+    /// Up to 64 letters, digits, `.`, `_` and `-`. Things get it as the id of their job.
+    #[schemars(example = &"lamps-2")]
+    pub(crate) name: String,
+    /// Conditions that the tags of a thing all meet, such as `MODEL=lamp` and `V<2`. An empty list means every thing.
+    pub(crate) target: Vec<String>,
+    /// The software that things install.
+    pub(crate) package: Option<Package>,
+    /// Any other job, as things get it.
+    pub(crate) document: Option<Map<String, Value>>,
+    #[serde(default)]
+    pub(crate) pace: Pace,
+    /// It only finds its things until it is resumed.
+    #[serde(default)]
+    pub(crate) paused: bool,
+}
+
+/// A software package.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "RolloutPackage")]
+pub(crate) struct Package {
+    /// Such as `lamp-2.0.bin`.
+    pub(crate) file_name: String,
+    /// Where things get it. Without it: the package of this name that an administrator has announced.
+    #[serde(default)]
+    pub(crate) url: String,
+    /// What things check it with.
+    #[serde(default)]
+    pub(crate) signature: String,
+    /// Its size.
+    #[serde(default)]
+    pub(crate) bytes: u64,
+}
+
+/// How fast a rollout proceeds, and when it stops itself.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "RolloutPace")]
+pub(crate) struct Pace {
+    /// Things a minute at first, up to 30 000.
+    pub(crate) rate: u32,
+    /// The rate doubles with every so many successes.
+    pub(crate) double_after: Option<u32>,
+    /// Where the doubling ends.
+    pub(crate) rate_max: Option<u32>,
+    /// The most things that have the job and have not finished it.
+    pub(crate) at_once: Option<u32>,
+    /// Seconds that a thing has from when it is sent the job.
+    pub(crate) timeout: u32,
+    /// The percentage of failures and time-outs among the results that stops the rollout.
+    pub(crate) stop_at_percent: u32,
+    /// The results that it needs for that judgement.
+    pub(crate) stop_after: u32,
+}
+
+/// An operator's change of a rollout's state.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Steering {
+    Pause,
+    Resume,
+    Cancel,
+    Remove,
+}
+
+/// A rollout with its progress.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Rollout {
+    pub(crate) name: String,
+    /// `running`, `paused`, `stopped` (by its failures), `finished`, `cancelled` or `deleting`.
+    pub(crate) state: String,
+    pub(crate) created: Time,
+    /// The conditions of its things.
+    pub(crate) target: Vec<String>,
+    /// Whether things are still being found.
+    pub(crate) searching: bool,
+    pub(crate) pace: Pace,
+    /// Things a minute, as far as the rate has grown.
+    pub(crate) rate: u32,
+    /// The things that it has found.
+    pub(crate) things: u64,
+    /// How many of them are in each state.
+    pub(crate) jobs: BTreeMap<String, u64>,
+    /// The queued things that were asleep at their turn and have not returned.
+    pub(crate) asleep: u64,
+    /// What things get; null in a list.
+    pub(crate) document: Option<Map<String, Value>>,
+}
+
+/// How far a thing is in a rollout.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
+#[serde(rename_all = "snake_case")]
+#[value(rename_all = "snake_case")]
+pub(crate) enum JobState {
+    Queued,
+    Sent,
+    Running,
+    Succeeded,
+    Failed,
+    TimedOut,
+    Cancelled,
+}
+
+/// A thing in a rollout.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RolloutJob")]
+pub(crate) struct Job {
+    /// The thing's account.
+    pub(crate) address: String,
+    /// `queued`, `sent`, `running`, `succeeded`, `failed`, `timed_out` or `cancelled`.
+    pub(crate) state: String,
+    /// When that, or the detail, has last changed.
+    pub(crate) since: Time,
+    /// What the thing or the broker says about it; may be empty.
+    pub(crate) detail: String,
+}
+
+/// A page of jobs, and the place of the next.
+pub(crate) type Jobs = (Vec<Job>, Option<Vec<u8>>);
+
+/// The jobs in one answer to a command.
+const JOBS_PER_CALL: usize = 1000;
+
+impl Pace {
+    /// Slow enough that a bad job is stopped within its first minutes.
+    pub(crate) const DEFAULT: Self = Self {
+        rate: 60,
+        double_after: None,
+        rate_max: None,
+        at_once: None,
+        timeout: 3600,
+        stop_at_percent: 10,
+        stop_after: 10,
+    };
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self::DEFAULT
+    }
+}
+
+impl<B: Broker> AdminService<B> {
+    /// Answers a [`RolloutCall`].
+    pub(super) async fn answer_rollout_call(&self, which: &RolloutName, call: RolloutCall) -> Result<Value, Status> {
+        Ok(match call {
+            RolloutCall::List => json!(self.rollouts(&which.domain).await?),
+            RolloutCall::Add(new) => json!(self.add_rollout(&which.domain, *new).await?),
+            RolloutCall::Show => json!(self.rollout(which).await?),
+            RolloutCall::Steer(steering) => json!(self.steer_rollout(which, steering).await?),
+            RolloutCall::Jobs(state, from) => json!(self.rollout_jobs(which, state, from, JOBS_PER_CALL).await?),
+        })
+    }
+
+    /// All rollouts of a domain, in the order of their names.
+    pub(in crate::admin) async fn rollouts(&self, domain: &str) -> Result<Vec<Rollout>, Status> {
+        let all = RolloutName {
+            domain: domain.to_owned(),
+            ..RolloutName::default()
+        };
+        let found = self.ask_about_rollout(&all, None, What::List(())).await?;
+        Ok(found.rollouts.into_iter().map(Rollout::from).collect())
+    }
+
+    /// Makes a rollout, which begins at once unless it is paused.
+    pub(in crate::admin) async fn add_rollout(&self, domain: &str, new: NewRollout) -> Result<Rollout, Status> {
+        let domain = self.domain_for(domain, Role::Operator)?;
+        let query = search(&new.target)?.to_element(self.generation()).to_bytes();
+        Element::parse(query.clone(), &Limits::default())
+            .map_err(|error| Status::invalid_argument(format!("no tag meets such a condition: {error}")))?;
+        let plan = Plan {
+            document: new.document.map(|it| json!(it).to_string()).unwrap_or_default(),
+            package: new.package.map(Package::into_shard),
+            target: new.target,
+            search: query,
+            pace: new.pace.into(),
+            is_paused: new.paused,
+        };
+        check_rollout(&new.name, &plan, &self.config().limits.things).map_err(refused)?;
+        let (which, what) = (RolloutName { domain, name: new.name }, What::Create(Box::new(plan)));
+        only(self.ask_about_rollout(&which, Some("add-rollout"), what).await?).ok_or_else(unreadable)
+    }
+
+    /// One rollout with its document.
+    pub(in crate::admin) async fn rollout(&self, which: &RolloutName) -> Result<Rollout, Status> {
+        only(self.ask_about_rollout(which, None, What::Show(())).await?).ok_or_else(unreadable)
+    }
+
+    /// Changes the state of a rollout. `None`: it is gone.
+    pub(in crate::admin) async fn steer_rollout(
+        &self,
+        which: &RolloutName,
+        steering: Steering,
+    ) -> Result<Option<Rollout>, Status> {
+        let (act, state) = match steering {
+            Steering::Pause => ("pause-rollout", State::Paused),
+            Steering::Resume => ("resume-rollout", State::Running),
+            Steering::Cancel => ("cancel-rollout", State::Cancelled),
+            Steering::Remove => ("remove-rollout", State::Deleting),
+        };
+        Ok(only(
+            self.ask_about_rollout(which, Some(act), What::Become(state.into()))
+                .await?,
+        ))
+    }
+
+    /// A page of a rollout's things, in the order of their states and of the times at which they got them.
+    pub(in crate::admin) async fn rollout_jobs(
+        &self,
+        which: &RolloutName,
+        state: Option<JobState>,
+        from: Vec<u8>,
+        limit: usize,
+    ) -> Result<Jobs, Status> {
+        let page = DevicePage {
+            state: state.map(|state| DeviceState::ALL[state as usize].into()),
+            from: from.into(),
+            limit: u32::try_from(limit).unwrap_or(u32::MAX),
+        };
+        let found = self.ask_about_rollout(which, None, What::Devices(page)).await?;
+        let jobs = found.rollout_devices.into_iter().map(|device| Job {
+            state: device.state().name().to_owned(),
+            address: device.address,
+            since: Time(device.since),
+            detail: device.detail,
+        });
+        Ok((jobs.collect(), found.next.map(Vec::from)))
+    }
+
+    /// A request with an `act` needs an operator, and is audited.
+    async fn ask_about_rollout(
+        &self,
+        RolloutName { domain, name }: &RolloutName,
+        act: Option<&'static str>,
+        what: What,
+    ) -> Result<Browsed, Status> {
+        let domain = self.domain_for(domain, act.map_or(Role::Reader, |_| Role::Operator))?;
+        let shard = Target::Slot(jid::slot(service_of(&domain)?.as_str()));
+        if let Some(act) = act {
+            self.audit_in(&domain, act, name);
+        }
+        let unknown = Status::not_found(format!("{domain} has no rollout {name:?}"));
+        // The repeat of a creation would be told that the name is taken.
+        let is_repeatable = !matches!(what, What::Create(_));
+        let (name, what) = (name.clone(), Some(what));
+        let request = Browse::Rollouts(Request { domain, name, what });
+        let found = match is_repeatable {
+            true => self.browse_patiently(shard, request).await?,
+            false => self.browse(shard, request).await?,
+        };
+        found.ok_or(unknown)
+    }
+}
+
+impl Package {
+    fn into_shard(self) -> shard::Package {
+        shard::Package {
+            file_name: self.file_name,
+            url: self.url,
+            signature: self.signature,
+            bytes: self.bytes,
+        }
+    }
+}
+
+impl From<Pace> for shard::Pace {
+    fn from(pace: Pace) -> Self {
+        Self {
+            rate: pace.rate,
+            double_after: pace.double_after,
+            rate_max: pace.rate_max,
+            at_once: pace.at_once,
+            timeout_seconds: pace.timeout,
+            stop_percent: pace.stop_at_percent,
+            stop_after: pace.stop_after,
+        }
+    }
+}
+
+impl From<shard::Rollout> for Rollout {
+    fn from(rollout: shard::Rollout) -> Self {
+        let names = DeviceState::NAMES.into_iter().map(str::to_owned);
+        Self {
+            state: rollout.state().name().to_owned(),
+            name: rollout.name,
+            created: Time(rollout.created),
+            target: rollout.target,
+            searching: rollout.is_searching,
+            pace: Pace {
+                rate: rollout.pace.rate,
+                double_after: rollout.pace.double_after,
+                rate_max: rollout.pace.rate_max,
+                at_once: rollout.pace.at_once,
+                timeout: rollout.pace.timeout_seconds,
+                stop_at_percent: rollout.pace.stop_percent,
+                stop_after: rollout.pace.stop_after,
+            },
+            rate: rollout.rate,
+            things: rollout.counts.iter().sum(),
+            jobs: names.zip(rollout.counts).collect(),
+            asleep: rollout.asleep,
+            document: serde_json::from_str(&rollout.document).ok(),
+        }
+    }
+}
+
+fn only(mut found: Browsed) -> Option<Rollout> {
+    found.rollouts.pop().map(Rollout::from)
+}
