@@ -175,7 +175,7 @@ async def rollout_latencies(node: Node, first: int, options: argparse.Namespace)
         return not rollout["searching"] and rollout["jobs"]["queued"] == rollout["asleep"] and rollout["jobs"]["succeeded"] == len(clients)
 
     clients = [await answering(number) for number in range(min(options.connected, options.things))]
-    quiet, beside = median([await p99() for _ in range(options.rounds)]), []
+    quiet, beside = median([await p99() for _ in range(options.rounds)]), list[float]()
     node.order("rollout", "add", "v2", "MODEL=lamp", "--document", "{}", "--rate", "30000")
     while not beside or not is_through(json.loads(node.order("rollout", "show", "v2", "--json"))):
         beside.append(await p99())

@@ -24,7 +24,15 @@ const STATES = ["queued", "sent", "running", "succeeded", "failed", "timed_out",
 const RESULTS = STATES.slice(3);
 
 /** Of rollouts and of their things. @type {Record<string, Tone | undefined>} */
-const TONES = { running: "info", paused: "warn", finished: "good", succeeded: "good", stopped: "bad", failed: "bad", timed_out: "bad" };
+const TONES = {
+  running: "info",
+  paused: "warn",
+  finished: "good",
+  succeeded: "good",
+  stopped: "bad",
+  failed: "bad",
+  timed_out: "bad",
+};
 
 /** @param {Visit} visit */
 export function rollouts({ query, signal }) {
@@ -40,7 +48,8 @@ export function rollouts({ query, signal }) {
       ["Failed", (it) => count(sum(it, ["failed", "timed_out"])), "number"],
       ["Made", ({ created }) => ago(created), "wide"],
     ],
-    empty: () => empty("upload", "There are no rollouts", "A rollout sends an update to the things that a search finds."),
+    empty: () =>
+      empty("upload", "There are no rollouts", "A rollout sends an update to the things that a search finds."),
   });
   const actions = [
     domainPicker(signal, query.domain, (domain) => list.filter(query, { domain })),
@@ -102,7 +111,9 @@ function rollout(lifetime, name, query) {
   });
   /** @type {[string, string][]} */
   const choices = STATES.map((name) => [name, words(name)]);
-  const filter = picker("State", [["", "All states"], ...choices], query.state, (state) => things.filter(query, { state }));
+  const filter = picker("State", [["", "All states"], ...choices], query.state, (state) =>
+    things.filter(query, { state }),
+  );
   const back = { label: "Rollouts", href: href("rollouts", { domain: query.domain }) };
   return [
     head(name, "", may("operator") && button("Remove", () => remove(params), { kind: "danger" }), back),
@@ -114,13 +125,18 @@ function rollout(lifetime, name, query) {
 /** @param {string | undefined} domain */
 function add(domain) {
   /** @type {(label: string, name: string, value: string, hint: string) => HTMLElement} */
-  const number = (label, name, value, hint) => field(label, name, { type: "number", min: 1, value, hint, required: value !== "" });
+  const number = (label, name, value, hint) =>
+    field(label, name, { type: "number", min: 1, value, hint, required: value !== "" });
   ask({
     title: "Add a rollout",
     about: "It begins paused, so you see which things it has found before any gets the job.",
     fields: [
       field("Name", "name", { required: true, placeholder: "lamps-2" }),
-      textArea("Target", "target", { rows: 2, placeholder: "MODEL=lamp\nV<2", hint: "One condition in each line. Without any: every thing." }),
+      textArea("Target", "target", {
+        rows: 2,
+        placeholder: "MODEL=lamp\nV<2",
+        hint: "One condition in each line. Without any: every thing.",
+      }),
       textArea("Job", "job", { required: true, rows: 2, hint: "The URL of a package, or any document in JSON." }),
       number("Things a minute", "rate", "60", "At first."),
       number("Double after (optional)", "double", "", "The rate doubles with every so many successes."),
@@ -129,8 +145,16 @@ function add(domain) {
     ],
     verb: "Add",
     async run(values) {
-      const pace = { rate: Number(values.rate), double_after: Number(values.double) || null, timeout: 60 * Number(values.timeout), stop_at_percent: Number(values.stop) };
-      const target = values.target.split("\n").map((line) => line.trim()).filter(Boolean);
+      const pace = {
+        rate: Number(values.rate),
+        double_after: Number(values.double) || null,
+        timeout: 60 * Number(values.timeout),
+        stop_at_percent: Number(values.stop),
+      };
+      const target = values.target
+        .split("\n")
+        .map((line) => line.trim())
+        .filter(Boolean);
       const body = { name: values.name.trim(), target, ...jobOf(values.job.trim()), pace, paused: true };
       const { name } = await call("POST /rollouts", { params: { domain }, body });
       go("rollouts", { name, domain: domain ?? "" });
@@ -157,7 +181,14 @@ function steering(params, now, done) {
   /** @type {(verb: "pause" | "resume" | "cancel", label: string, about: string) => HTMLElement} */
   const order = (verb, label, about) => {
     const run = () => call(`POST /rollouts/{name}/${verb}`, { params }).then((it) => `${it.name} is ${it.state}.`);
-    const question = { title: `${words(verb)} ${params.name}?`, about, verb: label, destructive: verb === "cancel", run, done };
+    const question = {
+      title: `${words(verb)} ${params.name}?`,
+      about,
+      verb: label,
+      destructive: verb === "cancel",
+      run,
+      done,
+    };
     return button(label, () => ask(question), { kind: verb === "resume" ? "primary" : undefined });
   };
   const rests = ["paused", "stopped"].includes(now);
