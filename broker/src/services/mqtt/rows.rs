@@ -121,6 +121,10 @@ pub(crate) struct QueueRow {
     /// The length of that payload, which counts as stored for each queue. Not below feature level 12.
     #[prost(uint64, tag = "160")]
     pub(super) payload_bytes: u64,
+    /// The account that has published it, for a thing with a profile; empty for the things service. Not below feature
+    /// level 16.
+    #[prost(string, optional, tag = "96")]
+    pub(super) publisher: Option<String>,
 }
 
 impl QueueRow {

@@ -488,3 +488,23 @@ fn no_read_and_no_command_passes_after_the_answer() {
         assert_eq!(passed, [true; 2], "seed {seed}");
     }
 }
+
+#[test]
+fn a_group_hands_the_buyer_nothing_of_the_seller() {
+    let mut world = household(Topology::Apart, 1);
+    let (lamp, seller) = (
+        world.client("bob/c"),
+        world.subscriber("ann/c", "$share/g/d/+/state", 1),
+    );
+    world.leave_silently(seller);
+    world.publish(lamp, message("d/bob/state", "private", 1));
+    world.sleep(1);
+    disown(&mut world, "ann");
+    claim(&mut world, "dan", "bob");
+    let buyer = world.subscriber("dan/c", "$share/g/d/+/state", 1);
+    (0..4).for_each(|_| world.sleep(1));
+    assert_eq!(world.got(buyer), NOTHING);
+    world.publish(lamp, message("d/bob/state", "new", 1));
+    (0..4).for_each(|_| world.sleep(1));
+    assert_eq!(world.got(buyer), ["d/bob/state new"]);
+}

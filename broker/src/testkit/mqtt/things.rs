@@ -445,3 +445,16 @@ fn a_thing_gets_its_job_when_it_listens_and_again_until_it_has_a_result() {
     world.tell(lamp, "$things/answer", result);
     has(world.documents(listener)[0]["error"].as_str().unwrap(), "no such job");
 }
+
+#[test]
+fn a_queued_set_ends_with_its_right() {
+    let (mut world, _) = World::with_lamp();
+    world.rule_for_cy("canControl", true, "");
+    let [away, _] = ["bob/a", "bob/b"].map(|name| world.subscriber(name, EVENTS, 1));
+    world.documents(away);
+    world.leave_silently(away);
+    world.switch_bob("cy", Generation::Xep, true);
+    world.rule_for_cy("canControl", false, "");
+    assert!(world.reconnect(away));
+    assert_eq!(world.documents(away), [claimed()]);
+}

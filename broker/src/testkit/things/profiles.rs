@@ -572,3 +572,27 @@ fn a_leader_that_dies_loses_no_report_repeats_no_command_and_lets_no_stranger_in
         assert_eq!(read(&mut world, ""), ["Dimmer 5 %", "On true"], "seed {seed}");
     }
 }
+
+#[test]
+fn what_was_queued_without_a_lasting_right_is_withheld() {
+    let (mut world, lamp) = unclaimed(Topology::Apart, 1, "profile='tasmota' name='Lamp'", "cmnd/#");
+    let (owner, stranger) = (world.client("bob/c"), world.client("cy/c"));
+    world.leave_silently(lamp);
+    world.publish(stranger, message("cmnd/Lamp/POWER", "ON", 1));
+    let (mut world, _) = claim((world, lamp));
+    allow(&mut world, "canControl", true, "");
+    world.publish(stranger, message("cmnd/Lamp/POWER", "TOGGLE", 1));
+    allow(&mut world, "canControl", false, "");
+    world.publish(owner, message("cmnd/Lamp/POWER", "OFF", 1));
+    assert!(world.reconnect(lamp));
+    assert_eq!(world.got(lamp), ["cmnd/Lamp/POWER OFF"]);
+}
+
+#[test]
+fn a_message_that_is_handed_on_is_not_the_members_own() {
+    let (mut world, _) = tasmota();
+    let members = ["ann/1", "ann/2"].map(|name| world.subscriber(name, "$share/g/cmnd/#", 2));
+    let stranger = world.client("cy/c");
+    world.publish(stranger, message("cmnd/Lamp/POWER", "ON", 2));
+    assert_eq!(members.map(|it| world.got(it)), [NOTHING; 2]);
+}

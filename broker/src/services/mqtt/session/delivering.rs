@@ -274,7 +274,7 @@ impl MqttService<'_> {
                 && let Some(client) = self.mqtt.sessions.clients.get(name)
                 && self.mqtt.sessions.splits.reaches(client)
             {
-                if !self.may_get(name, &deliver.publication, io) {
+                if !self.may_get(name, deliver, io) {
                     declined.extend(recipient.share.map(|share| (name.to_owned(), share)));
                     continue;
                 }
@@ -373,7 +373,7 @@ impl MqttService<'_> {
         let has_volatile = recipients.iter().any(|(_, recipient)| recipient.qos == 0);
         let recipients = recipients.into_iter().filter(|(_, recipient)| recipient.qos > 0);
         let recipients = recipients.map(|(name, recipient)| {
-            let may_read = self.may_get(name, publication, io);
+            let may_read = self.may_get(name, &deliver, io);
             (name.to_owned(), recipient, may_read)
         });
         let recipients = Vec::from_iter(recipients);
@@ -396,6 +396,7 @@ impl MqttService<'_> {
                 // An edge takes one delivery for each origin.
                 let row = QueueRow {
                     origin: origin.filter(|_| rows == 1),
+                    publisher: self.mqtt.sessions.publisher_for(self.engine, client, &deliver, io),
                     ..recipient.gets(message)
                 };
                 if !may_read {

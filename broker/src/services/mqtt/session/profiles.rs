@@ -1,13 +1,14 @@
 //! Clients of things with a profile (`docs/decisions/0046-profiles.md`): the things service hears what they publish, and
 //! says whose messages they get.
 
-use super::{Client, Sessions, things};
+use super::{Client, Sessions, qualified, things};
 use crate::devices::{Cause, Incident, IncidentKind};
 use crate::engine::{Engine, Io, Transaction};
 use crate::extensions::{ProfilePublish, has_profile, thing_hears};
 use crate::link::mqtt::Message;
-use crate::pubsub::topic::index::unqualified;
-use crate::pubsub::topic::peer::{EffectBody, account_of};
+use crate::mqtt::rows::QueueRow;
+use crate::pubsub::topic::index::{is_private, unqualified};
+use crate::pubsub::topic::peer::{Deliver, EffectBody, account_of};
 use crate::pubsub::topic::things::Subscribed;
 
 /// Subscribers of a topic that are looked at to find out whether a step is routine.
@@ -57,6 +58,13 @@ impl Sessions {
         !self.has_profile(engine, name, io) || owner_allows(engine, name, sent, io)
     }
 
+    /// The [publisher](QueueRow::publisher) for a row of this client.
+    #[inline]
+    pub(super) fn publisher_for(&self, engine: &Engine, name: &str, deliver: &Deliver, io: &Io<'_>) -> Option<String> {
+        let is_needed = deliver.readers.are_of_shadow || self.has_profile(engine, name, io);
+        (is_needed && !deliver.is_for_members).then(|| account_of(&deliver.publication.publisher).to_owned())
+    }
+
     /// Whether [`Self::hears`] reads no row for any subscriber of a qualified topic.
     pub(super) fn all_hear(&self, topic: &str) -> bool {
         let is_plain = |(key, _): &(&str, _)| {
@@ -85,6 +93,13 @@ impl Sessions {
 #[inline]
 pub(super) fn are_offered(engine: &Engine) -> bool {
     !engine.config().things.profiles.is_empty()
+}
+
+/// As [`Sessions::hears`], when a row leaves the queue of a client with a profile.
+pub(super) fn still_hears(engine: &Engine, name: &str, row: &QueueRow, io: &mut Io<'_>) -> bool {
+    let message = row.message.as_ref().filter(|message| !is_private(&message.topic));
+    let topic = message.and_then(|message| qualified(engine.config(), name, &message.topic));
+    topic.is_none_or(|topic| owner_allows(engine, name, (row.publisher.as_deref(), &topic), io))
 }
 
 fn owner_allows(engine: &Engine, name: &str, (publisher, topic): (Option<&str>, &str), io: &mut Io<'_>) -> bool {

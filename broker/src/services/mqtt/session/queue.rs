@@ -298,6 +298,7 @@ impl MqttService<'_> {
         rows: impl IntoIterator<Item = (Position, QueueRow)>,
         io: &mut Io<'_>,
     ) -> bool {
+        let has_profile = self.mqtt.sessions.has_profile(self.engine, name, io);
         let Some(client) = self.mqtt.sessions.connected(name) else {
             return false;
         };
@@ -310,7 +311,10 @@ impl MqttService<'_> {
                 break;
             }
             let dup = position.seq <= queue.sent_before;
-            if client.has_lost_right(self.engine, name, &row, io) {
+            if client.has_lost_right(self.engine, name, &row, io)
+                || (position.seq < client.connection && super::things::is_momentary(&row))
+                || (has_profile && !super::profiles::still_hears(self.engine, name, &row, io))
+            {
                 let is_open = dup && row.message.as_ref().is_some_and(|message| message.qos == 2);
                 let row = std::mem::take(&mut row);
                 withheld.push(Withheld { position, row, is_open });

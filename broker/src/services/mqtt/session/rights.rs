@@ -13,7 +13,7 @@ use crate::mqtt::rows::{Position, QueueRow};
 use crate::mqtt::{MqttService, Task};
 use crate::policy::{Action, Attempt, Policy, Subject};
 use crate::pubsub::topic::index::is_bridge_state;
-use crate::pubsub::topic::peer::{HandOn, PeerBody, Publication, Reply, Share, account_of};
+use crate::pubsub::topic::peer::{Deliver, HandOn, PeerBody, Publication, Reply, Share, account_of};
 use heronry_mqtt::Reason;
 
 /// The answer to a publish that is acknowledged and dropped. MQTT 3.1.1 has no reason codes, so no client sees it.
@@ -95,13 +95,16 @@ impl MqttService<'_> {
 
     /// As [`Self::may_read`]; the owner of a thing with a profile has to allow its publisher, too.
     #[inline]
-    pub(super) fn may_get(&self, name: &str, publication: &Publication, io: &mut Io<'_>) -> bool {
-        let Publication { publisher, topic, .. } = publication;
+    pub(super) fn may_get(&self, name: &str, deliver: &Deliver, io: &mut Io<'_>) -> bool {
+        let (Publication { publisher, topic, .. }, sessions) = (&deliver.publication, &self.mqtt.sessions);
+        // A message that is handed on names the former member, not its publisher.
+        let publisher = (!deliver.is_for_members).then_some(publisher.as_str());
+        let mut shares = deliver.members.iter().filter_map(|member| member.share.as_ref());
+        let is_former = deliver.is_for_members && shares.any(|share| share.is_former);
+        let needs_owner = |client: &Client| !client.reads_whoever_owns(self.engine.config(), name, topic);
         self.may_read(name, topic, io)
-            && self
-                .mqtt
-                .sessions
-                .hears(self.engine, name, (Some(publisher), topic), io)
+            && !(is_former && sessions.is(name, needs_owner))
+            && sessions.hears(self.engine, name, (publisher, topic), io)
     }
 
     fn permits(&self, name: &str, client: Option<&Client>, action: Action, topic: &str, io: &mut Io<'_>) -> bool {

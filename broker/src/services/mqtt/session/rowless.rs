@@ -69,15 +69,19 @@ impl MqttService<'_> {
         recipients.retain(|(_, recipient)| recipient.qos > 0);
         let (has_volatile, topic) = (recipients.len() < all, &deliver.publication.topic);
         let takes = |(name, recipient): &(&str, Recipient)| {
-            let is_handed_on =
-                |client: &Client| recipient.share.is_some() && client.is_denied(self.engine, name, topic, io);
+            let is_handed_on = |client: &Client| {
+                let share = recipient.share.as_ref();
+                share.is_some_and(|share| share.is_former || client.is_denied(self.engine, name, topic, io))
+            };
             let takes = |client: &Client| client.takes_rowless(max as u64) && !is_handed_on(client);
             recipient.qos.min(message.qos) == 1 && self.mqtt.sessions.is(name, takes)
         };
         if !recipients.iter().all(takes) {
             return AtOnce::No;
         }
-        recipients.retain(|(name, _)| self.may_get(name, &deliver.publication, io));
+        recipients.retain(|(name, _)| self.may_get(name, deliver, io));
+        let publisher =
+            (recipients.iter()).find_map(|(name, _)| self.mqtt.sessions.publisher_for(self.engine, name, deliver, io));
         let (is_for_many, mut alike) = (is_worth_sharing(message, recipients.len()), BTreeMap::new());
         let (names, deliveries): (Vec<Box<str>>, Vec<Arc<Rowless>>) = recipients
             .into_iter()
@@ -85,6 +89,7 @@ impl MqttService<'_> {
                 let rowless = alike.entry(recipient).or_insert_with_key(|recipient| {
                     let row = QueueRow {
                         origin,
+                        publisher: publisher.clone(),
                         ..recipient.gets(message)
                     };
                     Arc::new(Rowless { row, is_for_many })

@@ -10,6 +10,7 @@ use super::{Client, qualified};
 use crate::engine::{Config, Engine, Io, Transaction};
 use crate::link::mqtt::Message;
 use crate::link::{Forward, FrameId, ShardId};
+use crate::mqtt::rows::QueueRow;
 use crate::mqtt::{Mqtt, MqttService};
 use crate::pubsub::topic::index::is_private;
 use crate::pubsub::topic::peer::{Deliver, EffectBody, account_of, session_id};
@@ -129,6 +130,13 @@ pub(super) fn returns(service: &mut MqttService<'_>, transaction: &mut Transacti
             }
         }
     }
+}
+
+/// Whether the things service has sent a row under the rights of one moment. No later connection gets it, but is told
+/// what holds when it [`returns`].
+pub(super) fn is_momentary(row: &QueueRow) -> bool {
+    let is_brief = |message: &Message| message.topic == EVENTS && message.expiry.is_some();
+    row.publisher.as_deref() == Some("") || row.message.as_ref().is_some_and(is_brief)
 }
 
 /// Takes a message of the things service: an event in the shard of its account, or else in that of its topic.

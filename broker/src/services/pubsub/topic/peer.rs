@@ -309,6 +309,12 @@ pub(crate) struct Share {
     /// Digests of the members that access rules have kept it from. Not below feature level 12.
     #[prost(fixed64, repeated, tag = "100")]
     pub(super) declined: Vec<u64>,
+    /// When the topic took the message, as a stamp of its shard. Only while a policy names things.
+    #[prost(uint64, tag = "96")]
+    pub(super) at: u64,
+    /// It is older than the claim of its thing's present owner, as of when it was handed on.
+    #[prost(bool, tag = "97")]
+    pub(crate) is_former: bool,
 }
 
 impl Share {

@@ -194,6 +194,11 @@ impl PubsubService<'_> {
             let lost = (left_out * acknowledged) as u64;
             self.engine.count_loss(Loss::MqttSharedGroups, topic, lost, io);
         }
+        if !members.is_empty() && self.engine.config().policies.name_things() {
+            let at = self.engine.stamp(io).0;
+            let shares = members.iter_mut().filter_map(|(_, member)| member.share.as_mut());
+            shares.for_each(|share| share.at = at);
+        }
         let mut shards = self.pubsub.topics.routes.plain_shards(topic, &self.engine.config().map);
         shards.extend(members.iter().map(|(shard, _)| *shard));
         shards.sort_unstable();
@@ -225,8 +230,7 @@ impl PubsubService<'_> {
             member.share = (may_be_handed_on && chosen.len() * key.len() <= MEMBERS_BYTES_MAX).then(|| Share {
                 group: key.to_owned(),
                 was_open: access.readers_in(row.target()).is_everybody(),
-                has_returned: false,
-                declined: Vec::new(),
+                ..Share::default()
             });
             chosen.push((row.target(), member));
         }
@@ -268,8 +272,15 @@ impl PubsubService<'_> {
             return self.engine.count_loss(Loss::MqttSharedMember, former, lost, io);
         };
         let has_returned = client == former;
+        let is_former = self.engine.config().policies.name_things() && {
+            let rows = self.engine.rows(io);
+            let owners = crate::policy::Owners::new(&rows, self.engine.own_slot());
+            let since = self.engine.config().owned_since(&owners, topic);
+            since.is_none_or(|since| share.at < since)
+        };
         let share = Some(Share {
             has_returned,
+            is_former,
             ..share.clone()
         });
         let (to, member) = (
