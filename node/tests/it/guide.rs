@@ -115,6 +115,11 @@ fn devices_in_python() {
 }
 
 #[test]
+fn services_between_devices() {
+    follow(&page("device-services.md"));
+}
+
+#[test]
 fn registration_as_written() {
     follow(&page("../registration.md"));
 }
