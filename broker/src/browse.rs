@@ -419,6 +419,9 @@ pub struct Thing {
     /// Whether its account has a connection.
     #[prost(bool, tag = "7")]
     pub is_connected: bool,
+    /// It has an owner, or a label that claims it. Not below feature level 16.
+    #[prost(bool, tag = "8")]
+    pub has_label: bool,
 }
 
 /// A tag of a thing.

@@ -34,7 +34,8 @@ pub(crate) async fn post(Caller(session): Caller, Path(name): Path<String>, uri:
         ("events", _) => Some(device::poll(&session, wait(&query)?).await?),
         ("claim", _) => Some(owner::claim(&session, &body).await?),
         _ => {
-            let text = "POST is for claim, report, events, answer and unregister; PATCH sets parameters of a thing";
+            let text =
+                "POST is for claim, update, report, events, answer and unregister; PATCH sets parameters of a thing";
             return Err(Problem::not_found(text));
         }
     };

@@ -65,6 +65,11 @@ impl Things {
             }
             let text = file.text_at(line, Some(cell), "a name").map_err(|it| wrong(&it))?.1;
             let (name, is_number) = tag_name(text.trim_matches(is_invisible));
+            // A tag is shown to readers, and found by searches.
+            let lower = name.to_lowercase();
+            if strsim::damerau_levenshtein(&lower, "password") <= 2 || matches!(&*lower, "pass" | "pwd" | "pw") {
+                return Err(wrong(&format!("{name} would be a tag: did you mean `password`?")));
+            }
             if !name.is_empty() {
                 let checked = named.insert(name, "");
                 checked.map_err(|error| wrong(&error.text.unwrap_or_default()))?;

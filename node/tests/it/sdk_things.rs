@@ -272,6 +272,10 @@ async fn the_nodes_of_a_concentrator_are_listed_read_and_set_by_their_own_owners
     assert_eq!(nodes, ["door", "meter"].map(NodeRef::new));
     let (door, meter) = nodes.split_at(1);
     let direct = landlord.locate(&hub).await.unwrap();
+    // Only a contact sends requests to the full address.
+    let friends = Rule::new(hub.clone(), Action::Befriend, Scope::All, true);
+    landlord.set_rule(&friends).await.unwrap();
+    assert_eq!(tenant.locate(&hub).await.unwrap(), direct);
     assert_eq!(values(landlord.read(&hub, &[]).await), ["0", "230V", "0"]);
     assert_eq!(values(landlord.read(direct.clone(), &[]).await), ["0", "230V"]);
     let unlock = Order::set_nodes(door, [("Unlock", lock.code().into())]);

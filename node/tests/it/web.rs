@@ -80,7 +80,7 @@ fn console_handles_streams_consumers_and_sinks() {
 
 #[test]
 fn console_claims_reads_and_controls_things() {
-    checks_of("console.py", "things", 6);
+    checks_of("console.py", "things", 7);
 }
 
 #[test]

@@ -458,3 +458,35 @@ fn a_queued_set_ends_with_its_right() {
     assert!(world.reconnect(away));
     assert_eq!(world.documents(away), [claimed()]);
 }
+
+#[test]
+fn a_desired_value_does_not_return_with_the_right_of_its_author() {
+    let (mut world, _) = World::with_lamp();
+    world.rule_for_cy("canControl", true, "");
+    has(
+        &world.desire("cy", &json!({"state": {"desired": {"On": true}}, "verison": 9})),
+        "<bad-request ",
+    );
+    has(
+        &world.desire("cy", &json!({"state": {"desired": {"On": true}}})),
+        "type='result'",
+    );
+    world.rule_for_cy("canControl", false, "");
+    world.rule_for_cy("canControl", true, "");
+    let state = world.state_of_bob("ann");
+    assert_eq!(
+        (&state["state"]["desired"], &state["version"]),
+        (&Json::Null, &json!(2))
+    );
+}
+
+#[test]
+fn the_next_owner_reads_nothing_from_before_its_claim() {
+    let (mut world, lamp) = World::with_lamp();
+    world.disown_bob();
+    world.tell(lamp, "$things/register", REGISTER);
+    world.tell(lamp, "$things/report", r#"{"Room": "ann's"}"#);
+    world.claim_bob("dan");
+    world.tell(lamp, "$things/report", r#"{"On": true}"#);
+    assert_eq!(world.state_of_bob("dan")["state"], json!({"reported": {"On": true}}));
+}

@@ -28,6 +28,8 @@ pub enum Verb {
     Register,
     /// The same, but a registration that somebody can claim stays as it is.
     Adopt,
+    /// Changes its tags.
+    Update,
     /// Gives values to its twin.
     Report,
     /// Answers a control request.
@@ -42,12 +44,18 @@ pub struct Events(BoxStream<'static, Json>);
 impl Verb {
     /// The verb of a path such as `things/report`.
     pub fn of_path(name: &str) -> Option<Self> {
-        let verbs = [Self::Register, Self::Report, Self::Answer, Self::Unregister];
+        let verbs = [
+            Self::Register,
+            Self::Update,
+            Self::Report,
+            Self::Answer,
+            Self::Unregister,
+        ];
         verbs.into_iter().find(|verb| verb.name() == name)
     }
 
     const fn name(self) -> &'static str {
-        ["register", "adopt", "report", "answer", "unregister"][self as usize]
+        ["register", "adopt", "update", "report", "answer", "unregister"][self as usize]
     }
 }
 

@@ -13,7 +13,7 @@ use crate::admin::{
     service::AdminService,
     things::{
         Acting, AddedThing, Change, Claim, Desire, FILE_BYTES_MAX, FieldNames, FoundThing, Listed, Listing, NewThing,
-        NewThingRule, Question, Readings, Setting, SettingOutcome, ThingImport, ThingImportProgress, ThingName,
+        NewThingRule, Question, Readings, Setting, SettingOutcome, TagMap, ThingImport, ThingImportProgress, ThingName,
         ThingRules, TwinState,
     },
 };
@@ -23,6 +23,8 @@ pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
     let operations = [
         Operation::new("POST /things", "add_thing", Operator, add, "Register a thing")
             .details("An unclaimed thing gets the new tags. One that has an owner keeps its own."),
+        Operation::new("PATCH /things/{address}/tags", "tag_thing", Operator, tag, "Change the tags of a thing")
+            .details("They are merged into its tags, and an empty text deletes one. Its label stays valid."),
         Operation::new("POST /thing-imports", "import_things", Operator, import, "Register a batch of things")
             .details(
                 "The body is CSV of 48 MiB at most, with a header such as `jid,SN,KEY`. If a line cannot be used, \
@@ -68,6 +70,13 @@ struct ActingQuery {
     partition: String,
 }
 
+/// Tags that change.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct TagChange {
+    tags: TagMap,
+}
+
 #[derive(Deserialize, JsonSchema)]
 struct OwnerPath {
     /// An account.
@@ -93,6 +102,14 @@ struct TagSearch {
 
 async fn add<B: Broker>(admin: AdminService<B>, Json(thing): Json<NewThing>) -> Result<Created<AddedThing>, Problem> {
     Ok(Created(admin.add_thing(thing).await?))
+}
+
+async fn tag<B: Broker>(
+    admin: AdminService<B>,
+    Path(path): Path<ThingPath>,
+    Json(change): Json<TagChange>,
+) -> Result<(), Problem> {
+    Ok(admin.tag_thing(&path.address, &change.tags).await?)
 }
 
 async fn import<B: Broker>(

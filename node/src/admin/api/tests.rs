@@ -52,6 +52,7 @@ const ROUTES: &[(&str, &[&str], &[&str])] = &[
     ("import_accounts apply_policy import_retained", &["migrate mosquitto"], &["RetainedImport"]),
     ("list_things show_thing", &["thing list", "thing show"], &["ThingList", "ThingShow"]),
     ("add_thing claim_thing remove_thing", &["thing add", "thing claim", "thing remove"], &["ThingCall"]),
+    ("tag_thing", &["thing tag"], &[]),
     ("import_things", &["thing import"], &["ThingImport"]),
     ("search_things list_owned_things", &["thing search"], &[]),
     ("read_thing set_thing show_twin_state desire_twin_state", &["thing read", "thing set"], &[]),

@@ -9,13 +9,14 @@ use heronry_xmpp::{
     jid::BareJid,
     stanza::IqType,
     xep::iot::{
-        Generation, NS_HERONRY, NodeRef, Tags,
+        Generation, NS_HERONRY, NodeRef, Tags, json as forms,
         registry::{Notice, Request},
     },
     xml::Element,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use tonic::{Code, Status};
 
 use super::{TagMap, checked_tags};
@@ -56,7 +57,7 @@ pub(crate) struct AddedThing {
     pub(crate) address: String,
     /// Whether that is new.
     pub(crate) account_created: bool,
-    /// The code that claims it, for its label. Null if it had an owner before: then its tags are as they were.
+    /// The code that claims it, for its label. Null if its tags are as they were: it had an owner, or none were given.
     pub(crate) label: Option<String>,
     /// The account that has claimed it.
     pub(crate) owner: Option<String>,
@@ -97,6 +98,20 @@ impl<B: Broker> AdminService<B> {
             None => None,
         };
         self.audit("add-thing", account.as_str());
+        // New tags would void a label that may be printed.
+        if thing.tags.is_empty()
+            && claimant.is_none()
+            && let Ok(known) = self.thing(account.as_str(), NodeRef::default()).await
+            && known.has_label
+        {
+            self.choose_profile(&registration).await?;
+            return Ok(AddedThing {
+                address: account.to_string(),
+                account_created: false,
+                label: None,
+                owner: Some(known.owner).filter(|owner| !owner.is_empty()),
+            });
+        }
         let Registered { is_account_new, owner } = self.register(&registration).await?;
         let label = owner.is_none().then(|| tags.to_uri(Some(&service)));
         let owner = match (owner, claimant) {
@@ -119,6 +134,16 @@ impl<B: Broker> AdminService<B> {
             label,
             owner: owner.map(|owner| owner.to_string()),
         })
+    }
+
+    /// Merges tags into those of a thing, claimed or not. Its label stays valid.
+    pub(in crate::admin) async fn tag_thing(&self, address: &str, tags: &TagMap) -> Result<(), Status> {
+        self.caller().require_role(Role::Operator)?;
+        let (thing, tags) = (self.known_account(address).await?, checked_tags(tags)?);
+        self.audit("tag-thing", thing.as_str());
+        let update = Element::new("json", NS_HERONRY).with_attr("request", "update");
+        let document = json!({"tags": forms::of_tags(&tags)}).to_string();
+        self.tell_registry(&thing, &update.with_text(document)).await.map(drop)
     }
 
     /// Checks all that can be checked without asking a shard.
@@ -186,17 +211,20 @@ impl<B: Broker> AdminService<B> {
             ),
             result => (false, result?),
         };
-        if let Some(bridge) = &registration.bridge {
-            self.tell_registry(account, bridge).await.map_err(|error| {
-                let sentence = format!("{account} is registered, but without its profile: {}", error.message());
-                Status::new(error.code(), sentence)
-            })?;
-        }
+        self.choose_profile(registration).await?;
         let owner = match result.as_ref().map(Notice::parse) {
             Some(Ok(Notice::Claimed { jid, .. })) => Some(jid),
             _ => None,
         };
         Ok(Registered { is_account_new, owner })
+    }
+
+    async fn choose_profile(&self, Registration { account, bridge, .. }: &Registration) -> Result<(), Status> {
+        let Some(bridge) = bridge else { return Ok(()) };
+        self.tell_registry(account, bridge).await.map(drop).map_err(|error| {
+            let sentence = format!("{account} is registered, but without its profile: {}", error.message());
+            Status::new(error.code(), sentence)
+        })
     }
 
     /// Sends the service an iq set in the name of a thing.

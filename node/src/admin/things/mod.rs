@@ -61,9 +61,11 @@ pub(crate) enum Call {
     Desire(Acting, Desire),
     /// It is answered with [`ThingRules`].
     Rules(Acting),
-    /// It is answered with nothing, as is the next.
+    /// It is answered with nothing, as are the next two.
     Rule(Acting, NewThingRule),
     Change(Acting, Change),
+    /// With the thing's account.
+    Tag(String, TagMap),
     Rollout(rollouts::RolloutName, rollouts::RolloutCall),
 }
 
@@ -127,6 +129,7 @@ impl<B: Broker> AdminService<B> {
             Call::Rules(thing) => json!(self.thing_rules(&thing).await?),
             Call::Rule(thing, rule) => json!(self.set_thing_rule(&thing, rule).await?),
             Call::Change(thing, change) => json!(self.change_thing(&thing, change).await?),
+            Call::Tag(address, tags) => json!(self.tag_thing(&address, &tags).await?),
             Call::Rollout(which, call) => self.answer_rollout_call(&which, call).await?,
         };
         let json = answer.to_string();

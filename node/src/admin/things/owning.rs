@@ -210,6 +210,11 @@ pub(super) fn search(conditions: &[String]) -> Result<Search, Status> {
         let name_end = written.find(['<', '>', '=', '~']).ok_or_else(|| {
             Status::invalid_argument(format!("{written:?} is no condition such as SN=1042, SN=10* or V>=2"))
         })?;
+        if written[..name_end].ends_with('!') || written[name_end..].starts_with("==") {
+            return Err(Status::invalid_argument(format!(
+                "{written:?} is no condition: equal is =, and not equal is <>"
+            )));
+        }
         let (name, is_number) = tag_name(written[..name_end].trim());
         let test = written[name_end..].replace('\\', "\\\\").replace(';', "\\;");
         let uri = format!("iotdisco:{}{name}{test}", if is_number { "#" } else { "" });

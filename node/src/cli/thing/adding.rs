@@ -1,4 +1,4 @@
-//! `heronry thing add`, `import` and `claim`.
+//! `heronry thing add`, `tag`, `import` and `claim`.
 
 use std::{io::Read as _, path::PathBuf};
 
@@ -11,7 +11,8 @@ use super::{call, label, parsed};
 use crate::{
     account_file::Blanks,
     admin::things::{
-        AddedThing, Call, Claim, FILE_BYTES_MAX, NewThing, ThingImport, ThingImportProgress, ThingName, tag_map,
+        AddedThing, Call, Claim, FILE_BYTES_MAX, NewThing, TagValue, ThingImport, ThingImportProgress, ThingName,
+        tag_map,
     },
     cli::{Failure, client, import::open, note, printable, progress, say, user::password_in},
     config::Config,
@@ -42,6 +43,15 @@ pub(in crate::cli) struct AddArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct TagArgs {
+    /// The thing's account
+    address: String,
+    /// The tags that change; NAME= deletes one
+    #[arg(value_name = "NAME=VALUE", required = true)]
+    tags: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -101,11 +111,25 @@ pub(super) fn add(args: AddArgs, config: &Config) -> Result<(), Failure> {
         _ if args.json => say(json!(added)),
         (Some(owner), None) => say(format!("{address} belongs to {owner}, and keeps its tags")),
         (Some(owner), Some(_)) => say(format!("{address} is registered, and belongs to {owner}")),
-        (None, label) => say(format!(
-            "{address} is registered; this code claims it:\n{}",
-            label.as_deref().unwrap_or_default()
-        )),
+        (None, Some(label)) => say(format!("{address} is registered; this code claims it:\n{label}")),
+        (None, None) => say(format!("{address} is registered already, and keeps its tags")),
     }
+    Ok(())
+}
+
+pub(super) fn tag(TagArgs { address, tags }: &TagArgs, config: &Config) -> Result<(), Failure> {
+    let (deleted, set): (Vec<_>, Vec<_>) = tags
+        .iter()
+        .cloned()
+        .partition(|tag| tag.split_once('=').is_some_and(|(_, value)| value.is_empty()));
+    let mut change = tag_map(&label::tags(&set)?);
+    change.extend(
+        deleted
+            .iter()
+            .map(|tag| (tag.trim_matches(['#', '=']).to_owned(), TagValue::Text(String::new()))),
+    );
+    call::<()>(&Call::Tag(address.clone(), change), config)?;
+    say(printable(&format!("{address} has these tags now")));
     Ok(())
 }
 

@@ -29,6 +29,8 @@ pub(super) enum ThingCommand {
     Add(adding::AddArgs),
     /// Register the things of a CSV file with a header such as jid,SN,KEY
     Import(adding::ImportArgs),
+    /// Change tags of a thing, for example: heronry thing tag lamp V=2
+    Tag(adding::TagArgs),
     /// Print the things of the registry, whether they are public or not, or those of one owner
     List(lists::ListArgs),
     /// Print the public things whose tags meet conditions, as clients find them
@@ -85,6 +87,7 @@ pub(super) fn run(command: ThingCommand, config: impl FnOnce() -> Result<Config,
     match command {
         ThingCommand::Add(args) => adding::add(args, &config()?),
         ThingCommand::Import(args) => adding::import(args, &config()?),
+        ThingCommand::Tag(args) => adding::tag(&args, &config()?),
         ThingCommand::List(args) => lists::list(args, &config()?),
         ThingCommand::Search(args) => lists::search(&args, &config()?),
         ThingCommand::Show(args) => values::show(args, &config()?),

@@ -246,6 +246,9 @@ def check_a_things_life_with_each_request_at_another_process(bench: Bench) -> No
     assert there(200, "POST", "/v1/things", {"tags": TAGS}).json() == {"claimed": True, "owner": "juliet@localhost"}
     assert [len(nurse(200, "GET", f"/v1/things?search=SN={sn}").json()["things"]) for sn in (1042, 7)] == [1, 0]
 
+    here(204, "POST", "/v1/things/update", {"tags": {"V": 2}})
+    assert juliet(200, "GET", "/v1/things").json()["things"][0]["tags"] == {"SN": "1042", "V": 2}
+
     there(204, "POST", "/v1/things/report", {"On": False, "Power": {"value": 8.5, "unit": "W"}})
     for status, report in [(400, b"ON"), (400, b'{"a":' * 9 + b"1" + b"}" * 9), (413, {"On": "x" * 40_000})]:
         here(status, "POST", "/v1/things/report", report)

@@ -168,6 +168,7 @@ fn a_file_is_read_as_it_was_saved_or_its_mistake_is_named() {
         ("SN,KEY\n1,k", "a header with jid"),
         ("jid,password\n", "line 1: it has no column for a tag"),
         ("\njid,SN,sn\n", "line 2: the tag SN is given twice"),
+        ("jid,pasword,SN\n", "did you mean `password`"),
         ("jid,JID,SN\n", "jid is there twice"),
         ("jid,SN,KEY\n\na,1\n", "it has 2 fields, the header has 3"),
         ("jid,,SN\na,x,1\n", "field 2 has a value"),
@@ -248,6 +249,30 @@ fn roles_and_domains_hold_and_acts_are_audited() {
 }
 
 #[test]
+fn a_thing_that_never_connects_keeps_its_label_is_tagged_disowned_and_not_waited_for() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "user add juliet --no-password").ok();
+    run(&place, "thing add lamp SN=7 V=1 KEY=k").ok();
+    assert_eq!(said(&place, "thing add lamp")["label"], Value::Null);
+    run(&place, "thing tag lamp V=2 ROOM=hall").ok();
+    run(&place, "thing claim SN=7 V=1 KEY=k --owner juliet").ok();
+    run(&place, "thing tag lamp ROOM=").ok();
+    assert_eq!(
+        said(&place, "thing list --owner juliet")[0]["tags"],
+        json!({"SN": "7", "V": 2.0})
+    );
+    run(&place, "rollout add v3 V=2 --document {}").ok();
+    crate::fleet::until("it has slept through its turn", || {
+        said(&place, "rollout show v3")["asleep"] == 1
+    });
+    run(&place, "thing disown lamp").ok();
+    assert!(said(&place, "thing add lamp")["label"].is_string());
+    run(&place, "thing remove lamp").ok();
+    assert_eq!(said(&place, "rollout wait v3")["jobs"]["cancelled"], 1);
+}
+
+#[test]
 fn a_rollout_stops_at_failures_and_goes_on_when_it_is_resumed() {
     let place = Place::new();
     let _broker = place.start();
@@ -301,6 +326,7 @@ fn a_rollout_stops_at_failures_and_goes_on_when_it_is_resumed() {
             json!({"name": "a", "target": [], "document": {}, "pace": {"rate": 0}}),
             422,
         ),
+        (json!({"name": "a", "target": ["V!=1"], "document": {}}), 422),
         (json!({"name": "a", "target": []}), 422),
         (json!({"name": "v2", "target": [], "document": {}}), 409),
     ] {

@@ -15,6 +15,9 @@ pub const DEPTH_MAX: usize = 8;
 /// Bytes of the name of a field, with those of the objects around it.
 pub const NAME_BYTES_MAX: usize = 256;
 
+/// The tags that are texts even if JSON has them as numbers (XEP-0347 §5.2).
+const TEXT_TAGS: [&str; 6] = ["SN", "KEY", "MAN", "MODEL", "CLASS", "NAME"];
+
 /// The names of types, for a value whose type JSON does not show.
 const TYPES: [(&str, ValueType); 11] = [
     ("boolean", ValueType::Boolean),
@@ -87,6 +90,10 @@ pub fn tags(json: &Json) -> Result<Tags, StanzaError> {
         check_text(name)?;
         let value = match (json.as_str(), json.as_f64()) {
             (Some(text), _) => check_text(text).map(|()| TagValue::from(text))?,
+            // A label has these as texts.
+            (_, Some(_)) if TEXT_TAGS.iter().any(|text| text.eq_ignore_ascii_case(name)) => {
+                json.to_string().as_str().into()
+            }
             (_, Some(number)) => number.into(),
             _ => return Err(malformed(format!("the tag `{name}` is no string or number"))),
         };
@@ -195,7 +202,8 @@ fn add_fields(
                 None
             }
             Json::Object(inner) if inner.contains_key("type") => {
-                Some(value(json).ok_or_else(|| malformed(format!("`{name}` has an unknown type or no value")))?)
+                let refusal = || malformed(format!("`{name}` has an unknown type, or no value of that type"));
+                Some(value(json).filter(is_of_its_type).ok_or_else(refusal)?)
             }
             Json::Object(inner) => inner.get("value").and_then(value),
             Json::Array(_) => Some(Value::new(ValueType::String, json)),
@@ -214,6 +222,11 @@ fn add_fields(
         });
     }
     Ok(())
+}
+
+fn is_of_its_type(value: &Value) -> bool {
+    use ValueType::{Boolean, Int, Long, Number};
+    !matches!(value.type_, Boolean | Int | Long | Number) || !of_value(value).is_string()
 }
 
 fn check_text(text: &str) -> Result<(), StanzaError> {
@@ -257,6 +270,7 @@ mod tests {
             (&deep, "8 levels"),
             (r#"{"": 1}"#, "1 to 256 bytes"),
             (r#"{"a": "\u0001"}"#, "control character"),
+            (r#"{"a": {"type": "int", "value": "x"}}"#, "no value of that type"),
             (r#"{"a": {"type": "float", "value": 1}}"#, "unknown type"),
         ] {
             assert!(report(text).is_err_and(|error| error.contains(reason)), "{text}");
@@ -267,6 +281,10 @@ mod tests {
     fn tags_keep_their_types() {
         let json = json!({"SN": "1042", "LAT": 59.5});
         assert_eq!(tags(&json).as_ref().map(of_tags).ok(), Some(json));
+        assert_eq!(
+            tags(&json!({"sn": 77})).as_ref().map(of_tags).ok(),
+            Some(json!({"SN": "77"}))
+        );
         assert!(tags(&json!({"SN": true})).is_err());
     }
 }

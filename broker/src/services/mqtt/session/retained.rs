@@ -203,7 +203,9 @@ impl MqttService<'_> {
         mut reply: Reply,
         io: &mut Io<'_>,
     ) {
-        self.hide_former_values(frame_ref.client(), &read.filter, &mut reply);
+        self.mqtt
+            .sessions
+            .hide_former_values(self.engine.config(), frame_ref.client(), &read.filter, &mut reply);
         let Some(retrieval) = self.mqtt.sessions.retrieval_of(&frame_ref) else {
             return;
         };

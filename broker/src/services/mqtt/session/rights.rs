@@ -5,7 +5,7 @@ use super::payloads::Batch;
 use super::permits::Asked;
 use super::publishing::{Target, target_of};
 use super::queue::Open;
-use super::{Client, qualified};
+use super::{Client, Sessions, qualified};
 use crate::engine::{Config, Engine, Io, Transaction, owners, rules};
 use crate::identity::{Identity, SessionIdentity};
 use crate::link::mqtt::{Connect, Message, client_id};
@@ -64,6 +64,24 @@ impl Client {
     pub(super) fn reads_whoever_owns(&self, config: &Config, name: &str, topic: &str) -> bool {
         let permits = |subject: &Subject<'_>| config.verdict(subject, Action::Subscribe, topic).permits();
         as_subject(name, self.identity.as_deref(), permits)
+    }
+}
+
+impl Sessions {
+    /// Takes the retained values from before a thing's owner out of a page, unless the client may read them anyway.
+    pub(super) fn hide_former_values(&self, config: &Config, name: &str, filter: &str, page: &mut Reply) {
+        if !page.versions.iter().any(|version| version.is_former) {
+            return;
+        }
+        let reads = |value: &Message| {
+            let topic = [account_of(filter), "/", &value.topic].concat();
+            let reads = |client: &Client| client.reads_whoever_owns(config, name, &topic);
+            self.is(name, reads)
+        };
+        let values = std::mem::take(&mut page.retained).into_iter();
+        let values = values.zip(std::mem::take(&mut page.versions));
+        let shown = values.filter(|(value, version)| !version.is_former || reads(value));
+        (page.retained, page.versions) = shown.unzip();
     }
 }
 
@@ -127,22 +145,6 @@ impl MqttService<'_> {
             policies: policies.changes() + owners::changes(self.engine),
         };
         self.mqtt.sessions.permits.allow(&asked, ask)
-    }
-
-    /// Takes the retained values from before a thing's owner out of a page, unless the client may read them anyway.
-    pub(super) fn hide_former_values(&self, name: &str, filter: &str, page: &mut Reply) {
-        if !page.versions.iter().any(|version| version.is_former) {
-            return;
-        }
-        let reads = |value: &Message| {
-            let topic = [account_of(filter), "/", &value.topic].concat();
-            let reads = |client: &Client| client.reads_whoever_owns(self.engine.config(), name, &topic);
-            self.mqtt.sessions.is(name, reads)
-        };
-        let values = std::mem::take(&mut page.retained).into_iter();
-        let values = values.zip(std::mem::take(&mut page.versions));
-        let shown = values.filter(|(value, version)| !version.is_former || reads(value));
-        (page.retained, page.versions) = shown.unzip();
     }
 
     /// The answer to a publish that rules refuse. `is_strict`: an error would end the connection.

@@ -29,7 +29,7 @@ pub(crate) fn is_for_service(topic: &str) -> bool {
     let action = topic.strip_prefix(THINGS);
     matches!(
         action,
-        Some("register" | "report" | "answer" | "unregister" | "claim" | "events")
+        Some("register" | "update" | "report" | "answer" | "unregister" | "claim" | "events")
     )
 }
 

@@ -94,8 +94,7 @@ fn registration(cx: &mut Evaluation<'_>) -> Result<Json> {
 
 /// The `events`, and whether they are `urgent`: one that only repeats `disowned`, or a running job, lets a long poll go on waiting.
 fn fetch(cx: &mut Evaluation<'_>) -> Result<Json> {
-    let unknown = || StanzaError::registration_required().with_text("the thing is not in the registry");
-    let record = RecordRow::of(cx, &NodeRef::default())?.ok_or_else(unknown)?;
+    let record = thing::record(cx)?;
     thing::adopt(cx)?;
     if !cx.speaks_json()? {
         return Err(StanzaError::conflict().with_text("the thing speaks another protocol; register it again"));

@@ -278,9 +278,20 @@ pub(super) fn act(cx: &mut Evaluation<'_>, request: &Request, action: &str, payl
         "report" => report(cx, &document(cx, payload)?),
         "answer" => answer(cx, &document(cx, payload)?),
         "register" => register(cx, request, &document(cx, payload)?),
+        "update" => {
+            let tags = forms::tags(document(cx, payload)?.get("tags").unwrap_or(&Json::Null))?;
+            match record(cx)? {
+                // They would no longer be known as its secret.
+                record if record.to_thing(&cx.home).are_tags_secret => {
+                    Err(StanzaError::not_allowed()
+                        .with_text("a thing without a KEY keeps its tags until it is claimed"))
+                }
+                record => registry::update(cx, record, &tags).map(drop),
+            }
+        }
         "unregister" => registry::unregister(cx, &NodeRef::default()).map(drop),
         _ => Err(iot::malformed(
-            "a client publishes to register, report, answer, unregister or claim",
+            "a client publishes to register, update, report, answer, unregister or claim",
         )),
     }
 }
@@ -315,10 +326,14 @@ pub(super) fn accept(cx: &mut Evaluation<'_>) -> Result<()> {
     notices::withdraw(cx, &NodeRef::default())
 }
 
+/// The record of the home's device.
+pub(super) fn record(cx: &Evaluation<'_>) -> Result<RecordRow> {
+    let unknown = || StanzaError::registration_required().with_text("the thing is not in the registry");
+    RecordRow::of(cx, &NodeRef::default())?.ok_or_else(unknown)
+}
+
 fn report(cx: &mut Evaluation<'_>, document: &Map<String, Json>) -> Result<()> {
-    if RecordRow::of(cx, &NodeRef::default())?.is_none() {
-        return Err(StanzaError::registration_required().with_text("the thing is not in the registry"));
-    }
+    record(cx)?;
     adopt(cx)?;
     let fields = forms::fields(document, &date_time(cx.now))?;
     at_most(cx.limits.twin_fields_max, "fields", fields.len())?;

@@ -38,6 +38,15 @@ pub(in crate::services::things) fn request(cx: &mut Evaluation<'_>, request: &Re
         true => read(cx, &node, caller)?.map(|(_, state)| document::stamped(state.to_whole_json(), cx.now, None)),
         false => {
             let document = json::document(cx, request.payload.text().as_bytes())?;
+            // A misspelt `version` would make the update unconditional.
+            if let Some(name) = document
+                .keys()
+                .find(|name| !["state", "version", "clientToken"].contains(&name.as_str()))
+            {
+                return Err(iot::malformed(format!(
+                    "an update has `state` and `version`, and no {name:?}"
+                )));
+            }
             let asker = Asker::new(caller, None, document::token(&document)?);
             update(cx, &node, &asker, &document)?
         }
@@ -178,6 +187,21 @@ pub(super) fn supersede(cx: &mut Evaluation<'_>, set: &Selection) -> Result<()> 
     Ok(())
 }
 
+/// Deletes the desired values whose authors may no longer control them, so that a later rule brings none back.
+pub(in crate::services::things) fn prune(cx: &mut Evaluation<'_>) -> Result<()> {
+    for node in desiring(cx)? {
+        let Some(mut twin) = TwinRow::of(cx, &node)? else {
+            continue;
+        };
+        let desired = of(cx, &twin)?.desired;
+        if desired.len() < twin.desired.len() {
+            (twin.desired, twin.version) = (desired, twin.version + 1);
+            twin.store(cx)?;
+        }
+    }
+    Ok(())
+}
+
 /// The nodes that have desired values, up to `limits.things.nodes_per_request_max`.
 pub(in crate::services::things) fn desiring(cx: &Evaluation<'_>) -> Result<Vec<NodeRef>> {
     let term = IndexTerm::mention(cx.home.as_str()).bytes(&cx.key::<TwinRow>(""));
@@ -237,7 +261,9 @@ pub(super) fn rights(
 /// `conflict` unless the twin has the version that a request expects.
 pub(super) fn check_version(twin: &TwinRow, expected: Option<u64>) -> Result<()> {
     match expected.filter(|expected| *expected != twin.version) {
-        Some(expected) => Err(StanzaError::conflict().with_text(format!("the version is not {expected}"))),
+        Some(expected) => {
+            Err(StanzaError::conflict().with_text(format!("the version is {}, not {expected}", twin.version)))
+        }
         None => Ok(()),
     }
 }

@@ -13,8 +13,10 @@ use super::calls::{CallRow, Purpose};
 use super::evaluation::{Evaluation, Reply, at_most};
 use super::index::{By, IndexTerm};
 use super::provisioning::rules;
+use super::rollouts::jobs;
 use super::route::Request;
 use super::row::node_key;
+use super::shard::is_of_errand;
 use super::{Result, notices};
 use crate::engine::Activity;
 use crate::rows::unreadable;
@@ -52,13 +54,15 @@ pub(super) fn change(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
         Change::Unregister(node) => unregister(cx, node),
         Change::Disown(_, node) => {
             owned(cx, node)?;
-            if cx.speaks_json()? || cx.has_profile()? {
-                // The former learns of this whenever it subscribes, and the latter cannot be asked.
+            let device = cx.device()?;
+            let has_never_spoken = device.bridge.is_empty() && is_of_errand(&device.resource);
+            if cx.speaks_json()? || cx.has_profile()? || has_never_spoken {
+                // The first learns of this whenever it subscribes, and the others cannot be asked.
                 release(cx, node)?;
                 return notices::of_registry(cx, &Notice::Disowned(node.clone())).map(|()| Reply::Done);
             }
             let thing = cx.connected()?.ok_or_else(no_consent)?;
-            let notice = Notice::Disowned(node.clone()).to_element(cx.device()?.generation());
+            let notice = Notice::Disowned(node.clone()).to_element(device.generation());
             CallRow::new(cx, Purpose::Disown, request)?.ask(cx, thing, IqType::Set, &notice)?;
             Ok(Reply::Later)
         }
@@ -108,6 +112,10 @@ pub(super) fn claim(cx: &mut Evaluation<'_>, request: &Request, key: &Key) -> Re
         return Ok(None);
     };
     if record.owner.is_empty() {
+        if cx.device()?.changed_hands != 0 {
+            // It may have been reported in the former owner's home.
+            cx.delete::<TwinRow>(&cx.key::<TwinRow>(node_key(&record.node)))?;
+        }
         record.owner = request.sender.as_str().to_owned();
         record.claimed_in = request.generation as u32;
         record.public = iot::flag(&request.payload, "public")?.unwrap_or(true);
@@ -174,7 +182,8 @@ pub(super) fn register(
     update(cx, record, tags)
 }
 
-fn update(cx: &mut Evaluation<'_>, mut record: RecordRow, tags: &Tags) -> Result<Reply> {
+/// Merges tags into a record. What claims it stays.
+pub(super) fn update(cx: &mut Evaluation<'_>, mut record: RecordRow, tags: &Tags) -> Result<Reply> {
     record.merge(tags);
     at_most(cx.limits.tags_max, "tags", record.tags.len())?;
     record.store(cx)?;
@@ -187,6 +196,9 @@ pub(super) fn unregister(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<Repl
         cx.delete::<RecordRow>(&cx.key::<RecordRow>(node_key(node)))?;
         cx.delete::<teds::TedsRow>(&cx.key::<teds::TedsRow>(node_key(node)))?;
         forget_owner(cx, node)?;
+        if node.is_device() {
+            jobs::cancel_all(cx)?;
+        }
         cx.count(Activity::Registry("unregistered"));
     }
     Ok(Reply::Done)

@@ -148,6 +148,7 @@ impl RecordRow {
             is_public: self.public,
             tags: tags.collect(),
             are_tags_secret,
+            has_label: !self.owner.is_empty() || !self.claim.is_empty(),
             ..Thing::default()
         }
     }

@@ -21,6 +21,8 @@ use heronry_xmpp::xml::{Element, are_chars};
 /// What the id of the iq with a job begins with.
 pub(in crate::services::things) const IQ_ID: &str = "job:";
 
+const LEFT: &str = "the thing has left the registry";
+
 /// Bytes of a detail that are kept.
 const DETAIL_BYTES_MAX: usize = 256;
 
@@ -107,7 +109,7 @@ pub(super) fn offered(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64), 
         ..JobRow::default()
     };
     if cx.engine.is_departing(cx.home.as_str()) || RecordRow::of(cx, &NodeRef::default())?.is_none() {
-        return job.report(cx, Phase::Cancelled, "the thing has left the registry");
+        return job.report(cx, Phase::Cancelled, LEFT);
     }
     if cx.has_profile()? {
         return job.report(cx, Phase::Cancelled, "a thing with a profile takes no jobs");
@@ -124,6 +126,13 @@ pub(super) fn withdrawn(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64)
         Some(job) if job.created == created => cx.delete::<JobRow>(&cx.key::<JobRow>(rollout)),
         _ => Ok(()),
     }
+}
+
+/// The thing leaves the registry.
+pub(in crate::services::things) fn cancel_all(cx: &mut Evaluation<'_>) -> Result<()> {
+    let jobs = cx.all::<JobRow>("", cx.limits.rollouts_max)?;
+    jobs.iter()
+        .try_for_each(|(_, job)| job.report(cx, Phase::Cancelled, LEFT))
 }
 
 /// The rollouts that wait for the thing.

@@ -249,6 +249,18 @@ pub(super) fn of_session(session: SessionId) -> Option<u64> {
 
 /// The number of the errand that would have this resource.
 fn number_of(address: &Jid) -> Option<u64> {
-    let rest = address.resource()?.strip_prefix(OPERATOR_RESOURCE)?;
-    rest.strip_prefix('/')?.parse().ok()
+    number_in(address.resource()?)
+}
+
+/// Whether an errand would have this resource.
+pub(in crate::services::things) fn is_of_errand(resource: &str) -> bool {
+    number_in(resource).is_some()
+}
+
+fn number_in(resource: &str) -> Option<u64> {
+    resource
+        .strip_prefix(OPERATOR_RESOURCE)?
+        .strip_prefix('/')?
+        .parse()
+        .ok()
 }

@@ -33,6 +33,7 @@ use crate::pubsub::topic::things::Listeners;
 use crate::rows::{Deadlines, unreadable};
 use crate::services::Service;
 use bookmarks::Bookmarks;
+pub(super) use errands::is_of_errand;
 use heronry_rows::{Key, Rows, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::spec::Spec;

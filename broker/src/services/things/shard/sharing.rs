@@ -12,6 +12,7 @@ use crate::link::Durable;
 use crate::policy::{OwnersEffect, ThingAccess};
 use crate::rows::{read_row, unreadable};
 use crate::tables::Table;
+use crate::things::bridge::state;
 use crate::things::evaluation::Evaluation;
 use crate::things::index::{By, IndexTerm};
 use crate::things::provisioning::rules::RulesRow;
@@ -41,7 +42,7 @@ const ABOUT_RIGHTS: [&str; 6] = [
 ];
 
 /// What all shards have to learn of an evaluation that has ended. It notes a change of the owner in any domain, since a
-/// policy may name things later.
+/// policy may name things later, and ends the desired values that have lost their right.
 pub(super) fn follow(cx: &mut Evaluation<'_>) -> Result<Option<OwnersEffect>> {
     let is_about_rights = |write: &Write| {
         let table = Table::of_key(write.key());
@@ -53,6 +54,7 @@ pub(super) fn follow(cx: &mut Evaluation<'_>) -> Result<Option<OwnersEffect>> {
     {
         return Ok(None);
     }
+    state::prune(cx)?;
     let key = record_key(cx);
     let [before, after]: [Option<RecordRow>; 2] = [read_row(cx.rows.before, &key)?, cx.get(&key)?];
     let [before, after] = [before, after].map(|record| record.unwrap_or_default().owner);
