@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup build pgo package run cluster cluster-demo bikes bench million scale-out simulate control-plane fuzz instructions deny docs book clean
-.PHONY: console-at-scale pipeline test-quick test-api test-upgrade test-kubernetes
+.PHONY: console-at-scale pipeline test-long test-quick test-api test-upgrade test-kubernetes
 .PHONY: check lint clippy rustdoc test test-rust test-clients test-build test-built test-doc test-measuring test-operations test-operations-tools test-install
 .NOTPARALLEL:
 MAKEFLAGS += --no-print-directory
@@ -32,7 +32,8 @@ help:
 	@echo 'make simulate whole nodes in virtual time, SEEDS=1000 of them'
 	@echo 'make control-plane  map, placement and controller of 300 nodes with 1 024 shards, and what they cost'
 	@echo 'make fuzz     search for input that breaks something: TIME=60 seconds for each target, or TARGET=sasl'
-	@echo 'make test     formatting, lints, licences, and every test'
+	@echo 'make test     formatting, lints, licences, and the tests'
+	@echo 'make test-long  200 simulations, and small runs of the measuring scripts and the pipeline'
 	@echo 'make test-quick  the Rust tests that need no other process'
 	@echo 'make test-api  schemathesis compares the admin API with its description (ARGS="--max-examples 500" adds flags)'
 	@echo 'make test-upgrade  a cluster of the last release is upgraded under load (OLD=PATH names its program, else it is built)'
@@ -116,9 +117,15 @@ fuzz: setup
 test: setup_for := tests
 test: setup
 	@tools/beside.sh '$(MAKE) test-clients test-operations-tools' '$(MAKE) lint test-build'
-	@tools/beside.sh 'chrt --idle 0 $(MAKE) clippy rustdoc test-doc' '$(MAKE) test-built test-measuring test-operations'
+	@tools/beside.sh 'chrt --idle 0 $(MAKE) clippy rustdoc test-doc' '$(MAKE) test-built test-operations'
 	@if command -v cargo-deny >/dev/null; then cargo deny --offline check bans licenses sources; else \
 	  echo 'heronry: cargo-deny is not installed, licences were not checked (make deny installs it)'; fi
+
+# What `make test` has no time for.
+test-long: setup_for := tests
+test-long: setup
+	@$(MAKE) test-clients test-build test-measuring
+	@HERON_SEEDS=200 $(CARGO) nextest run --binaries-metadata target/tests.json -E 'test(/simulation::seeds/)'
 
 check: setup_for := lints
 check: setup lint clippy rustdoc

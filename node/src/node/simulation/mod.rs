@@ -46,7 +46,7 @@ use self::world::World;
 use heronry_loadtest::history::{History, Summary, What, check};
 
 /// Seeds of one test; there are [`PARTS`] such tests.
-const SEEDS: u64 = 50;
+const SEEDS: u64 = 10;
 const PARTS: u64 = 4;
 
 fn number(name: &str) -> Option<u64> {
