@@ -20,7 +20,7 @@ import { view } from "../ui/view.js";
 /** @typedef {{ name: string, domain?: string }} Name */
 
 /** The states of a thing in a rollout; from `succeeded` on they are results. */
-const STATES = ["queued", "sent", "running", "succeeded", "failed", "timed_out", "cancelled"];
+const STATES = /** @type {const} */ (["queued", "sent", "running", "succeeded", "failed", "timed_out", "cancelled"]);
 const RESULTS = STATES.slice(3);
 
 /** Of rollouts and of their things. @type {Record<string, Tone | undefined>} */
@@ -98,7 +98,7 @@ function rollout(lifetime, name, query) {
     label: "Things",
     every: 2000,
     load(page, signal) {
-      const state = /** @type {Schema<"JobState"> | undefined} */ (query.state || undefined);
+      const state = STATES.find((name) => name === query.state);
       return call("GET /rollouts/{name}/things", { params: { ...page, ...params, state }, signal });
     },
     columns: [
