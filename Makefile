@@ -125,7 +125,7 @@ test: setup
 test-long: setup_for := tests
 test-long: setup
 	@$(MAKE) test-clients test-build test-measuring
-	@HERON_SEEDS=200 $(CARGO) nextest run --binaries-metadata target/tests.json -E 'test(/simulation::seeds/)'
+	@export HERON_SEEDS=200; $(CARGO) nextest run --binaries-metadata target/tests.json -E 'test(/simulation::seeds/)'
 
 check: setup_for := lints
 check: setup lint clippy rustdoc
