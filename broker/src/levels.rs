@@ -172,3 +172,10 @@ pub const SPLIT: u32 = 15;
 
 /// Things that speak JSON or by a profile, desired states, rights of owners in policies, and rollouts.
 pub const EVERY_THING: u32 = 16;
+
+// Level 17
+
+/// Identities, contracts and their counts of uses.
+pub const TRUST: u32 = 17;
+/// Security labels and clearances.
+pub const LABELS: u32 = 17;
