@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 16;
+pub const HIGHEST: u32 = 17;
 
 // Level 2
 
