@@ -41,3 +41,4 @@ pub mod sm;
 pub mod stanza_ids;
 pub mod stream_limits;
 pub mod streams;
+pub mod trust;
