@@ -139,6 +139,8 @@ pub struct Config {
     pub contact_addresses: ContactAddresses,
     /// The things service.
     pub things: crate::things::Settings,
+    /// The trust provider.
+    pub trust: crate::trust::Settings,
     /// The upload service (XEP-0363); `None` when it is off.
     pub upload: Option<UploadConfig>,
     /// When the cluster node was started (XEP-0012).
@@ -188,6 +190,7 @@ impl Config {
             policies: Policies::default(),
             contact_addresses: ContactAddresses::default(),
             things: crate::things::Settings::default(),
+            trust: crate::trust::Settings::default(),
             upload: None,
             started: Timestamp::default(),
             version: env!("CARGO_PKG_VERSION"),
@@ -378,6 +381,9 @@ pub struct Limits {
     /// Of the things service.
     #[serde(skip)]
     pub things: crate::things::Limits,
+    /// Of the trust provider.
+    #[serde(skip)]
+    pub trust: crate::trust::Limits,
     /// Of pubsub nodes.
     #[serde(skip)]
     pub pubsub: pubsub::Limits,
@@ -428,6 +434,7 @@ impl Default for Limits {
             mqtt: crate::mqtt::Limits::default(),
             muc: muc::Limits::default(),
             things: crate::things::Limits::default(),
+            trust: crate::trust::Limits::default(),
             drain_rows: 32,
             pubsub: pubsub::Limits::default(),
             streams: crate::streams::Limits::default(),

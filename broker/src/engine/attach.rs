@@ -119,6 +119,7 @@ impl<H: Hooks> Router<'_, H> {
         self.read_domains(io)?;
         self.read_policies(io)?;
         super::owners::load(self.engine, io)?;
+        super::grants::load(self.engine, io)?;
         super::streams::load(self.engine, io)?;
         connections::load(self.engine, io)?;
         self.engine.restoring = self.read_restoring(io)?;

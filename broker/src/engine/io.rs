@@ -173,6 +173,12 @@ pub enum Event {
     Passivated(&'static str),
     /// An activity of the things service.
     Things(Activity),
+    /// An identity has got the status of this name.
+    Identity(&'static str),
+    /// A contract has.
+    Contract(&'static str),
+    /// A use of a contract was `counted` or `refused`.
+    ContractUse(&'static str),
     /// A message of another term was dropped.
     Fenced,
     /// A notification has been given to all of its subscribers in this shard, so long after it was published.

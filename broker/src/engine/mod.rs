@@ -63,6 +63,7 @@ mod former_leader;
 mod frames;
 mod gathering;
 mod gone;
+pub(crate) mod grants;
 mod handover;
 pub(crate) mod hooks;
 mod inbox;

@@ -59,6 +59,11 @@ pub(crate) fn changes(engine: &Engine) -> u64 {
     engine.sharing.changes
 }
 
+/// Something else than a copy has changed what the access rules read from rows.
+pub(super) fn note_change(engine: &mut Engine) {
+    engine.sharing.changes += 1;
+}
+
 /// The error for a change that some shard has not confirmed in time.
 pub(crate) fn unconfirmed() -> StanzaError {
     StanzaError::recipient_unavailable().with_text("it is done, but not all shards know of it yet")

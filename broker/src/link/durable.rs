@@ -9,6 +9,7 @@ use crate::engine::account::registration::keys::RegistrationEffect;
 use crate::link::rollouts::RolloutEffect;
 use crate::link::rooms::{Dispatch, Inbound};
 use crate::link::streams::StreamsEffect;
+use crate::link::trust::TrustEffect;
 use crate::policy::OwnersEffect;
 use crate::pubsub::effect::PubsubEffect;
 use crate::pubsub::topic::peer::MqttEffect;
@@ -38,6 +39,8 @@ pub enum Durable {
     Rollout(Box<RolloutEffect>),
     /// Streams and their consumers. Not below feature level 14.
     Streams(Box<StreamsEffect>),
+    /// Rights and uses of contracts. Not below feature level 17.
+    Trust(Box<TrustEffect>),
 }
 
 /// First bytes of [`Durable::encode`] for effects other than stanzas, which begin with their version, 1.
@@ -49,6 +52,7 @@ pub(crate) const ROOM_INBOUND: u8 = 11;
 pub(crate) const ROOM_DISPATCH_ROW: u8 = 12;
 const REGISTRATION: u8 = 25;
 const MQTT: u8 = 80;
+const TRUST: u8 = 96;
 const OWNERS: u8 = 102;
 const ROLLOUT: u8 = 105;
 const STREAMS: u8 = 250;
@@ -66,6 +70,7 @@ impl Durable {
             Self::Owners(effect) => with_kind(OWNERS, &**effect),
             Self::Rollout(effect) => with_kind(ROLLOUT, &**effect),
             Self::Streams(effect) => with_kind(STREAMS, &**effect),
+            Self::Trust(effect) => with_kind(TRUST, &**effect),
             Self::Gone(account) => [&[GONE], account.as_str().as_bytes()].concat().into(),
         }
     }
@@ -105,6 +110,7 @@ impl Durable {
             Some(&OWNERS) => return Some(Self::Owners(Arc::new(OwnersEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&ROLLOUT) => return Some(Self::Rollout(Box::new(RolloutEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&STREAMS) => return Some(Self::Streams(Box::new(StreamsEffect::decode(bytes.slice(1..)).ok()?))),
+            Some(&TRUST) => return Some(Self::Trust(Box::new(TrustEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&ROOM_INBOUND) => return Some(Self::RoomInbound(Arc::new(Inbound::decode(bytes.slice(1..)).ok()?))),
             _ => {}
         }

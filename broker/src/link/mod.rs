@@ -21,6 +21,7 @@ mod peer;
 pub mod rollouts;
 pub mod rooms;
 pub mod streams;
+pub mod trust;
 
 use std::fmt;
 

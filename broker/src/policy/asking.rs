@@ -100,11 +100,18 @@ impl Config {
                 verdicts.min_by_key(|verdict| (verdict.permits(), *verdict == Verdict::Ungoverned))
             }
         };
-        // A served domain itself is the sender of notices, and of the requests of operators.
-        let is_exempt = |verdict: &Verdict| !verdict.permits() && self.serves(subject.account);
-        verdict
-            .filter(|verdict| !is_exempt(verdict))
-            .unwrap_or(Verdict::Ungoverned)
+        match verdict {
+            None => Verdict::Ungoverned,
+            Some(verdict) if verdict.permits() => verdict,
+            // A served domain itself is the sender of notices, and of the requests of operators.
+            Some(_) if self.serves(subject.account) => Verdict::Ungoverned,
+            Some(unmatched @ Verdict::Unmatched(Action::Subscribe)) if self.policies.granted_levels != 0 => {
+                let (levels, is_filter) = (self.policies.granted_levels, matches!(attempt, Attempt::Filter(_)));
+                let granted = |(rules, name): (&Rules, &str)| rules.granted(subject, levels, name, is_filter);
+                governing(attempt.address()).and_then(granted).unwrap_or(unmatched)
+            }
+            Some(refusal) => refusal,
+        }
     }
 }
 

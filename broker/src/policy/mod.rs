@@ -5,9 +5,10 @@
 //!
 //! `rules` decides about a `subject` by a `trie` of the rules' `template`s, and `overlap` about a filter. `asking` finds
 //! the rules that govern a topic or a message, and `trial` has operators' questions and the counts of a dry run.
-//! `things` has the rules that follow the `owners` of things.
+//! `things` has the rules that follow the `owners` of things, and `grants` the topics that contracts pass on.
 
 mod asking;
+mod grants;
 mod overlap;
 mod owners;
 mod rows;
@@ -25,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use self::asking::Attempt;
+pub(crate) use self::grants::{GrantedLevels, stem_of};
 pub(crate) use self::owners::{Callers, Extent, Kept, OwnerRule, Owners, ThingAccess};
 pub use self::owners::{OwnersEffect, Relation};
 pub use self::rows::{PartyKind, PartyRow, PolicyRequest, PolicyRow, RuleRow, TopicsRow};
@@ -78,6 +80,8 @@ pub struct Policies {
     has_rules: bool,
     /// Whether any of them has an entry with `thing:`.
     name_things: bool,
+    /// The [`GrantedLevels`] of the shard's rows; 0 while the trust provider is off.
+    pub(crate) granted_levels: u32,
     changes: u64,
 }
 
@@ -166,6 +170,11 @@ impl Policies {
     #[inline]
     pub const fn name_things(&self) -> bool {
         self.name_things
+    }
+
+    /// Whether a verdict may read rows: those of owners, or of contracts.
+    pub(crate) const fn read_rows(&self) -> bool {
+        self.name_things || self.granted_levels != 0
     }
 
     /// Whether a domain has access rules, in force or in a dry run.

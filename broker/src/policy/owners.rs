@@ -138,8 +138,8 @@ struct NamedRow {
 
 /// The copies in the rows of one shard. A row that cannot be read gives no right.
 pub(crate) struct Owners<'a> {
-    rows: &'a dyn Rows,
-    slot: OwnSlot,
+    pub(super) rows: &'a dyn Rows,
+    pub(super) slot: OwnSlot,
     /// Gets a sentence about the last thing that a decision has looked at.
     pub(crate) finding: Option<&'a RefCell<String>>,
 }

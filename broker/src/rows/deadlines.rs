@@ -34,6 +34,11 @@ impl Deadlines {
         self.earliest = self.earliest.min(at);
     }
 
+    /// Whether a sweep at this time would read a row.
+    pub(crate) const fn may_be_due(&self, now: u64) -> bool {
+        self.earliest <= now
+    }
+
     /// Up to `max` deadlines under `prefix` that are not after `now`, the earliest first. A failed read is logged and
     /// finds none; the next sweep repeats it.
     pub(crate) fn due(&mut self, prefix: &[u8], rows: &dyn Rows, now: u64, max: usize) -> Vec<Due> {

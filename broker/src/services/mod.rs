@@ -11,6 +11,7 @@ pub mod muc;
 pub mod pubsub;
 pub mod streams;
 pub mod things;
+pub mod trust;
 pub mod upload;
 
 use std::collections::BTreeSet;
@@ -33,6 +34,7 @@ dispatch::services! {
     Pubsub: pubsub::PubsubService(pubsub::Pubsub),
     Rooms: muc::RoomService(muc::Rooms),
     Things: things::ThingsService(things::Things, mqtt),
+    Trust: trust::TrustService(trust::Providers),
     Upload: upload::UploadService(()),
     Archive: archive::ArchiveService(archive::Expiry),
     Streams: streams::StreamsService(streams::Streams),

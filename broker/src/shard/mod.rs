@@ -228,7 +228,7 @@ impl Shard {
     pub fn is_routine_from_edge(&self, message: &ToShard) -> bool {
         let Self { engine, services } = self;
         !engine.flush_may_read()
-            && !engine.config().policies.name_things()
+            && !engine.config().policies.read_rows()
             && match message {
                 ToShard::Mqtt { request, .. } => {
                     mqtt::is_routine_request(engine, &services.mqtt, &services.pubsub, request)
@@ -241,7 +241,7 @@ impl Shard {
     pub fn is_routine_from_peer(&self, message: &ToPeer) -> bool {
         let Self { engine, services } = self;
         !engine.flush_may_read()
-            && !engine.config().policies.name_things()
+            && !engine.config().policies.read_rows()
             && match message {
                 ToPeer::Mqtt(message) => mqtt::is_routine_message(engine, &services.mqtt, &services.pubsub, message),
                 _ => engine.is_routine_from_peer(services, message),

@@ -145,6 +145,8 @@ impl Table {
             Self::ThingAccess => OnRestore::Belonging,
             Self::Rollout | Self::RolloutDocument | Self::RolloutMember | Self::ThingJob => OnRestore::Belonging,
             Self::ThingAccessCopy => OnRestore::MadeAnew,
+            Self::Trust => OnRestore::Belonging,
+            Self::TopicGrant | Self::ThingGrant => OnRestore::MadeAnew,
             Self::HeldResult => OnRestore::LeftOut(LeftOut::Sessions),
             Self::Room => OnRestore::BelongingFirst,
             Self::RoomAffiliation | Self::RoomNick | Self::RoomHats | Self::RoomVcard => OnRestore::Belonging,
@@ -252,6 +254,8 @@ impl Table {
             Self::ThingAccess => OnRemoval::Deleted,
             Self::ThingAccessCopy => OnRemoval::Forgotten,
             Self::HeldResult => OnRemoval::Stay,
+            // Its contracts end, and its identities lose their properties.
+            Self::Trust | Self::TopicGrant | Self::ThingGrant => OnRemoval::Forgotten,
             Self::Rollout | Self::RolloutDocument => OnRemoval::Stay,
             Self::RolloutMember | Self::ThingJob => OnRemoval::Forgotten,
             // Each of its nodes gives its place back.

@@ -250,6 +250,12 @@ pub enum Table {
     MqttWill = 118,
     /// A payload that several queues hold, its holders, and when they are looked at. Written by the shard.
     MqttPayload = 119,
+    /// (provider, kind, name): keys, identities, contracts and counts, with their indexes. Written by the trust provider.
+    Trust = 96,
+    /// (grantee, first levels of filters): the topics that contracts grant, in every shard. Written by the shard.
+    TopicGrant = 97,
+    /// (thing, grantee): what contracts grant at a thing. Written by the things service.
+    ThingGrant = 98,
     /// (thing): its owner and that one's rules, as all shards were told. Written by the shard.
     ThingAccess = 102,
     /// (kind, name): the copies of those rows for the things of all shards, the accounts that they name, and the domains

@@ -116,6 +116,8 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         Durable::Owners(_) => return Ok(None),
                         // A restored rollout asks again.
                         Durable::Rollout(_) => return Ok(None),
+                        // A restored contract gives its rights again, and the requests that were to be counted are gone.
+                        Durable::Trust(_) => return Ok(None),
                         // Done twice it would refund a use that was made; left out, a key counts one too many at worst.
                         Durable::Registration(_) => return Ok(None),
                         // Stanzas of one sender stay in order.

@@ -61,7 +61,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         Table::Outbox | Table::OutboxLast | Table::InboxLast => Heirs::None,
         // Nor does a result wait for one.
         Table::HeldResult => Heirs::None,
-        Table::ThingAccessCopy => Heirs::All,
+        Table::ThingAccessCopy | Table::TopicGrant => Heirs::All,
 
         Table::MqttFleet
         | Table::MqttPayload
@@ -173,6 +173,8 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::ThingAccess
         | Table::ThingCall
         | Table::ThingCount
+        | Table::ThingGrant
+        | Table::Trust
         | Table::ThingDescription
         | Table::ThingDevice
         | Table::ThingJob

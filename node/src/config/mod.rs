@@ -35,6 +35,7 @@ mod show;
 mod sinks;
 pub mod things;
 mod tls;
+pub mod trust;
 mod upload;
 
 use std::{

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use heronry_broker::{
     account::push, archive, component, edge::EdgeLimits, extensions, link::NodeId, mqtt, muc, pubsub, shard, things,
-    upload::SigningKey,
+    trust, upload::SigningKey,
 };
 use heronry_rows::Timestamp;
 use heronry_xmpp::xml;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Admin, Archive, Auth, Component, Contact, Core, DataPolicy, Delivery, Edge, ExternalServices, Federation, Log,
     Peer, Pubsub, Push, Registration, Role, Storage, Telemetry, Tls, Upload, gateway::Gateway, limits, things::Things,
-    units,
+    trust::Trust, units,
 };
 
 /// All of the configuration.
@@ -71,6 +71,8 @@ pub struct Config {
     pub pubsub: Pubsub,
     /// `[things]`
     pub things: Things,
+    /// `[trust]`
+    pub trust: Trust,
     /// `[admin]`
     pub admin: Admin,
     /// `[peer]`
@@ -110,6 +112,7 @@ impl Default for Config {
             external_services: ExternalServices::default(),
             pubsub: Pubsub::default(),
             things: Things::default(),
+            trust: Trust::default(),
             admin: Admin::default(),
             peer: Peer::default(),
             storage: Storage::default(),
@@ -163,6 +166,7 @@ impl Config {
             policies: heronry_broker::policy::Policies::default(),
             contact_addresses: self.contact.addresses(),
             things: self.things.settings()?,
+            trust: self.trust.settings(upload_key)?,
             upload: self.upload_service(upload_key),
             started: Timestamp::default(),
             version: env!("CARGO_PKG_VERSION"),
@@ -176,6 +180,7 @@ impl Config {
             self.muc.problem(&self.domains),
             self.pubsub_problem(),
             self.things.problem(),
+            self.trust.problem(),
         ];
         problems.into_iter().flatten().next()
     }
@@ -265,6 +270,8 @@ pub struct Limits {
     pub gateway: heronry_gateway::Limits,
     /// `[limits.things]`
     pub things: things::Limits,
+    /// `[limits.trust]`
+    pub trust: trust::Limits,
     /// `[limits.pubsub]`
     pub pubsub: pubsub::Limits,
     /// `[limits.group]`
@@ -318,6 +325,7 @@ impl Limits {
             push: push::Limits::default(),
             gateway: heronry_gateway::Limits::default(),
             things: things::Limits::default(),
+            trust: trust::Limits::default(),
             pubsub: pubsub::Limits::default(),
             group: limits::Group::default(),
             link: limits::Link::default(),
@@ -344,6 +352,7 @@ impl Limits {
             muc: self.muc.clone(),
             streams: self.streams.clone(),
             things: self.things.clone(),
+            trust: self.trust.clone(),
             pubsub: pubsub::Limits {
                 former_payload_bytes_max: self.former.item,
                 ..self.pubsub.clone()

@@ -15,6 +15,7 @@ mod shard_actor;
 mod status;
 mod supervisor;
 pub(crate) mod things_metrics;
+pub(crate) mod trust_metrics;
 
 pub(crate) use inbox::{Control, Inbox, Inboxes, Traffic, Wake, bytes_of, tell_now};
 pub(crate) use inline::evaluate_inline;

@@ -43,7 +43,7 @@ const METRICS: &[Metric] = &[
 ];
 
 /// Every area of metrics, with what it is about.
-pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 25] {
+pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 26] {
     use crate::{admin, edge, gateways, health, links, node, shard, tls, upload};
     [
         (
@@ -100,6 +100,7 @@ pub(crate) fn areas() -> [(&'static str, &'static str, &'static [Metric]); 25] {
             "Registry, provisioning and the bridge.",
             shard::things_metrics::METRICS,
         ),
+        ("trust", "Identities and contracts.", shard::trust_metrics::METRICS),
         (
             "gateway",
             "The gateways for HTTP, CoAP, O-MI, oneM2M and AMQP.",

@@ -115,7 +115,7 @@ impl<H: Hooks> Router<'_, H> {
             Durable::Pubsub(effect) => Transaction::of_node(effect.address()),
             Durable::RoomDispatch(_) | Durable::RoomInbound(_) => Transaction::of_shard(),
             Durable::Mqtt(effect) => effect.transaction(),
-            Durable::Rollout(_) => Transaction::of_shard(),
+            Durable::Rollout(_) | Durable::Trust(_) => Transaction::of_shard(),
             Durable::Gone(_) | Durable::Owners(_) | Durable::Streams(_) => Transaction::of_shard(),
         };
         transaction.put(self.engine.inbox_last_key(from), &LastRow { number });

@@ -88,7 +88,8 @@ impl Engine {
         if let Some((to, effect)) = extensions::route_durable(&self.config, self.feature_level, &stanza) {
             return self.enqueue_effect(transaction, to, effect, io);
         }
-        let is_routable = |to: &&Jid| self.config.is_account(to) || self.reaches(to);
+        let is_for_errand = |to: &Jid| stanza.kind.is_iq() && self.config.is_operator(to);
+        let is_routable = |to: &&Jid| self.config.is_account(to) || self.reaches(to) || is_for_errand(to);
         let Some(to) = stanza.to.as_ref().filter(is_routable) else {
             return;
         };

@@ -38,6 +38,8 @@ pub(super) enum Purpose {
     Browse = 5,
     /// Changes of the twin, for a Sensor-Over-XMPP subscriber.
     Watch = 6,
+    /// The certificate of a partner's token. Not below feature level 17.
+    Certificate = 7,
 }
 
 /// A call, by its number.
@@ -73,7 +75,7 @@ pub(super) struct CallRow {
     /// Those of them whose new value a Sensor-Over-XMPP thing has published.
     #[prost(string, repeated, tag = "11")]
     pub(super) confirmed: Vec<String>,
-    /// The digest of the answer to a challenge.
+    /// The digest of the answer to a challenge, or the address that is asked for a certificate.
     #[prost(bytes = "vec", tag = "12")]
     pub(super) expected: Vec<u8>,
 }
@@ -167,6 +169,7 @@ impl CallRow {
             Purpose::Set => return control::conclude(cx, &self, &request, answer),
             Purpose::Watch => return self.end(cx),
             Purpose::Challenge => return tokens::conclude(cx, &self, &request, answer),
+            Purpose::Certificate => tokens::partner_answered(cx, &self, &request, answer),
             Purpose::Disown => registry::disowned(cx, &request, answer),
             Purpose::Browse => control::browsed(cx, &request, answer),
         };
@@ -177,7 +180,7 @@ impl CallRow {
 
 /// The calls of the home, the oldest first. Their quota bounds them.
 pub(super) fn all(cx: &Evaluation<'_>) -> Result<Vec<CallRow>> {
-    let max = cx.limits.calls_max.saturating_mul(Purpose::Watch as usize + 1);
+    let max = cx.limits.calls_max.saturating_mul(Purpose::Certificate as usize + 1);
     Ok(cx.all::<CallRow>("", max)?.into_iter().map(|(_, call)| call).collect())
 }
 
@@ -197,6 +200,7 @@ pub(super) fn answered(cx: &mut Evaluation<'_>, answer: &Request) -> Result<Repl
     let is_of_thing = answer.sender == cx.home;
     let was_asked = |call: &CallRow| match call.purpose() {
         Purpose::Challenge => call.caller == answer.from.as_str(),
+        Purpose::Certificate => call.expected == answer.from.as_str().as_bytes(),
         _ => is_of_thing && !call.session.is_empty(),
     };
     match CallRow::find(cx, id)?.filter(was_asked) {

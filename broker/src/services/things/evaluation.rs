@@ -75,6 +75,8 @@ pub(super) struct Caused {
     pub(super) counted: Vec<Activity>,
     /// Durable effects for the homes that they name.
     pub(super) rollouts: Vec<RolloutEffect>,
+    /// Durable effects for the trust provider.
+    pub(super) for_provider: Vec<crate::link::trust::Step>,
 }
 
 /// See the module's description.
@@ -87,7 +89,7 @@ pub(super) struct Evaluation<'a> {
     /// In the shard's microseconds; no two evaluations have the same.
     pub(super) now: u64,
     pub(super) random: &'a mut dyn Random,
-    /// What challenges have shown about the tokens of the request.
+    /// What is known about the tokens and the contracts of the request.
     pub(super) proofs: Proofs,
     pub(super) caused: Caused,
     /// Rows are written by [`Self::put`] and [`Self::delete`] only, which keep the index and the counts.

@@ -220,8 +220,10 @@ impl Request {
             (Decisions, Get, "isFriend" | "canRead" | "canControl") => own(provisioning::answer),
             (Rules, Set, "isFriendRule" | "canReadRule" | "canControlRule") => {
                 match rules::certificate_request(self)? {
-                    Some(look_up) => Ok(Route::After(look_up, self.thing()?, rules::set)),
-                    None => owned(rules::set),
+                    Some(look_up) if !rules::is_for_partner(config, self, &look_up) => {
+                        Ok(Route::After(look_up, self.thing()?, rules::set))
+                    }
+                    _ => owned(rules::set),
                 }
             }
             (Rules, Set, "clearCache" | "deleteRules")

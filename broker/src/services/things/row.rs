@@ -66,11 +66,12 @@ pub(super) struct Kind {
 }
 
 /// All kinds of rows.
-pub(super) static KINDS: [Kind; 21] = [
+pub(super) static KINDS: [Kind; 22] = [
     Kind::new::<registry::RecordRow>(),
     Kind::new::<registry::teds::TedsRow>(),
     Kind::new::<registry::distributed::SearchRow>(),
     Kind::new::<provisioning::rules::RulesRow>(),
+    Kind::new::<provisioning::contracts::GrantsRow>(),
     Kind::new::<provisioning::questions::QuestionRow>(),
     Kind::new::<provisioning::tokens::TokenRow>(),
     Kind::new::<device::DeviceRow>(),

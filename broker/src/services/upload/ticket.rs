@@ -90,6 +90,12 @@ impl SigningKey {
             .get_or_init(|| Signer::for_purpose("heronry upload ticket", secret));
     }
 
+    /// Another key that follows from the same secret; `None` before that is known.
+    pub(crate) fn key_for(&self, purpose: &str) -> Option<[u8; SIGNATURE_BYTES]> {
+        // No ticket begins with a zero byte.
+        Some(self.0.get()?.sign(&[&[0], purpose.as_bytes()].concat()))
+    }
+
     /// The ticket and its signature, as text for a URL.
     pub(super) fn sign(&self, ticket: &Ticket) -> Option<String> {
         let mut bytes = ticket.encode_to_vec();

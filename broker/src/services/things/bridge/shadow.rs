@@ -309,7 +309,11 @@ fn readers(cx: &Evaluation<'_>, node: &NodeRef) -> Result<Vec<Readers>> {
         return Ok(all);
     };
     let rules = RulesRow::of(cx, &record.node)?;
-    let named = rules.callers().chain([&*record.owner, cx.home.as_str()]);
+    let grantees = crate::things::provisioning::contracts::grantees(cx, &record)?;
+    let named = rules
+        .callers()
+        .chain(grantees.iter().map(String::as_str))
+        .chain([&*record.owner, cx.home.as_str()]);
     let named = named.filter_map(|account| BareJid::parse(account).ok());
     let named: BTreeSet<BareJid> = named.filter(|account| account.domain() == cx.home.domain()).collect();
     for account in named.iter().filter(|account| **account != cx.home) {

@@ -1,6 +1,7 @@
-//! Decision support (XEP-0324): what a caller may do with a thing, by its owner's rules. Devices ask for it, and the
+//! Decision support (XEP-0324): what a caller may do with a thing, by its owner's rules and contracts. Devices ask for it, and the
 //! bridge asks itself.
 
+pub(super) mod contracts;
 pub(super) mod questions;
 pub(super) mod rules;
 pub(super) mod tokens;
@@ -12,6 +13,7 @@ use super::evaluation::{Evaluation, Reply, at_most};
 use super::registry::{RecordRow, check_registered, owner_term};
 use super::route::{LABEL, Request};
 use crate::engine::Activity;
+use contracts::Chosen;
 use heronry_xmpp::stanza::{ErrorType, StanzaError};
 use heronry_xmpp::xep::iot::provisioning::{Action, Query};
 use heronry_xmpp::xep::iot::{FieldTypes, NodeRef, Selection};
@@ -30,6 +32,8 @@ static DEVICE: NodeRef = NodeRef {
 enum Verdict {
     /// These names and types.
     Allowed(Selection),
+    /// These, of which some only by this contract.
+    Granted(Selection, Chosen),
     Denied,
     /// No rule of this record's owner says.
     Open(RecordRow),
@@ -51,9 +55,14 @@ pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
     if challenges(cx, request, &query)? {
         return Ok(Reply::Later);
     }
-    Ok(Reply::Decision(
-        query.decision(request.generation, decide(cx, &query)?.as_ref()),
-    ))
+    let mut decision = query.decision(request.generation, decide(cx, &query)?.as_ref());
+    if let Some(Chosen { id, is_metered }) = &cx.proofs.contract {
+        decision.set_attr("contract", id);
+        if *is_metered {
+            decision.set_attr("once", "true");
+        }
+    }
+    Ok(Reply::Decision(decision))
 }
 
 /// Challenges a token that the decision depends on; says whether there is one. The request is evaluated again
@@ -62,7 +71,7 @@ pub(super) fn challenges(cx: &mut Evaluation<'_>, request: &Request, query: &Que
     at_most(cx.limits.nodes_per_request_max, "nodes", query.selection.nodes.len())?;
     at_most(cx.limits.tokens_max, "tokens", query.selection.tokens.len())?;
     for node in nodes(query).iter().filter(|_| !query.selection.tokens.is_empty()) {
-        if let Verdict::Unproven(rule) = verdict(cx, query, node)? {
+        if let Verdict::Unproven(rule) = verdict(cx, query, node, None)? {
             tokens::challenge(cx, request, &rule.subject, &rule.certificate)?;
             return Ok(true);
         }
@@ -70,10 +79,12 @@ pub(super) fn challenges(cx: &mut Evaluation<'_>, request: &Request, query: &Que
     Ok(false)
 }
 
-/// The part of a query that is allowed. Where no rule says, the caller is denied and the owner is asked.
+/// The part of a query that is allowed. Where no rule says, the caller is denied and the owner is asked. A
+/// contract that it needs is noted, for [`contracts::counting`].
 pub(super) fn decide(cx: &mut Evaluation<'_>, query: &Query) -> Result<Option<Selection>> {
-    let mut open = Vec::new();
-    let allowed = reduce(cx, query, &mut open)?;
+    let (mut open, mut chosen) = (Vec::new(), None);
+    let allowed = reduce(cx, query, &mut open, Some(&mut chosen))?;
+    cx.proofs.contract = chosen;
     for (node, record) in open.iter().take(QUESTIONS_AT_ONCE) {
         questions::ask(cx, query, node, record)?;
     }
@@ -83,13 +94,13 @@ pub(super) fn decide(cx: &mut Evaluation<'_>, query: &Query) -> Result<Option<Se
 
 /// As [`decide`], without questions.
 pub(super) fn allowed(cx: &Evaluation<'_>, query: &Query) -> Result<Option<Selection>> {
-    reduce(cx, query, &mut Vec::new())
+    reduce(cx, query, &mut Vec::new(), None)
 }
 
 /// The names and types that the caller may have of a node, whatever the query selects.
 pub(super) fn rights_at(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> Result<Option<Selection>> {
-    Ok(match verdict(cx, query, node)? {
-        Verdict::Allowed(rights) => Some(rights),
+    Ok(match verdict(cx, query, node, None)? {
+        Verdict::Allowed(rights) | Verdict::Granted(rights, _) => Some(rights),
         _ => None,
     })
 }
@@ -140,20 +151,27 @@ fn reduce<'q>(
     cx: &Evaluation<'_>,
     query: &'q Query,
     open: &mut Vec<(&'q NodeRef, RecordRow)>,
+    mut choice: Option<&mut Option<Chosen>>,
 ) -> Result<Option<Selection>> {
     let (mut names, mut types) = (query.selection.names.clone(), query.selection.types.or_all());
     let mut allowed = Vec::new();
     for node in nodes(query) {
-        match verdict(cx, query, node)? {
-            Verdict::Allowed(rights) => {
-                let common_types = types.and(rights.types.or_all());
-                if let Some(common) = common_names(&names, rights.names).filter(|_| !common_types.is_empty()) {
-                    (names, types) = (common, common_types);
-                    allowed.push(node.clone());
-                }
+        let (rights, contract) = match verdict(cx, query, node, choice.as_deref())? {
+            Verdict::Allowed(rights) => (rights, None),
+            Verdict::Granted(rights, contract) => (rights, Some(contract)),
+            Verdict::Open(record) => {
+                open.push((node, record));
+                continue;
             }
-            Verdict::Open(record) => open.push((node, record)),
-            Verdict::Denied | Verdict::Unproven(_) => {}
+            Verdict::Denied | Verdict::Unproven(_) => continue,
+        };
+        let common_types = types.and(rights.types.or_all());
+        if let Some(common) = common_names(&names, rights.names).filter(|_| !common_types.is_empty()) {
+            (names, types) = (common, common_types);
+            allowed.push(node.clone());
+            if let Some((choice, contract)) = choice.as_deref_mut().zip(contract) {
+                *choice = Some(contract);
+            }
         }
     }
     Ok((!allowed.is_empty()).then(|| Selection {
@@ -186,7 +204,8 @@ fn common_names(wanted: &[String], allowed: Vec<String>) -> Option<Vec<String>> 
     (!common.is_empty()).then_some(common)
 }
 
-fn verdict(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> Result<Verdict> {
+/// `choice` is as in [`contracts::rights`].
+fn verdict(cx: &Evaluation<'_>, query: &Query, node: &NodeRef, choice: Option<&Option<Chosen>>) -> Result<Verdict> {
     let caller = query.caller.as_str();
     let everything_if = |holds: bool| {
         if holds {
@@ -211,16 +230,21 @@ fn verdict(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> Result<Verdict
     if record.owner == caller {
         return Ok(everything_if(true));
     }
-    Ok(
-        match RulesRow::of(cx, &record.node)?.deciding(query, node, &cx.proofs) {
-            None => Verdict::Open(record),
-            Some(rule) if !rule.allow => Verdict::Denied,
-            Some(rule) if !rule.certificate.is_empty() && !cx.proofs.proven.contains(&rule.subject) => {
-                Verdict::Unproven(rule)
-            }
-            Some(rule) => Verdict::Allowed(rule.rights()),
-        },
-    )
+    let rule = RulesRow::of(cx, &record.node)?.deciding(query, node, &cx.proofs);
+    let is_proven = |rule: &StoredRule| rule.certificate.is_empty() || cx.proofs.proven.contains(&rule.subject);
+    let by_rule = rule
+        .as_ref()
+        .filter(|rule| rule.allow && is_proven(rule))
+        .map(StoredRule::rights);
+    if let Some((rights, contract)) = contracts::rights(cx, query, (node, &record), by_rule.as_ref(), choice)? {
+        return Ok(Verdict::Granted(rights, contract));
+    }
+    Ok(match (by_rule, rule) {
+        (Some(rights), _) => Verdict::Allowed(rights),
+        (None, Some(rule)) if rule.allow => Verdict::Unproven(rule),
+        (None, Some(_)) => Verdict::Denied,
+        (None, None) => Verdict::Open(record),
+    })
 }
 
 /// The owner of any node needs the presence of its concentrator.

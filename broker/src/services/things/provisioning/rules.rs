@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::questions;
 use super::tokens::{self, Proofs};
+use crate::engine::Config;
 use crate::policy::{Callers, Extent, OwnerRule};
 use crate::tables::Table;
 use crate::things::evaluation::{Evaluation, Reply};
@@ -211,13 +212,35 @@ pub(in crate::services::things) fn certificate_request(request: &Request) -> Res
     Ok(Some(look_up.with_attr("token", token)))
 }
 
+/// Whether that look-up goes to a partner, instead of through the shards.
+pub(in crate::services::things) fn is_for_partner(config: &Config, request: &Request, look_up: &Element) -> bool {
+    tokens::partner_of(config, request, look_up.attr("token").unwrap_or_default()).is_some()
+}
+
 /// An owner sets a rule. The questions that it decides are closed, and the thing forgets what it has cached.
 pub(in crate::services::things) fn set(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
+    let Some(look_up) = certificate_request(request)? else {
+        return set_with(cx, request, None);
+    };
+    match tokens::partner_of(cx.engine.config(), request, look_up.attr("token").unwrap_or_default()) {
+        Some(partner) => {
+            RecordRow::owned_by(
+                RecordRow::governing(cx, &Rule::parse(&request.payload)?.node)?,
+                &request.sender,
+            )?;
+            tokens::ask_partner(cx, request, partner, &look_up).map(|()| Reply::Later)
+        }
+        None => set_with(cx, request, request.attachment().map(tokens::binary).transpose()?),
+    }
+}
+
+/// As [`set`], once the certificate of its token is known.
+pub(super) fn set_with(cx: &mut Evaluation<'_>, request: &Request, certificate: Option<Vec<u8>>) -> Result<Reply> {
     let rule = Rule::parse(&request.payload)?;
     let record = RecordRow::owned_by(RecordRow::governing(cx, &rule.node)?, &request.sender)?;
     let mut new = StoredRule::new(&rule);
     if new.allow && new.scope() == ScopeKind::Token {
-        new.certificate = tokens::binary(request.attachment().ok_or_else(StanzaError::item_not_found)?)?.into();
+        new.certificate = certificate.ok_or_else(StanzaError::item_not_found)?.into();
     }
     let mut callers = questions::close(cx, &record.node, |query| new.applies(query, &super::nodes(query)[0]))?;
     let mut row = RulesRow::of(cx, &record.node)?;

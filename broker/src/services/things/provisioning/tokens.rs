@@ -11,6 +11,8 @@ use rsa::rand_core::{TryCryptoRng, TryRng, utils};
 use rsa::traits::PublicKeyParts;
 use sha2::{Digest, Sha256};
 
+use super::{contracts, rules};
+use crate::engine::Config;
 use crate::tables::Table;
 use crate::things::calls::{CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply, at_most};
@@ -31,7 +33,7 @@ const APPLICATION_LIFETIME: Duration = Duration::from_secs(120);
 /// Each rule for a token has a copy of its certificate.
 const CERTIFICATE_BYTES_MAX: usize = 4096;
 
-/// What challenges have shown about the tokens of one request.
+/// What challenges have shown about the tokens of one request, and what the trust provider has said about its contracts.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::services::things) struct Proofs {
     #[prost(string, repeated, tag = "1")]
@@ -39,6 +41,15 @@ pub(in crate::services::things) struct Proofs {
     /// While a challenge is under way, its token is the last of these.
     #[prost(string, repeated, tag = "2")]
     pub(super) failed: Vec<String>,
+    /// The contract that allows it. As the next two, not below feature level 17.
+    #[prost(message, optional, tag = "3")]
+    pub(super) contract: Option<contracts::Chosen>,
+    /// The contracts that have counted it as a use.
+    #[prost(string, repeated, tag = "4")]
+    pub(super) counted: Vec<String>,
+    /// Those that cannot.
+    #[prost(string, repeated, tag = "5")]
+    pub(super) refused: Vec<String>,
 }
 
 /// A token, by its text; or an application for one, by its sequence number.
@@ -140,7 +151,9 @@ pub(super) fn challenge(cx: &mut Evaluation<'_>, request: &Request, token: &str,
     cx.proofs.failed.push(token.to_owned());
     let Ok((challenge, expected)) = encrypted_secret(cx, certificate) else {
         // The certificate has expired.
-        return evaluate_again(cx, request);
+        let reply = evaluate_again(cx, request);
+        cx.reply(request, reply);
+        return Ok(());
     };
     let mut call = CallRow::new(cx, Purpose::Challenge, request)?;
     call.expected = expected;
@@ -164,11 +177,64 @@ pub(in crate::services::things) fn conclude(
     request: &Request,
     answer: Option<&Request>,
 ) -> Result<()> {
-    call.end(cx)?;
     if answer.is_some_and(|answer| proves(&answer.payload, &call.expected)) {
         cx.proofs.proven.extend(cx.proofs.failed.pop());
     }
-    evaluate_again(cx, request)
+    let reply = evaluate_again(cx, request);
+    cx.reply(request, reply);
+    call.end(cx)
+}
+
+/// The things service of a partner, if a token is of that one. §3.1.3: a token begins with the address of its issuer.
+pub(super) fn partner_of(config: &Config, request: &Request, token: &str) -> Option<BareJid> {
+    let issuer = BareJid::parse(token.split_once(':')?.0)
+        .ok()
+        .filter(|issuer| issuer.local().is_none())?;
+    let domain = issuer.domain().split_once('.')?.1;
+    (config.trust.lists_partner(domain) && !config.serves(domain) && domain != request.domain()).then_some(issuer)
+}
+
+/// Asks a partner for the certificate of its token, which a rule is to allow.
+pub(super) fn ask_partner(
+    cx: &mut Evaluation<'_>,
+    request: &Request,
+    partner: BareJid,
+    look_up: &Element,
+) -> Result<()> {
+    if cx.engine.feature_level() < crate::levels::TRUST {
+        return Err(StanzaError::service_unavailable().with_text("tokens of partners need feature level 17"));
+    }
+    let twin = BareJid::new(cx.home.local(), request.to.domain()).map_err(|_| StanzaError::jid_malformed())?;
+    let mut call = CallRow::new(cx, Purpose::Certificate, request)?;
+    call.expected = partner.as_str().into();
+    call.store(cx)?;
+    let stanza = Stanza::iq(IqType::Get, call.id(), Some(look_up));
+    cx.caused.stanzas.push(stanza.with_from(twin).with_to(partner));
+    Ok(())
+}
+
+/// The partner has answered, or has not in time: the rule is set with its certificate, or refused.
+pub(in crate::services::things) fn partner_answered(
+    cx: &mut Evaluation<'_>,
+    call: &CallRow,
+    request: &Request,
+    answer: Option<&Request>,
+) -> Result<Reply> {
+    let partner = String::from_utf8_lossy(&call.expected);
+    let silent = || StanzaError::remote_server_timeout().with_text(format!("{partner} has not answered"));
+    let answer = answer.ok_or_else(silent)?;
+    if let Some(error) = answer.stanza.stanza_error() {
+        let text = format!(
+            "{partner} gives no certificate for this token: {}",
+            error.condition.name()
+        );
+        return Err(error.with_text(text));
+    }
+    let certificate = binary(&answer.payload)?;
+    at_most(CERTIFICATE_BYTES_MAX, "bytes in a certificate", certificate.len())?;
+    public_key(&certificate, cx.now)?;
+    let reply = rules::set_with(cx, request, Some(certificate));
+    reply.inspect_err(|_| cx.start_over())
 }
 
 /// The base64 text of an element; white space is ignored.
@@ -179,13 +245,13 @@ pub(in crate::services::things) fn binary(element: &Element) -> Result<Vec<u8>> 
         .map_err(|_| iot::malformed(format!("the text of <{}/> is not base64", element.name())))
 }
 
-fn evaluate_again(cx: &mut Evaluation<'_>, request: &Request) -> Result<()> {
+/// Evaluates a request that has waited. That may start over, so nothing is written before.
+pub(super) fn evaluate_again(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let reply = request.route(cx.engine.config()).and_then(|route| match route {
-        Route::Home(_, handler) => handler(cx, request),
+        Route::Home(_, handler) => contracts::counting(cx, request, handler),
         _ => Err(StanzaError::internal_server_error()),
     });
-    cx.reply(request, reply);
-    Ok(())
+    reply.inspect_err(|_| cx.start_over())
 }
 
 fn proves(response: &Element, expected: &[u8]) -> bool {

@@ -38,6 +38,10 @@ pub(in crate::services::things) struct RecordRow {
     /// The generation in which its owner has claimed it.
     #[prost(uint32, tag = "7")]
     pub(in crate::services::things) claimed_in: u32,
+    /// When a contract of this owner has first given a right, in the trust provider's microseconds; 0 if none has. Older
+    /// rights are a former owner's. Not below feature level 17.
+    #[prost(uint64, tag = "8")]
+    pub(in crate::services::things) contracted: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

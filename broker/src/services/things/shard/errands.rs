@@ -1,5 +1,5 @@
 //! Errands: requests in the name of an account that has no XMPP session for them: those of the admin port, and the
-//! claims of MQTT clients.
+//! claims of MQTT clients. Those of the admin port may be for the trust provider, too.
 //!
 //! The account's shard sends an errand on a [tour](super::tour), from a resource that only the errand has, and keeps what
 //! comes for that resource until the answer is whole. Nothing of this is stored: its sender asks again, and homes
@@ -13,6 +13,7 @@ use super::tour::Tour;
 use crate::browse::{self, Browsed};
 use crate::engine::session::Receipt;
 use crate::engine::{Io, OPERATOR_RESOURCE, Transaction, browsing};
+use crate::extensions;
 use crate::link::{FrameId, SessionId};
 use crate::services::Service as _;
 use crate::things::bridge::json;
@@ -23,6 +24,7 @@ use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::iot::sensor_data::Response;
 use heronry_xmpp::xep::iot::{Generation, Interface};
+use heronry_xmpp::xep::trust;
 use heronry_xmpp::xml::Element;
 
 /// How long the admin port waits before it is told to ask again.
@@ -165,8 +167,17 @@ impl ThingsService<'_> {
         let sender = stanza.from.as_ref().filter(|_| stanza.kind.is_request());
         let account = sender.ok_or_else(StanzaError::bad_request)?.to_bare();
         let config = Arc::clone(self.engine.config());
-        if !stanza.to.as_ref().is_some_and(|to| Self::has(&config, to)) {
-            return Err(StanzaError::service_unavailable().with_text("the domain has no things service"));
+        let to = stanza.to.clone().ok_or_else(StanzaError::bad_request)?;
+        let is_for_provider = to.domain().starts_with(trust::LABEL);
+        match is_for_provider {
+            true if !extensions::is_service(&config, &to) => {
+                let text = "the domain has no trust provider: set [trust] enabled";
+                return Err(StanzaError::service_unavailable().with_text(text));
+            }
+            false if !Self::has(&config, &to) => {
+                return Err(StanzaError::service_unavailable().with_text("the domain has no things service"));
+            }
+            _ => {}
         }
         if config.bars(&stanza).is_some() {
             return Err(StanzaError::not_allowed().with_text(format!("{account} may not reach that domain")));
@@ -190,8 +201,12 @@ impl ThingsService<'_> {
             settled: 0,
         };
         let refusal = Request::read(Arc::clone(&stanza), None).and_then(|request| {
+            let forward = frame.forward(repeat, Arc::clone(&stanza));
+            if is_for_provider {
+                return self.begin_tour(Tour::to_address(account, forward, request, &config), io);
+            }
             request.check_size(&config)?;
-            let (route, forward) = (request.route(&config)?, frame.forward(repeat, Arc::clone(&stanza)));
+            let route = request.route(&config)?;
             self.begin_tour(Tour::new(account, forward, request, route, &config)?, io)
         });
         let errand = Errand {

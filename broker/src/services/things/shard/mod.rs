@@ -1,6 +1,7 @@
 //! The things service in a shard: a request goes to the shard of its home, and its evaluation becomes a transaction.
 
 mod bookmarks;
+mod contracts;
 mod errands;
 mod housekeeping;
 pub(super) mod profiles;
@@ -17,6 +18,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use super::bridge::json;
 use super::evaluation::{Evaluation, Reply};
 use super::index::{IndexTerm, deadline_of};
+use super::provisioning::contracts::counting;
 use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
 use super::row::{home_of, is_row};
 use super::{Listing, Result};
@@ -162,7 +164,7 @@ impl ThingsService<'_> {
             return self.engine.finish(transaction, io);
         }
         let reply = self
-            .at_home(&mut transaction, home, io, |cx| handler(cx, request))
+            .at_home(&mut transaction, home, io, |cx| counting(cx, request, handler))
             .unwrap_or_else(Reply::Refused);
         if let Reply::Refused(error) = &reply {
             count_refusal(&request.stanza, error, io);
@@ -282,6 +284,9 @@ impl ThingsService<'_> {
             self.engine
                 .enqueue_effect(transaction, to, Durable::Rollout(Box::new(effect)), io);
         }
+        for step in caused.for_provider {
+            self.tell_provider(transaction, home, step, io);
+        }
         for activity in caused.counted {
             count(activity, io);
         }
@@ -331,9 +336,13 @@ impl ThingsService<'_> {
         true
     }
 
-    /// Where the error for a notification ends its subscription.
+    /// Where the error for a notification ends its subscription, and that for a request its call.
     fn returned(&self, error: &Arc<Stanza>) -> Option<(Request, BareJid, Handler)> {
-        if error.kind != Kind::Message(MessageType::Error) {
+        // That for an iq is from a partner that cannot be reached.
+        let is_from_afar = error.from.as_ref().is_some_and(|from| from.local().is_none());
+        if error.kind != Kind::Message(MessageType::Error)
+            && !(error.kind.is_error() && error.kind.is_iq() && is_from_afar)
+        {
             return None;
         }
         let request = Request::read(Arc::clone(error), None).ok()?;
@@ -405,6 +414,9 @@ impl Service for ThingsService<'_> {
             && let Some(EffectBody::Subscribed(subscribed)) = &of_mqtt.body
         {
             self.thing_subscribes(subscribed, io);
+            return None;
+        }
+        if matches!(&effect, Durable::Trust(effect) if self.contract_proceeds(transaction, effect, io)) {
             return None;
         }
         if let Durable::Rollout(effect) = &effect {

@@ -46,7 +46,7 @@ const ABOUT_RIGHTS: [&str; 6] = [
 pub(super) fn follow(cx: &mut Evaluation<'_>) -> Result<Option<OwnersEffect>> {
     let is_about_rights = |write: &Write| {
         let table = Table::of_key(write.key());
-        matches!(table, Some(Table::ThingRecord | Table::ThingRules))
+        matches!(table, Some(Table::ThingRecord | Table::ThingRules | Table::ThingGrant))
     };
     if !cx.rows.writes().iter().any(is_about_rights)
         || cx.engine.feature_level() < crate::levels::EVERY_THING

@@ -133,6 +133,23 @@ impl Tour {
         })
     }
 
+    /// A tour whose only stop is the shard of the request's recipient, which is another service.
+    pub(super) fn to_address(account: BareJid, forward: Forward, request: Request, config: &Config) -> Self {
+        Self {
+            account,
+            forward,
+            question: request.clone(),
+            home: None,
+            shard: config.shard_of(request.to.bare_str()),
+            request,
+            map: config.map.clone(),
+            progress: Progress::Home,
+            cursor: None,
+            bytes: 0,
+            result: Ok(None),
+        }
+    }
+
     /// The session that has sent the request.
     pub(super) const fn session(&self) -> SessionId {
         self.forward.session

@@ -1,0 +1,271 @@
+//! Contracts at a thing: the rights that the trust provider has given, and the count of their uses
+//! (`docs/decisions/0049-trust.md`).
+//!
+//! A request that only a contract allows is evaluated twice. The first evaluation is dropped; if it has succeeded, the
+//! request goes to the provider, which counts it and sends it back for the second.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use prost::Message as _;
+
+use super::tokens::{self, Proofs};
+use crate::link::trust::{Change, Step, ThingRight, ThingsChange, Use};
+use crate::rows::{decode, unreadable};
+use crate::tables::Table;
+use crate::things::bridge::json;
+use crate::things::evaluation::{Evaluation, Reply};
+use crate::things::index::IndexTerm;
+use crate::things::registry::RecordRow;
+use crate::things::route::{Handler, Request};
+use crate::things::row::{Row, node_key};
+use crate::things::{Result, notices};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::{Condition, Stanza, StanzaError};
+use heronry_xmpp::xep::iot::provisioning::{Action, Query};
+use heronry_xmpp::xep::iot::{Interface, NodeRef, Selection};
+use heronry_xmpp::xep::pubsub;
+
+/// The rights of one grantee, by its bare JID: a decision reads one row, however many contracts there are.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::services::things) struct GrantsRow {
+    #[prost(string, tag = "1")]
+    grantee: String,
+    #[prost(message, repeated, tag = "2")]
+    rights: Vec<ThingRight>,
+}
+
+/// The contract by which a request is allowed.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(in crate::services::things) struct Chosen {
+    #[prost(string, tag = "1")]
+    pub(super) id: String,
+    #[prost(bool, tag = "2")]
+    pub(super) is_metered: bool,
+}
+
+impl Row for GrantsRow {
+    const TABLE: Table = Table::ThingGrant;
+
+    fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
+        vec![IndexTerm::mention(&self.grantee)]
+    }
+
+    fn forget(self, cx: &mut Evaluation<'_>, key: &heronry_rows::Key, _: &BareJid) -> Result<()> {
+        cx.delete::<Self>(key)?;
+        notices::clear_cache(cx)
+    }
+}
+
+impl ThingRight {
+    /// Whether it is in force at a node that this record governs. A right ends with the ownership in which it was given.
+    fn holds(&self, node: &NodeRef, record: &RecordRow, now: u64) -> bool {
+        let is_for_node = self.node == *node || (self.node.is_device() && record.node.is_device());
+        is_for_node && self.grantor == record.owner && (1..=self.since).contains(&record.contracted) && now < self.until
+    }
+
+    fn has_name(&self, name: &String) -> bool {
+        self.names.is_empty() || self.names.contains(name)
+    }
+}
+
+/// What one contract adds to what the owner's rule allows; `None` if none adds anything to the query.
+///
+/// `choice` is `Some` for the decision about a request, and has the contract of its earlier nodes. Otherwise a metered
+/// contract lets read only the request that it was chosen for.
+pub(super) fn rights(
+    cx: &Evaluation<'_>,
+    query: &Query,
+    (node, record): (&NodeRef, &RecordRow),
+    by_rule: Option<&Selection>,
+    choice: Option<&Option<Chosen>>,
+) -> Result<Option<(Selection, Chosen)>> {
+    let (asked, config) = (&query.selection, cx.engine.config());
+    if record.contracted == 0 || !config.trust.enabled || query.action == Action::Befriend {
+        return Ok(None);
+    }
+    let for_all_types = by_rule.filter(|rule| asked.types.or_all().and(rule.types.or_all()) == asked.types.or_all());
+    let is_by_rule = |name: &String| for_all_types.is_some_and(|rule| rule.has_name(name));
+    if for_all_types.is_some_and(|rule| rule.names.is_empty()) {
+        return Ok(None);
+    }
+    let Some(GrantsRow { mut rights, .. }) = cx.get(&cx.key::<GrantsRow>(query.caller.as_str()))? else {
+        return Ok(None);
+    };
+    let is_for_control = query.action == Action::Control;
+    let was_chosen = |right: &ThingRight| cx.proofs.contract.as_ref().is_some_and(|it| it.id == right.contract);
+    rights.retain(|right| {
+        let may_be_used = match choice {
+            Some(chosen) => chosen.as_ref().is_none_or(|chosen| chosen.id == right.contract),
+            None => is_for_control || !right.is_metered || was_chosen(right),
+        };
+        let is_refused = cx.proofs.refused.contains(&right.contract);
+        right.is_for_control == is_for_control && right.holds(node, record, cx.now) && may_be_used && !is_refused
+    });
+    let adds = |right: &ThingRight| match asked.names.is_empty() {
+        true if right.names.is_empty() => usize::MAX,
+        // One selection cannot have both a rule's types and a contract's names.
+        true if by_rule.is_some() && for_all_types.is_none() => 0,
+        true => right.names.iter().filter(|name| !is_by_rule(name)).count(),
+        false => asked
+            .names
+            .iter()
+            .filter(|name| right.has_name(name) && !is_by_rule(name))
+            .count(),
+    };
+    let useful = rights
+        .iter()
+        .enumerate()
+        .map(|(at, right)| (at, right, adds(right)))
+        .filter(|(.., adds)| *adds > 0);
+    let best =
+        useful.min_by_key(|(_, right, adds)| (!was_chosen(right), Reverse(*adds), right.is_metered, right.until));
+    let Some(best) = best.map(|(at, ..)| at).map(|at| rights.swap_remove(at)) else {
+        return Ok(None);
+    };
+    let others = rights
+        .iter()
+        .filter(|right| right.contract == best.contract)
+        .map(|right| &right.names);
+    let mut names = best.names;
+    for more in others.chain(for_all_types.map(|rule| &rule.names)) {
+        match names.is_empty() || more.is_empty() {
+            true => names.clear(),
+            false => names.extend(more.iter().cloned()),
+        }
+    }
+    let (id, is_metered) = (best.contract, best.is_metered);
+    Ok(Some((
+        Selection {
+            names,
+            ..Selection::default()
+        },
+        Chosen { id, is_metered },
+    )))
+}
+
+/// Accounts to which contracts have given something, up to `limits.things.rules_max`.
+pub(in crate::services::things) fn grantees(cx: &Evaluation<'_>, record: &RecordRow) -> Result<Vec<String>> {
+    if record.contracted == 0 {
+        return Ok(Vec::new());
+    }
+    let rows = cx.all::<GrantsRow>("", cx.limits.rules_max)?;
+    Ok(rows.into_iter().map(|(_, row)| row.grantee).collect())
+}
+
+/// Evaluates a request, and has it counted first if it is a use of a contract.
+pub(in crate::services::things) fn counting(
+    cx: &mut Evaluation<'_>,
+    request: &Request,
+    handler: Handler,
+) -> Result<Reply> {
+    let reply = handler(cx, request)?;
+    let Some(Chosen { id, is_metered }) = cx.proofs.contract.take() else {
+        return Ok(reply);
+    };
+    // A device keeps such a decision for any number of requests.
+    let is_lasting_decision = request.interface == Some(Interface::Decisions) && !is_metered;
+    let is_request = request.stanza.kind.is_request() || json::is_publish(request);
+    if !is_request || is_lasting_decision || matches!(reply, Reply::Refused(_)) || cx.proofs.counted.contains(&id) {
+        return Ok(reply);
+    }
+    cx.start_over();
+    let is_subscription =
+        request.interface == Some(Interface::Events) || request.payload.child("subscribe", pubsub::NS).is_some();
+    if is_subscription && is_metered {
+        let text = format!("the contract {id} counts each read, so it allows no subscription");
+        return without(cx, request, id, super::denied().with_text(text));
+    }
+    let step = Step::Use(Use {
+        contract: id,
+        thing: cx.home.to_string(),
+        request: request.stanza.encode(),
+        proofs: cx.proofs.encode_to_vec().into(),
+        ..Use::default()
+    });
+    cx.caused.for_provider.push(step);
+    Ok(Reply::Later)
+}
+
+/// The provider has counted a use, or refused it: the request is evaluated again, and answered.
+pub(in crate::services::things) fn counted(cx: &mut Evaluation<'_>, use_: &Use) -> Result<()> {
+    let request = Request::read(
+        Arc::new(Stanza::decode(use_.request.clone()).map_err(unreadable)?),
+        None,
+    )?;
+    cx.proofs = decode::<Proofs>(use_.proofs.clone())?;
+    let id = use_.contract.clone();
+    let reply = match &use_.refusal {
+        Some(text) if use_.is_too_often => {
+            without(cx, &request, id, StanzaError::resource_constraint().with_text(&**text))
+        }
+        Some(text) => without(cx, &request, id, super::denied().with_text(&**text)),
+        None => {
+            cx.proofs.counted.push(id.clone());
+            cx.proofs.contract = Some(Chosen { id, is_metered: false });
+            tokens::evaluate_again(cx, &request)
+        }
+    };
+    cx.reply(&request, reply);
+    match request.interface {
+        // XEP-0324 §3.5.1: a device that does not know `once` would keep the decision.
+        Some(Interface::Decisions) => notices::clear_cache(cx),
+        _ => Ok(()),
+    }
+}
+
+/// Evaluates a request as if there were no such contract. If nothing else allows it, `refusal` says why.
+fn without(cx: &mut Evaluation<'_>, request: &Request, contract: String, refusal: StanzaError) -> Result<Reply> {
+    cx.proofs.refused.push(contract);
+    match tokens::evaluate_again(cx, request)? {
+        Reply::Refused(error) if error.condition == Condition::Forbidden && error.text == super::denied().text => {
+            // The owner has decided, and is not asked.
+            cx.start_over();
+            cx.count(crate::engine::Activity::Decision("denied"));
+            Ok(Reply::Refused(refusal))
+        }
+        reply => Ok(reply),
+    }
+}
+
+/// Why a grant cannot be given at the home's thing, if it cannot. Whether the thing exists is not told.
+pub(in crate::services::things) fn objection(cx: &Evaluation<'_>, grant: &ThingsChange) -> Result<Option<String>> {
+    let (thing, ThingRight { grantor, node, .. }) = (&cx.home, &grant.right);
+    if RecordRow::governing(cx, node)?.is_none_or(|record| record.owner != *grantor) {
+        let of = if node.is_device() {
+            String::new()
+        } else {
+            format!("the node {:?} of ", node.id)
+        };
+        return Ok(Some(format!("{grantor} does not own {of}{thing}")));
+    }
+    let (row, max) = (
+        cx.get::<GrantsRow>(&cx.key::<GrantsRow>(&grant.grantee))?,
+        cx.limits.rules_max,
+    );
+    let row = row.unwrap_or_default();
+    let is_full =
+        row.rights.len() >= max || row.encoded_len() + grant.right.encoded_len() > cx.limits.row_bytes_max / 2;
+    Ok(is_full.then(|| format!("{} has too many grants at {thing}; end a contract first", grant.grantee)))
+}
+
+/// Gives or takes a right at the home's thing. None is given at a thing that its grantor has lost since signing.
+pub(in crate::services::things) fn change(cx: &mut Evaluation<'_>, change: &ThingsChange) -> Result<()> {
+    let (key, right) = (cx.key::<GrantsRow>(&change.grantee), &change.right);
+    let mut rights = cx.get::<GrantsRow>(&key)?.unwrap_or_default().rights;
+    if change.change() == Change::Take {
+        rights.retain(|other| other.contract != right.contract);
+    } else if let Some(mut record) = RecordRow::governing(cx, &right.node)?.filter(|it| it.owner == right.grantor) {
+        if record.contracted == 0 && change.change() == Change::Give {
+            record.contracted = right.since;
+            cx.store(node_key(&record.node), &record)?;
+        }
+        rights.extend((!rights.contains(right)).then(|| right.clone()));
+    }
+    let grantee = change.grantee.clone();
+    match rights.is_empty() {
+        true => cx.delete::<GrantsRow>(&key)?,
+        false => cx.put(&key, &GrantsRow { grantee, rights })?,
+    }
+    notices::clear_cache(cx)
+}
