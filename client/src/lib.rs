@@ -34,6 +34,7 @@
 //! - [`Client::queue`]: records of a stream, at least once; see [`streams`].
 //! - [`Client::room`]: group chat; see [`rooms`].
 //! - [`things`]: a device with sensors and controls, and its owner.
+//! - [`Client::party`]: identities, contracts and statements; see [`contracts`].
 //! - Servers are found by service records, or are a list; [`Options::servers`].
 //! - Pings, disco and version requests are answered. Memory is bounded by [`Limits`]; a full queue makes its user wait.
 //!
@@ -46,6 +47,7 @@ mod blocking;
 mod client;
 mod connecting;
 pub mod connection;
+pub mod contracts;
 mod delivery;
 mod disco;
 mod driver;

@@ -2,6 +2,7 @@
 
 mod connecting;
 mod contacts;
+mod contracts;
 mod delivering;
 mod examples;
 mod finding;
