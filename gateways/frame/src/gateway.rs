@@ -65,6 +65,12 @@ impl Gateway {
         self.0.service_account.domain()
     }
 
+    /// A domain as the broker writes it, if the broker serves it.
+    pub fn served_domain(&self, name: &str) -> Option<String> {
+        let domain = BareJid::new(None, name).ok().filter(|domain| self.serves(domain))?;
+        Some(domain.domain().to_owned())
+    }
+
     /// The account of a user name: `NAME@DOMAIN`, or a name in the first domain. Names are escaped (XEP-0106).
     ///
     /// # Errors

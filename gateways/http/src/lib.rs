@@ -7,6 +7,7 @@ mod cors;
 mod devices;
 mod event;
 mod inbox;
+mod jwks;
 mod matches;
 mod pages;
 mod problem;
@@ -16,6 +17,7 @@ mod stream;
 mod things;
 mod tokens;
 mod topics;
+mod trust;
 mod webhooks;
 
 use std::sync::Arc;
@@ -41,6 +43,7 @@ struct Shared {
     gateway: Gateway,
     webhooks: Jobs<Webhook>,
     hosts: Option<Hosts>,
+    keys: jwks::Cache,
 }
 
 type Api = Arc<Shared>;
@@ -52,6 +55,7 @@ type Api = Arc<Shared>;
 pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError> {
     let router = router(Arc::new(Shared {
         hosts: config.pages_url.as_deref().map(Hosts::parse).transpose()?,
+        keys: jwks::Cache::default(),
         config: config.clone(),
         gateway: gateway.clone(),
         webhooks: gateway.jobs("webhook", webhooks::deliver),
@@ -69,6 +73,7 @@ fn router(api: Api) -> Router {
     let rules = get(things::rules).post(things::set_rule).delete(things::delete_rules);
     Router::new()
         .route("/openapi.json", get(([(CONTENT_TYPE, "application/json")], OPENAPI)))
+        .route("/.well-known/jwks.json", get(jwks::read))
         .route("/v1/tokens", get(tokens::list).post(tokens::create))
         .route("/v1/tokens/{id}", delete(tokens::revoke))
         .route("/v1/topics", get(topics::list))
@@ -93,6 +98,7 @@ fn router(api: Api) -> Router {
             get(webhooks::read).put(webhooks::put).delete(webhooks::delete),
         )
         .route("/v1/pages/{*jid}", post(pages::link))
+        .nest("/v1/trust", trust::router())
         .fallback(async || Problem::not_found("there is no such path: /openapi.json describes the API"))
         .layer(from_fn_with_state(Arc::clone(&api), cors::allow))
         .layer(from_fn_with_state(Arc::clone(&api), pages::intercept))
