@@ -26,6 +26,7 @@ mod key;
 mod migrate;
 mod networks;
 mod operate;
+mod party;
 mod policy;
 mod probe;
 mod progress;
@@ -136,6 +137,8 @@ enum Command {
     /// Rollouts, which send an update or another job to many things
     #[command(subcommand)]
     Rollout(thing::rollouts::RolloutCommand),
+    /// Log in as an account to get an identity, to propose, sign and end contracts, and to read what they grant
+    Party(party::PartyArgs),
     /// Print each step of the stanzas and MQTT packets from and to an address, as they happen
     Trace(watch::TraceArgs),
     /// Show a node's rates, its busiest shards and entities, and the cluster's members, again and again
@@ -233,6 +236,7 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::Room(command) => browse::room(command, &config()?)?,
         Command::Thing(command) => thing::run(command, config)?,
         Command::Rollout(command) => thing::rollouts::run(command, &config()?)?,
+        Command::Party(args) => party::run(args, flags)?,
         Command::Trace(args) => watch::trace(&args, &config()?)?,
         Command::Top(args) => watch::top(&args, &config()?)?,
         Command::SelfTest(args) => self_test::run(&args, &config()?)?,

@@ -19,10 +19,7 @@ pub(super) struct SelfTestArgs {
 }
 
 pub(super) fn run(args: &SelfTestArgs, config: &Config) -> Result<(), Failure> {
-    let server = args.server.unwrap_or_else(|| match config.edge.c2s.first() {
-        Some(c2s) if !c2s.ip().is_unspecified() => *c2s,
-        c2s => (config.admin_address().ip(), c2s.map_or(C2S_PORT, SocketAddr::port)).into(),
-    });
+    let server = args.server.unwrap_or_else(|| c2s_address(config));
     let outcome = client::ask(config, async |admin| {
         let domains = admin.status(StatusRequest {}).await?.into_inner().domains;
         let test = SelfTest::new(domains.first().map_or("", String::as_str))?;
@@ -35,4 +32,12 @@ pub(super) fn run(args: &SelfTestArgs, config: &Config) -> Result<(), Failure> {
     say(format_args!("logged in at {server} in {:.1?}", times.login));
     say(format_args!("a message was delivered in {:.1?}", times.message));
     Ok(())
+}
+
+/// Where a command reaches the configuration's broker with STARTTLS.
+pub(super) fn c2s_address(config: &Config) -> SocketAddr {
+    match config.edge.c2s.first() {
+        Some(c2s) if !c2s.ip().is_unspecified() => *c2s,
+        c2s => (config.admin_address().ip(), c2s.map_or(C2S_PORT, SocketAddr::port)).into(),
+    }
 }

@@ -338,15 +338,20 @@ impl NewPassword {
             }
             return Ok(password);
         }
-        let mut line = Vec::new();
-        let read = io::stdin()
-            .lock()
-            .take(PASSWORD_FILE_BYTES_MAX)
-            .read_until(b'\n', &mut line);
-        let text = read.and_then(|_| text_file::decode(&line[..], PASSWORD_FILE_BYTES_MAX));
-        let password = text.map(|text| first_line(&text).to_owned());
-        password.map_err(|error| refused(&"standard input", error))
+        password_of_input()
     }
+}
+
+/// The password in the first line of standard input.
+pub(super) fn password_of_input() -> Result<String, Failure> {
+    let mut line = Vec::new();
+    let read = io::stdin()
+        .lock()
+        .take(PASSWORD_FILE_BYTES_MAX)
+        .read_until(b'\n', &mut line);
+    let text = read.and_then(|_| text_file::decode(&line[..], PASSWORD_FILE_BYTES_MAX));
+    let password = text.map(|text| first_line(&text).to_owned());
+    password.map_err(|error| Failure::usage(format!("the password cannot be read from standard input: {error}")))
 }
 
 /// The password that a file has.

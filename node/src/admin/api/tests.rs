@@ -84,7 +84,7 @@ const ROUTES: &[(&str, &[&str], &[&str])] = &[
     ("list_settings set_setting reset_setting", &["cluster settings", "cluster set"], &["ClusterSettings"]),
 ];
 
-/// The commands that ask no broker, and `probe`, which asks `/healthz` and `/readyz`.
+/// The commands that ask no broker, and `probe`, which asks `/healthz` and `/readyz`. Those of `party` are clients.
 const WITHOUT_ROUTE: &[&str] = &[
     "run",
     "gateway",
@@ -127,7 +127,9 @@ fn assert_same(existing: Vec<String>, listed: impl Iterator<Item = &'static [&'s
 #[test]
 fn every_command_has_a_route() {
     let listed = ROUTES.iter().map(|(_, commands, _)| *commands).chain([WITHOUT_ROUTE]);
-    assert_same(commands(&cli::definition()), listed);
+    let mut existing = commands(&cli::definition());
+    existing.retain(|command| !command.starts_with("party "));
+    assert_same(existing, listed);
 }
 
 #[test]

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tonic::Status;
 
+pub(super) use self::values::print_readings;
 use super::{
     Failure,
     client::{self, Client},
@@ -154,7 +155,7 @@ fn parsed<T: DeserializeOwned>(reply: &ThingJson) -> Result<T, Status> {
 }
 
 /// A table of what devices and owners have written.
-fn table<const N: usize>(header: &str, rows: impl IntoIterator<Item = [String; N]>) -> String {
+pub(super) fn table<const N: usize>(header: &str, rows: impl IntoIterator<Item = [String; N]>) -> String {
     let cells = |row: [String; N]| row.iter().map(|cell| printable(cell)).collect();
     cluster::table(header, rows.into_iter().map(cells))
 }

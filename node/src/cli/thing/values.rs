@@ -93,13 +93,17 @@ pub(super) fn show(args: ShowArgs, config: &Config) -> Result<(), Failure> {
 
 pub(super) fn read(args: ReadArgs, config: &Config) -> Result<(), Failure> {
     let names = FieldNames { fields: args.fields };
-    let readings: Readings = call(&Call::Read(args.thing.into(), names), config)?;
+    print_readings(&call(&Call::Read(args.thing.into(), names), config)?, args.json)
+}
+
+/// Prints the values, and fails if some could not be read.
+pub(in crate::cli) fn print_readings(readings: &Readings, json: bool) -> Result<(), Failure> {
     let rows = readings.fields.iter().map(|field| {
         let name = format!("{} {}", field.node, field.name).trim_start().to_owned();
         let value = (field.value.as_str()).map_or_else(|| field.value.to_string(), str::to_owned);
         [name, value, field.unit.clone(), field.time.clone()]
     });
-    match args.json {
+    match json {
         true => say(json!(readings)),
         false => say(table("field value unit time", rows)),
     }
