@@ -99,7 +99,7 @@ pub(crate) struct TopicsChange {
     pub(crate) grantor: String,
     #[prost(string, tag = "4")]
     pub(crate) grantee: String,
-    /// Of the grantor's domain, as clients write them.
+    /// Of the grantor's domain, as clients write them. None: the grant is of whole things, whose topics the policy has.
     #[prost(string, repeated, tag = "5")]
     pub(crate) filters: Vec<String>,
 }

@@ -6,7 +6,7 @@
 use prost::Message;
 
 use super::trie::Edge;
-use super::{Action, Owners, Rules, Subject, Verdict};
+use super::{Action, Kept, Owners, Rules, Subject, Verdict};
 use crate::link::trust::{Change, TopicsChange};
 use crate::rows::{EvaluationRows, read_row};
 use crate::tables::{OwnSlot, Table, shard_key};
@@ -78,6 +78,11 @@ impl TopicsChange {
     pub(crate) fn apply(&self, rows: &mut EvaluationRows<'_>, slot: OwnSlot) -> Result<GrantedLevels, StanzaError> {
         let (domain, levels_key) = (Subject::at(&self.grantor, None).domain(), GrantedLevels::key(slot));
         let mut levels: GrantedLevels = rows.read(&levels_key)?.unwrap_or_default();
+        match (self.filters.is_empty(), self.change()) {
+            (true, Change::Take) => rows.delete(Kept::Contract.key(slot, &self.contract)),
+            (true, _) => rows.put(Kept::Contract.key(slot, &self.contract), &()),
+            (false, _) => {}
+        }
         for filter in &self.filters {
             let key = key(slot, &self.grantee, domain, stem_of(filter));
             let mut row: GrantsRow = rows.read(&key)?.unwrap_or_default();

@@ -64,6 +64,9 @@ pub(crate) struct OwnerRule {
     pub(crate) name: String,
     #[prost(enumeration = "Extent", tag = "4")]
     pub(crate) extent: i32,
+    /// The id of the contract that it stands for, if it is no rule of the owner's own. Not below feature level 17.
+    #[prost(string, tag = "5")]
+    pub(crate) contract: String,
 }
 
 /// Whom an [`OwnerRule`] is for, in the order in which they decide. The numbers are on disk.
@@ -104,6 +107,8 @@ pub(crate) enum Kept {
     Named = 1,
     /// (domain): how far the shard has sent the things that it had before.
     Sharing = 2,
+    /// (contract): it is in force. Its provider deletes this row itself, while the copies follow through the things.
+    Contract = 3,
 }
 
 impl Kept {
@@ -162,7 +167,8 @@ impl<'a> Owners<'a> {
         let copy = self.copy(thing).filter(|copy| self.counts(&copy.access.owner, copy));
         let is_gone = |rule: &OwnerRule, copy: &CopyRow| rule.names_account() && !self.counts(account, copy);
         let rule = copy.as_ref().and_then(|copy| {
-            let rule = copy.access.deciding(account, relation);
+            let is_in_force = |id: &str| matches!(self.rows.row(&Kept::Contract.key(self.slot, id)), Ok(Some(_)));
+            let rule = copy.access.deciding(account, relation, is_in_force);
             rule.filter(|rule| !is_gone(rule, copy))
         });
         let access = copy.as_ref().map(|copy| &copy.access);
@@ -242,9 +248,9 @@ impl ThingAccess {
         names.map(|name| Kept::Named.key(slot, name)).collect()
     }
 
-    /// The rule with the narrowest callers. One that restricts a node goes before one for the whole thing, whose topics
+    /// A contract, or else the rule with the narrowest callers. One that restricts a node goes before one for the whole thing, whose topics
     /// have the values of all nodes.
-    fn deciding(&self, account: &str, relation: Relation) -> Option<&OwnerRule> {
+    fn deciding(&self, account: &str, relation: Relation, is_in_force: impl Fn(&str) -> bool) -> Option<&OwnerRule> {
         let applies = |rule: &&OwnerRule| {
             let is_for_caller = match rule.callers() {
                 Callers::Account => rule.name == account,
@@ -254,7 +260,8 @@ impl ThingAccess {
             is_for_caller && relation != Relation::Owner && rule.is_for_control == (relation == Relation::Controller)
         };
         let applying = self.rules.iter().filter(applies);
-        applying.min_by_key(|rule| (rule.callers, rule.allows_everything()))
+        let applying = applying.filter(|rule| rule.contract.is_empty() || is_in_force(&rule.contract));
+        applying.min_by_key(|rule| (rule.contract.is_empty(), rule.callers, rule.allows_everything()))
     }
 
     fn in_words(&self, account: &str, relation: Relation, rule: Option<&OwnerRule>) -> String {
@@ -282,7 +289,10 @@ impl ThingAccess {
             Extent::LessAtNode => format!("does not let {whom} {verb} all of a node of {thing}"),
             Extent::Everything => format!("lets {whom} {verb} {thing}"),
         };
-        format!("a rule of the owner {owner} {effect}")
+        match rule.contract.is_empty() {
+            true => format!("a rule of the owner {owner} {effect}"),
+            false => format!("the contract {} of the owner {owner} {effect}", rule.contract),
+        }
     }
 }
 

@@ -62,13 +62,12 @@ pub(super) fn change_things(cx: &mut Evaluation<'_>, terms: &Terms, change: Chan
     }
 }
 
-/// Gives or takes the rights to topics and streams, in all shards.
+/// Gives or takes the rights to topics and streams in all shards, and those that `thing:` has in access rules.
 pub(super) fn change_topics(cx: &mut Evaluation<'_>, terms: &Terms, change: Change) {
-    for grant in terms
-        .grants
-        .iter()
-        .filter(|grant| grant.action == GrantedAction::Subscribe)
-    {
+    let is_whole = |grant: &Grant| grant.fields.is_none() && grant.parameters.is_none() && grant.node.is_none();
+    let bears_on_topics =
+        |grant: &&Grant| grant.action == GrantedAction::Subscribe || (is_whole(grant) && !terms.is_metered());
+    for grant in terms.grants.iter().filter(bears_on_topics) {
         let step = Step::Topics(TopicsChange {
             change: change.into(),
             contract: terms.id.clone(),

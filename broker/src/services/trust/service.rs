@@ -276,14 +276,15 @@ impl Service for TrustService<'_> {
         Ok(true)
     }
 
-    /// The engine stores the rows. Each contract gets a deadline here, at which it gives its rights again.
+    /// Each contract gets a deadline, at which it gives its rights again.
     fn restore(
         &mut self,
         transaction: &mut Transaction,
         rows: &mut Vec<&(Key, Value)>,
         _: &mut Io<'_>,
     ) -> std::result::Result<(), NotRestored> {
-        for (key, _) in rows.iter().filter(|(key, _)| Table::of_key(key) == Some(Table::Trust)) {
+        for (key, value) in rows.extract_if(.., |(key, _)| Table::of_key(key) == Some(Table::Trust)) {
+            transaction.put_bytes(key.clone(), value.clone());
             let mut parts = key[3..].splitn(2, |byte| *byte == 0);
             let provider = parts
                 .next()
@@ -318,10 +319,27 @@ impl Service for TrustService<'_> {
         Some((config.shard_of(to.domain()), Durable::Stanza(Arc::clone(stanza))))
     }
 
-    /// That is from another provider of this broker, or an error for what could not reach a partner.
+    /// That is a late answer of a provider. One for a provider is from another of this broker, or an error for what could
+    /// not reach a partner.
     fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
-        if !stanza.to.as_ref().is_some_and(|to| Self::has(self.engine.config(), to)) {
-            return false;
+        let is_provider =
+            |address: &Option<Jid>| address.as_ref().is_some_and(|it| Self::has(self.engine.config(), it));
+        if !is_provider(&stanza.to) {
+            let Some(to) = stanza
+                .to
+                .as_ref()
+                .filter(|_| stanza.kind.is_iq() && is_provider(&stanza.from))
+            else {
+                return false;
+            };
+            if let Some(session) = to
+                .resource()
+                .and_then(|it| self.engine.sessions().of_resource(to.bare_str(), it))
+            {
+                self.engine
+                    .enqueue_durably(transaction, session, Arc::clone(stanza), io);
+            }
+            return true;
         }
         let reply = match self.evaluate_stanza(transaction, stanza, io) {
             Ok(Reply::Now(result) | Reply::WhenKnown(result)) => Some(result),

@@ -11,6 +11,7 @@ use prost::Message as _;
 
 use super::tokens::{self, Proofs};
 use crate::link::trust::{Change, Step, ThingRight, ThingsChange, Use};
+use crate::policy::{Callers, Extent, OwnerRule};
 use crate::rows::{decode, unreadable};
 use crate::tables::Table;
 use crate::things::bridge::json;
@@ -146,11 +147,33 @@ pub(super) fn rights(
 
 /// Accounts to which contracts have given something, up to `limits.things.rules_max`.
 pub(in crate::services::things) fn grantees(cx: &Evaluation<'_>, record: &RecordRow) -> Result<Vec<String>> {
-    if record.contracted == 0 {
-        return Ok(Vec::new());
+    Ok(first_rows(cx, record)?.map(|row| row.grantee).collect())
+}
+
+/// The rights of those accounts that bear on whole topics: to all of the thing, without a count.
+pub(in crate::services::things) fn for_policy(cx: &Evaluation<'_>, record: &RecordRow) -> Result<Vec<OwnerRule>> {
+    let mut rules = Vec::new();
+    for GrantsRow { grantee, rights } in first_rows(cx, record)? {
+        let is_whole = |right: &ThingRight| {
+            right.names.is_empty() && !right.is_metered && right.holds(&record.node, record, cx.now)
+        };
+        rules.extend(rights.into_iter().filter(is_whole).map(|right| OwnerRule {
+            is_for_control: right.is_for_control,
+            callers: Callers::Account.into(),
+            name: grantee.clone(),
+            extent: Extent::Everything.into(),
+            contract: right.contract,
+        }));
     }
-    let rows = cx.all::<GrantsRow>("", cx.limits.rules_max)?;
-    Ok(rows.into_iter().map(|(_, row)| row.grantee).collect())
+    Ok(rules)
+}
+
+fn first_rows(cx: &Evaluation<'_>, record: &RecordRow) -> Result<impl Iterator<Item = GrantsRow> + use<>> {
+    let rows = match record.contracted != 0 && cx.engine.config().trust.enabled {
+        true => cx.all("", cx.limits.rules_max)?,
+        false => Vec::new(),
+    };
+    Ok(rows.into_iter().map(|(_, row)| row))
 }
 
 /// Evaluates a request, and has it counted first if it is a use of a contract.

@@ -173,6 +173,7 @@ impl RulesRow {
                 callers: callers.into(),
                 name: rule.subject.clone(),
                 extent: extent.into(),
+                contract: String::new(),
             })
         };
         self.rules.iter().filter_map(for_policy).collect()

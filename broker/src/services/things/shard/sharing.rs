@@ -15,6 +15,7 @@ use crate::tables::Table;
 use crate::things::bridge::state;
 use crate::things::evaluation::Evaluation;
 use crate::things::index::{By, IndexTerm};
+use crate::things::provisioning::contracts;
 use crate::things::provisioning::rules::RulesRow;
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
@@ -86,10 +87,11 @@ fn unannounced(cx: &Evaluation<'_>) -> Result<Option<ThingAccess>> {
     let Some((record, account)) = record.zip(cx.rows.read::<AccountRow>(&management::key(&cx.home))?) else {
         return Ok(announced.map(|_| access));
     };
-    access.owner = record.owner;
+    access.owner.clone_from(&record.owner);
     // A removed account of this name may have left values, too.
     access.since = account.created().max(cx.device()?.changed_hands);
     access.rules = RulesRow::of(cx, &record.node)?.for_policy();
+    access.rules.extend(contracts::for_policy(cx, &record)?);
     access.rules.retain(|rule| is_there(&rule.name));
     if access.encoded_len() > ANNOUNCED_BYTES_MAX / usize::from(cx.engine.config().map.shards()) {
         (access.rules, access.lacks_rules) = (Vec::new(), true);
