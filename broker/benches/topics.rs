@@ -11,19 +11,16 @@
     reason = "a benchmark prints, and reads what its process has used"
 )]
 
+mod common;
+
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
+use common::{device, each, keys, processor_time};
 use heronry_broker::link::Conn;
 use heronry_broker::shard::Account;
 use heronry_broker::testkit::Lone;
 use heronry_xmpp::jid::BareJid;
-use heronry_xmpp::sasl::{Password, ScramHash, ScramKeys};
-
-const OPEN: &str = "<stream:stream to='example.org' version='1.0' xmlns='jabber:client' \
-                    xmlns:stream='http://etherx.jabber.org/streams'>";
-const BIND: &str = "<iq id='bind' type='set'><bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'/></iq>";
+use heronry_xmpp::sasl::ScramKeys;
 
 /// How many nodes there are when publishes are measured.
 const NODES: [usize; 3] = [10, 10_000, 1_000_000];
@@ -35,13 +32,7 @@ const SUBSCRIBERS: [usize; 2] = [100, 100_000];
 const MEASURED: usize = 20_000;
 
 fn main() {
-    let keys = ScramKeys::derive(
-        ScramHash::Sha1,
-        &Password::new("secret").expect("a password"),
-        b"salt",
-        4096,
-    );
-    let keys = keys.expect("keys");
+    let keys = keys();
     let part = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(1);
     let measured = (MEASURED / part).max(100);
     publishing(&keys, NODES.map(|nodes| (nodes / part).max(10)), measured);
@@ -123,18 +114,6 @@ fn subscribing(keys: &ScramKeys, steps: [usize; 2], measured: usize) {
     }
 }
 
-/// Somebody who is connected and available.
-fn device(broker: &mut Lone, name: &str, keys: &ScramKeys) -> Conn {
-    let jid = BareJid::parse(&format!("{name}@example.org")).expect("an address");
-    let keys = vec![keys.clone()];
-    broker.add(Account { jid, keys });
-    let (conn, _) = broker.connect(OPEN);
-    let initial = BASE64.encode(format!("\0{name}\0secret"));
-    let auth = format!("<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='PLAIN'>{initial}</auth>");
-    broker.say(conn, &format!("{auth}{OPEN}{BIND}<presence/>"));
-    conn
-}
-
 fn ask(broker: &mut Lone, conn: Conn, request: &str) {
     ask_as(broker, conn, "", request);
 }
@@ -146,16 +125,4 @@ fn ask_as(broker: &mut Lone, conn: Conn, ns: &str, request: &str) {
         &format!("<iq id='q' type='set' to='pubsub.example.org'>{pubsub}</iq>"),
     );
     assert!(heard.contains("type='result'"), "{request}: {heard}");
-}
-
-/// Microseconds for each request.
-fn each(before: Duration, measured: usize) -> f64 {
-    (processor_time() - before).as_secs_f64() * 1e6 / measured as f64
-}
-
-/// What this thread has had of a processor: others may be busy besides.
-fn processor_time() -> Duration {
-    let text = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
-    let nanoseconds = text.split(' ').next().and_then(|first| first.parse().ok());
-    Duration::from_nanos(nanoseconds.expect("a number"))
 }

@@ -4,6 +4,7 @@
 mod actors;
 mod anonymous;
 mod browsing;
+mod contracts;
 mod devices;
 mod domains;
 mod exactly_once;

@@ -95,3 +95,48 @@ fn a_rule_for_a_token_holds_only_with_its_proof() {
         has(&broker.heard(guest), "<accepted ");
     }
 }
+
+/// A component stands in for the things service of the other broker.
+#[test]
+fn a_token_of_a_partner_is_allowed_with_the_certificate_that_the_partner_gives() {
+    let steps = "lamp/a connects managed\nowner/a connects managed\nthings.far.example/1 connects";
+    let conversation = Conversation::read(steps).unwrap();
+    let mut world = World::stage(Topology::Apart, 1, &conversation);
+    conversation::play(&conversation, &mut world).unwrap();
+    ask(&mut world, "lamp", "set", REGISTER);
+    ask(&mut world, "owner", "set", CLAIM);
+    world.quiet();
+    let partner = FullJid::parse("things.far.example/1").unwrap();
+    let allow = only(&rule("canRead", true, "<fromService token='things.far.example:abc'/>"));
+    let answer = |world: &mut World| text(&world.hear(&full("owner")).unwrap());
+    world.say(&full("owner"), &allow);
+    has(&answer(&mut world), "<item-not-found ");
+
+    world.configure(|config| {
+        (config.trust.enabled, config.trust.partners) = (true, vec!["far.example".into()]);
+        config.limits.things.answer_timeout = Duration::from_secs(2);
+    });
+    let certificate = BASE64.encode(include_bytes!("certificate.der"));
+    for (given, expected) in [
+        (None, "has not answered"),
+        (Some("AAAA"), "no X.509"),
+        (Some(&*certificate), "type='result'"),
+    ] {
+        world.say(&full("owner"), &allow);
+        let asked = world.hear(&partner).unwrap();
+        assert_eq!(payload(&asked).attr("token"), Some("things.far.example:abc"));
+        if let Some(given) = given {
+            let reply = only(&result(
+                &asked,
+                &format!("<certificate xmlns='{NS}'>{given}</certificate>"),
+            ));
+            world.say(&partner, &reply.with_attr("from", "things.far.example"));
+        }
+        has(&answer(&mut world), expected);
+    }
+    let query = CAN_READ.replace("/>", " serviceToken='things.far.example:abc'/>");
+    world.say(&full("lamp"), &only(&iq("get", SERVICE, &query)));
+    let challenge = world.hear(&full("lamp")).unwrap();
+    world.say(&full("lamp"), &only(&response(&challenge, &decrypted(&challenge))));
+    has(&text(&world.hear(&full("lamp")).unwrap()), "result='true'");
+}
