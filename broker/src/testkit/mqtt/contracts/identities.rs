@@ -170,7 +170,7 @@ fn those_who_rely_on_an_identity_learn_of_its_end() {
 fn an_identity_expires_and_is_deleted_later() {
     let mut world = by_hand();
     world.configure(|config| {
-        (config.trust.identity_lifetime, config.trust.keep) = (Duration::from_secs(5), Duration::from_secs(5))
+        (config.trust.identity_lifetime, config.trust.keep) = (Duration::from_secs(5), Duration::from_secs(5));
     });
     world.operator(&GetKeys::default()).unwrap();
     let fay = world.party(desk("fay"), 1);
