@@ -24,6 +24,9 @@ if [ ! -e "$policy" ]; then
 fi
 install() { "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2; }
 install || { "${as_root[@]}" apt-get update -qq && install; } || { say "${missing[*]} could not be installed"; exit 1; }
-if command -v systemctl >/dev/null && [ -d /run/systemd/system ]; then
-  for package in "${missing[@]}"; do "${as_root[@]}" systemctl disable --quiet --now "$package" 2>/dev/null || true; done
+if command -v systemctl >/dev/null; then
+  # Also in an image that boots later. Disabling a service disables the socket that would start it.
+  now=()
+  [ ! -d /run/systemd/system ] || now=(--now)
+  for package in "${missing[@]}"; do "${as_root[@]}" systemctl disable --quiet "${now[@]}" "$package" 2>/dev/null || true; done
 fi

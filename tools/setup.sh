@@ -48,6 +48,8 @@ if command -v dpkg-query >/dev/null; then
   fi
   # Other servers and a signed DNS, for the tests of federation, bridges, sinks and metrics.
   [ "${1:-}" != tests ] || tools/install-servers.sh prosody lua-unbound ejabberd unbound ldnsutils openssl mosquitto prometheus influxdb
+  # Another multicast DNS, for the tests of serverless messaging.
+  [ "${1:-}" != tests ] || tools/install-servers.sh avahi-daemon avahi-utils
 else
   for program in g++ make curl clang; do
     command -v "$program" >/dev/null || { say "not a Debian system: install what gives '$program', and libclang"; exit 1; }
