@@ -52,13 +52,13 @@ pub(crate) fn permits_filter(engine: &Engine, subject: &Subject<'_>, filter: &st
 /// The verdict of the rules in force. Nothing is counted.
 pub(crate) fn verdict(engine: &Engine, subject: &Subject<'_>, attempt: Attempt<'_>, io: &Io<'_>) -> Verdict {
     let rows = engine.rows(io);
-    let owners = Owners::new(&rows, engine.own_slot());
+    let owners = Owners::new(&rows, engine.own_slot(), &engine.config);
     engine.config.verdict_about(&subject.among(&owners), attempt)
 }
 
 fn permits(engine: &Engine, subject: &Subject<'_>, attempt: Attempt<'_>, io: &mut Io<'_>) -> bool {
     let rows = engine.rows(io);
-    let owners = Owners::new(&rows, engine.own_slot());
+    let owners = Owners::new(&rows, engine.own_slot(), &engine.config);
     let subject = &subject.among(&owners);
     let verdict = engine.config.verdict_about(subject, attempt);
     if verdict.permits() {
@@ -182,7 +182,7 @@ impl<H: Hooks> Router<'_, H> {
         };
         subject.identity = Some(&identity);
         let (rows, finding) = (self.engine.rows(io), RefCell::default());
-        let mut owners = Owners::new(&rows, self.engine.own_slot());
+        let mut owners = Owners::new(&rows, self.engine.own_slot(), config);
         owners.finding = Some(&finding);
         let subject = subject.among(&owners);
         let topic = format!("pubsub.{domain}/{}", question.target);

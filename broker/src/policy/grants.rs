@@ -152,9 +152,14 @@ impl Rules {
         }
     }
 
-    /// The verdict for a grantor, if it allows the topic whatever roles that account has. Only its own shard knows them.
+    /// The verdict for a grantor, if it allows the topic without a contract, and whatever roles that account has. Only its
+    /// own shard knows them.
     fn passes_on(&self, grantor: &str, topic: &str, owners: &Owners<'_>) -> Option<Verdict> {
         let (action, topic) = (Action::Subscribe as usize, topic.as_bytes());
+        let owners = &Owners {
+            has_contracts: false,
+            ..*owners
+        };
         let party = self.party(&Subject::at(grantor, None).among(owners));
         let rule = self.rule_for(self.allowing[action], &party, topic)?;
         let excepts_a_role = rule.exceptions.is_some_and(|root| self.trie.has_edge(root, Edge::Role));

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use prost::Message;
 
 use super::Subject;
+use crate::config::Config;
 use crate::rows::{EvaluationRows, read_row};
 use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, Rows};
@@ -145,6 +146,8 @@ struct NamedRow {
 pub(crate) struct Owners<'a> {
     pub(super) rows: &'a dyn Rows,
     pub(super) slot: OwnSlot,
+    /// Whether contracts give rights.
+    pub(super) has_contracts: bool,
     /// Gets a sentence about the last thing that a decision has looked at.
     pub(crate) finding: Option<&'a RefCell<String>>,
 }
@@ -157,9 +160,14 @@ impl std::fmt::Debug for Owners<'_> {
 
 impl<'a> Owners<'a> {
     #[inline]
-    pub(crate) fn new(rows: &'a dyn Rows, slot: OwnSlot) -> Self {
-        let finding = None;
-        Self { rows, slot, finding }
+    pub(crate) fn new(rows: &'a dyn Rows, slot: OwnSlot, config: &Config) -> Self {
+        let (has_contracts, finding) = (config.trust.enabled, None);
+        Self {
+            rows,
+            slot,
+            has_contracts,
+            finding,
+        }
     }
 
     /// Whether an account has a relation to a thing, which the policy's rule in this line asks.
@@ -167,7 +175,9 @@ impl<'a> Owners<'a> {
         let copy = self.copy(thing).filter(|copy| self.counts(&copy.access.owner, copy));
         let is_gone = |rule: &OwnerRule, copy: &CopyRow| rule.names_account() && !self.counts(account, copy);
         let rule = copy.as_ref().and_then(|copy| {
-            let is_in_force = |id: &str| matches!(self.rows.row(&Kept::Contract.key(self.slot, id)), Ok(Some(_)));
+            let is_in_force = |id: &str| {
+                self.has_contracts && matches!(self.rows.row(&Kept::Contract.key(self.slot, id)), Ok(Some(_)))
+            };
             let rule = copy.access.deciding(account, relation, is_in_force);
             rule.filter(|rule| !is_gone(rule, copy))
         });

@@ -113,6 +113,7 @@ pub(super) fn deliverable(context: &Context<'_>, row: Value) -> Option<(String, 
     let owners = Owners::new(
         context.rows.before,
         context.config.own_slot_of(context.account.as_str()),
+        context.config,
     );
     let reader = Subject::at(context.origin.as_str(), context.identity.as_deref()).among(&owners);
     let is_unwanted = message.from.as_ref().is_some_and(is_blocked)

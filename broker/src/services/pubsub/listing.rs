@@ -322,7 +322,7 @@ impl Reading<'_> {
         let request = self.request;
         let Some(governed) = &request.governed else { return true };
         let address = NodeId::new(node).map(|node| NodeAddress::new(request.service.clone(), node));
-        let owners = Owners::new(self.rows, request.slot);
+        let owners = Owners::new(self.rows, request.slot, &request.config);
         address.is_none_or(|address| governed.reads(&request.config, &owners, &request.origin, &address))
     }
 

@@ -230,7 +230,7 @@ pub(super) fn is_shown(cx: &Evaluation<'_>, item: &ItemRow) -> bool {
 }
 
 fn owners_at<'a>(cx: &Evaluation<'a>) -> Owners<'a> {
-    Owners::new(cx.rows.before, cx.own_slot())
+    Owners::new(cx.rows.before, cx.own_slot(), cx.config)
 }
 
 /// Whether rules apply to the nodes at this address, or are tried on them.

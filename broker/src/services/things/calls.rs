@@ -107,6 +107,7 @@ impl CallRow {
     /// A call for a request, not stored yet, that waits as long as an answer may take.
     pub(super) fn new(cx: &mut Evaluation<'_>, purpose: Purpose, request: &Request) -> Result<Self> {
         let device = cx.change_device(|device| device.last_call = device.last_call % i32::MAX.unsigned_abs() + 1)?;
+        cx.caused.subscribes |= matches!(purpose, Purpose::Events | Purpose::Watch);
         Ok(Self {
             number: device.last_call,
             purpose: purpose.into(),

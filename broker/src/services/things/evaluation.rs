@@ -75,6 +75,8 @@ pub(super) struct Caused {
     pub(super) counted: Vec<Activity>,
     /// Durable effects for the homes that they name.
     pub(super) rollouts: Vec<RolloutEffect>,
+    /// Whether it has begun a subscription.
+    pub(super) subscribes: bool,
     /// Durable effects for the trust provider.
     pub(super) for_provider: Vec<crate::link::trust::Step>,
 }

@@ -327,6 +327,15 @@ pub(super) fn forget_one(cx: &mut Evaluation<'_>, account: &BareJid) -> Result<b
     Ok(true)
 }
 
+/// Ends one active contract, and returns whether there was one.
+pub(super) fn end_any(cx: &mut Evaluation<'_>) -> Result<bool> {
+    let Some(id) = cx.find(&with_status(Some(ContractStatus::Active)), "", 1)?.pop() else {
+        return Ok(false);
+    };
+    existing(cx, &id)?.close(cx, ContractStatus::Ended, "its domain was removed".to_owned())?;
+    Ok(true)
+}
+
 pub(super) fn existing(cx: &Evaluation<'_>, id: &str) -> Result<ContractRow> {
     cx.get(id)?.ok_or_else(|| unknown(cx, id))
 }

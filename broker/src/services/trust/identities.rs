@@ -282,15 +282,24 @@ pub(super) fn obsolete(cx: &mut Evaluation<'_>, asker: &Asker, request: Obsolete
     Ok(row.identity)
 }
 
-/// The answer waits until all contracts of this provider that the identity has signed have ended.
+/// The holder's other identities with this key are compromised, too. The answer waits until all contracts of this provider
+/// that they have signed have ended.
 pub(super) fn compromised(cx: &mut Evaluation<'_>, asker: &Asker, request: Compromised) -> Result<Option<Identity>> {
-    let mut row = held_by(cx, asker, &request.id)?;
-    if !row.identity.status.ends_contracts() {
-        row.change(cx, IdentityStatus::Compromised, checked_reason(request.reason)?)?;
+    let (Identity { account, key, .. }, reason) = (
+        held_by(cx, asker, &request.id)?.identity,
+        checked_reason(request.reason)?,
+    );
+    let mut is_done = true;
+    for id in cx.find(&of_account(&account), "", cx.limits.identities_max)? {
+        let mut row = own(cx, &id)?;
+        if row.identity.key == key && !row.identity.status.ends_contracts() {
+            row.change(cx, IdentityStatus::Compromised, reason.clone())?;
+        }
+        is_done &= row.identity.key != key || row.spreading.is_none();
     }
-    match row.spreading {
-        Some(_) => waiting::for_a_moment(cx, asker).map(|()| None),
-        None => Ok(Some(row.identity)),
+    match is_done {
+        true => Ok(Some(own(cx, &request.id)?.identity)),
+        false => waiting::for_a_moment(cx, asker).map(|()| None),
     }
 }
 

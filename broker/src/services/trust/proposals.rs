@@ -38,7 +38,8 @@ pub(super) fn propose(cx: &mut Evaluation<'_>, asker: &Asker, proposal: Proposal
     if !terms.parties.values().any(|party| asker.acts_for(party)) {
         return Err(StanzaError::forbidden().with_text(format!("{} is no party of its proposal", asker.account)));
     }
-    if !rights::are_checked(cx, asker, &terms)? {
+    rights::check_size(cx, &terms)?;
+    if !rights::are_checked(cx, asker, &terms, false)? {
         return Ok(None);
     }
     let mut row = ContractRow::proposed(cx, &terms, asker)?;

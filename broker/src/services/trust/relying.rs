@@ -35,10 +35,11 @@ pub(super) fn spread(cx: &mut Evaluation<'_>, row: &mut IdentityRow) -> Result<(
     let Identity {
         id, account, status, ..
     } = &row.identity;
-    let contracts = cx.find(&signed_by(id), &row.spreading.take().unwrap_or_default(), SLICE + 1)?;
+    let after = row.spreading.take().unwrap_or_default();
+    let contracts = cx.find(&signed_by(id), &after, SLICE + 1)?;
     for (at, contract) in contracts.iter().enumerate() {
-        if at == SLICE || (at > 0 && cx.caused.steps.len() >= STEPS) {
-            row.spreading = Some(contracts[at - 1].clone());
+        if at == SLICE || cx.caused.steps.len() >= STEPS {
+            row.spreading = Some(at.checked_sub(1).map_or(after, |last| contracts[last].clone()));
             break;
         }
         let mut contract: ContractRow = contracts::existing(cx, contract)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::evaluation::{Asker, Evaluation, term};
+use super::evaluation::{Asker, Evaluation, at_most, term};
 use super::{Result, waiting};
 use crate::link::ShardId;
 use crate::link::mqtt::queue;
@@ -15,19 +15,27 @@ use heronry_xmpp::xep::trust::{Grant, GrantedAction, Terms};
 /// Things in one step.
 const SLICE: usize = 16;
 
-/// Whether the asker has all that the terms have it grant; `false` while the shards of its things are asked.
+/// Bytes of all steps for the things of one contract.
+const BYTES_MAX: usize = 400 << 10;
+
+/// Whether the asker, or with `of_all` each party, has all that the terms have it grant; `false` while the shards of the
+/// things are asked.
 ///
 /// # Errors
 /// `forbidden` if it has not.
-pub(super) fn are_checked(cx: &mut Evaluation<'_>, asker: &Asker, terms: &Terms) -> Result<bool> {
+pub(super) fn are_checked(cx: &mut Evaluation<'_>, asker: &Asker, terms: &Terms, of_all: bool) -> Result<bool> {
     let refuse = |text: String| Err(StanzaError::forbidden().with_text(text));
     if let Some(objection) = &asker.findings.objection {
         return refuse(objection.clone());
     }
-    let grantor = asker.account.as_str();
-    let own = || terms.grants.iter().filter(|grant| party(terms, &grant.by) == grantor);
-    let owners = Owners::new(cx.rows.before, cx.engine.own_slot());
-    for filter in own().flat_map(filters) {
+    let own = || {
+        terms
+            .grants
+            .iter()
+            .filter(|grant| of_all || party(terms, &grant.by) == asker.account.as_str())
+    };
+    let owners = Owners::new(cx.rows.before, cx.engine.own_slot(), cx.engine.config());
+    for (grantor, filter) in own().flat_map(|grant| filters(grant).map(|filter| (party(terms, &grant.by), filter))) {
         let Some(rules) = cx.engine.config().policies.rules_of(cx.domain) else {
             return refuse(format!(
                 "{} has no access rules, so there is no right to topics that could be granted",
@@ -50,6 +58,16 @@ pub(super) fn are_checked(cx: &mut Evaluation<'_>, asker: &Asker, terms: &Terms)
         .map(|(shard, grant)| (shard, Step::CheckThings(CheckThings { waiting, grant })));
     cx.caused.steps.extend(checks);
     Ok(false)
+}
+
+/// `policy-violation` if the steps for the things of these terms would not fit into one batch.
+pub(super) fn check_size(cx: &Evaluation<'_>, terms: &Terms) -> Result<()> {
+    let all = terms
+        .grants
+        .iter()
+        .flat_map(|grant| slices(cx, terms, grant, (Change::Give, 0)));
+    let bytes = all.map(|(_, slice)| prost::Message::encoded_len(&slice)).sum();
+    at_most(BYTES_MAX, "bytes of rights, which grow with things times names,", bytes)
 }
 
 /// Gives or takes the rights to things. `since` is when they were first given.

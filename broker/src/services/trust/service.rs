@@ -138,6 +138,26 @@ impl<'a> TrustService<'a> {
         );
     }
 
+    /// Evaluates something for as long as it finds work and the step has room; returns whether no work is left.
+    fn repeat(
+        &mut self,
+        provider: &BareJid,
+        written: &mut usize,
+        io: &mut Io<'_>,
+        work: impl Fn(&mut Evaluation<'_>) -> Result<bool>,
+    ) -> bool {
+        while *written < WRITES {
+            let mut transaction = Transaction::of(provider);
+            // An error is logged.
+            if !self.at_provider(&mut transaction, provider, io, &work).unwrap_or(false) {
+                return true;
+            }
+            *written += transaction.writes.len();
+            self.engine.finish(transaction, io);
+        }
+        false
+    }
+
     /// Meets the next deadline of a provider, and returns its writes; `None` if none has come.
     fn meet_next(&mut self, provider: &BareJid, io: &mut Io<'_>) -> Option<usize> {
         let (prefix, now) = (
@@ -229,28 +249,12 @@ impl Service for TrustService<'_> {
 
     /// Also while the providers are off: a later account with the address must find nothing when they are on again.
     fn account_removed(&mut self, account: &BareJid, _: &mut usize, io: &mut Io<'_>) -> bool {
-        let mut written = 0;
-        for provider in Vec::from_iter(self.deadlines().keys().cloned()) {
-            loop {
-                let mut transaction = Transaction::of(&provider);
-                let forget = |cx: &mut Evaluation<'_>| {
-                    Ok(contracts::forget_one(cx, account)? || identities::forget_one(cx, account)?)
-                };
-                // An error is logged.
-                if !self
-                    .at_provider(&mut transaction, &provider, io, forget)
-                    .unwrap_or(false)
-                {
-                    break;
-                }
-                written += transaction.writes.len();
-                self.engine.finish(transaction, io);
-                if written >= WRITES {
-                    return false;
-                }
-            }
-        }
-        true
+        let forget =
+            |cx: &mut Evaluation<'_>| Ok(contracts::forget_one(cx, account)? || identities::forget_one(cx, account)?);
+        let (providers, mut written) = (Vec::from_iter(self.deadlines().keys().cloned()), 0);
+        providers
+            .iter()
+            .all(|provider| self.repeat(provider, &mut written, io, forget))
     }
 
     fn domain_removed(
@@ -263,6 +267,10 @@ impl Service for TrustService<'_> {
         let Some(provider) = provider_of(domain).filter(|provider| jid::slot(provider.as_str()) == slot) else {
             return Ok(true);
         };
+        // Their rights are in the rows of all shards.
+        if !self.repeat(&provider, &mut 0, io, contracts::end_any) {
+            return Ok(false);
+        }
         let first = account_key(Table::Trust, provider.as_str(), &[]);
         if !self.engine.rows(io).scan(&first, &first, 1)?.is_empty() {
             let mut transaction = Transaction::of(&provider);

@@ -54,7 +54,8 @@ pub(super) fn sign(cx: &mut Evaluation<'_>, asker: &Asker, Sign { signature }: S
         Consent::verify(&signature, &document.terms, &attested)?;
     }
     // A partner is asked last, so that no notice of a compromise passes while the request waits for shards.
-    if !rights::are_checked(cx, asker, &document.terms)? {
+    let is_last = row.summary.unsigned.len() == 1;
+    if !rights::are_checked(cx, asker, &document.terms, is_last)? {
         return Ok(None);
     }
     let Some((identity, attestation)) = identity.zip(attestation) else {

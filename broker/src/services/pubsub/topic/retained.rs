@@ -121,7 +121,7 @@ impl PubsubService<'_> {
             };
             let sequencer = is_recent.then(|| sequencer.unwrap_or_else(own));
             let (config, rows) = (self.engine.config(), self.engine.rows(io));
-            let since = || config.owned_since(&Owners::new(&rows, self.engine.own_slot()), topic);
+            let since = || config.owned_since(&Owners::new(&rows, self.engine.own_slot(), config), topic);
             let is_former = config.policies.name_things() && since().is_none_or(|since| at < since);
             page.versions.push(Version {
                 at,

@@ -274,7 +274,7 @@ impl PubsubService<'_> {
         let has_returned = client == former;
         let is_former = self.engine.config().policies.name_things() && {
             let rows = self.engine.rows(io);
-            let owners = crate::policy::Owners::new(&rows, self.engine.own_slot());
+            let owners = crate::policy::Owners::new(&rows, self.engine.own_slot(), self.engine.config());
             let since = self.engine.config().owned_since(&owners, topic);
             since.is_none_or(|since| share.at < since)
         };

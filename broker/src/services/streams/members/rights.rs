@@ -86,7 +86,12 @@ fn is_hidden(engine: &Engine, subject: &Subject<'_>, record: &Record, io: &Io<'_
     config.policies.name_things() && {
         let (rows, topic) = (engine.rows(io), &*record.message.topic);
         let qualified = format!("{}.{}/{topic}", config.pubsub_label, subject.domain());
-        config.hides(&Owners::new(&rows, engine.own_slot()), subject, &qualified, record.at)
+        config.hides(
+            &Owners::new(&rows, engine.own_slot(), config),
+            subject,
+            &qualified,
+            record.at,
+        )
     }
 }
 

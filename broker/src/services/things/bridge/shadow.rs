@@ -81,6 +81,8 @@ pub(super) fn published(cx: &mut Evaluation<'_>, sender: &BareJid, topic: &str, 
             error
         }
     };
+    // What is rejected is no use of a contract.
+    cx.proofs.contract = None;
     let code = match error.condition {
         Condition::Forbidden => 403,
         Condition::ItemNotFound => 404,

@@ -233,7 +233,11 @@ pub(super) fn of(cx: &Evaluation<'_>, twin: &TwinRow) -> Result<State> {
     for leaf in &twin.desired {
         if !leaf.by.is_empty() && !known.contains_key(&leaf.by) {
             let author = BareJid::parse(&leaf.by).map_err(unreadable)?;
-            known.insert(&leaf.by, rights(cx, Action::Control, &twin.node, &author)?);
+            let rights = match author == cx.home {
+                true => Some(Selection::default()),
+                false => provisioning::lasting_rights_at(cx, &query(Action::Control, &twin.node, &author), &twin.node)?,
+            };
+            known.insert(&leaf.by, rights);
         }
         let counts = match known.get(&leaf.by) {
             Some(rights) => rights.as_ref().is_some_and(|rights| rights.has_name(&leaf.name())),

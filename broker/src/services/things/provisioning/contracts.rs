@@ -6,6 +6,7 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::Duration;
 
 use prost::Message as _;
 
@@ -14,7 +15,6 @@ use crate::link::trust::{Change, Step, ThingRight, ThingsChange, Use};
 use crate::policy::{Callers, Extent, OwnerRule};
 use crate::rows::{decode, unreadable};
 use crate::tables::Table;
-use crate::things::bridge::json;
 use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::index::IndexTerm;
 use crate::things::registry::RecordRow;
@@ -25,7 +25,7 @@ use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Condition, Stanza, StanzaError};
 use heronry_xmpp::xep::iot::provisioning::{Action, Query};
 use heronry_xmpp::xep::iot::{Interface, NodeRef, Selection};
-use heronry_xmpp::xep::pubsub;
+use heronry_xmpp::xep::trust;
 
 /// The rights of one grantee, by its bare JID: a decision reads one row, however many contracts there are.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -43,6 +43,11 @@ pub(in crate::services::things) struct Chosen {
     pub(super) id: String,
     #[prost(bool, tag = "2")]
     pub(super) is_metered: bool,
+    /// Whom it allows what. The same evaluation may ask about others.
+    #[prost(string, tag = "3")]
+    caller: String,
+    #[prost(bool, tag = "4")]
+    is_for_control: bool,
 }
 
 impl Row for GrantsRow {
@@ -73,7 +78,7 @@ impl ThingRight {
 /// What one contract adds to what the owner's rule allows; `None` if none adds anything to the query.
 ///
 /// `choice` is `Some` for the decision about a request, and has the contract of its earlier nodes. Otherwise a metered
-/// contract lets read only the request that it was chosen for.
+/// contract holds only for the request that it was chosen for.
 pub(super) fn rights(
     cx: &Evaluation<'_>,
     query: &Query,
@@ -94,11 +99,13 @@ pub(super) fn rights(
         return Ok(None);
     };
     let is_for_control = query.action == Action::Control;
-    let was_chosen = |right: &ThingRight| cx.proofs.contract.as_ref().is_some_and(|it| it.id == right.contract);
+    let former = cx.proofs.contract.as_ref();
+    let former = former.filter(|it| it.caller == query.caller.as_str() && it.is_for_control == is_for_control);
+    let was_chosen = |right: &ThingRight| former.is_some_and(|it| it.id == right.contract);
     rights.retain(|right| {
         let may_be_used = match choice {
             Some(chosen) => chosen.as_ref().is_none_or(|chosen| chosen.id == right.contract),
-            None => is_for_control || !right.is_metered || was_chosen(right),
+            None => !right.is_metered || was_chosen(right),
         };
         let is_refused = cx.proofs.refused.contains(&right.contract);
         right.is_for_control == is_for_control && right.holds(node, record, cx.now) && may_be_used && !is_refused
@@ -135,13 +142,22 @@ pub(super) fn rights(
             false => names.extend(more.iter().cloned()),
         }
     }
-    let (id, is_metered) = (best.contract, best.is_metered);
+    let chosen = Chosen {
+        id: best.contract,
+        is_metered: best.is_metered,
+        caller: if choice.is_some() {
+            query.caller.to_string()
+        } else {
+            String::new()
+        },
+        is_for_control,
+    };
     Ok(Some((
         Selection {
             names,
             ..Selection::default()
         },
-        Chosen { id, is_metered },
+        chosen,
     )))
 }
 
@@ -183,27 +199,34 @@ pub(in crate::services::things) fn counting(
     handler: Handler,
 ) -> Result<Reply> {
     let reply = handler(cx, request)?;
-    let Some(Chosen { id, is_metered }) = cx.proofs.contract.take() else {
+    let Some(chosen) = cx.proofs.contract.take() else {
         return Ok(reply);
     };
     // A device keeps such a decision for any number of requests.
-    let is_lasting_decision = request.interface == Some(Interface::Decisions) && !is_metered;
-    let is_request = request.stanza.kind.is_request() || json::is_publish(request);
-    if !is_request || is_lasting_decision || matches!(reply, Reply::Refused(_)) || cx.proofs.counted.contains(&id) {
+    let is_lasting_decision = request.interface == Some(Interface::Decisions) && !chosen.is_metered;
+    if is_lasting_decision || matches!(reply, Reply::Refused(_)) || cx.proofs.counted.contains(&chosen.id) {
         return Ok(reply);
     }
+    let (id, subscribes) = (chosen.id.clone(), cx.caused.subscribes);
     cx.start_over();
-    let is_subscription =
-        request.interface == Some(Interface::Events) || request.payload.child("subscribe", pubsub::NS).is_some();
-    if is_subscription && is_metered {
+    if subscribes && chosen.is_metered {
         let text = format!("the contract {id} counts each read, so it allows no subscription");
         return without(cx, request, id, super::denied().with_text(text));
     }
+    let config = cx.engine.config();
+    let to = config.shard_of(&format!("{}{}", trust::LABEL, cx.home.domain()));
+    if cx.engine.peers().pressure(to, Duration::ZERO).owed >= config.limits.pubsub.outbox_max {
+        return Err(StanzaError::recipient_unavailable().with_text("too many uses wait to be counted"));
+    }
+    let proofs = Proofs {
+        contract: Some(chosen),
+        ..cx.proofs.clone()
+    };
     let step = Step::Use(Use {
         contract: id,
         thing: cx.home.to_string(),
         request: request.stanza.encode(),
-        proofs: cx.proofs.encode_to_vec().into(),
+        proofs: proofs.encode_to_vec().into(),
         ..Use::default()
     });
     cx.caused.for_provider.push(step);
@@ -224,8 +247,7 @@ pub(in crate::services::things) fn counted(cx: &mut Evaluation<'_>, use_: &Use) 
         }
         Some(text) => without(cx, &request, id, super::denied().with_text(&**text)),
         None => {
-            cx.proofs.counted.push(id.clone());
-            cx.proofs.contract = Some(Chosen { id, is_metered: false });
+            cx.proofs.counted.push(id);
             tokens::evaluate_again(cx, &request)
         }
     };
@@ -239,6 +261,7 @@ pub(in crate::services::things) fn counted(cx: &mut Evaluation<'_>, use_: &Use) 
 
 /// Evaluates a request as if there were no such contract. If nothing else allows it, `refusal` says why.
 fn without(cx: &mut Evaluation<'_>, request: &Request, contract: String, refusal: StanzaError) -> Result<Reply> {
+    cx.proofs.contract = None;
     cx.proofs.refused.push(contract);
     match tokens::evaluate_again(cx, request)? {
         Reply::Refused(error) if error.condition == Condition::Forbidden && error.text == super::denied().text => {

@@ -56,7 +56,7 @@ pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
         return Ok(Reply::Later);
     }
     let mut decision = query.decision(request.generation, decide(cx, &query)?.as_ref());
-    if let Some(Chosen { id, is_metered }) = &cx.proofs.contract {
+    if let Some(Chosen { id, is_metered, .. }) = &cx.proofs.contract {
         decision.set_attr("contract", id);
         if *is_metered {
             decision.set_attr("once", "true");
@@ -100,6 +100,14 @@ pub(super) fn allowed(cx: &Evaluation<'_>, query: &Query) -> Result<Option<Selec
 /// The names and types that the caller may have of a node, whatever the query selects.
 pub(super) fn rights_at(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> Result<Option<Selection>> {
     Ok(match verdict(cx, query, node, None)? {
+        Verdict::Allowed(rights) | Verdict::Granted(rights, _) => Some(rights),
+        _ => None,
+    })
+}
+
+/// As [`rights_at`], for what a request has left behind when it was counted: metered contracts hold, too.
+pub(super) fn lasting_rights_at(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> Result<Option<Selection>> {
+    Ok(match verdict(cx, query, node, Some(&None))? {
         Verdict::Allowed(rights) | Verdict::Granted(rights, _) => Some(rights),
         _ => None,
     })

@@ -43,7 +43,7 @@ pub(in crate::services::things) struct Proofs {
     pub(super) failed: Vec<String>,
     /// The contract that allows it. As the next two, not below feature level 17.
     #[prost(message, optional, tag = "3")]
-    pub(super) contract: Option<contracts::Chosen>,
+    pub(in crate::services::things) contract: Option<contracts::Chosen>,
     /// The contracts that have counted it as a use.
     #[prost(string, repeated, tag = "4")]
     pub(super) counted: Vec<String>,

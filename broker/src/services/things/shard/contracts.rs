@@ -34,8 +34,9 @@ impl ThingsService<'_> {
                 );
             }
             Some(Step::Things(change)) => {
-                for thing in &change.things {
-                    self.at_thing(transaction, thing, io, |cx| contracts::change(cx, change))
+                // Each has a batch of its own, as it may be announced to all shards. A repeat changes nothing.
+                for thing in change.things.iter().filter_map(|thing| BareJid::parse(thing).ok()) {
+                    self.transact_at_home(&thing, io, |cx| contracts::change(cx, change))
                         .unwrap_or_else(log);
                 }
             }

@@ -285,3 +285,58 @@ fn a_device_that_decides_itself_is_told_what_it_may_keep() {
         assert_eq!(world.contract(&contract).used, u64::from(is_metered));
     }
 }
+
+#[test]
+fn no_spelling_of_a_request_escapes_the_count() {
+    let (mut world, parties) = World::with_bike();
+    awake(&mut world);
+    let grants =
+        ["read", "control"].map(|action| json!({"by": "owner", "to": "office", "action": action, "things": ["bob"]}));
+    let contract = world.agree(&parties, json!({"grants": grants, "uses": 2}));
+    let watch =
+        "<pubsub xmlns='http://jabber.org/protocol/pubsub'><subscribe xmlns='urn:other' node='bob_data'/></pubsub>";
+    has(&world.ask_twin("cy", "set", watch), "allows no subscription");
+    let set = "<message to='bob@things.example.org'><set xmlns='urn:xmpp:iot:control'><boolean name='On' value='true'/></set></message>";
+    for _ in 0..3 {
+        world.stanza("cy", set);
+    }
+    assert_eq!(
+        (
+            world.stanzas_of("bob").matches("<set ").count(),
+            world.contract(&contract).used
+        ),
+        (2, 2)
+    );
+}
+
+#[test]
+fn a_use_of_a_shadow_is_one_request_of_one_party_that_is_accepted() {
+    let (mut world, [ann, cy]) = World::with_bike();
+    let parties = [ann, cy, world.party(desk("dan"), 3)];
+    let grants = [("office", "control"), ("third", "read")]
+        .map(|(to, action)| json!({"by": "owner", "to": to, "action": action, "things": ["bob"]}));
+    let members = json!({"grants": grants, "uses": 9, "parties": {"owner": "ann", "office": "cy", "third": "dan"}});
+    let contract = world.agree(&parties, members);
+    let [office, third] = ["cy/c", "dan/c"].map(|name| world.subscriber(name, "$aws/things/bob/shadow/#", 1));
+    world.tell(
+        office,
+        "$aws/things/bob/shadow/update",
+        r#"{"state": {"desired": {"On": true}}, "version": 99}"#,
+    );
+    has(&world.got(office).concat(), "409");
+    assert_eq!(world.contract(&contract).used, 0);
+    world.tell(
+        office,
+        "$aws/things/bob/shadow/update",
+        r#"{"state": {"desired": {"On": true}}}"#,
+    );
+    assert_eq!((world.contract(&contract).used, world.got(third)), (1, Vec::new()));
+}
+
+#[test]
+fn uses_that_wait_for_their_provider_are_bounded() {
+    let (mut world, parties) = World::with_bike();
+    world.agree(&parties, json!({}));
+    world.configure(|config| config.limits.pubsub.outbox_max = 0);
+    has(&world.read_field("cy", "lat"), "too many uses wait");
+}

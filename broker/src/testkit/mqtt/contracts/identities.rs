@@ -157,7 +157,8 @@ fn those_who_rely_on_an_identity_learn_of_its_end() {
     has(&world.sign(ann, &next).unwrap_err(), "is obsolete, and does not sign");
 
     has(&world.trust("cy", &ann.compromise()).unwrap_err(), "only the holder");
-    world.operator(&ann.compromise()).unwrap();
+    let renewed = world.party(desk("ann"), 1);
+    world.operator(&renewed.compromise()).unwrap();
     has(&world.stanzas_of("dan"), "compromised");
     assert!(!world.reads_position());
     has(

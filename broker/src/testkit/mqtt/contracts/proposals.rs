@@ -142,7 +142,12 @@ fn a_proposal_that_makes_no_sense_is_refused() {
     let (mut world, _) = World::with_bike();
     let before = world.rows_in(Table::Trust);
     let many = Vec::from_iter((0..1001).map(|number| format!("b{number}")));
+    let long = Vec::from_iter((0..100).map(|number| format!("{number:0>200}")));
     for (members, error) in [
+        (
+            granting(json!({"action": "read", "things": many[..500], "fields": long})),
+            "bytes of rights",
+        ),
         (json!({"title": " "}), "needs `title` and `text`"),
         (json!({"parties": {"owner": "ann"}}), "two `parties`"),
         (
@@ -248,5 +253,17 @@ fn a_template_is_filled_and_cannot_be_changed() {
     has(
         &world.operator(&template).unwrap_err(),
         "none of the template's parameters",
+    );
+}
+
+#[test]
+fn the_last_signature_is_refused_if_the_thing_was_lost_since_the_first() {
+    let (mut world, [ann, cy]) = World::with_bike();
+    let contract = world.trust("ann", &proposal(json!({}))).unwrap();
+    world.sign(&ann, &contract).unwrap();
+    world.disown_bob();
+    has(
+        &world.sign(&cy, &contract).unwrap_err(),
+        "ann@example.org does not own bob",
     );
 }

@@ -161,6 +161,16 @@ fn a_grant_of_a_whole_thing_without_a_count_makes_a_reader() {
     world.calm();
     let (reads, why) = explained(&mut world, "all/bob");
     assert!(reads && why.contains(&contract.terms.id), "{why}");
+    world.party(desk("dan"), 3);
+    let mut onward = of_topics("all/bob");
+    onward["parties"] = json!({"owner": "cy", "office": "dan"});
+    has(
+        &world.trust("cy", &proposal(onward)).unwrap_err(),
+        "no access rule lets cy",
+    );
+    world.configure(|config| config.trust.enabled = false);
+    assert!(!explained(&mut world, "all/bob").0);
+    world.configure(switch_on);
     world.trust("cy", &ending(&contract)).unwrap();
     assert!(!explained(&mut world, "all/bob").0);
 }
