@@ -14,12 +14,16 @@ use heronry_xmpp::{
     stanza::{IqType, Stanza},
     xml::Element,
 };
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::{
+    sync::{Semaphore, mpsc, oneshot},
+    time::Instant,
+};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
-    connection::{self, Begun},
+    connection::{self, Begun, Session},
     delivery::Courier,
+    direct::Standby,
     driver::{Command, Driver},
     error::{ConnectError, RequestError, SendError},
     event::{Events, Resumption},
@@ -71,6 +75,8 @@ pub(crate) struct Shared {
     pub(crate) readers: OnceLock<Readers>,
     /// Where requests of others go.
     pub(crate) application: Application,
+    /// What takes over in an outage.
+    pub(crate) standby: Standby,
 }
 
 impl Shared {
@@ -137,14 +143,33 @@ impl Client {
     /// Connects, authenticates, binds a resource, and enables stream management when the server offers it. Must be
     /// called inside a tokio runtime.
     ///
+    /// A serverless client that has kept keys of peers also begins when its server cannot be reached. Its first event
+    /// is then [`Event::Disconnected`](crate::Event::Disconnected).
+    ///
     /// # Errors
     /// See [`ConnectError`].
     pub async fn connect(options: Options) -> Result<(Self, Events), ConnectError> {
         let mut identity = Identity::of(&options);
-        let (connection, begun) = connection::begin(&options, &mut identity, None, None).await?;
-        let Begun::Bound { session, .. } = begun else {
-            return Err(ConnectError::Protocol("a session was resumed that was never there"));
+        let standby = Standby::of(&options);
+        let attempt = connection::begin(&options, &mut identity, None, None).await;
+        standby.attempted(attempt.as_ref().map(|(_, begun)| begun));
+        let (connection, session) = match attempt {
+            Ok((connection, Begun::Bound { session, .. })) => (Some(connection), session),
+            Ok(_) => return Err(ConnectError::Protocol("a session was resumed that was never there")),
+            Err(error) => (None, standby.session_without_server().ok_or(error)?),
         };
+        let (client, events, driver) = Self::with_driver(options, identity, session, standby);
+        tokio::spawn(driver.run(connection));
+        Ok((client, events))
+    }
+
+    /// The handles of a session, and the driver that is to be run for them.
+    pub(crate) fn with_driver(
+        options: Options,
+        identity: Identity,
+        session: Session,
+        standby: Standby,
+    ) -> (Self, Events, Driver) {
         let closing = CancellationToken::new();
         let shared = Arc::new(Shared {
             server_bytes_max: session.stanza_bytes_max.into(),
@@ -159,18 +184,19 @@ impl Client {
             visits: OnceLock::new(),
             readers: OnceLock::new(),
             application: Application::default(),
+            standby,
             options,
         });
         let (commands, commands_received) = mpsc::channel(shared.options.limits.commands_max.max(1));
         let (events, events_received) = mpsc::channel(shared.options.limits.events_max.max(1));
-        let driver = Driver::new(shared.clone(), identity, commands_received, events, session);
-        tokio::spawn(driver.run(connection));
         let client = Self {
             commands,
             shared,
             _close_with_the_last: Some(Arc::new(closing.drop_guard())),
         };
-        Ok((client, Events(events_received)))
+        client.begin_standby(&events);
+        let driver = Driver::new(client.shared.clone(), identity, commands_received, events, session);
+        (client, Events(events_received), driver)
     }
 
     /// Our address.
@@ -194,6 +220,17 @@ impl Client {
     /// [`SendError::Disconnected`] without a connection, unless one is being made
     /// ([`Reconnect::Automatic`](crate::Reconnect::Automatic)): then it waits for that.
     pub async fn send(&self, stanza: Stanza) -> Result<(), SendError> {
+        if let Some(to) = stanza.to.as_ref().filter(|_| !stanza.kind.is_presence()) {
+            let stream = self.reach(to, self.shared.options.request_timeout).await;
+            if let Some(stream) = stream.map_err(|_| SendError::Disconnected)? {
+                return stream.send(stanza).await;
+            }
+        }
+        self.send_here(stanza).await
+    }
+
+    /// As [`send`](Self::send), on this client's own connection.
+    pub(crate) async fn send_here(&self, stanza: Stanza) -> Result<(), SendError> {
         if stanza.size() > self.stanza_bytes_max() {
             return Err(SendError::TooLong);
         }
@@ -224,7 +261,24 @@ impl Client {
     /// See [`RequestError`]. After [`Timeout`](RequestError::Timeout) and [`Disconnected`](RequestError::Disconnected)
     /// the request may or may not have been carried out.
     pub async fn request(&self, request: Request) -> Result<Option<Element>, RequestError> {
-        let timeout = request.timeout.unwrap_or(self.shared.options.request_timeout);
+        let (timeout, began) = (
+            request.timeout.unwrap_or(self.shared.options.request_timeout),
+            Instant::now(),
+        );
+        let stream = match &request.to {
+            Some(to) => self.reach(to, timeout).await?,
+            None => None,
+        };
+        let (client, request) = match &stream {
+            Some(stream) => (&stream.client, request.to(stream.address.clone())),
+            None => (self, request),
+        };
+        client
+            .request_here(request, timeout.saturating_sub(began.elapsed()))
+            .await
+    }
+
+    async fn request_here(&self, request: Request, timeout: Duration) -> Result<Option<Element>, RequestError> {
         let mut stanza = Stanza::iq(request.type_, self.shared.next_id(), Some(&request.payload));
         stanza.to = request.to;
         if stanza.size() > self.stanza_bytes_max() {

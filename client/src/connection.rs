@@ -3,7 +3,7 @@
 //! [`OpenSession`] is a negotiated session without the [`Client`](crate::Client) around it, for programs that hold very
 //! many and read them in their own way.
 
-use std::io;
+use std::{fmt, io};
 
 use bytes::{Buf, Bytes, BytesMut};
 use heronry_xmpp::{
@@ -17,7 +17,7 @@ use heronry_xmpp::{
     xml::{Element, Framer, Limits, StreamPrefixes},
 };
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf},
     time::timeout,
 };
 use tracing::debug;
@@ -25,6 +25,7 @@ use tracing::debug;
 pub use crate::transport::Transport;
 use crate::{
     connecting::{Candidate, Encryption, HostPort, Plan},
+    direct::Ends,
     error::ConnectError,
     login::{Identity, Learned},
     options::Options,
@@ -132,11 +133,16 @@ impl OpenSession {
     }
 }
 
+/// What a stream runs on: a [`Transport`], or either end of TLS with a peer.
+pub(crate) trait Io: AsyncRead + AsyncWrite + fmt::Debug + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + fmt::Debug + Send + Sync + Unpin> Io for T {}
+
 /// A connection on which a session goes on.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    pub(crate) reader: ReadHalf<Transport>,
-    pub(crate) writer: WriteHalf<Transport>,
+    pub(crate) reader: ReadHalf<Box<dyn Io>>,
+    pub(crate) writer: WriteHalf<Box<dyn Io>>,
     pub(crate) framer: Framer,
     pub(crate) limits: Limits,
     pub(crate) prefixes: StreamPrefixes,
@@ -161,6 +167,8 @@ pub(crate) struct Session {
     pub(crate) client_state: bool,
     /// The largest stanza that the server says it takes (XEP-0478), or `usize::MAX`.
     pub(crate) stanza_bytes_max: usize,
+    /// Present when the other end is a peer and no server.
+    pub(crate) ends: Option<Box<Ends>>,
 }
 
 /// Stream management of a session (XEP-0198).
@@ -199,7 +207,7 @@ pub(crate) async fn begin(
     };
     let negotiated = negotiate(options, wanted, preferred).await?;
     identity.learn(negotiated.learned, options);
-    let (reader, writer) = tokio::io::split(negotiated.transport);
+    let (reader, writer) = tokio::io::split::<Box<dyn Io>>(Box::new(negotiated.transport));
     let connection = Connection {
         reader,
         writer,
@@ -366,7 +374,7 @@ async fn negotiate_at(options: &Options, wanted: Wanted, place: Candidate) -> Re
     }
 }
 
-pub(crate) async fn say(transport: &mut Transport, bytes: &[u8]) -> io::Result<()> {
+pub(crate) async fn say(transport: &mut impl Io, bytes: &[u8]) -> io::Result<()> {
     transport.write_all(bytes).await?;
     transport.flush().await
 }
@@ -477,6 +485,7 @@ impl Negotiation {
             stanza_bytes_max: self.stanza_bytes_max,
             roster_versions: self.roster_versions,
             client_state: self.client_state,
+            ends: None,
         };
         Ok(Begun::Bound {
             session,
@@ -485,7 +494,7 @@ impl Negotiation {
     }
 }
 
-fn limits(options: &Options) -> Limits {
+pub(crate) fn limits(options: &Options) -> Limits {
     Limits {
         stanza_bytes_max: options.limits.stanza_bytes_max.max(10_000),
         ..Limits::after_auth()

@@ -164,6 +164,14 @@ impl Disconnect {
             _ => None,
         }
     }
+
+    /// Whether the server is gone, and has not sent us away.
+    pub(crate) fn is_outage(&self) -> bool {
+        match self {
+            Self::Refused(error) => speaks_of_the_server(&error.condition),
+            Self::Lost(_) | Self::Silent | Self::Closed | Self::Broken(_) => true,
+        }
+    }
 }
 
 /// Why a stanza was not sent.

@@ -31,7 +31,8 @@ pub struct IncomingRequest {
 }
 
 impl IncomingRequest {
-    /// Who asks; `None` is our own server in the name of our account (RFC 6120 §8.1.2.1). The server vouches for it.
+    /// Who asks; `None` is our own server in the name of our account (RFC 6120 §8.1.2.1). The server vouches for it,
+    /// or in an outage the key of a peer.
     pub fn from(&self) -> Option<&Jid> {
         self.request.from.as_ref()
     }
@@ -130,6 +131,17 @@ impl Application {
     /// The session has ended: who reads the requests hears of it.
     pub(crate) fn close(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    /// Gives the application a request that a direct stream has taken, or refuses it.
+    #[cfg(feature = "serverless")]
+    pub(crate) fn pass(&self, request: IncomingRequest) {
+        let requests = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(requests) = requests
+            && let Err(mpsc::error::TrySendError::Full(request)) = requests.try_send(request)
+        {
+            request.refuse(&StanzaError::resource_constraint());
+        }
     }
 
     /// Gives a request to the application, or says why not.

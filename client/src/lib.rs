@@ -35,6 +35,7 @@
 //! - [`Client::room`]: group chat; see [`rooms`].
 //! - [`things`]: a device with sensors and controls, and its owner.
 //! - [`Client::party`]: identities, contracts and statements; see [`contracts`].
+//! - `serverless`, a Cargo feature: devices on one link talk to each other while their server is away.
 //! - Servers are found by service records, or are a list; [`Options::servers`].
 //! - Pings, disco and version requests are answered. Memory is bounded by [`Limits`]; a full queue makes its user wait.
 //!
@@ -49,6 +50,7 @@ mod connecting;
 pub mod connection;
 pub mod contracts;
 mod delivery;
+mod direct;
 mod disco;
 mod driver;
 mod end_point;
@@ -58,6 +60,7 @@ mod feed;
 mod incoming;
 mod login;
 mod message;
+mod opening;
 mod options;
 mod presence;
 pub mod pubsub;
@@ -66,6 +69,8 @@ mod registration;
 mod requests;
 pub mod rooms;
 mod roster;
+#[cfg(feature = "serverless")]
+pub mod serverless;
 pub mod streams;
 #[cfg(test)]
 mod testing;
@@ -101,4 +106,5 @@ pub use trust::{Trust, TrustError};
 #[doc = include_str!("../../docs/guides/device-sdk.md")]
 #[doc = include_str!("../../docs/guides/bootstrap.md")]
 #[doc = include_str!("../../docs/guides/things-sdk.md")]
+#[cfg_attr(feature = "serverless", doc = include_str!("../../docs/serverless.md"))]
 struct Guides;

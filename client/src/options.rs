@@ -110,6 +110,8 @@ pub struct Options {
     pub(crate) roster_cache: Option<Arc<dyn RosterCache>>,
     pub(crate) info: Arc<DeviceInfo>,
     pub(crate) limits: Limits,
+    #[cfg(feature = "serverless")]
+    pub(crate) serverless: Option<Box<crate::serverless::Serverless>>,
 }
 
 /// Bounds on what a client keeps in memory.
@@ -207,6 +209,8 @@ impl Options {
             roster_cache: None,
             info: Arc::default(),
             limits: Limits::default(),
+            #[cfg(feature = "serverless")]
+            serverless: None,
         }
     }
 
@@ -416,6 +420,14 @@ impl Options {
         let info = Arc::make_mut(&mut self.info);
         info.features = features.into_iter().map(Into::into).collect();
         info.has_caps = true;
+        self
+    }
+
+    /// Talk to peers on the same link while the server is away (XEP-0174).
+    #[cfg(feature = "serverless")]
+    #[must_use]
+    pub fn serverless(mut self, serverless: crate::serverless::Serverless) -> Self {
+        self.serverless = Some(Box::new(serverless));
         self
     }
 

@@ -3,24 +3,24 @@
 
 use std::{fmt, io, time::UNIX_EPOCH};
 
-use bytes::{Buf as _, BytesMut};
 use heronry_xmpp::{
     sasl::Condition,
     stanza::{ErrorType, StanzaError},
-    stream::{Features, Initiator, InitiatorConfig, InitiatorError, StreamError},
+    stream::{Features, Initiator, InitiatorConfig, InitiatorError},
     xep::{
         invitations,
         registration::{self, NS},
         signed_forms,
     },
-    xml::{CLIENT, Element, Frame, Framer, Limits, StreamPrefixes, open},
+    xml::{CLIENT, Element, Limits},
 };
-use tokio::{io::AsyncReadExt as _, time::timeout};
+use tokio::time::timeout;
 
 use crate::{
     Client, ConnectError, Events, Options,
     connecting::{Candidate, Encryption, Plan},
-    connection::{Transport, random, say},
+    connection::{Transport, random},
+    opening::Opening,
 };
 
 /// What entitles a device to an account.
@@ -75,7 +75,7 @@ impl Client {
     pub async fn register(options: &Options, registration: &Registration) -> Result<(), RegisterError> {
         let mut stream = Stream::to_first_server(options).await?;
         let registered = timeout(options.request_timeout, stream.register(options, registration)).await;
-        let _ = say(&mut stream.transport, b"</stream:stream>").await;
+        let _ = stream.opening.say(b"</stream:stream>").await;
         registered.map_err(|_| ConnectError::Timeout)?
     }
 
@@ -100,10 +100,7 @@ impl Client {
 
 /// A stream that has not authenticated.
 struct Stream {
-    transport: Transport,
-    framer: Framer,
-    input: BytesMut,
-    prefixes: StreamPrefixes,
+    opening: Opening<Transport>,
     features: Features,
 }
 
@@ -135,6 +132,7 @@ impl Stream {
             let mut plain = Self::open(transport, options).await?;
             plain.features.starttls.ok_or(InitiatorError::TlsNotOffered)?;
             if plain
+                .opening
                 .exchange(b"<starttls xmlns='urn:ietf:params:xml:ns:xmpp-tls'/>")
                 .await?
                 .name()
@@ -142,7 +140,7 @@ impl Stream {
             {
                 return Err(InitiatorError::TlsRefused.into());
             }
-            transport = plain.transport;
+            transport = plain.opening.transport;
         }
         if let Some(trust) = options.tls.trust() {
             transport = transport
@@ -153,21 +151,15 @@ impl Stream {
     }
 
     async fn open(transport: Transport, options: &Options) -> Result<Self, ConnectError> {
-        let mut stream = Self {
-            transport,
-            framer: Framer::new(),
-            input: BytesMut::new(),
-            prefixes: StreamPrefixes::client(),
-            features: Features::default(),
-        };
+        let mut opening = Opening::new(transport, Limits::after_auth());
         let header = Initiator::new(
             InitiatorConfig::new(options.account.clone(), options.secret.clone()),
             None,
         )
         .start();
-        stream.features =
-            Features::parse(&stream.exchange(&header).await?).ok_or(ConnectError::Protocol("no stream features"))?;
-        Ok(stream)
+        let features =
+            Features::parse(&opening.exchange(&header).await?).ok_or(ConnectError::Protocol("no stream features"))?;
+        Ok(Self { opening, features })
     }
 
     async fn register(&mut self, options: &Options, registration: &Registration) -> Result<(), RegisterError> {
@@ -215,43 +207,11 @@ impl Stream {
             .with_attr("id", format!("{type_}-{}", payload.name()))
             .with_attr("to", to)
             .with_child(payload);
-        let answer = self.exchange(&iq.to_bytes()).await?;
+        let answer = self.opening.exchange(&iq.to_bytes()).await?;
         match (answer.attr("type"), answer.child("error", CLIENT)) {
             (Some("result"), _) => Ok(answer),
             (_, Some(error)) => Err(RegisterError::Refused(Box::new(StanzaError::from_element(error)))),
             _ => Err(ConnectError::Protocol("a request is not answered").into()),
-        }
-    }
-
-    /// Sends bytes and reads the next element.
-    async fn exchange(&mut self, bytes: &[u8]) -> Result<Element, ConnectError> {
-        say(&mut self.transport, bytes).await.map_err(ConnectError::Lost)?;
-        let limits = Limits::after_auth();
-        loop {
-            let mut rest = &self.input[..];
-            let frame = self.framer.next(&mut rest, &limits).map_err(InitiatorError::Xml)?;
-            let framed = self.input.len() - rest.len();
-            self.input.advance(framed);
-            match frame {
-                Some(Frame::Open(header)) => {
-                    self.prefixes =
-                        StreamPrefixes::declared(&open::parse(&header, &limits).map_err(InitiatorError::Xml)?, CLIENT);
-                }
-                Some(Frame::Element(xml)) => {
-                    let element = Element::parse_in(xml, &limits, &self.prefixes).map_err(InitiatorError::Xml)?;
-                    return match StreamError::parse(&element) {
-                        Some(error) => Err(InitiatorError::Stream(error).into()),
-                        None => Ok(element),
-                    };
-                }
-                None if self
-                    .transport
-                    .read_buf(&mut self.input)
-                    .await
-                    .map_err(ConnectError::Lost)?
-                    > 0 => {}
-                None | Some(Frame::Close) => return Err(InitiatorError::Closed.into()),
-            }
         }
     }
 }

@@ -154,16 +154,32 @@ enum Authorities {
     /// Every certificate is accepted.
     Anybody,
     /// No certificate is, but those that are pinned.
-    #[cfg(not(feature = "web-roots"))]
+    #[cfg(any(feature = "serverless", not(feature = "web-roots")))]
     Nobody,
 }
 
 /// Accepts pinned certificates as they are, and others by their authorities.
 #[derive(Debug)]
-struct Pinned {
+pub(crate) struct Pinned {
     authorities: Authorities,
     pins: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
+}
+
+#[cfg(feature = "serverless")]
+impl Pinned {
+    /// Accepts this certificate and no other.
+    pub(crate) fn only(certificate: CertificateDer<'static>, provider: Arc<CryptoProvider>) -> Self {
+        Self {
+            authorities: Authorities::Nobody,
+            pins: vec![certificate],
+            provider,
+        }
+    }
+
+    pub(crate) fn is_pinned(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.pins.iter().any(|pin| pin == certificate)
+    }
 }
 
 impl ServerCertVerifier for Pinned {
@@ -183,7 +199,7 @@ impl ServerCertVerifier for Pinned {
                 authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
             }
             Authorities::Anybody => Ok(ServerCertVerified::assertion()),
-            #[cfg(not(feature = "web-roots"))]
+            #[cfg(any(feature = "serverless", not(feature = "web-roots")))]
             Authorities::Nobody => Err(CertificateError::UnknownIssuer.into()),
         }
     }

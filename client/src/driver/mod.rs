@@ -158,9 +158,16 @@ impl Driver {
         }
     }
 
-    /// Runs until the client is closed.
-    pub(crate) async fn run(mut self, connection: Connection) {
-        self.run_until_closed(connection).await;
+    /// Runs until the client is closed. A serverless client can begin without a connection.
+    pub(crate) async fn run(mut self, mut connection: Option<Connection>) {
+        if connection.is_none() {
+            let reason = Disconnect::Lost(io::ErrorKind::NotConnected);
+            connection = self.reconnected(reason, self.shared.options.tls.by_default()).await;
+        }
+        if let Some(connection) = connection {
+            self.run_until_closed(connection).await;
+        }
+        self.shared.standby.set_away(false);
         // The courier first: who hears of the end by another way asks it.
         if let Some(courier) = self.shared.courier.get() {
             courier.close();
@@ -343,7 +350,10 @@ impl Driver {
         Ok(())
     }
 
-    fn take(&mut self, parsed: Parsed, counted: bool, live: &mut Live) -> Result<(), End> {
+    fn take(&mut self, mut parsed: Parsed, counted: bool, live: &mut Live) -> Result<(), End> {
+        if let (Some(ends), Parsed::Stanza(stanza)) = (&self.session.ends, &mut parsed) {
+            ends.stamp_incoming(stanza, &self.session.jid);
+        }
         match parsed {
             Parsed::Stanza(stanza) => match stanza.kind {
                 Kind::Message(_) => self.take_message(stanza, counted, live),
@@ -529,7 +539,10 @@ impl Driver {
         }
     }
 
-    fn send(&mut self, stanza: Stanza, origin: Origin, live: &mut Live) {
+    fn send(&mut self, mut stanza: Stanza, origin: Origin, live: &mut Live) {
+        if let Some(ends) = &self.session.ends {
+            ends.stamp_outgoing(&mut stanza);
+        }
         write(&stanza, &mut live.output);
         if self.session.management.is_some() {
             self.acknowledgements.send(Sent { stanza, origin });

@@ -34,6 +34,7 @@ impl Driver {
         {
             self.redirected = HostPort::parse(place).map(|place| (place, encryption));
         }
+        self.shared.standby.set_away(reason.is_outage());
         let after = reason.retry_after();
         if !self.is_resumable() {
             self.requests.fail_all();
@@ -73,7 +74,11 @@ impl Driver {
             let wait = backoff.next_delay();
             // A server that says when knows better, and does not say the same to all.
             let pause = after.unwrap_or_else(|| shortened(wait));
-            closing.run_until_cancelled(sleep(pause)).await?;
+            tokio::select! {
+                () = closing.cancelled() => return None,
+                () = sleep(pause) => {}
+                () = self.shared.standby.peer_has_left(), if after.is_none() => {}
+            }
             match closing.run_until_cancelled(self.reconnect()).await? {
                 Err(error) if error.is_transient() => {
                     debug!(%error, "reconnecting failed");
@@ -118,8 +123,9 @@ impl Driver {
         let location = self.session.management.as_ref().filter(|_| earlier.is_some());
         let location = location.and_then(|management| management.location.as_deref());
         let preferred = self.redirected.as_ref().or(location);
-        let (connection, begun) =
-            connection::begin(&self.shared.options, &mut self.identity, earlier, preferred).await?;
+        let attempt = connection::begin(&self.shared.options, &mut self.identity, earlier, preferred).await;
+        self.shared.standby.attempted(attempt.as_ref().map(|(_, begun)| begun));
+        let (connection, begun) = attempt?;
         self.redirected = None;
         let resumption = match begun {
             Begun::Resumed { h } => self.resumed(h)?,

@@ -67,13 +67,15 @@ impl Inbox<'_> {
                 Err(_) => debug!("a stanza is dropped: the thing is busy"),
             },
             Event::Reconnected(Resumption::NewSession { .. }) => {
-                self.access.clear_cache();
+                self.access.forget_decisions();
                 self.register.notify_one();
             }
             Event::ReconnectFailed(error) => return Err(error.into()),
             Event::Disconnected(Disconnect::Refused(error)) if error.condition == StreamCondition::Conflict => {
                 return Err(ThingError::Replaced);
             }
+            // A request from the link that waits until the server is back must not meet an old decision.
+            Event::Disconnected(_) if self.access.client.is_away() => self.access.forget_decisions(),
             _ => {}
         }
         Ok(())

@@ -4,7 +4,7 @@
 //! Both use the service `things.DOMAIN` as registry (XEP-0347) and for access decisions (XEP-0324).
 //! `docs/guides/things-sdk.md` is the guide.
 
-mod access;
+pub(crate) mod access;
 mod device;
 mod duration;
 mod inbox;
@@ -39,6 +39,6 @@ use crate::{ConnectError, Options, jid::BareJid};
 /// The element in which a thing reports on a published order.
 const REPORT: &str = "report";
 
-fn service_of(options: &Options) -> Result<BareJid, ConnectError> {
+pub(crate) fn service_of(options: &Options) -> Result<BareJid, ConnectError> {
     heronry_xmpp::xep::iot::twin::service_of(options.account.domain()).ok_or(ConnectError::NoService)
 }

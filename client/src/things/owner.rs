@@ -53,15 +53,20 @@ impl Owner {
         let (client, events) = Client::connect(options).await?;
         let owner = Self::attach(client.clone())?;
         tokio::spawn(owner.routes.clone().distribute(events));
-        // RFC 6121 §3.2.3: only a resource that has asked for the roster hears that a subscription is denied.
-        client
-            .roster()
-            .await
-            .map_err(|_| ConnectError::Protocol("the server gives no roster"))?;
-        client
-            .set_presence(&Presence::available())
-            .await
-            .map_err(|_| ConnectError::Closed)?;
+        let servant = client.servant();
+        let present = async move {
+            // RFC 6121 §3.2.3: only a resource that has asked for the roster hears that a subscription is denied.
+            let roster = servant.roster().await;
+            if roster.is_err() && !servant.is_away() {
+                return Err(ConnectError::Protocol("the server gives no roster"));
+            }
+            let present = servant.set_presence(&Presence::available()).await;
+            present.map_err(|_| ConnectError::Closed)
+        };
+        // In an outage the task goes on by itself.
+        if let Some(present) = client.unless_away(tokio::spawn(present)).await {
+            present.map_err(|_| ConnectError::Closed)??;
+        }
         Ok(owner)
     }
 

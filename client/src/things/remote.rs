@@ -1,7 +1,7 @@
 //! Requests to things: reads, events, control, commands, and orders to many.
 //!
 //! A bare address stands for the thing's twin, which relays to the thing or answers while it sleeps. A full address is
-//! asked directly.
+//! asked directly. In an outage, both stand for a peer on the link, if the session is serverless.
 
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ use heronry_xmpp::{
     xml::{CLIENT, Element},
 };
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     Owner, duration,
@@ -74,6 +75,8 @@ pub struct Reports(Route);
 struct Readouts {
     route: Route,
     partial: Readout,
+    /// The end of the direct stream on which they come; never, if they come through the server.
+    stream_ended: CancellationToken,
 }
 
 impl Owner {
@@ -90,7 +93,7 @@ impl Owner {
         nodes: &[NodeRef],
         names: &[&str],
     ) -> Result<Readout, RequestError> {
-        let to = target(thing.into());
+        let to = self.target(thing.into()).await?;
         let (id, mut readouts) = self.expect_readouts(&to);
         let selection = Selection {
             nodes: nodes.to_vec(),
@@ -112,7 +115,7 @@ impl Owner {
     /// The nodes of a concentrator that is awake (XEP-0326 §3.3.7). At a bare address only its owner may ask.
     pub async fn nodes(&self, thing: impl Into<Jid>) -> Result<Vec<NodeRef>, RequestError> {
         let request = Generation::Xep.element(Interface::Concentrator, "getAllNodes");
-        let request = Request::get(request.with_attr("sourceId", "")).to(target(thing.into()));
+        let request = Request::get(request.with_attr("sourceId", "")).to(self.target(thing.into()).await?);
         let result = self.client.request(request).await?.ok_or(RequestError::Malformed)?;
         Ok(result.children().map(NodeRef::of).collect())
     }
@@ -120,7 +123,7 @@ impl Owner {
     /// Subscribes to events; the first has the present values. At a bare address the subscription outlives restarts of
     /// the thing.
     pub async fn watch(&self, thing: impl Into<Jid>, trigger: Trigger) -> Result<Watch, RequestError> {
-        let to = target(thing.into());
+        let to = self.target(thing.into()).await?;
         let (id, readouts) = self.expect_readouts(&to);
         let unsubscribe = Request::get(events::unsubscribe(Generation::Xep, &id)).to(to.clone());
         let mut subscription = Subscription {
@@ -149,7 +152,7 @@ impl Owner {
     pub async fn execute(&self, thing: impl Into<Jid>, order: Order) -> Result<Vec<String>, RequestError> {
         let to = match thing.into() {
             thing if thing.is_bare() && order.0.ns() == commands::NS => self.locate(&thing.to_bare()).await?,
-            thing => target(thing),
+            thing => self.target(thing).await?,
         };
         outcome(self.client.request(Request::set(order.0).to(to)).await?.as_ref()).map_err(refused)
     }
@@ -162,7 +165,7 @@ impl Owner {
         parameters: impl IntoIterator<Item = (&str, Value)>,
         expiry: Duration,
     ) -> Result<Vec<String>, RequestError> {
-        let twin = target(thing.into());
+        let twin = twin_or_full(thing.into());
         let mut outcomes = self
             .routes
             .open(Topic::Outcomes(twin.to_bare()), self.client.options().limits.events_max);
@@ -184,6 +187,9 @@ impl Owner {
 
     /// Subscribes to a thing's presence, which direct requests need, and waits for its full address.
     pub async fn locate(&self, thing: &BareJid) -> Result<Jid, RequestError> {
+        if let Some(address) = self.on_link(&thing.into()).await? {
+            return Ok(address);
+        }
         let mut presences = self.client.presence();
         if !presences.is_available(thing) {
             self.client
@@ -215,6 +221,16 @@ impl Owner {
         Ok(Reports(reports))
     }
 
+    async fn target(&self, thing: Jid) -> Result<Jid, RequestError> {
+        Ok(self.on_link(&thing).await?.unwrap_or_else(|| twin_or_full(thing)))
+    }
+
+    /// The full address of a thing that is a peer, in an outage.
+    async fn on_link(&self, thing: &Jid) -> Result<Option<Jid>, RequestError> {
+        let stream = self.client.reach(thing, self.client.options().request_timeout).await?;
+        Ok(stream.map(|stream| stream.address))
+    }
+
     /// XEP-0323 wants an `xs:int` as id. A random one is not mistaken for that of an earlier session.
     fn expect_readouts(&self, from: &Jid) -> (String, Readouts) {
         let mut bytes = [0; 4];
@@ -229,6 +245,11 @@ impl Owner {
             Readouts {
                 route,
                 partial: Readout::default(),
+                stream_ended: self
+                    .client
+                    .stream_to(from)
+                    .map(|stream| stream.ended)
+                    .unwrap_or_default(),
             },
         )
     }
@@ -322,8 +343,8 @@ impl Watch {
     /// The next event. Cancel safe.
     ///
     /// # Errors
-    /// [`RequestError::Disconnected`] when the session was lost, or [`events_max`](crate::Limits::events_max) events
-    /// were not taken: watch again.
+    /// [`RequestError::Disconnected`] when the session or the direct stream was lost, or
+    /// [`events_max`](crate::Limits::events_max) events were not taken: watch again.
     pub async fn next(&mut self) -> Result<Readout, RequestError> {
         self.readouts.next().await
     }
@@ -331,7 +352,9 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        if !self.readouts.stream_ended.is_cancelled()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
             let (client, request) = (self.client.clone(), self.unsubscribe.clone());
             runtime.spawn(async move { client.request(request).await });
         }
@@ -354,9 +377,12 @@ impl Readouts {
             if self.partial.fields.len() + self.partial.failures.len() > READOUT_ENTRIES_MAX {
                 return Err(RequestError::TooLong);
             }
-            if let Response::Readout(part) =
-                Response::parse(&self.route.next().await?.1).map_err(|_| RequestError::Malformed)?
-            {
+            let (_, payload) = tokio::select! {
+                biased;
+                next = self.route.next() => next?,
+                () = self.stream_ended.cancelled() => return Err(RequestError::Disconnected),
+            };
+            if let Response::Readout(part) = Response::parse(&payload).map_err(|_| RequestError::Malformed)? {
                 self.partial.fields.extend(part.fields);
                 self.partial.failures.extend(part.failures);
                 self.partial.done = part.done;
@@ -366,7 +392,7 @@ impl Readouts {
     }
 }
 
-fn target(thing: Jid) -> Jid {
+fn twin_or_full(thing: Jid) -> Jid {
     let twin = twin::twin_of(&thing.to_bare()).filter(|_| thing.is_bare());
     twin.map_or(thing, Jid::from)
 }

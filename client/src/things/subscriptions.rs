@@ -6,11 +6,12 @@ use heronry_xmpp::{
     jid::Jid,
     stanza::StanzaError,
     xep::iot::{
-        self, Field, Generation, Value,
+        self, Field, Generation, Selection, Value,
         events::{Subscription, Threshold},
     },
 };
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::duration;
 
@@ -19,6 +20,11 @@ pub(super) struct Subscriber {
     pub(super) address: Jid,
     pub(super) generation: Generation,
     pub(super) subscription: Subscription,
+    /// What the last decision allowed, if that has cost a use. It serves to see whether an event is due, not to send
+    /// one.
+    pub(super) counted: Option<Selection>,
+    /// The end of the direct stream on which it was made, which is its own end.
+    pub(super) stream_ended: Option<CancellationToken>,
     min_interval: Duration,
     max_interval: Duration,
     last_event: Instant,
@@ -43,21 +49,35 @@ impl Subscriber {
             address,
             generation,
             subscription,
+            counted: None,
+            stream_ended: None,
             last_event: now,
             known: None,
         })
     }
 
-    /// Takes a sample, and returns whether it is to be sent.
-    pub(super) fn sample(&mut self, fields: &[Field], now: Instant) -> bool {
+    pub(super) fn has_ended(&self) -> bool {
+        self.stream_ended.as_ref().is_some_and(CancellationToken::is_cancelled)
+    }
+
+    /// Whether a sample would be sent.
+    pub(super) fn is_due(&self, fields: &[Field], now: Instant) -> bool {
         let is_requested = self.known.is_none() && self.subscription.immediately;
-        let known = self.known.get_or_insert_with(|| fields.to_vec());
-        let thresholds = &mut self.subscription.thresholds;
+        let known = self.known.as_deref().unwrap_or(fields);
+        let thresholds = &self.subscription.thresholds;
         let has_changed = thresholds.iter().any(|threshold| is_crossed(threshold, known, fields));
         let silence = now - self.last_event;
-        let is_due = is_requested || (silence >= self.min_interval && (has_changed || silence >= self.max_interval));
+        is_requested || (silence >= self.min_interval && (has_changed || silence >= self.max_interval))
+    }
+
+    /// Takes a sample, and returns whether it is to be sent.
+    pub(super) fn sample(&mut self, fields: &[Field], now: Instant) -> bool {
+        let is_due = self.is_due(fields, now);
+        if is_due || self.known.is_none() {
+            self.known = Some(fields.to_vec());
+        }
         if is_due {
-            fields.clone_into(known);
+            let thresholds = &mut self.subscription.thresholds;
             thresholds.iter_mut().for_each(|threshold| threshold.current = None);
             self.last_event = now;
         }

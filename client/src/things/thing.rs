@@ -214,7 +214,8 @@ impl Thing {
         self
     }
 
-    /// Connects and registers, for as long as failures are transient. Returns when the thing can be claimed.
+    /// Connects and registers, for as long as failures are transient. Returns when the thing can be claimed; a
+    /// serverless one also returns in an outage, and registers after it.
     ///
     /// # Errors
     /// A failure that another attempt would not mend.
@@ -223,6 +224,10 @@ impl Thing {
             .check_tags()
             .map_err(|error| ThingError::Tags(Box::new(error)))?;
         let service = super::service_of(&self.options)?;
+        #[cfg(feature = "serverless")]
+        if let Some(serverless) = &mut self.options.serverless {
+            serverless.serve(self.nodes.iter().map(|node| node.device.node.clone()));
+        }
         let mut retries = Retries(match self.options.reconnect {
             Reconnect::Automatic { first, max } => Some(Backoff::new(first, max)),
             Reconnect::OnDemand => None,
@@ -243,18 +248,23 @@ impl Thing {
         let labels = registered.map(|node| (node.device.node.id.clone(), node.tags.to_uri(None)));
         let (requests, labels) = (client.requests(), labels.collect());
         let access = Access::new(client.clone(), service);
+        let register = Notify::new();
         while let Err(error) = Worker::new(&mut self, &access).register().await {
+            if client.is_away() {
+                register.notify_one();
+                break;
+            }
             retries.wait_after(error.into()).await?;
         }
         let (work, queue) = mpsc::channel(self.options.limits.events_max.max(1));
         let mut followers = JoinSet::new();
         for (service, node) in std::mem::take(&mut self.orders) {
             let node = client.pubsub(service).node(node);
-            let following = inbox::follow(&node).await;
+            let following = client.unless_away(inbox::follow(&node)).await.flatten();
             followers.spawn(inbox::forward_orders(node, following, work.clone()));
         }
         let task = AbortOnDropHandle::new(tokio::spawn(async move {
-            let (_followers, register) = (followers, Notify::new());
+            let _followers = followers;
             let inbox = Inbox {
                 access: &access,
                 work,
@@ -267,8 +277,13 @@ impl Thing {
             }
         }));
         // A new session repeats the presence, and a final failure ends the task.
-        let _ = client.set_presence(&Presence::available()).await;
-        let _ = client.flush().await;
+        let servant = client.servant();
+        let present = async move {
+            let _ = servant.set_presence(&Presence::available()).await;
+            let _ = servant.flush().await;
+        };
+        // In an outage the task goes on by itself.
+        client.unless_away(tokio::spawn(present)).await;
         Ok(RunningThing { client, labels, task })
     }
 }

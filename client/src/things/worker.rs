@@ -190,6 +190,7 @@ impl<'a> Worker<'a> {
             Subscription::parse(payload)?,
             Instant::now(),
         )?;
+        subscriber.stream_ended = self.access.client.stream_to(caller).map(|stream| stream.ended);
         let first = self.sample(&mut subscriber).await?;
         self.unsubscribe(caller, &subscriber.subscription.id);
         if self.subscribers.len() >= SUBSCRIBERS_MAX {
@@ -207,14 +208,16 @@ impl<'a> Worker<'a> {
 
     /// The event that is due, if any. Rights are checked each time: a rule may have changed.
     async fn sample(&mut self, subscriber: &mut Subscriber) -> Result<Vec<Element>, StanzaError> {
-        let allowed = self
-            .access
-            .check(
-                &subscriber.address,
-                Action::Read,
-                subscriber.subscription.selection.clone(),
-            )
-            .await?;
+        if let Some(counted) = &subscriber.counted
+            && !subscriber.is_due(&self.thing.nodes.read(counted)?.fields, Instant::now())
+        {
+            // An event costs a use, a sample does not.
+            return Ok(Vec::new());
+        }
+        let selection = subscriber.subscription.selection.clone();
+        let checked = self.access.check_counted(&subscriber.address, Action::Read, selection);
+        let (allowed, is_counted) = checked.await?;
+        subscriber.counted = is_counted.then(|| allowed.clone());
         let readout = self.thing.nodes.read(&allowed)?;
         if !subscriber.sample(&readout.fields, Instant::now()) {
             return Ok(Vec::new());
@@ -224,8 +227,12 @@ impl<'a> Worker<'a> {
 
     async fn send_events(&mut self) {
         for mut subscriber in std::mem::take(&mut self.subscribers) {
+            if subscriber.has_ended() {
+                continue;
+            }
             match self.sample(&mut subscriber).await {
-                Err(error) if error.condition == Condition::Forbidden => continue,
+                // What an outage forbids, the service may allow again.
+                Err(error) if error.condition == Condition::Forbidden && !self.access.client.is_away() => continue,
                 event => send(self.access, &subscriber.address, &event.unwrap_or_default()).await,
             }
             self.subscribers.push(subscriber);
@@ -342,13 +349,14 @@ impl<'a> Worker<'a> {
         let own = payloads(readout, Generation::Xep, "0").into_iter().next();
         let own = own.filter(|_| selection.nodes.is_empty());
         let client = &self.access.client;
-        if let Some(((service, node), fields)) = self.thing.telemetry.clone().zip(own)
-            && let Err(error) = client
-                .pubsub(service)
-                .node(node)
-                .publish(&Item::named(client.jid().bare_str(), fields))
-                .await
-        {
+        let Some(((service, node), fields)) = self.thing.telemetry.clone().zip(own) else {
+            return;
+        };
+        let (node, item) = (
+            client.pubsub(service).node(node),
+            Item::named(client.jid().bare_str(), fields),
+        );
+        if let Some(Err(error)) = client.unless_away(node.publish(&item)).await {
             debug!(%error, "telemetry is not published");
         }
     }
@@ -365,21 +373,22 @@ fn registration(node: &Node) -> Element {
 
 /// XEP-0324 §3.2.1. Without a decision a request stays pending, and the server delivers it again in the next session.
 async fn befriend(access: &Access, contact: &Jid) {
-    // A send fails only when the session is over, which the inbox reports.
-    let _ = match access.check(contact, Action::Befriend, Selection::default()).await {
-        Ok(_) => access.client.approve(&contact.to_bare()).await,
-        Err(error) if error.condition == Condition::Forbidden => access.client.deny(&contact.to_bare()).await,
-        Err(_) => Ok(()),
+    let answered = async {
+        match access.check(contact, Action::Befriend, Selection::default()).await {
+            Ok(_) => access.client.approve(&contact.to_bare()).await,
+            Err(error) if error.condition == Condition::Forbidden => access.client.deny(&contact.to_bare()).await,
+            Err(_) => Ok(()),
+        }
     };
+    // A send fails only when the session is over, which the inbox reports.
+    let _ = access.client.unless_away(answered).await;
 }
 
 /// Sends each payload in a message of its own.
 async fn send(access: &Access, to: &Jid, payloads: &[Element]) {
     for payload in payloads {
-        if let Err(error) = access
-            .client
-            .send(Stanza::message(MessageType::Normal, [payload]).with_to(to.clone()))
-            .await
+        if let Err(error) = access.send(to, Stanza::message(MessageType::Normal, [payload])).await
+            && !access.client.is_away()
         {
             warn!(%error, "a message of the thing is not sent");
         }

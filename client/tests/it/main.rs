@@ -1,8 +1,14 @@
 //! The SDK against a server that does what the test tells it.
 
+mod broker;
+#[cfg(feature = "serverless")]
+#[path = "../../../node/tests/it/confined/network.rs"]
+#[allow(dead_code, clippy::unwrap_used)]
+mod confined;
 mod connecting;
 mod contacts;
 mod contracts;
+mod decisions;
 mod delivering;
 mod examples;
 mod finding;
@@ -15,6 +21,8 @@ mod requests;
 mod resumption;
 mod sending;
 mod server;
+#[cfg(feature = "serverless")]
+mod serverless;
 
 use std::time::Duration;
 
@@ -49,6 +57,16 @@ async fn next(events: &mut Events) -> Event {
         .await
         .expect("an event in time")
         .expect("an open client")
+}
+
+/// Waits until something holds.
+async fn eventually(holds: impl AsyncFn() -> bool) {
+    let waiting = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(PATIENCE, waiting).await.expect("in time");
 }
 
 /// A message to Romeo that can be recognised.

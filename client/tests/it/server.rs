@@ -88,6 +88,8 @@ pub(crate) struct Peer {
     io: Box<dyn Io>,
     framer: Framer,
     input: BytesMut,
+    /// The address that it was given, if the session is new.
+    pub(crate) jid: Option<FullJid>,
     /// What the client wanted to go on with.
     pub(crate) resume: Option<ResumeRequest>,
     /// How it authenticated.
@@ -300,7 +302,8 @@ impl TestServer {
         stream
     }
 
-    async fn negotiate(&self, on_resume: OnResume) -> Option<Peer> {
+    /// The next client, whenever it comes; `None` when it gives up.
+    pub(crate) async fn negotiate(&self, on_resume: OnResume) -> Option<Peer> {
         let (stream, _) = self.listener.accept().await.expect("loopback");
         stream.set_nodelay(true).expect("socket");
         match &self.tls {
@@ -364,6 +367,7 @@ impl TestServer {
                         let begun_with = (request.carbons, established.inactive);
                         let mut peer = Peer::begin(io, framer, input, established, None).await;
                         (peer.mechanism, peer.frames, peer.begun_with) = (mechanism, frames, begun_with);
+                        peer.jid = Some(request.jid);
                         return Some(peer);
                     }
                     Output::Resume(request) => match on_resume {
@@ -407,6 +411,7 @@ impl Peer {
             io,
             framer,
             input,
+            jid: None,
             resume,
             mechanism: None,
             frames: 0,
