@@ -97,7 +97,7 @@ pub(super) fn service_of(domain: &str) -> Result<BareJid, Status> {
     twin::service_of(domain).ok_or_else(|| Status::failed_precondition(format!("{domain} has no things service")))
 }
 
-/// An error of the things service as the admin port gives it. `PERMISSION_DENIED` is kept for the caller's own rights.
+/// An error of a service as the admin port gives it. `PERMISSION_DENIED` is kept for the caller's own rights.
 pub(super) fn refused(error: StanzaError) -> Status {
     let sentence = error.text.as_deref().map_or_else(|| error.to_string(), str::to_owned);
     match error.condition {
@@ -107,7 +107,7 @@ pub(super) fn refused(error: StanzaError) -> Status {
         Condition::ItemNotFound => Status::not_found(sentence),
         // An error that passes has no text: a sleeping thing and a full row have one.
         _ if error.type_ == ErrorType::Wait && error.text.is_none() => {
-            Status::unavailable(format!("the things service answers {sentence}; try again"))
+            Status::unavailable(format!("the service answers {sentence}; try again"))
         }
         _ => Status::failed_precondition(sentence),
     }
@@ -115,5 +115,5 @@ pub(super) fn refused(error: StanzaError) -> Status {
 
 /// The error for an answer that is not what its request asks for.
 pub(super) fn unreadable() -> Status {
-    Status::internal("the answer of the things service cannot be read")
+    Status::internal("the answer of the service cannot be read")
 }

@@ -25,6 +25,7 @@ use heronry_proto::admin::{
     UserShowRequest, UserTokensReply, UserTokensRequest, WhyNotReply, WhyNotRequest, admin_server,
 };
 use heronry_proto::admin::{ApplyReply, ApplyRequest, SinkRelayReply, SinkRelayRequest, StreamJson, StreamReadReply};
+use heronry_proto::admin::{TrustReply, TrustRequest};
 use heronry_proto::browse;
 use heronry_proto::federation;
 use heronry_proto::keys::{KeyCommand, KeyList};
@@ -256,6 +257,10 @@ impl<B: Broker> admin_server::Admin for AdminService<B> {
 
     async fn thing_call(&self, request: Request<browse::ThingJson>) -> Answer<browse::ThingJson> {
         self.answer_thing_call(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn trust_call(&self, request: Request<TrustRequest>) -> Answer<TrustReply> {
+        self.answer_trust_call(request.into_inner()).await.map(Response::new)
     }
 
     type ThingImportStream = Replies<browse::ThingJson>;

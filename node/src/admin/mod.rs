@@ -48,6 +48,7 @@ pub(crate) mod things;
 pub mod token;
 mod topics;
 mod transport;
+mod trust;
 
 pub(crate) use self::access::LINK_LIFETIME;
 pub(crate) use self::api::{AsJson, Encoding, StreamRecord};

@@ -41,6 +41,7 @@ mod split;
 mod status;
 mod streams;
 mod thing;
+mod trust;
 mod trying;
 mod user;
 mod watch;
@@ -139,6 +140,8 @@ enum Command {
     Rollout(thing::rollouts::RolloutCommand),
     /// Log in as an account to get an identity, to propose, sign and end contracts, and to read what they grant
     Party(party::PartyArgs),
+    /// The trust provider: its keys, identities, templates, contracts and statements
+    Trust(trust::TrustArgs),
     /// Print each step of the stanzas and MQTT packets from and to an address, as they happen
     Trace(watch::TraceArgs),
     /// Show a node's rates, its busiest shards and entities, and the cluster's members, again and again
@@ -237,6 +240,7 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::Thing(command) => thing::run(command, config)?,
         Command::Rollout(command) => thing::rollouts::run(command, &config()?)?,
         Command::Party(args) => party::run(args, flags)?,
+        Command::Trust(args) => trust::run(args, &config()?)?,
         Command::Trace(args) => watch::trace(&args, &config()?)?,
         Command::Top(args) => watch::top(&args, &config()?)?,
         Command::SelfTest(args) => self_test::run(&args, &config()?)?,

@@ -77,6 +77,17 @@ const ACTS: &[&str] = &[
     "resume-rollout",
     "cancel-rollout",
     "remove-rollout",
+    "rotate-trust-key",
+    "apply-for-identity",
+    "approve-identity",
+    "reject-identity",
+    "obsolete-identity",
+    "declare-compromised",
+    "put-template",
+    "delete-template",
+    "propose-contract",
+    "sign-contract",
+    "end-contract",
     "destroy-room",
     "ban-address",
     "unban-address",
@@ -101,6 +112,8 @@ pub(crate) const METRICS: &[Metric] = &[Metric::counter(
      `apply-policy`, `dry-run-policy`, `add-domain`, `change-domain`, `remove-domain`, `import-retained`, `publish`, `clear-topic`, `delete-topic`, `watch-topics`, `destroy-room`, `backup`, `restore`, `cluster`, \
      `add-thing`, `import-things`, `tag-thing`, `try-claim`, `claim-thing`, `read-thing`, `set-thing`, `desire-state`, `set-thing-rule`, `clear-thing-rules`, `hide-thing`, `disown-thing`, `remove-thing`, \
      `add-rollout`, `pause-rollout`, `resume-rollout`, `cancel-rollout`, `remove-rollout`, \
+     `rotate-trust-key`, `apply-for-identity`, `approve-identity`, `reject-identity`, `obsolete-identity`, `declare-compromised`, \
+     `put-template`, `delete-template`, `propose-contract`, `sign-contract`, `end-contract`, \
      `add-api-key`, `remove-api-key`, `log-in`, `log-out`",
 )])
     .each(&[ACTS]),

@@ -36,7 +36,7 @@ fn require(caller: &Caller, method: &str) -> Result<(), Status> {
         | "ThingList" | "ThingShow" | "RoomList" | "RoomShow" | "RoomOccupants" | "DeviceSearch" | "DeviceShow"
         | "WhyNot" | "FederationStatus" | "RegistrationKeys" | "AuditList" | "ConsoleLink" | "StreamCall"
         | "StreamRead" => caller.require_role(Reader),
-        "ThingCall" | "ThingImport" => caller.require_role(Reader),
+        "ThingCall" | "ThingImport" | "TrustCall" => caller.require_role(Reader),
         "UserAdd" | "UserSet" | "UserDelete" | "UserPasswd" | "UserDisable" | "UserRevoke" | "UserImport"
         | "SessionEnd" | "SendMessage" | "RetainedImport" | "RoomDestroy" | "Trace" => caller.require_role(Operator),
         "UserExport" | "DomainChange" | "PolicyApply" | "PolicyDryRun" | "ApiKeyAdd" | "ApiKeyList"

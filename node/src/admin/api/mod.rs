@@ -32,6 +32,7 @@ mod streams;
 mod tests;
 mod things;
 mod topics;
+mod trust;
 
 pub(super) use self::frame::*;
 pub(crate) use self::{devices::AsJson, records::StreamRecord, topics::Encoding};
@@ -49,6 +50,7 @@ fn operations<B: Broker>() -> Vec<Subject<B>> {
         Subject::new("things", "The registry of things, and their twins.", things::operations()),
         Subject::new("owners", "Adding, claiming, reading and controlling things for their owners.", owners::operations()),
         Subject::new("rollouts", "Updates and other jobs for many things.", rollouts::operations()),
+        Subject::new("trust", "The trust provider: its keys, identities, templates, contracts and statements.", trust::operations()),
         Subject::new("rooms", "Chat rooms and their occupants.", rooms::operations()),
         Subject::new("devices", "Finding a device, and why it does not get its messages.", devices::operations()),
         Subject::new("accounts", "Accounts, with which devices and people log in.", accounts::operations()),

@@ -183,7 +183,7 @@ pub(super) fn describe_terms(terms: &Terms) -> Result<String, Error> {
     Ok(lines(pairs))
 }
 
-pub(super) fn describe_statement(statement: &Statement) -> String {
+pub(in crate::cli) fn describe_statement(statement: &Statement) -> String {
     let currency = statement.currency.as_deref().unwrap_or_default();
     let sum = |uses: u64, amount: Option<Decimal>| match amount {
         Some(amount) => format!("{uses} uses, {amount} {currency}"),
@@ -200,7 +200,7 @@ pub(super) fn describe_statement(statement: &Statement) -> String {
     lines(pairs)
 }
 
-fn describe(contract: &Contract) -> Result<String, Error> {
+pub(in crate::cli) fn describe(contract: &Contract) -> Result<String, Error> {
     Ok(format!(
         "{}\n{}",
         describe_terms(&contract.terms)?,

@@ -47,7 +47,7 @@ pub(super) fn key(file: &Path) -> Result<KeyPair, Failure> {
 }
 
 /// The text of a file in any usual encoding; `-` is standard input.
-pub(super) fn text(file: &Path) -> Result<String, Failure> {
+pub(in crate::cli) fn text(file: &Path) -> Result<String, Failure> {
     let text = match file == Path::new("-") {
         true => text_file::decode(io::stdin().lock(), BYTES_MAX),
         false => text_file::read(file, BYTES_MAX),
@@ -56,7 +56,7 @@ pub(super) fn text(file: &Path) -> Result<String, Failure> {
 }
 
 /// The JSON in the text of a file. An error names the line.
-pub(super) fn json<T: DeserializeOwned>(file: &Path, text: &str) -> Result<T, Failure> {
+pub(in crate::cli) fn json<T: DeserializeOwned>(file: &Path, text: &str) -> Result<T, Failure> {
     serde_json::from_str(text).map_err(|error| {
         let line = text.lines().nth(error.line().saturating_sub(1));
         let hint = line.filter(|_| error.is_syntax()).and_then(text_file::lookalike);

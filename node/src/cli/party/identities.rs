@@ -94,7 +94,7 @@ pub(super) fn compromised(EndArgs { id, reason }: EndArgs, login: &Login) -> Res
     login.ask(&Compromised { id, reason }).map(|it| say(describe(&it)))
 }
 
-fn describe(identity: &Identity) -> String {
+pub(in crate::cli) fn describe(identity: &Identity) -> String {
     let mut pairs = vec![
         ("identity", identity.id.clone()),
         ("account", identity.account.clone()),

@@ -1,8 +1,8 @@
 //! `heronry party`: an account's identities and contracts. The commands are XMPP clients, and need no admin token.
 
-mod contracts;
-mod files;
-mod identities;
+pub(super) mod contracts;
+pub(super) mod files;
+pub(super) mod identities;
 mod login;
 mod reading;
 mod verifying;
@@ -142,7 +142,7 @@ fn with_reason(status: &str, reason: Option<&str>) -> String {
 }
 
 /// Reads `NAME=VALUE`.
-fn pair(text: &str) -> Result<(String, String), String> {
+pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
     let (name, value) = pair.ok_or("write a name, = and a value")?;
     Ok((name.to_owned(), value.to_owned()))
