@@ -22,6 +22,7 @@ import { rooms } from "./pages/rooms.js";
 import { streams } from "./pages/streams.js";
 import { things } from "./pages/things.js";
 import { topics } from "./pages/topics.js";
+import { trust } from "./pages/trust.js";
 import { whyNot } from "./pages/why-not.js";
 import { ask, closeDialogs } from "./ui/dialog.js";
 import { icon } from "./ui/icons.js";
@@ -55,6 +56,7 @@ const PAGES = {
   rooms: { open: rooms, entry: ["Fleet", "Rooms", "room"] },
   accounts: { open: accounts, entry: ["Security", "Accounts", "account"] },
   access: { open: access, entry: ["Security", "Access", "shield"] },
+  trust: { open: trust, entry: ["Security", "Trust", "contract"] },
   keys: { open: keys, entry: ["Security", "Keys", "key"], isAllowed: () => may("administrator") || seesCluster() },
   bans: { open: bans, entry: ["Security", "Bans", "ban"], isAllowed: seesCluster },
   audit: { open: audit, entry: ["Security", "Audit", "list"] },

@@ -84,6 +84,11 @@ fn console_claims_reads_and_controls_things() {
 }
 
 #[test]
+fn console_approves_signs_and_ends_contracts() {
+    checks_of("console.py", "trust", 5);
+}
+
+#[test]
 fn console_logins_and_roles_hold() {
     checks_of("console.py", "logins", 7);
 }

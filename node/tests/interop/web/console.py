@@ -62,6 +62,10 @@ def check_things(bench: Bench) -> None:
     drive(bench, "things.mjs", single(bench))
 
 
+def check_trust(bench: Bench) -> None:
+    drive(bench, "trust.mjs", single(bench, "trust.enabled=true"))
+
+
 def check_logins(bench: Bench) -> None:
     provider = [f"issuer=http://{bench.host}:{PROVIDER_PORT}", "client_id=console", "roles=staff=operator"]
     drive(bench, "logins.mjs", single(bench, *(f"admin.oidc.{setting}" for setting in provider)))

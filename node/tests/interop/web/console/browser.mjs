@@ -158,6 +158,16 @@ export class User {
     );
   }
 
+  /** Waits for texts, and checks the page with axe, at the width of a phone, and for markup that a text has become. */
+  async inspects(what, ...texts) {
+    for (const text of texts) await this.sees(text);
+    await this.audit(what);
+    await this.page.setViewportSize({ width: 360, height: 740 });
+    await this.page.waitForFunction(() => document.documentElement.scrollWidth === 360);
+    await this.page.setViewportSize({ width: 1280, height: 800 });
+    assert.equal(await this.page.locator("body script, main img").count(), 0);
+  }
+
   /** Checks with axe what is shown. The dark theme changes only colours, so it gets the rules for those. */
   async audit(what) {
     if (!(await this.page.evaluate(() => "axe" in globalThis))) await this.page.evaluate(require("axe-core").source);

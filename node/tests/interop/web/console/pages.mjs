@@ -34,6 +34,7 @@ const PAGES = [
   ["rooms", { address: "hall@conference.localhost" }, "<script>", "Moderator"],
   ["accounts", {}, "<script>@localhost", MARKUP],
   ["access", {}, "Policy of localhost"],
+  ["trust", {}, "The trust provider is off", "[trust] enabled"],
   ["keys", {}, "No API keys", "No registration keys"],
   ["bans", {}, "192.0.2.0/24"],
   ["audit", {}, "Apply policy"],

@@ -32,15 +32,6 @@ async function connectLamp() {
   await say(`<presence/><iq type='set' id='bridged' to='things.localhost'>${bridge}</iq>`, "bridged");
 }
 
-async function inspect(what, ...texts) {
-  for (const text of texts) await user.sees(text);
-  await user.audit(what);
-  await page.setViewportSize({ width: 360, height: 740 });
-  await page.waitForFunction(() => document.documentElement.scrollWidth === 360);
-  await page.setViewportSize({ width: 1280, height: 800 });
-  assert.equal(await page.locator("body script, main img").count(), 0);
-}
-
 async function importFile(text) {
   await user.press("Import");
   await page
@@ -79,9 +70,9 @@ await run({
     await user.sees("allows romeo@localhost that");
     await user.press("Cancel");
     await user.follow("juliet@localhost");
-    await inspect("owner", "What this account owns", "romeo@localhost", "lamp@localhost");
+    await user.inspects("owner", "What this account owns", "romeo@localhost", "lamp@localhost");
     await user.follow("lamp@localhost");
-    await inspect("thing", "Open questions", MARKUP);
+    await user.inspects("thing", "Open questions", MARKUP);
     await user.does("Allow romeo@localhost to control", { "Only these fields (optional)": "On" }, "Save");
     await user.misses("Open questions");
     assert.deepEqual(orders, []);
@@ -93,7 +84,7 @@ await run({
 
   async its_desired_state_is_edited() {
     await user.does("Edit the desired state", { Values: "Level=40\nScene=evening" }, "Save");
-    await inspect("desired state", '"evening"');
+    await user.inspects("desired state", '"evening"');
     await user.does("Edit the desired state", { Values: "Level=40" }, "Save");
     assert.deepEqual((await api("GET", "/things/lamp/state")).desired, { Level: 40 });
   },
@@ -101,12 +92,12 @@ await run({
   async a_rollout_is_added_resumed_and_removed() {
     await user.open("rollouts");
     await user.does("Add a rollout", { Name: "v2", Target: "SN=10*\nV<2", Job: JSON.stringify({ a: MARKUP }) }, "Add");
-    await inspect("rollout", "lamp@localhost", "0 of 1");
+    await user.inspects("rollout", "lamp@localhost", "0 of 1");
     await user.does("Resume", {}, "Resume");
     while ((await api("GET", "/rollouts/v2")).jobs.sent === 0) await page.waitForTimeout(50);
     await user.does("Cancel the rollout", {}, "Cancel the rollout");
     await user.open("rollouts");
-    await inspect("rollouts", "Cancelled");
+    await user.inspects("rollouts", "Cancelled");
     await user.follow("v2");
     await user.does("Remove", {}, "Remove");
     await user.sees("There are no rollouts");
