@@ -6,6 +6,7 @@
 use crate::archive::{AccountArchive, preferences};
 pub(crate) use crate::engine::account::commands::{self, administration};
 use crate::engine::account::gateway_inbox::GatewayInbox;
+use crate::engine::account::label_catalogue::LabelCatalogue;
 use crate::engine::account::push::Push;
 use crate::engine::account::stored_retrieval::StoredRetrieval;
 use crate::engine::account::{
@@ -49,6 +50,7 @@ pub static FEATURES: &[&dyn Feature] = &[
     &external_services::ExternalServices,
     &commands::Commands,
     &private_xml::PrivateXml,
+    &LabelCatalogue,
     &registration::Registration,
     &gateway_store::GatewayStore,
     &GatewayInbox,
@@ -117,6 +119,7 @@ pub fn specs() -> impl Iterator<Item = &'static Spec> {
         &types::SPEC,
         &attachments::SPEC,
         &social_feed::SPEC,
+        &pubsub::labels::SPEC,
     ];
     let shared = [
         &data_forms::SPEC,

@@ -5,6 +5,8 @@ use heronry_xmpp::stanza::{Condition, StanzaError};
 use heronry_xmpp::stream::{StreamCondition, StreamError};
 
 use crate::engine::Loss;
+use crate::link::mqtt::LABEL_DENIED;
+use crate::policy::Denial;
 use crate::quotas::Quota;
 
 /// Declares each cause with its name and its words, which are also its documentation. A new one goes to the end:
@@ -79,6 +81,7 @@ causes! {
     Unavailable = "unavailable", "the cluster was busy or did not answer in time";
     AccountRemoved = "account-removed", "the account was removed";
     Restored = "restored", "the cluster was restored from a backup";
+    DeniedLabel = "denied-label", "a security label did not allow it";
 }
 
 impl Cause {
@@ -87,6 +90,7 @@ impl Cause {
         match Quota::for_client(reason) {
             Reason::BAD_USER_NAME_OR_PASSWORD => Self::WrongPassword,
             Reason::NOT_AUTHORIZED | Reason::BAD_AUTHENTICATION_METHOD => Self::NotAuthorized,
+            LABEL_DENIED => Self::DeniedLabel,
             Reason::BANNED => Self::Banned,
             Reason::ADMINISTRATIVE_ACTION => Self::of_violation(text),
             Reason::KEEP_ALIVE_TIMEOUT => Self::KeepAlive,
@@ -124,6 +128,7 @@ impl Cause {
     pub fn of_stanza_error(error: &StanzaError) -> Self {
         match error.condition {
             _ if error.application.iter().any(|it| it.name() == "payload-too-big") => Self::TooLarge,
+            _ if Denial::has_caused(error) => Self::DeniedLabel,
             _ if Quota::of_error(error).is_some() => Self::Quota,
             Condition::ResourceConstraint | Condition::PolicyViolation => Self::Quota,
             Condition::Forbidden | Condition::NotAllowed | Condition::NotAuthorized => Self::NotAuthorized,

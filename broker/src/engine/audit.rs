@@ -49,6 +49,8 @@ pub enum Act {
     ListAccounts,
     /// An announcement was sent to all available users.
     Announce,
+    /// A message was refused for its security label.
+    RefuseLabel,
 }
 
 impl Act {
@@ -71,6 +73,7 @@ impl Act {
             Self::ReadAccount => "read-account",
             Self::ListAccounts => "list-accounts",
             Self::Announce => "announce",
+            Self::RefuseLabel => "refuse-label",
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::hooks::Nodes;
-use super::{Effect, Engine, Hooks, Io, Loss, RefusalReason, Router, SessionIndex, Transaction};
+use super::{Effect, Engine, Hooks, Io, Loss, RefusalReason, Router, SessionIndex, Transaction, labels};
 use crate::engine::account::gateway_inbox::is_for_inbox;
 use crate::engine::account::stored::{is_storable, stored_count_key};
 use crate::engine::session::{Drain, Item, QueueRow, Receipt, WAITING, queue_key};
@@ -28,6 +28,11 @@ impl Engine {
         awaited: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
+        if self.config.policies.have_labels()
+            && labels::withholds(self, transaction, (index, origin), &stanza, awaited, io)
+        {
+            return;
+        }
         if self.sessions.is(index, |session| is_for_inbox(session, &stanza)) {
             return self.put_into_inbox(transaction, index, &stanza, awaited, io);
         }
@@ -138,6 +143,11 @@ impl Engine {
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
+        if self.config.policies.have_labels()
+            && labels::withholds(self, transaction, (index, Origin::None), &stanza, None, io)
+        {
+            return;
+        }
         let Some(session) = self.sessions.get(index) else {
             return;
         };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::hooks::{Archives, Nodes};
-use super::{Effect, Engine, Hooks, Io, RefusalReason, Router, Service, SessionIndex, Transaction};
+use super::{Effect, Engine, Hooks, Io, RefusalReason, Router, Service, SessionIndex, Transaction, labels};
 use crate::component::relay;
 use crate::engine::account::registration::by_owner;
 use crate::engine::account::subscription::states::Verb;
@@ -76,7 +76,7 @@ impl<H: Hooks> Router<'_, H> {
         if session.is_domain() {
             return self.domain_sent(index, frame, repeat, stanza, io);
         }
-        let stanza = stamped(stanza, &session.full);
+        let mut stanza = stamped(stanza, &session.full);
         if let Some(error) = anonymous::refusal(&self.engine.config, &session.full, &stanza) {
             return self.engine.bounce(index, frame, &stanza, error, io);
         }
@@ -90,6 +90,11 @@ impl<H: Hooks> Router<'_, H> {
             && self.engine.blocks(&session.full.bare(), to, io)
         {
             return self.engine.bounce(index, frame, &stanza, blocking::blocked(), io);
+        }
+        if self.engine.config.policies.have_labels()
+            && let Err(error) = labels::admit(self.engine, &mut stanza, session.identity.as_deref(), io)
+        {
+            return self.engine.bounce(index, frame, &stanza, error, io);
         }
         if !repeat && let Some(error) = self.refusal_to_send(session, &stanza, io) {
             return self.engine.bounce(index, frame, &stanza, error, io);

@@ -24,7 +24,7 @@
 //!   effects; [`departing`] makes services forget a removed account.
 //! - Rights: [`policies`] keeps the policies of domains, and [`rules`] asks their access rules.
 //! - Access rules: [`readers`] applies them to notifications, and [`senders`] to 1:1 messages. [`owners`] tells all
-//!   shards who owns a thing.
+//!   shards who owns a thing. [`labels`] enforces security labels.
 //! - The admin port: [`admin_access`] keeps its keys, sessions and audit entries.
 //! - Other shards: [`peers`] keeps unanswered messages, [`durable`] has exactly-once effects, [`gathering`] collects
 //!   the answers of several shards, and [`revocations`] holds answers until a roster change is applied.
@@ -70,6 +70,7 @@ mod inbox;
 mod incidents;
 mod inspection;
 mod io;
+pub(crate) mod labels;
 mod losses;
 mod lost;
 mod metering;
@@ -188,6 +189,7 @@ pub(crate) struct Engine {
     traces: Vec<trace::Trace>,
     /// Dry runs of access rules.
     trials: Vec<rules::DryRun>,
+    labels_audited: labels::Audited,
     losses: losses::Losses,
     meter: crate::quotas::Meter,
     sessions: Sessions,
@@ -273,6 +275,7 @@ impl Engine {
             performing: false,
             traces: Vec::new(),
             trials: Vec::new(),
+            labels_audited: labels::Audited::default(),
             losses: losses::Losses::default(),
             sessions: Sessions::default(),
             sessions_bound: 0,

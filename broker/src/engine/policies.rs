@@ -29,10 +29,12 @@ impl<H: Hooks> Router<'_, H> {
         Ok(())
     }
 
-    /// Answers with the version that the shard has after the request, once that is committed.
+    /// Answers with the version that the shard has after the request, once that is committed. Answers
+    /// `Exists` if the domain has security labels of which a new policy says nothing.
     pub(crate) fn administer_policy(&mut self, ticket: u64, request: PolicyRequest, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         let level = match request.policy.as_ref().map_or(&[][..], |policy| &policy.rules[..]) {
+            _ if request.policy.as_ref().is_some_and(|policy| policy.catalogue.is_some()) => levels::LABELS,
             [] => levels::POLICIES,
             rules if rules.iter().any(RuleRow::names_things) => levels::EVERY_THING,
             _ => levels::RULES,
@@ -77,8 +79,16 @@ impl<H: Hooks> Router<'_, H> {
         }
         if let Some(mut row) = request.policy {
             if row.version == 0 {
-                let is_same = former_row()
-                    .is_some_and(|held| held.text == row.text && held.topics == row.topics && held.rules == row.rules);
+                // An older file must not open all that is labelled.
+                if row.catalogue.is_none() && self.engine.config.catalogue_at(domain).is_some() {
+                    return Administered::Exists;
+                }
+                let is_same = former_row().is_some_and(|held| {
+                    held.text == row.text
+                        && held.topics == row.topics
+                        && held.rules == row.rules
+                        && held.catalogue == row.catalogue
+                });
                 row.version = match is_same {
                     true => former,
                     false => self.engine.stamp(io).0.max(former + 1),

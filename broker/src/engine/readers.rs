@@ -1,33 +1,48 @@
-//! Readers of notifications: the access rules for what a pubsub service sends to XMPP addresses.
+//! Readers of notifications: the access rules for what a pubsub service sends to XMPP addresses, and security labels.
 //!
 //! The rules are asked in the subscriber's shard, whenever a notification is given to a session, stored, taken out of a
 //! row, or handed to another domain. So a subscription needs no review when a policy or a role changes.
 
-use super::{Config, Engine, Io, SessionIndex};
+use super::{Config, Engine, Io, SessionIndex, labels};
 use crate::engine::account::delivery::Disposition;
 use crate::extensions;
 use crate::identity::SessionIdentity;
-use crate::policy::{Action, Subject};
+use crate::policy::{Action, Holder, Label, Subject};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::Stanza;
 
-/// The qualified topics whose names or values a stanza reveals. Its reader needs the right to all of them. There are
-/// none unless it is a notification of a service with rules.
+/// What a stanza reveals, and so what its reader needs.
 #[derive(Debug, Default)]
-pub(crate) struct Revealed(pub(crate) Vec<String>);
+pub(crate) struct Revealed {
+    /// The qualified topics whose names or values it has. There are none unless it is a notification of a service with
+    /// rules.
+    topics: Vec<String>,
+    /// Its label, with its qualified topic or else its sender.
+    label: Option<(Label, String)>,
+}
 
 impl Revealed {
-    /// The topics that a stanza reveals.
+    /// What a stanza reveals.
     pub(crate) fn by(stanza: &Stanza, config: &Config) -> Self {
-        match config.policies.have_rules() {
-            true => Self(extensions::topics_in(stanza, config)),
-            false => Self::default(),
-        }
+        let topics = config
+            .policies
+            .have_rules()
+            .then(|| extensions::topics_in(stanza, config));
+        let sender = stanza.from.as_ref().map_or("", Jid::bare_str);
+        Self::of(topics.unwrap_or_default(), stanza, sender, config)
+    }
+
+    /// These topics, and the label of a stanza that comes from a qualified topic or a bare JID.
+    #[inline]
+    pub(crate) fn of(topics: Vec<String>, stanza: &Stanza, source: &str, config: &Config) -> Self {
+        let label = config.policies.have_labels().then(|| Label::of(stanza, None, config));
+        let label = label.flatten().map(|label| (label, source.to_owned()));
+        Self { topics, label }
     }
 
     /// Whether a session may have them. No row is read.
     pub(crate) fn may_reach_session(&self, engine: &Engine, index: SessionIndex, io: &mut Io<'_>) -> bool {
-        self.0.is_empty()
+        self.is_nothing()
             || engine.sessions.get(index).is_some_and(|session| {
                 self.may_reach(
                     engine,
@@ -39,7 +54,7 @@ impl Revealed {
 
     /// Whether an address of this shard may have them, which may be foreign or offline.
     pub(crate) fn may_reach_address(&self, engine: &Engine, jid: &Jid, io: &mut Io<'_>) -> bool {
-        self.0.is_empty()
+        self.is_nothing()
             || identity_at(engine, jid, io)
                 .is_some_and(|identity| self.may_reach(engine, &Subject::at(jid.as_str(), identity.as_deref()), io))
     }
@@ -64,15 +79,20 @@ impl Revealed {
 
     /// Whether a subject may have them. Nothing is counted.
     pub(crate) fn are_open_to(&self, subject: &Subject<'_>, config: &Config) -> bool {
-        self.0
-            .iter()
-            .all(|topic| config.verdict(subject, Action::Subscribe, topic).permits())
+        let may_read = |topic: &String| config.verdict(subject, Action::Subscribe, topic).permits();
+        let is_cleared = |(label, _): &(Label, String)| label.check(Holder::Recipient, subject).is_ok();
+        self.topics.iter().all(may_read) && self.label.iter().all(is_cleared)
+    }
+
+    #[inline]
+    fn is_nothing(&self) -> bool {
+        self.topics.is_empty() && self.label.is_none()
     }
 
     fn may_reach(&self, engine: &Engine, subject: &Subject<'_>, io: &mut Io<'_>) -> bool {
-        self.0
-            .iter()
-            .all(|topic| engine.permits(subject, Action::Subscribe, topic, io))
+        let may_read = |topic: &String| engine.permits(subject, Action::Subscribe, topic, io);
+        self.topics.iter().all(may_read)
+            && (self.label.iter()).all(|(label, source)| labels::reaches(engine, label, subject, source, io))
     }
 }
 

@@ -101,6 +101,16 @@ reasons! {
     RuleSubscribe = "rule-subscribe",
     /// Access rules do not allow a 1:1 message.
     RuleMessage = "rule-message",
+    /// A security label is not in the domain's catalogue.
+    LabelUnknown = "label-unknown",
+    /// A security label is above its sender's clearance.
+    LabelSender = "label-sender",
+    /// A security label is above the clearance of the address that it is sent to.
+    LabelRecipient = "label-recipient",
+    /// A security label is above the clearance of its pubsub node or topic.
+    LabelTopic = "label-topic",
+    /// A message is kept from one of its readers for its security label.
+    LabelWithheld = "label-withheld",
     /// Too many dispatches of rooms wait for another shard.
     RoomBacklog = "room-backlog",
     /// A session is in as many rooms as it may.

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Administered, Engine, Hooks, Io, Output, RefusalReason, Router, owners};
+use super::{Administered, Engine, Hooks, Io, Output, RefusalReason, Router, labels, owners};
 use crate::policy::{
     Action, Attempt, Explanation, Owners, Question, Refusal, Rules, RulesAnswer, RulesQuery, RulesRequest, Subject,
     Tally, Trial, Verdict,
@@ -200,7 +200,9 @@ impl<H: Hooks> Router<'_, H> {
             }
             _ => domain,
         };
+        let label_denial = labels::explain(config, domain, &subject, question);
         let explanation = Explanation {
+            label_denial: label_denial.map(|denial| denial.clause()).unwrap_or_default(),
             permits: verdict.permits(),
             line: verdict.line(),
             action: action_of(verdict, attempt).into(),

@@ -1,13 +1,13 @@
-//! Senders of 1:1 messages: the access rules that name `message`.
+//! Senders of 1:1 messages: the access rules that name `message`, and security labels.
 //!
 //! A message is judged in its recipient's shard, which knows the recipient's roles. Every way there is a [`Forward`],
 //! which carries the identity of the sender. What the broker and its services send takes other ways.
 
 use super::readers::identity_at;
 use super::rules::{permits_message, verdict};
-use super::{Engine, Io};
+use super::{Engine, Io, labels};
 use crate::link::Forward;
-use crate::policy::{Attempt, Subject};
+use crate::policy::{Attempt, Holder, Label, Subject};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::hints;
@@ -16,9 +16,15 @@ use heronry_xmpp::xml::Element;
 /// The namespace of XEP-0184.
 const NS_RECEIPTS: &str = "urn:xmpp:receipts";
 
-/// The error for a message to an account or a foreign address, if the rules of either domain refuse it.
+/// The error for a message to an account or a foreign address, if the rules of either domain refuse it, or
+/// if it is above its recipient's clearance.
 pub(super) fn refusal(engine: &Engine, forward: &Forward, to: &Jid, io: &mut Io<'_>) -> Option<StanzaError> {
     let stanza = &forward.stanza;
+    if engine.config.policies.have_labels()
+        && let refusal @ Some(_) = label_refusal(engine, stanza, to, io)
+    {
+        return refusal;
+    }
     if !engine.config.policies.have_rules() || !stanza.kind.is_message() {
         return None;
     }
@@ -36,6 +42,21 @@ pub(super) fn refusal(engine: &Engine, forward: &Forward, to: &Jid, io: &mut Io<
     let is_permitted = permits_message(engine, &sender, &Subject::at(to.as_str(), recipient.as_deref()), io);
     (!is_permitted)
         .then(|| StanzaError::forbidden().with_text("the access rules do not allow messages to this address"))
+}
+
+/// The error for a message, or for a request to a device, that its recipient is not cleared for.
+#[cold]
+fn label_refusal(engine: &Engine, stanza: &Stanza, to: &Jid, io: &mut Io<'_>) -> Option<StanzaError> {
+    let is_delivered = stanza.kind.is_message() || (stanza.kind.is_request() && !to.is_bare());
+    let from = stanza.from.as_ref().filter(|_| is_delivered)?;
+    let label = Label::of(stanza, None, &engine.config)?;
+    let Some(identity) = identity_at(engine, to, io) else {
+        return Some(StanzaError::internal_server_error());
+    };
+    let recipient = Subject::at(to.as_str(), identity.as_deref());
+    let denial = label.check(Holder::Recipient, &recipient).err()?;
+    labels::refuse(engine, from.as_str(), to.bare_str(), &denial, io);
+    Some(denial.error())
 }
 
 /// An error message with nothing but its condition, if the rules would refuse its sender a message to this address.

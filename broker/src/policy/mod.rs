@@ -6,9 +6,11 @@
 //! `rules` decides about a `subject` by a `trie` of the rules' `template`s, and `overlap` about a filter. `asking` finds
 //! the rules that govern a topic or a message, and `trial` has operators' questions and the counts of a dry run.
 //! `things` has the rules that follow the `owners` of things, and `grants` the topics that contracts pass on.
+//! `labels` has the catalogue of security labels.
 
 mod asking;
 mod grants;
+mod labels;
 mod overlap;
 mod owners;
 mod rows;
@@ -27,9 +29,13 @@ use std::time::Duration;
 
 pub(crate) use self::asking::Attempt;
 pub(crate) use self::grants::{GrantedLevels, stem_of};
+pub(crate) use self::labels::{Bounds, Catalogue, Denial, Holder, Label, Level};
+pub use self::labels::{LABEL_BYTES_MAX, is_label_name};
 pub(crate) use self::owners::{Callers, Extent, Kept, OwnerRule, Owners, ThingAccess};
 pub use self::owners::{OwnersEffect, Relation};
-pub use self::rows::{PartyKind, PartyRow, PolicyRequest, PolicyRow, RuleRow, TopicsRow};
+pub use self::rows::{
+    CatalogueRow, LabelRow, PartyKind, PartyRow, PolicyRequest, PolicyRow, RuleRow, TopicLabelsRow, TopicsRow,
+};
 pub use self::rules::{Rules, Verdict};
 pub use self::subject::{Action, Subject};
 pub use self::template::{InvalidTemplate, Part, Placeholder, literal, parts};
@@ -59,6 +65,7 @@ pub struct Policy {
     topics: Index<Entry>,
     shortest_expiry: Option<Duration>,
     rules: Option<Rules>,
+    catalogue: Option<Arc<Catalogue>>,
     ignores_denied_publish: bool,
     is_provisional: bool,
 }
@@ -82,6 +89,7 @@ pub struct Policies {
     name_things: bool,
     /// The [`GrantedLevels`] of the shard's rows; 0 while the trust provider is off.
     pub(crate) granted_levels: u32,
+    has_labels: bool,
     changes: u64,
 }
 
@@ -104,6 +112,7 @@ impl Policy {
             topics,
             shortest_expiry: expiries.map(Duration::from_secs).filter(|after| *after != NEVER).min(),
             rules: Rules::new(domain, &row.rules),
+            catalogue: row.catalogue.as_ref().and_then(|row| Catalogue::new(domain, row)),
             ignores_denied_publish: row.ignores_denied_publish,
             is_provisional: row.is_provisional,
         }
@@ -164,6 +173,12 @@ impl Policies {
     #[inline]
     pub const fn have_rules(&self) -> bool {
         self.has_rules
+    }
+
+    /// Whether any domain has security labels. It costs nothing.
+    #[inline]
+    pub const fn have_labels(&self) -> bool {
+        self.has_labels
     }
 
     /// Whether any rule has an entry with `thing:`, in force or in a dry run. Only then does a decision read rows.
@@ -247,6 +262,7 @@ impl Policies {
         let in_force = self.by_domain.values().filter_map(|policy| policy.rules());
         let mut all = in_force.chain(self.on_trial.values().map(|rules| &**rules));
         self.name_things = all.any(|rules| rules.names_things);
+        self.has_labels = self.by_domain.values().any(|policy| policy.catalogue.is_some());
         self.changes += 1;
     }
 }

@@ -24,6 +24,9 @@ pub struct PolicyRow {
     /// version without this mark follows when all shards have it.
     #[prost(bool, tag = "102")]
     pub is_provisional: bool,
+    /// The entries of `[[label]]`; `None` if the file does not name the key. From feature level 17 on.
+    #[prost(message, optional, tag = "200")]
+    pub catalogue: Option<CatalogueRow>,
 }
 
 impl PolicyRow {
@@ -41,7 +44,7 @@ impl PolicyRow {
 
 /// The order of filters that match one topic. At the first level in which two differ, a name is more specific than `+`,
 /// and that more than `#`.
-fn breadth(filter: &str) -> Vec<u8> {
+pub(super) fn breadth(filter: &str) -> Vec<u8> {
     let of_level = |level| match level {
         "#" => 2,
         "+" => 1,
@@ -62,6 +65,51 @@ pub struct TopicsRow {
     /// Seconds without a publish; 0 stands for `never`.
     #[prost(uint64, optional, tag = "3")]
     pub expire_after_seconds: Option<u64>,
+}
+
+/// A domain's security labels.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct CatalogueRow {
+    /// From the lowest on. Without any, the domain has no catalogue.
+    #[prost(message, repeated, tag = "1")]
+    pub labels: Vec<LabelRow>,
+    /// The entries of `[[topics]]` that name one of them.
+    #[prost(message, repeated, tag = "2")]
+    pub topics: Vec<TopicLabelsRow>,
+}
+
+/// An entry of `[[label]]`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct LabelRow {
+    /// Its [name](super::is_label_name).
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The text that clients show instead of the name.
+    #[prost(string, optional, tag = "2")]
+    pub marking: Option<String>,
+    /// The colour of that text, as in HTML.
+    #[prost(string, optional, tag = "3")]
+    pub color: Option<String>,
+    /// The colour behind it.
+    #[prost(string, optional, tag = "4")]
+    pub background: Option<String>,
+    /// The same label by RFC 2634, in base64.
+    #[prost(string, optional, tag = "5")]
+    pub ess: Option<String>,
+}
+
+/// What an entry of `[[topics]]` says about labels.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct TopicLabelsRow {
+    /// A topic filter, as clients write it.
+    #[prost(string, tag = "1")]
+    pub filter: String,
+    /// The label of what is published without one.
+    #[prost(string, optional, tag = "2")]
+    pub default_label: Option<String>,
+    /// The highest label that may be published.
+    #[prost(string, optional, tag = "3")]
+    pub clearance: Option<String>,
 }
 
 /// An entry of `[[rule]]`. Filters and recipients are [templates](super::parts).

@@ -50,6 +50,9 @@ pub struct Question {
     /// The recipient of a message, if it is an account.
     #[prost(message, optional, tag = "5")]
     pub recipient: Option<Identity>,
+    /// The security label of the message; empty for none.
+    #[prost(string, tag = "200")]
+    pub label: String,
 }
 
 /// The answer to a [`Question`].
@@ -76,6 +79,9 @@ pub struct Explanation {
     /// What the owner of a thing has to do with it, as a clause; empty if no rule with `thing:` was tried.
     #[prost(string, tag = "102")]
     pub owner_rule: String,
+    /// Why the message's security label stands in the way, whatever rules say, as a clause; empty if it does not.
+    #[prost(string, tag = "200")]
+    pub label_denial: String,
 }
 
 /// A step of a dry run. A shard keeps the rules for as long as steps keep coming, and answers each with its new counts.

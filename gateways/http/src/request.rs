@@ -9,6 +9,7 @@ use axum::{
 use bytes::Bytes;
 pub(crate) use heronry_gateway::things::address;
 use heronry_gateway::{Credentials, Payload, Peer, Session, server};
+use heronry_xmpp::xep::security_labels;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::{
@@ -95,7 +96,10 @@ pub(crate) fn json_body<T: DeserializeOwned>(body: &[u8]) -> Answer<T> {
         .map_err(|error| Problem::bad_request(format!("the body is not the expected JSON: {error}")))
 }
 
-/// The body as it is. One that claims to be JSON has to be.
+/// The header with the name of a payload's security label.
+pub(crate) const LABEL_HEADER: &str = "heronry-label";
+
+/// The body as it is, with its security label. One that claims to be JSON has to be.
 pub(crate) fn payload(headers: &HeaderMap, body: Bytes) -> Answer<Payload> {
     if headers
         .get("content-encoding")
@@ -113,8 +117,13 @@ pub(crate) fn payload(headers: &HeaderMap, body: Bytes) -> Answer<Payload> {
         json_body::<IgnoredAny>(&body)?;
     }
     // curl and others give this type to any body.
-    Ok(Payload::new(
+    let mut payload = Payload::new(
         body,
         content_type.filter(|_| essence != "application/x-www-form-urlencoded"),
-    ))
+    );
+    for label in headers.get_all(LABEL_HEADER) {
+        let name = String::from_utf8_lossy(label.as_bytes()).into_owned();
+        payload.properties.push((security_labels::PROPERTY.to_owned(), name));
+    }
+    Ok(payload)
 }

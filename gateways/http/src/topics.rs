@@ -8,13 +8,13 @@ use axum::{
 };
 use bytes::Bytes;
 use heronry_gateway::{History, random_id};
-use heronry_xmpp::xep::date_time::parse_date_time;
+use heronry_xmpp::xep::{date_time::parse_date_time, security_labels};
 use serde_json::json;
 
 use crate::{
     event,
     problem::{Answer, Json, Problem},
-    request::{Caller, Query, payload},
+    request::{Caller, LABEL_HEADER, Query, payload},
 };
 
 const LIMIT_DEFAULT: usize = 100;
@@ -60,11 +60,13 @@ pub(crate) async fn read(Caller(session): Caller, Path(name): Path<String>, uri:
     };
     let value = value.ok_or_else(|| Problem::not_found("the topic has no such value"))?;
     let time = value.time.map(event::time);
+    let label = (value.payload.properties.iter()).rfind(|(name, _)| name == security_labels::PROPERTY);
     let headers = [
         ("content-type", Some(value.payload.content_type_or_default())),
         ("cache-control", Some("no-store")),
         ("heronry-id", Some(&value.id)),
         ("heronry-time", time.as_deref()),
+        (LABEL_HEADER, label.map(|(_, name)| name.as_str())),
     ];
     // What a publisher has named and a header cannot carry is left out.
     let headers = headers

@@ -148,6 +148,10 @@ impl<B: Broker> AdminService<B> {
         let ask = || self.broker().ask_shard(shard, Administer::Policy(request.clone()));
         match patiently_until(until, ask).await? {
             Administered::Policy { version, text } => Ok((version, text)),
+            Administered::Exists => Err(Status::failed_precondition(
+                "the domain has security labels, and this policy has none, so everybody could read what is labelled: \
+                 if that is meant, write `label = []` in its first line",
+            )),
             _ => Err(Status::internal("the shard has not answered with a policy")),
         }
     }

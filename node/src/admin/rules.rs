@@ -75,6 +75,7 @@ impl<B: Broker> AdminService<B> {
                 .map_or_else(|| account.to_string(), |client| format!("{account}/{client}")),
             given,
             action: action.into(),
+            label: request.label,
             ..Question::default()
         };
         if action == Action::Message {
@@ -91,7 +92,13 @@ impl<B: Broker> AdminService<B> {
         } else {
             question.target = topic_for(action, &request.target)?.to_owned();
         }
-        let found = self.ask_account(&account, &domain, question).await?;
+        let mut found = self.ask_account(&account, &domain, question).await?;
+        // One reason is named, and that of the rules comes first.
+        if !found.permits {
+            found.label_denial.clear();
+        } else if !found.label_denial.is_empty() {
+            (found.permits, found.line) = (false, 0);
+        }
         let is_anonymous = account.local() == Some(ANONYMOUS);
         Ok(PolicyExplainReply {
             allowed: found.permits,
@@ -106,6 +113,7 @@ impl<B: Broker> AdminService<B> {
             is_missing: is_ours && !is_anonymous && !found.exists,
             domain: found.domain,
             owner_rule: found.owner_rule,
+            label_denial: found.label_denial,
             roles: found.identity.roles,
             attributes: found.identity.attributes,
         })

@@ -184,6 +184,14 @@ impl Accounts {
                 )),
             });
         }
+        if matches!(request, Administer::Policy(request) if request.policy.iter().any(|row| row.catalogue.is_some()))
+            && self.router.feature_level() < levels::LABELS
+        {
+            return Err(BrokerError::Refused(format!(
+                "security labels need feature level {}: see `heronry cluster upgrade`",
+                levels::LABELS
+            )));
+        }
         let has_rules = |request: &PolicyRequest| request.policy.as_ref().is_some_and(|row| !row.rules.is_empty());
         if (matches!(request, Administer::Policy(request) if has_rules(request))
             || matches!(request, Administer::Rules(_)))

@@ -1,5 +1,6 @@
 //! The policy file: TOML, checked and turned into a row.
 
+mod labels;
 mod rules;
 mod warnings;
 
@@ -24,9 +25,9 @@ const TOPICS_MAX: usize = 10_000;
 /// The largest sum of the [sizes](rules::size) of all rules. A shard indexes them in one step.
 const RULES_SIZE_MAX: usize = 2_000_000;
 
-const FILE_KEYS: [&str; 3] = ["rule", "topics", "denied_publish"];
+const FILE_KEYS: [&str; 4] = ["rule", "topics", "denied_publish", "label"];
 
-const TOPICS_KEYS: [&str; 3] = ["filter", "keep", "expire_after"];
+const TOPICS_KEYS: [&str; 5] = ["filter", "keep", "expire_after", "default_label", "clearance"];
 
 /// The reason why a text is no policy. It is displayed as a sentence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -80,11 +81,13 @@ fn policy(text: &str, keep_max: u32) -> Result<PolicyRow, Problem> {
     }
     let file = &document(text)?;
     only_keys(file, &FILE_KEYS)?;
-    Ok(PolicyRow {
+    let policy = PolicyRow {
         rules: all_rules(text, file)?,
         ignores_denied_publish: file.get("denied_publish").map_or(Ok(false), ignores)?,
         ..PolicyRow::new(text, all_topics(text, file, keep_max)?)
-    })
+    };
+    let catalogue = labels::catalogue(file)?;
+    Ok(PolicyRow { catalogue, ..policy })
 }
 
 /// The top table of a TOML text.
@@ -161,14 +164,17 @@ fn all_topics(text: &str, file: &DeTable<'_>, keep_max: u32) -> Result<Vec<Topic
 
 fn entry(table: &DeTable<'_>, start: usize, keep_max: u32) -> Result<TopicsRow, Problem> {
     only_keys(table, &TOPICS_KEYS)?;
-    let [named, kept, expiry] = TOPICS_KEYS.map(|key| table.get(key));
+    let [named, kept, expiry, ..] = TOPICS_KEYS.map(|key| table.get(key));
     let entry = TopicsRow {
         filter: filter(named.ok_or_else(|| (start, "this entry has no `filter`".to_owned()))?)?,
         keep: kept.map(|value| keep(value, keep_max)).transpose()?,
         expire_after_seconds: expiry.map(expire_after).transpose()?,
     };
-    if kept.is_none() && expiry.is_none() {
-        return Err((start, "this entry sets neither `keep` nor `expire_after`".to_owned()));
+    if kept.is_none() && expiry.is_none() && !labels::OF_TOPICS.iter().any(|key| table.contains_key(*key)) {
+        return Err((
+            start,
+            "this entry sets neither `keep` nor `expire_after`, nor a label".to_owned(),
+        ));
     }
     Ok(entry)
 }
@@ -234,7 +240,8 @@ fn only_keys(table: &DeTable<'_>, known: &[&str]) -> Result<(), Problem> {
             "quotas are options of `heronry domain set DOMAIN`, such as `--max-connections`".to_owned()
         }
         _ if name == "domain" => "a file with `[[domain]]` is for `heronry apply`".to_owned(),
-        _ if name == "denied_publish" => "it belongs at the top, before the first entry".to_owned(),
+        _ if name == "label" && known == TOPICS_KEYS => "did you mean `default_label`?".to_owned(),
+        _ if name == "denied_publish" || name == "label" => "it belongs at the top, before the first entry".to_owned(),
         _ if TOPICS_KEYS.contains(&name.as_str()) => "it belongs below `[[topics]]`".to_owned(),
         _ if rules::KEYS.contains(&name.as_str()) => "it belongs below `[[rule]]`".to_owned(),
         Some(nearest) => format!("did you mean `{nearest}`?"),

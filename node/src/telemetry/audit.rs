@@ -20,12 +20,13 @@ const WAITING_MAX: usize = 4096;
 const TEXT_BYTES_MAX: usize = 512;
 
 /// Acts that are not stored: those that any account may repeat at will, and looks that change nothing.
-const ONLY_LOGGED: &[&str] = &["report-", "invite", "redeem-key", "read-", "list-"];
+const ONLY_LOGGED: &[&str] = &["report-", "refuse-label", "invite", "redeem-key", "read-", "list-"];
 
 /// What there are lines of.
 const ACTS: &[&str] = &[
     "report-spam",
     "report-abuse",
+    "refuse-label",
     "add-account",
     "invite",
     "add-key",
@@ -107,7 +108,7 @@ pub(crate) const METRICS: &[Metric] = &[Metric::counter(
 )
 .with(&[(
     "act",
-    "`report-spam`, `report-abuse` (XEP-0377); `add-account`, `delete-account`, `disable-account`, `enable-account`, `set-password`, \
+    "`report-spam`, `report-abuse` (XEP-0377); `refuse-label` (XEP-0258); `add-account`, `delete-account`, `disable-account`, `enable-account`, `set-password`, \
      `set-identity`, `revoke-tokens`, `end-sessions`, `drop-messages`, `log-filter`, `stop`, `read-roster`, `read-account`, `list-accounts`, `announce`, `import-accounts`, `export-accounts`, `ban-address`, `unban-address`, \
      `apply-policy`, `dry-run-policy`, `add-domain`, `change-domain`, `remove-domain`, `import-retained`, `publish`, `clear-topic`, `delete-topic`, `watch-topics`, `destroy-room`, `backup`, `restore`, `cluster`, \
      `add-thing`, `import-things`, `tag-thing`, `try-claim`, `claim-thing`, `read-thing`, `set-thing`, `desire-state`, `set-thing-rule`, `clear-thing-rules`, `hide-thing`, `disown-thing`, `remove-thing`, \

@@ -36,6 +36,7 @@ pub mod registration;
 pub mod rsm;
 pub mod sasl2;
 pub mod sasl_upgrade;
+pub mod security_labels;
 pub mod signed_forms;
 pub mod sm;
 pub mod stanza_ids;

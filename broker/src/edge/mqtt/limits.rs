@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::Config;
 use crate::link::address::ID_BYTES_MAX;
-use crate::link::mqtt::{Action, Message, RETAINED_PAGES};
+use crate::link::mqtt::{Action, LABEL_DENIED, LABEL_DENIED_TEXT, Message, RETAINED_PAGES};
 use crate::quotas::Quota;
 use crate::sizes::{Bound, FORMER_ITEM_BYTES};
 use heronry_mqtt::Reason;
@@ -51,6 +51,7 @@ impl Config {
             return Some(quota.text().to_owned());
         }
         match request {
+            Action::Publish(_) if has(LABEL_DENIED) => Some(LABEL_DENIED_TEXT.to_owned()),
             Action::Publish(publish) if has(Reason::QUOTA_EXCEEDED) => {
                 let (message, item) = (&publish.message, self.item_bound());
                 let bound = self.bound_exceeded_by(message);

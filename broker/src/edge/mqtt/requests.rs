@@ -186,7 +186,10 @@ impl Reply {
     /// The request is refused in a way that only the end of the connection can express.
     pub(super) fn packet(self, reasons: &[u8], version: Version) -> Result<Option<Packet>, Error> {
         let reason = reasons.first().copied().map_or(Reason::UNSPECIFIED_ERROR, Reason);
-        let reason = crate::quotas::Quota::for_client(reason);
+        let reason = match reason {
+            crate::link::mqtt::LABEL_DENIED => Reason::NOT_AUTHORIZED,
+            reason => crate::quotas::Quota::for_client(reason),
+        };
         let ack = |id| Ack { reason, ..Ack::new(id) };
         let suback = |id| SubAck {
             id,

@@ -24,6 +24,7 @@ pub mod external_services;
 pub(crate) mod foreign_interests;
 pub mod gateway_inbox;
 pub mod gateway_store;
+pub mod label_catalogue;
 pub mod last_activity;
 pub mod management;
 pub(crate) mod multicast;

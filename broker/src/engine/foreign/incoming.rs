@@ -85,7 +85,7 @@ impl<H: Hooks> Router<'_, H> {
             io.count_refusal(RefusalReason::InvalidFrom);
             return self.engine.settle(index, frame, None, io);
         }
-        let stanza =
+        let mut stanza =
             match component.map(|component| self.engine.component_sent(component, index, Arc::clone(&stanza), io)) {
                 None => stanza,
                 Some(Ok(stanza)) => stanza,
@@ -102,6 +102,11 @@ impl<H: Hooks> Router<'_, H> {
                 .engine
                 .bounce(index, frame, &stanza, StanzaError::bad_request(), io);
         };
+        if config.policies.have_labels()
+            && let Err(error) = crate::engine::labels::admit(self.engine, &mut stanza, None, io)
+        {
+            return self.engine.bounce(index, frame, &stanza, error, io);
+        }
         if let Some(relayed) = self.engine.relayed(&stanza) {
             return self.engine.forward_to_address(index, frame, repeat, relayed, io);
         }

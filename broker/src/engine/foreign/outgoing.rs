@@ -7,8 +7,9 @@ use sha2::{Digest, Sha256};
 use super::domain_of;
 use crate::engine::account::subscription::states::Verb;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Engine, Hooks, Io, Router, Transaction};
+use crate::engine::{Effect, Engine, Hooks, Io, Router, Transaction, labels};
 use crate::link::{Forward, Origin, SessionId};
+use crate::policy::Subject;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
@@ -89,6 +90,14 @@ impl Engine {
             let refusal = outgoing.stanza.error(&StanzaError::not_allowed());
             if let Some((receipt, _)) = outgoing.owed {
                 transaction.reply(receipt, refusal);
+            }
+            return;
+        }
+        if self.config.policies.have_labels()
+            && let Some(error) = labels::objection(self, &outgoing.stanza, &Subject::at(domain, None), io)
+        {
+            if let Some((receipt, _)) = outgoing.owed {
+                transaction.reply(receipt, outgoing.stanza.error(&error));
             }
             return;
         }

@@ -190,6 +190,17 @@ impl Trace {
         refused.push((step, header));
     }
 
+    /// Notes a step that a security label has caused, for a client and a qualified topic or another address.
+    pub(super) fn label_refuses(&self, client: &str, other: &str, step: &str) {
+        let mut refused = self.refused.borrow_mut();
+        if (self.is_about(client) || self.is_about(other)) && refused.len() <= STEPS_MAX {
+            let other = other
+                .split_once('/')
+                .map_or(("with", other), |(_, topic)| ("topic", topic));
+            refused.push((step.to_owned(), words("label", &[other, ("client", client)])));
+        }
+    }
+
     /// A bare address stands for all its resources, and a pubsub service for its topics.
     fn is_about(&self, address: &str) -> bool {
         let rest = address.strip_prefix(self.jid.as_str());

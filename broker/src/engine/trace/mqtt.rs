@@ -152,6 +152,9 @@ impl Trace {
 fn code(reason: u8) -> String {
     match Quota::of_reason(Reason(reason)) {
         Some(quota) => format!("{:#04x}, {}", Reason::QUOTA_EXCEEDED.0, quota.refusal().name()),
+        None if Reason(reason) == crate::link::mqtt::LABEL_DENIED => {
+            format!("{:#04x}, label", Reason::NOT_AUTHORIZED.0)
+        }
         None => format!("{reason:#04x}"),
     }
 }

@@ -1,10 +1,20 @@
 //! Conversions between MQTT and XMPP: messages and payloads, reason codes and stanza errors.
 
 use super::Message;
+use crate::policy::Denial;
 use crate::sizes::Bound;
 use heronry_mqtt::{Properties, Property, Reason, topic};
 use heronry_xmpp::stanza::{Condition, StanzaError};
 use heronry_xmpp::xep::payload::Payload;
+use heronry_xmpp::xep::security_labels::PROPERTY;
+
+/// The refusal of a publish for its security label, on its way to the edge: a code that MQTT does not assign. The client
+/// gets *Not authorized* with [`LABEL_DENIED_TEXT`].
+pub(crate) const LABEL_DENIED: Reason = Reason(0xe0);
+
+/// The reason string for [`LABEL_DENIED`].
+pub(crate) const LABEL_DENIED_TEXT: &str =
+    "the security label is unknown, or above the clearance of the sender, the topic or the recipient";
 
 impl Message {
     /// Converts an XMPP payload. XMPP has accepted it exactly once, so each subscriber gets it with the QoS of its
@@ -48,6 +58,35 @@ impl Message {
         payload
     }
 
+    /// The names of its security labels. Properties that cannot be read count as a label that no catalogue has.
+    pub(crate) fn labels(&self) -> impl Iterator<Item = String> + use<> {
+        let is_named = (self.properties.windows(PROPERTY.len())).any(|bytes| bytes == PROPERTY.as_bytes());
+        let properties = is_named.then(|| Properties::new(self.properties.clone()));
+        let unreadable = matches!(properties, Some(Err(_))).then(String::new);
+        let properties = properties.into_iter().flatten().flat_map(|all| all.iter());
+        let names = properties.filter_map(|property| match property {
+            Property::User(name, value) if name.as_str() == PROPERTY => Some(value.as_str().to_owned()),
+            _ => None,
+        });
+        names.chain(unreadable)
+    }
+
+    /// Gives it a security label, unless it has that one.
+    pub(crate) fn add_label(&mut self, name: &str) {
+        if !self.labels().any(|label| label == name) {
+            let added = Properties::from_iter([Property::User(PROPERTY.into(), name.into())]);
+            self.properties = [&self.properties[..], &added.bytes()[..]].concat().into();
+        }
+    }
+
+    /// Gives it the default label of its topic, unless it has any.
+    #[inline]
+    pub(crate) fn label_by_default(&mut self, default: Option<&str>) {
+        if let Some(name) = default.filter(|_| self.labels().next().is_none()) {
+            self.add_label(name);
+        }
+    }
+
     /// The bound that the message exceeds in every stored form: that on payloads, or that on an `item`.
     pub(crate) fn exceeds(&self, payload_bytes_max: usize, item: Bound) -> Option<Bound> {
         if self.payload.len() > payload_bytes_max {
@@ -79,6 +118,7 @@ pub(crate) fn reason_of(error: &StanzaError) -> Reason {
         return quota.reason();
     }
     match error.condition {
+        _ if Denial::has_caused(error) => LABEL_DENIED,
         // A publisher that may not create a node gets `item-not-found`.
         Condition::Forbidden | Condition::NotAuthorized | Condition::NotAllowed | Condition::ItemNotFound => {
             Reason::NOT_AUTHORIZED

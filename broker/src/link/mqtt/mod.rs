@@ -11,7 +11,7 @@ pub(crate) mod fleet;
 mod identifier;
 pub mod queue;
 
-pub(crate) use convert::reason_of;
+pub(crate) use convert::{LABEL_DENIED, LABEL_DENIED_TEXT, reason_of};
 pub use identifier::client_id;
 pub(crate) use identifier::client_jid;
 

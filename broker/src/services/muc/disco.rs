@@ -128,6 +128,7 @@ impl Room<'_> {
         if self.is_archived() {
             features.extend(archive::FEATURES);
         }
+        features.extend(self.broker.label_features(self.address.domain()).take(1));
         features.sort_unstable();
         features.dedup();
         let name = directory::display_name(self.address, config);

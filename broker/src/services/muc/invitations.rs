@@ -5,6 +5,7 @@ use super::Result;
 use super::room::{Room, require};
 use super::routing::{Sender, address};
 use crate::link::rooms::Client;
+use crate::policy::Label;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::muc::{Affiliation, NS_USER};
@@ -38,8 +39,7 @@ impl Room<'_> {
                 .reason_of(invite)?
                 .into_iter()
                 .chain(invite.child("continue", NS_USER).map(continuation));
-            let mut invitation = self.invitation(sender, content);
-            invitation.id.clone_from(&message.id);
+            let invitation = self.passed_on(message, self.invitation(sender, content));
             self.invite(&invitee, &invitation);
         }
         Ok(())
@@ -77,12 +77,21 @@ impl Room<'_> {
         let decline = Element::new("decline", NS_USER)
             .with_attr("from", sender.user())
             .with_children(self.reason_of(decline)?);
-        let mut refusal = self.message(MessageType::Normal, &Element::new("x", NS_USER).with_child(decline));
-        refusal.id.clone_from(&message.id);
+        let refusal = self.message(MessageType::Normal, &Element::new("x", NS_USER).with_child(decline));
+        let refusal = self.passed_on(message, refusal);
         for occupant in self.occupants_of(inviter.bare_str())? {
             self.send(&occupant.clients, &refusal);
         }
         Ok(())
+    }
+
+    /// The room's message with the id and the security label (XEP-0258 §5.2.5) of the one that it passes on.
+    fn passed_on(&self, original: &Stanza, mut message: Stanza) -> Stanza {
+        message.id.clone_from(&original.id);
+        match Label::of(original, None, self.broker) {
+            Some(label) => message.with_appended(&label.to_element()),
+            None => message,
+        }
     }
 
     fn reason_of(&self, parent: &Element) -> Result<Option<Element>> {

@@ -6,10 +6,11 @@ use super::routing::{Sender, root_of};
 use crate::archive::Class;
 use crate::engine::Event;
 use crate::link::rooms::Audience;
+use crate::policy::{Label, Level};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::random;
-use heronry_xmpp::stanza::{MessageType, Stanza};
+use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::delay::delayed;
 use heronry_xmpp::xep::muc::{Role, UNARCHIVED};
 use heronry_xmpp::xep::stanza_ids::identified;
@@ -35,6 +36,10 @@ impl Room<'_> {
             require(author.role() == Role::Moderator || self.row.config.change_subject)?;
         }
         if is_subject_change(&root) {
+            // XEP-0258 §5.2.6: every client that enters waits for the subject.
+            if Label::of(stanza, None, self.broker).is_some_and(|label| label.level > Level::LOWEST) {
+                return Err(StanzaError::not_acceptable().with_text("a subject has no security label above the lowest"));
+            }
             check_size("subject", stanza.size(), self.limits.presence_bytes_max)?;
             self.row.subject = Some(delayed(message.clone(), self.now.0, self.address.as_str()).encode());
         }

@@ -135,9 +135,11 @@ impl Evaluation<'_> {
             date_time(item.at)
         };
         let delay = Element::new("delay", NS_DELAY).with_attr("stamp", stamp);
-        Element::new("forwarded", NS_FORWARD)
-            .with_child(delay)
-            .with_child(Element::new("message", CLIENT).with_child(event))
+        Element::new("forwarded", NS_FORWARD).with_child(delay).with_child(
+            Element::new("message", CLIENT)
+                .with_child(event)
+                .with_children(self.label_element(&item.label)),
+        )
     }
 
     /// A page of the items in the queried period, and whether the result is complete.

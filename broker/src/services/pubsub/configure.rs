@@ -29,6 +29,7 @@ impl Evaluation<'_> {
         self.note_max_items(&mut node, Some(form));
         let before = std::mem::take(&mut node.config);
         node.config = self.configured(&before, form)?;
+        self.may_lower_clearance(&node, &before)?;
         self.note_reader(&mut node);
         self.relate(&mut node, &Kinship::of(form)?, false)?;
         if node.config == before && node.row.parents == row.parents {

@@ -88,6 +88,7 @@ impl Evaluation<'_> {
             return Err(StanzaError::not_acceptable().with_text("only a new node of a service can be made a topic"));
         }
         self.may_aggregate(&changed)?;
+        self.may_have_labels(config, &changed)?;
         Ok(changed)
     }
 

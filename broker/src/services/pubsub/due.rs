@@ -7,7 +7,7 @@ use super::evaluation::{Evaluation, Node};
 use super::index::deadline_key;
 use super::items::end_of_item;
 use super::offline::PUBLISHER;
-use super::rows::{Affiliation, item_key, leases_prefix, order_key, subscriber_of};
+use super::rows::{Affiliation, leases_prefix, subscriber_of};
 use crate::engine::account::roster::relation::RosterRelation;
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -47,11 +47,7 @@ impl Evaluation<'_> {
             && let Some((id, item)) = self.oldest_item(node)?
             && end_of_item(&node.config, item.at).is_some_and(|end| end <= self.now.0)
         {
-            let (incarnation, generation) = (node.incarnation(), node.state.generation);
-            self.rows.delete(item_key(self.address, incarnation, generation, &id));
-            self.rows
-                .delete(order_key(self.address, incarnation, generation, item.place));
-            node.state.items = node.state.items.saturating_sub(1);
+            self.drop_item(node, &id, &item);
             ended.push(id);
         }
         if node.config.notify_retract {

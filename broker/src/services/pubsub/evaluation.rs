@@ -8,6 +8,7 @@ use super::address::{NodeAddress, NodeId};
 use super::config::Config as NodeConfig;
 use super::effect::{Notify, PubsubEffect};
 use super::errors;
+use super::labels::AsLabelled;
 use super::limits::Limits;
 use super::payload::Action;
 use super::rows::{Affiliation, AffiliationRow, NodeRow, StateRow, affiliation_key, node_key, state_key};
@@ -73,6 +74,8 @@ pub(crate) struct Evaluation<'a> {
     pub(crate) topic: AsTopic<'a>,
     /// The part that records the use of the node.
     pub(crate) usage: AsUsed<'a>,
+    /// The part that is about security labels.
+    pub(crate) labels: AsLabelled,
     /// The checks that a publish is spared.
     pub(crate) waiver: Waiver,
     /// `None` unless access rules apply to the requester and are checked here. Those of an MQTT client are checked in
@@ -191,6 +194,7 @@ impl<'a> Evaluation<'a> {
             totals: 0,
             topic: AsTopic::default(),
             usage: AsUsed::default(),
+            labels: AsLabelled::default(),
             waiver: Waiver::None,
             governed: None,
         }
@@ -249,6 +253,7 @@ impl<'a> Evaluation<'a> {
             Action::ModifyAffiliations(changes) => self.modify_affiliations(changes),
             Action::Archive(query) => self.archive(&query),
             Action::Info => self.info(),
+            Action::Labels(request) => self.offer_labels(&request),
             Action::DiscoItems { page } => self.disco_items(page),
         }
     }

@@ -66,7 +66,8 @@ impl Evaluation<'_> {
             .with_attr("from", self.address.service.as_str())
             .with_attr("stamp", date_time(item.at));
         let number = self.message_number();
-        Stanza::message(message_type(&node.config), [&event, &delay])
+        let label = self.label_element(&item.label);
+        Stanza::message(message_type(&node.config), [&event, &delay].into_iter().chain(&label))
             .with_from(&self.address.service)
             .with_id(notification_id(number, &self.address.node))
     }

@@ -20,7 +20,7 @@ use heronry_xmpp::xml::Element;
 const METADATA_FORM_TYPE: &str = "http://jabber.org/protocol/pubsub#meta-data";
 
 /// §5.1: the identities and features of the service.
-pub(crate) fn service_info() -> Element {
+pub(crate) fn service_info(of_labels: impl Iterator<Item = &'static str>) -> Element {
     let identity = Element::new("identity", NS_INFO)
         .with_attr("category", "pubsub")
         .with_attr("type", "service")
@@ -43,11 +43,17 @@ pub(crate) fn service_info() -> Element {
         .iter()
         .chain(features::OF_SERVICES)
         .chain(extensions.into_iter().flatten())
-        .map(|var| Element::new("feature", NS_INFO).with_attr("var", *var));
+        .copied()
+        .chain(of_labels)
+        .map(feature);
     Element::new("query", NS_INFO)
         .with_child(identity)
         .with_child(of_forms)
         .with_children(features)
+}
+
+fn feature(var: &str) -> Element {
+    Element::new("feature", NS_INFO).with_attr("var", var)
 }
 
 impl Evaluation<'_> {
@@ -103,7 +109,8 @@ impl Evaluation<'_> {
         let query = Element::new("query", NS_INFO)
             .with_attr("node", self.address.node.as_str())
             .with_child(identity)
-            .with_child(Element::new("feature", NS_INFO).with_attr("var", NS))
+            .with_child(feature(NS))
+            .with_children(self.config.label_features(self.address.service.domain()).map(feature))
             .with_child(form.to_element());
         Ok(Some(query))
     }

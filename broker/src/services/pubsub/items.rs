@@ -82,10 +82,10 @@ impl Evaluation<'_> {
         }
         let mut slice = self.slice(&node, query)?;
         slice.items.retain(|(_, item)| is_shown(self, item));
-        let mut items = Element::new("items", NS).with_attr("node", self.address.node.as_str());
-        for (id, row) in &slice.items {
-            items.push_child(item_element(NS, &node.config, id, row, true));
-        }
+        let shown = (slice.items.iter()).map(|(id, row)| (item_element(NS, &node.config, id, row, true), row));
+        let items = Element::new("items", NS)
+            .with_attr("node", self.address.node.as_str())
+            .with_children(self.with_labels(shown));
         let values = compare_and_publish::values(&slice.items).filter(|_| node.config.item_values);
         let items = items.with_children(values);
         let mut pubsub = Element::new("pubsub", NS).with_child(items);
@@ -300,11 +300,10 @@ impl Evaluation<'_> {
         }
         let slice = self.page(&node, page.as_ref())?;
         let items = slice.items.iter().filter(|(_, item)| is_shown(self, item));
-        let items = items.map(|(id, _)| {
-            Element::new("item", disco::NS_ITEMS)
-                .with_attr("jid", self.address.service.as_str())
-                .with_attr("name", &**id)
-        });
+        let items = self.with_labels(items.map(|(id, row)| {
+            let item = Element::new("item", disco::NS_ITEMS).with_attr("jid", self.address.service.as_str());
+            (item.with_attr("name", &**id), row)
+        }));
         let query = Element::new("query", disco::NS_ITEMS)
             .with_attr("node", self.address.node.as_str())
             .with_children(items);

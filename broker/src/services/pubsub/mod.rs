@@ -8,6 +8,7 @@
 //! - `create`, `configure`, `reconfigured`, `publish`, `remove`, `items`, `subscribe`, `subscribers`, `affiliations`,
 //!   `approval`, `info`: §5 to §8;
 //! - `access`, `rules`, `unowned`: the rights that a node gives, and those that its domain's policy gives;
+//! - [`labels`]: security labels of items;
 //! - `due`, `offline`, `depart`, `bounces`: changes to a node without a request;
 //! - [`aggregator`]: nodes whose items are reductions of other nodes' items;
 //! - `gather`, `listing`, `merging`: service-wide queries;
@@ -40,6 +41,7 @@ mod gather;
 mod index;
 mod info;
 mod items;
+pub mod labels;
 mod limits;
 mod listing;
 mod merging;

@@ -14,6 +14,7 @@ use heronry_xmpp::stanza::{IqType, StanzaError};
 use heronry_xmpp::xep::data_forms::{self, Form};
 pub(crate) use heronry_xmpp::xep::pubsub::{NS, NS_OWNER, NS_SEQUENCE};
 use heronry_xmpp::xep::rsm;
+use heronry_xmpp::xep::security_labels::NS_CATALOG;
 use heronry_xmpp::xml::{Element, Node, Verbatim};
 
 /// The number of item ids in one request. Beyond: `not-acceptable`.
@@ -71,6 +72,8 @@ pub(crate) enum Action {
     ModifyAffiliations(Vec<(BareJid, Option<Affiliation>)>),
     /// XEP-0442.
     Archive(archive::Query),
+    /// XEP-0314 §4.1, with its `<catalog/>`.
+    Labels(Element),
     /// §5.3, §5.4.
     Info,
     /// §5.5.
@@ -222,6 +225,7 @@ impl Action {
             ("query", disco::NS_ITEMS) if type_ == IqType::Get => Ok(Self::DiscoItems {
                 page: rsm::Page::of(query)?,
             }),
+            ("catalog", NS_CATALOG) if type_ == IqType::Get => Ok(Self::Labels(query.clone())),
             ("query", archive::NS) if type_ == IqType::Set => archive::Query::of(query).map(Self::Archive),
             _ => Err(StanzaError::bad_request()),
         }

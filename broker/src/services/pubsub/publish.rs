@@ -1,6 +1,6 @@
 //! Publishing of one item or a batch (XEP-0060 §7.1, §12.11).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::config::{OPTIONS_FORM_TYPE, WhenFull};
 use super::create::improper;
@@ -8,6 +8,7 @@ use super::errors;
 use super::evaluation::{Answer, Evaluation, Node, Refusal, Waiver};
 use super::event::{item_element, items_event, retract_element};
 use super::items::end_of_item;
+use super::labels::stored_payload;
 use super::payload::NewItem;
 use super::rows::{Affiliation, ItemRow, item_key, order_key, order_prefix, order_value, place, place_in, read_order};
 use crate::engine::Creators;
@@ -83,6 +84,7 @@ impl Evaluation<'_> {
         items: &[NewItem],
     ) -> Result<Vec<(String, ItemRow)>, StanzaError> {
         super::topic::states::protect(self)?;
+        let label = self.label_for(node, items)?;
         self.keeps_up(node)?;
         let may_store = self.tracker().may_store()?;
         let items_max = self.items_max(node);
@@ -101,7 +103,8 @@ impl Evaluation<'_> {
                 payload: item
                     .payload
                     .as_ref()
-                    .map_or_else(String::new, |payload| payload.xml().to_owned()),
+                    .map_or_else(String::new, |payload| stored_payload(payload.xml(), &label)),
+                label: label.clone(),
                 publisher: publisher.clone(),
                 at: self.now.0,
                 place: place(number, position),
@@ -126,7 +129,7 @@ impl Evaluation<'_> {
         let retracted = self.make_room(node, &published)?;
         self.await_end_of_publisher(node)?;
         let has_qos_0 = self.tracker().has_qos_0();
-        self.notify_published(node, &published);
+        self.notify_published(node, &published, &label);
         self.tracker().note_publish(node, has_qos_0)?;
         self.notify_retracted(node, &retracted);
         // Earlier items expire earlier, but the node's deadline may be that of a subscription, a year from now.
@@ -265,9 +268,11 @@ impl Evaluation<'_> {
     }
 
     /// The service itself publishes an item, in the name of the node's creator.
-    pub(crate) fn put_own_item(&mut self, node: &mut Node, id: &str, payload: String) -> Result<(), StanzaError> {
+    pub(crate) fn put_own_item(&mut self, node: &mut Node, id: &str, payload: &str) -> Result<(), StanzaError> {
+        let label = self.default_label(node);
         let row = ItemRow {
-            payload,
+            payload: stored_payload(payload, &label),
+            label: label.clone(),
             publisher: node.row.creator.clone(),
             at: self.now.0,
             place: place(node.state.sequence + 1, 0),
@@ -275,7 +280,7 @@ impl Evaluation<'_> {
         let former = self.item(node, id)?;
         self.put_item(node, Affiliation::Owner, (id, &row), former)?;
         self.evict(node, 1)?;
-        self.notify_published(node, &[(id.to_owned(), row)]);
+        self.notify_published(node, &[(id.to_owned(), row)], &label);
         Ok(())
     }
 
@@ -375,6 +380,12 @@ impl Evaluation<'_> {
         let mut evicted = Vec::with_capacity(oldest.len());
         for (key, id) in oldest {
             let (id, _) = read_order(&id).ok_or_else(StanzaError::internal_server_error)?;
+            if self.catalogue().is_some()
+                && node.config.notify_retract
+                && let Some(item) = self.item(node, &id)?
+            {
+                self.note_removed(&id, &item);
+            }
             node.state.oldest = place_in(&key).map_or(node.state.oldest, |place| place + 1);
             self.rows
                 .delete(item_key(self.address, node.incarnation(), node.state.generation, &id));
@@ -397,8 +408,8 @@ impl Evaluation<'_> {
     }
 
     /// §7.1.2.1, §7.1.2.2: notifies subscribers of the items, with one notification for a batch.
-    fn notify_published(&mut self, node: &mut Node, published: &[(String, ItemRow)]) {
-        self.topic_published(node, published);
+    fn notify_published(&mut self, node: &mut Node, published: &[(String, ItemRow)], label: &str) {
+        self.topic_published(node, published, label);
         if node.config.topic && self.can_be_topic() && node.state.followers.is_empty() && node.row.parents.is_empty() {
             // The notification would have no recipient.
             node.state.sequence += 1;
@@ -411,19 +422,24 @@ impl Evaluation<'_> {
         let event = items_event(&self.address.node, entries);
         let message = self.numbered(node, event);
         if node.config.deliver_notifications {
-            self.notify(node, message, false);
+            self.notify(node, self.labelled(message, label), false);
         }
     }
 
-    /// §7.2.2.1: notifies subscribers of retracted items.
+    /// §7.2.2.1: notifies subscribers of retracted items, with one notification for each security label.
     pub(crate) fn notify_retracted(&mut self, node: &mut Node, ids: &[String]) {
-        let ids: BTreeSet<&String> = ids.iter().collect();
         if ids.is_empty() || !node.config.deliver_notifications {
             return;
         }
-        let entries = ids.into_iter().map(|id| retract_element(id));
-        let message = self.numbered(node, items_event(&self.address.node, entries));
-        self.notify(node, message, false);
+        let mut by_label: BTreeMap<String, BTreeSet<&String>> = BTreeMap::new();
+        for id in ids {
+            by_label.entry(self.label_of_removed(id)).or_default().insert(id);
+        }
+        for (label, ids) in by_label {
+            let entries = ids.into_iter().map(|id| retract_element(id));
+            let message = self.numbered(node, items_event(&self.address.node, entries));
+            self.notify(node, self.labelled(message, &label), false);
+        }
     }
 }
 

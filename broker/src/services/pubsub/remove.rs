@@ -29,7 +29,8 @@ impl Evaluation<'_> {
         }
         for id in ids {
             let was_retained = self.retract_retained(&node, id, affiliation)?;
-            let item = self.item(&node, id)?;
+            // XEP-0314 §6.2.
+            let item = self.item(&node, id)?.filter(|item| self.is_cleared_for(item));
             let Some(item) = item.filter(|item| !(was_retained && self.is_void(item))) else {
                 if was_retained {
                     continue;
@@ -60,6 +61,7 @@ impl Evaluation<'_> {
         self.rows
             .delete(order_key(self.address, incarnation, generation, item.place));
         node.state.items = node.state.items.saturating_sub(1);
+        self.note_removed(id, item);
     }
 
     /// §8.5.

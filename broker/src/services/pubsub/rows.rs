@@ -274,6 +274,9 @@ pub(crate) struct ItemRow {
     /// Its place among the items: see [`place`].
     #[prost(uint64, tag = "4")]
     pub(crate) place: u64,
+    /// The name of its security label; empty for none. Not below feature level 17.
+    #[prost(string, tag = "200")]
+    pub(crate) label: String,
 }
 
 /// The place of an item, which orders it in its node: the sequence number of its notification, then its position in the

@@ -63,7 +63,9 @@ impl Evaluation<'_> {
             | Action::Items(_)
             | Action::Archive(_)
             | Action::DiscoItems { .. } => self.needs(Right::Subscribe),
-            Action::Info | Action::OwnSubscriptions | Action::OwnAffiliation => self.needs_any_right(),
+            Action::Info | Action::Labels(_) | Action::OwnSubscriptions | Action::OwnAffiliation => {
+                self.needs_any_right()
+            }
             // Gateways create the topics that they subscribe to.
             Action::Create { configuration, .. } if self.leaves_unowned(configuration.as_ref()) => {
                 self.needs_any_right()
@@ -226,7 +228,7 @@ pub(super) fn hides(cx: &Evaluation<'_>, item: &ItemRow, reader: &Jid) -> bool {
 
 /// Whether the requester gets an item of the history.
 pub(super) fn is_shown(cx: &Evaluation<'_>, item: &ItemRow) -> bool {
-    !cx.is_void(item) && !hides(cx, item, cx.origin)
+    !cx.is_void(item) && !hides(cx, item, cx.origin) && cx.is_cleared_for(item)
 }
 
 fn owners_at<'a>(cx: &Evaluation<'a>) -> Owners<'a> {

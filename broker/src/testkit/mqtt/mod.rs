@@ -13,6 +13,7 @@ mod fleets;
 mod groups;
 mod identities;
 mod imports;
+mod labels;
 mod operators;
 mod order;
 mod owners;

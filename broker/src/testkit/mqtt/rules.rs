@@ -87,7 +87,7 @@ pub(in crate::testkit) fn ask(world: &mut World, shard: usize, query: RulesQuery
 }
 
 /// The reason in the first answer to a publish.
-fn answer(world: &mut World, client: usize, publish: Publish) -> Option<Reason> {
+pub(super) fn answer(world: &mut World, client: usize, publish: Publish) -> Option<Reason> {
     world.clients[client].answers.clear();
     world.publish(client, publish);
     world.clients[client].answers.truncate(1);

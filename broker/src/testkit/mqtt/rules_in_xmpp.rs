@@ -30,13 +30,13 @@ fn ruled(text: &str) -> World {
     world
 }
 
-fn form(fields: &[(&str, &str)]) -> String {
+pub(super) fn form(fields: &[(&str, &str)]) -> String {
     let field = |(var, value): &(&str, &str)| format!("<field var='{var}'><value>{value}</value></field>");
     let fields: String = fields.iter().map(field).collect();
     format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>")
 }
 
-fn creation(node: &str, fields: &[(&str, &str)]) -> String {
+pub(super) fn creation(node: &str, fields: &[(&str, &str)]) -> String {
     format!("<create node='{node}'/><configure>{}</configure>", form(fields))
 }
 
@@ -46,7 +46,7 @@ fn value(node: &str, text: &str, retain: bool) -> String {
     format!("<publish node='{node}'><item>{payload}</item></publish>")
 }
 
-fn iq(type_: &str, payload: &str) -> String {
+pub(super) fn iq(type_: &str, payload: &str) -> String {
     format!("<iq type='{type_}' id='1' to='pubsub.example.org'>{payload}</iq>")
 }
 
@@ -54,23 +54,23 @@ fn chat(to: &str) -> String {
     format!("<message type='chat' id='m' to='{to}'><body>hello</body></message>")
 }
 
-fn element(xml: &str) -> Element {
+pub(super) fn element(xml: &str) -> Element {
     Element::parse_in(xml, &Limits::trusted(), &StreamPrefixes::client()).unwrap()
 }
 
 #[track_caller]
-fn assert_lacks(text: &str, part: &str) {
+pub(super) fn assert_lacks(text: &str, part: &str) {
     assert!(!text.contains(part), "{part} in {text}");
 }
 
 impl World {
     #[track_caller]
-    fn sets(&mut self, user: &str, request: &str) {
+    pub(super) fn sets(&mut self, user: &str, request: &str) {
         assert_has(&self.pubsub(user, "set", request), DONE);
     }
 
     #[track_caller]
-    fn follows(&mut self, user: &str, node: &str, options: &[(&str, &str)]) {
+    pub(super) fn follows(&mut self, user: &str, node: &str, options: &[(&str, &str)]) {
         let subscribe = format!("<subscribe node='{node}' jid='{user}@example.org'/>");
         self.sets(user, &format!("{subscribe}<options>{}</options>", form(options)));
     }

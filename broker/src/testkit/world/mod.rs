@@ -82,6 +82,8 @@ pub struct World {
     pub(super) administered: Vec<Administered>,
     /// What shards have reported of devices.
     pub(super) incidents: Vec<crate::devices::Incident>,
+    /// The lines of the audit log.
+    pub(super) audited: Vec<crate::engine::Audit>,
     /// The remote domains for which shards have asked for a stream, each with its shard. No stream comes.
     pub(super) dials: Vec<(usize, BareJid)>,
     /// What goes wrong after so many steps.
@@ -165,6 +167,7 @@ impl World {
             batches: 0,
             administered: Vec::new(),
             incidents: Vec::new(),
+            audited: Vec::new(),
             dials: Vec::new(),
             to_come: None,
             stalled: Vec::new(),

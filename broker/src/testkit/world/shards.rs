@@ -252,7 +252,8 @@ impl World {
             Output::Administered { result, .. } => self.administered.push(result),
             Output::Scan(scan) => self.hosts[place].scan = Some(scan),
             Output::Incident(incident) => self.incidents.push(*incident),
-            Output::Count(_) | Output::Stop(..) | Output::Audit(_) | Output::Removed(_) => {}
+            Output::Audit(line) => self.audited.push(*line),
+            Output::Count(_) | Output::Stop(..) | Output::Removed(_) => {}
         }
     }
 }

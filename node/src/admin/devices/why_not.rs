@@ -140,6 +140,7 @@ impl<B: Broker> AdminService<B> {
             roles: details.roles,
             attributes: details.attributes,
             claims: details.claims,
+            label: String::new(),
         };
         self.explain_rules(request).await
     }

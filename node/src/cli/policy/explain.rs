@@ -33,6 +33,9 @@ pub(in crate::cli) struct ExplainArgs {
     /// A claim of its token; may be repeated
     #[arg(long = "claim", value_name = "K=V", value_parser = attribute)]
     claims: Vec<(String, String)>,
+    /// The security label of the message, in place of the topic's default
+    #[arg(long, value_name = "NAME")]
+    label: Option<String>,
     #[command(flatten)]
     domain: Domain,
     /// Print a JSON object
@@ -50,6 +53,7 @@ pub(super) fn run(args: ExplainArgs, config: &Config) -> Result<ExitCode, Failur
         roles: args.roles,
         attributes: args.attributes.into_iter().collect(),
         claims: args.claims.into_iter().collect(),
+        label: args.label.unwrap_or_default(),
     };
     let reply = client::ask_within(config, None, async |admin| {
         let reply = admin.policy_explain(request.clone()).await;
@@ -85,6 +89,7 @@ fn reason(reply: &PolicyExplainReply) -> String {
     match (reply.allowed, reply.line) {
         (true, 0) => "no rule governs it".to_owned(),
         (true, line) => format!("the rule in line {line} allows it"),
+        (false, 0) if !reply.label_denial.is_empty() => reply.label_denial.clone(),
         (false, 0) => format!("no rule allows `{}`", reply.action),
         (false, line) => format!("the rule in line {line} denies it"),
     }

@@ -54,6 +54,11 @@ fn access_rules_hold_in_all_gateways() {
 }
 
 #[test]
+fn security_labels_hold_for_slixmpp_mosquitto_and_curl() {
+    checks("labels.py", 1);
+}
+
+#[test]
 fn a_message_stays_stored_until_it_is_accepted() {
     checks("inboxes.py", 5);
 }

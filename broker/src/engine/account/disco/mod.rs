@@ -72,7 +72,12 @@ impl Feature for Disco {
             return Ok(Some(items(context, target, request, node)));
         }
         let info = match target {
-            Target::Host => host_info(context.config),
+            // Capabilities are the same for all domains, and do not change with a policy.
+            Target::Host if node.is_some_and(own) => host_info(context.config),
+            Target::Host => {
+                let feature = |var| Element::new("feature", NS_INFO).with_attr("var", var);
+                host_info(context.config).with_children(context.config.label_features(host).map(feature))
+            }
             Target::Own | Target::Other => account_info(context),
         };
         Ok(Some(with_node(delegation::nested(context, host, target, info), node)))

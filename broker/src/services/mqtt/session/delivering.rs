@@ -431,9 +431,12 @@ impl MqttService<'_> {
     pub(super) fn deliver_to_clients(
         &mut self,
         transaction: &mut Transaction,
-        deliveries: Vec<(&str, QueueRow)>,
+        mut deliveries: Vec<(&str, QueueRow)>,
         io: &mut Io<'_>,
     ) -> bool {
+        if self.engine.config().policies.have_labels() {
+            deliveries.retain(|(name, row)| row.message.iter().all(|message| self.is_cleared(name, message, io)));
+        }
         self.make_way_for_rows(deliveries.iter().map(|(name, _)| *name), io);
         let clients = deliveries.chunk_by(|one, other| one.0 == other.0).count();
         let may_share = self.engine.feature_level() >= crate::levels::SEQUENCER;

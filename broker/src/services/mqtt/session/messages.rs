@@ -13,6 +13,7 @@ use crate::engine::{Collector, Effect, Engine, Gathering, Io, Transaction};
 use crate::link::mqtt::{FRAMES_MAX, Message, Publish, reason_of};
 use crate::link::{Forward, FrameId, ShardId};
 use crate::mqtt::{MqttService, Task};
+use crate::policy::Label;
 use crate::pubsub::topic::peer::{account_of, session_id};
 use crate::pubsub::topic::things::{THINGS, TOLD};
 use crate::services::ServiceCollector;
@@ -84,9 +85,10 @@ impl MqttService<'_> {
         client: &str,
         to: Jid,
         message: &Message,
-        io: &Io<'_>,
+        io: &mut Io<'_>,
     ) -> Result<(ShardId, Forward), Reason> {
         let from = Jid::parse(client).map_err(|_| Reason::NOT_AUTHORIZED)?;
+        let label = self.label_for(client, &to, message, io)?;
         if message.topic.starts_with(THINGS) {
             return Ok(things::for_twin(
                 self.engine,
@@ -122,6 +124,9 @@ impl MqttService<'_> {
             // The body only repeats the payload for chat clients.
             stanza = Stanza::message(MessageType::Chat, [&element]);
         }
+        if let Some(label) = label {
+            stanza = stanza.with_appended(&label.to_element());
+        }
         if stanza.size() > bytes_max || self.engine.peers().forwards() >= limits.forwards_max {
             return Err(Reason::QUOTA_EXCEEDED);
         }
@@ -143,7 +148,7 @@ impl MqttService<'_> {
         repeat: bool,
         to: Jid,
         publish: &Publish,
-        io: &Io<'_>,
+        io: &mut Io<'_>,
     ) -> Result<(), Reason> {
         let (shard, mut forward) = self.message_to_jid(&frame_ref.client, to, &publish.message, io)?;
         if frame_ref.frame == 0 {
@@ -200,9 +205,12 @@ impl MqttService<'_> {
         if recipients.is_empty() && members.is_empty() {
             return false;
         }
-        let Some(message) = message_of(stanza, &sender) else {
+        let Some(mut message) = message_of(stanza, &sender) else {
             return false;
         };
+        if let Some(label) = Label::of(stanza, None, self.engine.config()) {
+            message.add_label(label.catalogue.name(&label.level));
+        }
         let is_taken = self.give_to_clients(transaction, recipients, &message, io);
         self.message_for_members(transaction, to, &members, &message, io) || is_taken
     }

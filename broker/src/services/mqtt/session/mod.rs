@@ -25,6 +25,7 @@ mod hooks;
 mod identities;
 mod in_turn;
 mod inspection;
+mod labels;
 mod lifecycle;
 mod lines;
 mod messages;

@@ -28,10 +28,11 @@ impl Sessions {
         are_offered(engine) && self.knows_of_profile(engine, name, io)
     }
 
-    /// Gives the things service a message that rules let a client publish, if its account has a profile.
+    /// Gives the things service a message that rules let a client publish, if its account has a profile. A twin keeps
+    /// no security labels, so it gets nothing above the lowest.
     #[inline]
     pub(super) fn report_to_twin(&self, engine: &mut Engine, name: &str, message: &Message, io: &Io<'_>) {
-        if self.has_profile(engine, name, io) {
+        if self.has_profile(engine, name, io) && !super::labels::is_restricted(engine, name, message) {
             engine.defer(ProfilePublish::new(account_of(name), message));
         }
     }

@@ -45,12 +45,16 @@ fn ignores_denied(config: &Config, name: &str, message: &Message) -> bool {
 }
 
 impl Client {
-    /// Whether rules keep a message from it that was allowed when it was queued. Nothing is counted.
+    /// Whether rules or its label keep a message from it that was allowed when it was queued. Nothing is counted.
     pub(super) fn has_lost_right(&self, engine: &Engine, name: &str, row: &QueueRow, io: &Io<'_>) -> bool {
         let config = engine.config();
         let message = row.message.as_ref().filter(|_| config.policies.have_rules());
         let topic = message.and_then(|message| qualified(config, name, &message.topic));
         topic.is_some_and(|topic| self.is_denied(engine, name, &topic, io))
+            || row
+                .message
+                .iter()
+                .any(|message| self.lacks_clearance(engine, name, message))
     }
 
     /// The opposite of [`MqttService::may_read`], and nothing is counted.
@@ -111,7 +115,8 @@ impl MqttService<'_> {
         client.is_none() || self.permits(name, client, Action::Subscribe, topic, io)
     }
 
-    /// As [`Self::may_read`]; the owner of a thing with a profile has to allow its publisher, too.
+    /// As [`Self::may_read`]; the client needs the clearance, and the owner of a thing with a profile has to allow its
+    /// publisher, too.
     #[inline]
     pub(super) fn may_get(&self, name: &str, deliver: &Deliver, io: &mut Io<'_>) -> bool {
         let (Publication { publisher, topic, .. }, sessions) = (&deliver.publication, &self.mqtt.sessions);
@@ -121,6 +126,8 @@ impl MqttService<'_> {
         let is_former = deliver.is_for_members && shares.any(|share| share.is_former);
         let needs_owner = |client: &Client| !client.reads_whoever_owns(self.engine.config(), name, topic);
         self.may_read(name, topic, io)
+            // The messages of a publication have one label.
+            && deliver.publication.messages.first().is_none_or(|message| self.is_cleared(name, message, io))
             && !(is_former && sessions.is(name, needs_owner))
             && sessions.hears(self.engine, name, (publisher, topic), io)
     }
@@ -147,15 +154,15 @@ impl MqttService<'_> {
         self.mqtt.sessions.permits.allow(&asked, ask)
     }
 
-    /// The answer to a publish that rules refuse. `is_strict`: an error would end the connection.
-    pub(super) fn denied_publish(&self, name: &str, message: &Message, is_strict: bool) -> Reason {
+    /// The answer to a publish that rules or labels refuse for this reason. `is_strict`: an error would end the connection.
+    pub(super) fn denied_publish(&self, name: &str, message: &Message, reason: Reason, is_strict: bool) -> Reason {
         match is_strict && ignores_denied(self.engine.config(), name, message) {
             true => IGNORED,
-            false => Reason::NOT_AUTHORIZED,
+            false => reason,
         }
     }
 
-    /// Refuses a connection whose will rules would refuse now (§3.2.2.2), unless such a publish is ignored.
+    /// Refuses a connection whose will rules or labels would refuse now (§3.2.2.2), unless such a publish is ignored.
     /// `stored` is the identity of the account, if this is its shard.
     pub(super) fn admit_will(
         &self,
@@ -170,7 +177,8 @@ impl MqttService<'_> {
         let Target::Topic(topic) = target_of(self.engine, name, will)? else {
             return Ok(());
         };
-        if !config.policies.have_rules() || ignores_denied(config, name, will) {
+        let has_labels = config.policies.have_labels();
+        if !(config.policies.have_rules() || has_labels) || ignores_denied(config, name, will) {
             return Ok(());
         }
         let account = match self.home_of(name) {
@@ -178,7 +186,9 @@ impl MqttService<'_> {
             None => SessionIdentity::of(stored.cloned()),
         };
         let permits = |subject: &Subject<'_>| self.engine.permits(subject, action_of(will), &topic, io);
-        let is_allowed = as_subject(name, account.with(connect.grant.as_deref()).as_deref(), permits);
+        let identity = account.with(connect.grant.as_deref());
+        let is_allowed = as_subject(name, identity.as_deref(), permits)
+            && (!has_labels || super::labels::may_publish(self.engine, (name, identity.as_deref()), &topic, will, io));
         is_allowed.then_some(()).ok_or(Reason::NOT_AUTHORIZED)
     }
 
@@ -211,7 +221,8 @@ impl MqttService<'_> {
             let queue = client.queue.as_deref();
             queue.is_some_and(|queue| queue.rowless.iter().take(queue.room(client.window)).any(next))
         };
-        if config.policies.have_rules() && self.mqtt.sessions.is(name, has_lost_any) {
+        if (config.policies.have_rules() || config.policies.have_labels()) && self.mqtt.sessions.is(name, has_lost_any)
+        {
             self.keep_in_rows([name], io);
         }
     }
@@ -224,7 +235,7 @@ impl MqttService<'_> {
             let topic = row.message.as_ref().map_or("", |message| &message.topic);
             if let Some(topic) = qualified(self.engine.config(), name, topic) {
                 // Only to count and trace it.
-                self.may_read(name, &topic, io);
+                let _ = self.may_read(name, &topic, io) && row.message.iter().all(|it| self.is_cleared(name, it, io));
             }
             let key = position.key(self.engine, name);
             match row.share {

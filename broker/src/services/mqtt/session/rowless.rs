@@ -71,7 +71,11 @@ impl MqttService<'_> {
         let takes = |(name, recipient): &(&str, Recipient)| {
             let is_handed_on = |client: &Client| {
                 let share = recipient.share.as_ref();
-                share.is_some_and(|share| share.is_former || client.is_denied(self.engine, name, topic, io))
+                share.is_some_and(|share| {
+                    share.is_former
+                        || client.is_denied(self.engine, name, topic, io)
+                        || client.lacks_clearance(self.engine, name, message)
+                })
             };
             let takes = |client: &Client| client.takes_rowless(max as u64) && !is_handed_on(client);
             recipient.qos.min(message.qos) == 1 && self.mqtt.sessions.is(name, takes)

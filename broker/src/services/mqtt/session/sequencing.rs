@@ -13,7 +13,7 @@ use crate::devices::Incident;
 use crate::engine::{BatchNo, Effect, Engine, Io, Pipeline, RefusalReason, Transaction};
 use crate::levels;
 use crate::link::ShardId;
-use crate::link::mqtt::{self as link, FRAMES_MAX};
+use crate::link::mqtt::{self as link, FRAMES_MAX, LABEL_DENIED};
 use crate::mqtt::rows::{SequencedRow, sequenced_key};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::{Audience, EffectBody, PeerBody, Publish, Reply, Routing};
@@ -168,7 +168,15 @@ impl MqttService<'_> {
         let to = self.engine.config().shard_of(&publish.topic);
         let mut known = refusal.or_else(|| self.former_answer(&publish, io));
         if known.is_none() && !self.may_publish(&publish.publisher, &publish.topic, &publish.message, io) {
-            known = Some(self.denied_publish(&publish.publisher, &publish.message, packet.is_strict));
+            known = Some(self.denied_publish(
+                &publish.publisher,
+                &publish.message,
+                Reason::NOT_AUTHORIZED,
+                packet.is_strict,
+            ));
+        }
+        if known.is_none() && !self.may_label(&publish.publisher, &publish.topic, &publish.message, io) {
+            known = Some(self.denied_publish(&publish.publisher, &publish.message, LABEL_DENIED, packet.is_strict));
         }
         if known.is_none() && self.would_overtake_will(&publish.publisher, to) {
             io.count_refusal(RefusalReason::ForwardTimeout);
@@ -323,6 +331,11 @@ impl MqttService<'_> {
         };
         if let Some(turn) = turns.of_call(call) {
             let reason = reply.reason();
+            let default = reply
+                .routing
+                .as_ref()
+                .and_then(|routing| routing.default_label.as_deref());
+            turn.publish.message.label_by_default(default);
             turn.answer = Some(if reason.is_error() {
                 Err(reason)
             } else {

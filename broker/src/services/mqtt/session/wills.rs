@@ -136,6 +136,7 @@ impl MqttService<'_> {
         self.engine.trace_client("will published", name, Some(&message), io.now);
         match target_of(self.engine, name, &message) {
             Ok(Target::Topic(topic)) if !self.may_publish(name, &topic, &message, io) => {}
+            Ok(Target::Topic(topic)) if !self.may_label(name, &topic, &message, io) => {}
             Ok(Target::Topic(topic)) => {
                 self.mqtt.sessions.report_to_twin(self.engine, name, &message, io);
                 let to = self.engine.config().shard_of(&topic);
@@ -207,9 +208,10 @@ impl MqttService<'_> {
     pub(in crate::services::mqtt) fn will_returns(
         &mut self,
         transaction: &mut Transaction,
-        Returned { will, routing }: Returned,
+        Returned { mut will, routing }: Returned,
         io: &mut Io<'_>,
     ) {
+        will.message.label_by_default(routing.default_label.as_deref());
         let (name, shard) = (
             will.publisher.clone(),
             self.engine.config().shard_of(&will.topic).0.into(),

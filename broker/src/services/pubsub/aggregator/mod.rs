@@ -93,7 +93,10 @@ impl Evaluation<'_> {
 
     /// Drops the windows of a node that aggregates differently than `before`.
     pub(crate) fn aggregation_changed(&mut self, node: &mut Node, before: &Config) -> Result<(), StanzaError> {
-        if !before.is_aggregator() || node.config.aggregation() == before.aggregation() {
+        // Open windows may have samples up to the former default label.
+        let is_same =
+            node.config.aggregation() == before.aggregation() && node.config.default_label == before.default_label;
+        if !before.is_aggregator() || is_same {
             return Ok(());
         }
         if !node.config.is_aggregator() && node.state.children > 0 {

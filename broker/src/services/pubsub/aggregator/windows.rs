@@ -182,7 +182,7 @@ impl Evaluation<'_> {
         }
         let mut payload = String::new();
         item::payload(node.config.aggregate_format(), members).write_str(&mut payload, "");
-        self.put_own_item(node, &id, payload)
+        self.put_own_item(node, &id, &payload)
     }
 
     fn windows_prefix(&self, node: &Node, phase: u8) -> Key {

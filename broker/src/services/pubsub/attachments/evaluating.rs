@@ -297,7 +297,7 @@ impl Evaluation<'_> {
         if !summary.is_empty() {
             let mut payload = String::new();
             summary.to_element().write_str(&mut payload, "");
-            self.put_own_item(&mut node, &attached.item, payload)?;
+            self.put_own_item(&mut node, &attached.item, &payload)?;
         } else if let Some(former) = former {
             self.drop_item(&mut node, &attached.item, &former);
             self.notify_retracted(&mut node, std::slice::from_ref(&attached.item));

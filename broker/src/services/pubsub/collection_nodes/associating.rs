@@ -322,6 +322,7 @@ impl Evaluation<'_> {
         let collections = node.row.parents.iter().map(|parent| parent.node.clone()).collect();
         let mut form = node.config.form(kind);
         self.show_keep(node, &mut form);
+        self.show_labels(&node.config, &mut form);
         if kind == Kind::Form {
             self.offer_roster_groups(&mut form)?;
         }

@@ -147,6 +147,9 @@ impl Evaluation<'_> {
             };
             self.rows.put(key, &row);
         }
+        if !self.takes_from_below(node, &event.stanza) {
+            return Ok(());
+        }
         if node.config.is_aggregator() {
             return match self.may_aggregate_from(node, &origin.node) {
                 true => self.aggregate(node, event),

@@ -249,4 +249,10 @@ fields! {
 
     #[prost(bool, tag = "80")]
     topic: bool as Flag("heronry#topic", "Whether `open` means the accounts of the service's own domain");
+
+    #[prost(string, tag = "200")]
+    clearance: String as Text("sec-label#clearance", "The highest security label that may be published; empty: any");
+
+    #[prost(string, tag = "201")]
+    default_label: String as Text("sec-label#default-label", "The security label of items that come without one");
 }

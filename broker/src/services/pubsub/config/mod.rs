@@ -18,7 +18,7 @@ use super::effect::Terms;
 use super::limits::Limits;
 use crate::levels;
 use crate::pubsub::collection_nodes::Kinship;
-use crate::pubsub::compare_and_publish;
+use crate::pubsub::{compare_and_publish, labels};
 use crate::sizes::Bound;
 use heronry_rows::Timestamp;
 use heronry_xmpp::xep::data_forms::{Field, Form, Kind};
@@ -66,6 +66,10 @@ impl Config {
         if feature_level < levels::TRANSFORMATIONS {
             config.body_xslt.clear();
             config.dataform_xslt.clear();
+        }
+        if feature_level < levels::LABELS {
+            config.clearance.clear();
+            config.default_label.clear();
         }
         config
     }
@@ -125,9 +129,16 @@ impl Config {
         let fields = FIELDS
             .iter()
             .filter(|field| !(is_leaf && field.var.starts_with(OF_COLLECTIONS)))
+            .filter(|field| !field.var.starts_with(labels::FIELDS))
             .filter(|field| self.topic || field.var != TOPIC_FIELD);
         let fields = fields.map(|field| field.shown(self, kind));
         fields.fold(Form::new(kind, FORM_TYPE), Form::with)
+    }
+
+    /// The fields about security labels, which [`Self::form`] leaves out.
+    pub(crate) fn label_fields(&self, kind: Kind) -> impl Iterator<Item = Field> {
+        let fields = FIELDS.iter().filter(|field| field.var.starts_with(labels::FIELDS));
+        fields.map(move |field| field.shown(self, kind))
     }
 
     /// The fields of the public metadata (§5.4).

@@ -23,12 +23,14 @@ pub(crate) fn payload(context: &Context<'_>, node: &'static str, id: Option<&str
 }
 
 impl Evaluation<'_> {
-    /// The payload of the item `id`, or of the newest one.
+    /// The payload of the item `id`, or of the newest one. Its other forms have no security label, so it has none
+    /// above the lowest.
     pub(crate) fn parsed_payload(&self, node: &Node, id: Option<&str>) -> Option<Element> {
         let item = match id {
             Some(id) => self.item(node, id).ok()??,
             None => self.newest_item(node).ok()??.1,
         };
-        Element::parse(&item.payload, &Limits::trusted()).ok()
+        let payload = Element::parse(&item.payload, &Limits::trusted()).ok();
+        payload.filter(|_| !self.is_restricted(&item))
     }
 }

@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 use crate::engine::account::{disco, ping};
 use crate::levels;
 use crate::link::{Forward, SessionId};
+use crate::policy::{Level, Subject};
 use crate::pubsub::{
     self, Evaluation, NodeAddress, NodeId, PubsubService, Question, Verdict, archive, chaining, is_get_pending,
     keeps_payload, node_of, node_of_notification, node_search, pending_node,
@@ -15,6 +16,7 @@ use heronry_xmpp::hex;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::pubsub::{NS, NS_OWNER};
+use heronry_xmpp::xep::security_labels::NS_CATALOG;
 use heronry_xmpp::xml::Element;
 
 /// The destination of a stanza.
@@ -85,6 +87,7 @@ impl PubsubService<'_> {
             disco::NS_ITEMS,
             archive::NS,
             node_search::NS,
+            NS_CATALOG,
         ];
         if !known.contains(&query.ns()) {
             return match query.is("ping", ping::NS) && type_ == IqType::Get {
@@ -117,7 +120,21 @@ impl PubsubService<'_> {
             }
             // XEP-0248 §7.4.3.1.
             (IqType::Set, NS_OWNER, Some("delete")) => Err(StanzaError::not_allowed()),
-            (IqType::Get, disco::NS_INFO, _) => Ok(Asked::Service(Some(pubsub::service_info()))),
+            (IqType::Get, disco::NS_INFO, _) => {
+                let of_labels = self.engine.config().label_features(service.domain());
+                Ok(Asked::Service(Some(pubsub::service_info(of_labels))))
+            }
+            (IqType::Get, NS_CATALOG, _) => {
+                let catalogue = self.engine.config().catalogue_at(service.domain());
+                let catalogue = catalogue.ok_or_else(StanzaError::service_unavailable)?;
+                let from = forward.stanza.from.as_ref().ok_or_else(StanzaError::bad_request)?;
+                let clearance = catalogue.clearance(&Subject::at(from.as_str(), forward.identity.as_deref()));
+                Ok(Asked::Service(Some(catalogue.offer(
+                    &query,
+                    &clearance,
+                    &Level::LOWEST,
+                ))))
+            }
             (IqType::Set, NS, Some("create")) => {
                 let node = instant_node(forward.session, forward.frame);
                 Ok(Asked::Node(NodeAddress::new(service.clone(), node)))

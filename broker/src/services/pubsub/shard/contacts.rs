@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::directed_presence::DIRECTED_PRESENCE;
-use super::fanout::Page;
 use crate::actors::rendering::Rendering;
 use crate::engine::foreign::Outgoing;
 use crate::engine::{Effect, Io, Transaction};
@@ -66,7 +65,7 @@ impl PubsubService<'_> {
         io: &mut Io<'_>,
     ) {
         let rendering = Rendering::new(Arc::clone(&notify.stanza));
-        let mut page = Page::new(notify, &rendering, stamp, self.perhaps_delivered_after(notify, stamp));
+        let mut page = self.begin_page(notify, &rendering, stamp);
         let service = Jid::from(&notify.address.service);
         for contact in contacts {
             // A notification from before a split names the contacts of all successors.

@@ -12,7 +12,7 @@ use crate::engine::account::disco;
 use crate::engine::account::roster::relation::RosterRelation;
 use crate::engine::scans::Subject;
 use crate::engine::session::Receipt;
-use crate::engine::{Engine, Event, Io, Output, Transaction};
+use crate::engine::{Engine, Event, Io, Output, Transaction, labels};
 use crate::link::{Durable, Forward};
 use crate::policy;
 use crate::pubsub::effect::{Notify, PubsubEffect};
@@ -129,6 +129,7 @@ impl PubsubService<'_> {
         let mut governed = Governed::at(self.engine.config(), &address.service, &origin, &forward.identity);
         let request = |evaluation: &mut Evaluation<'_>| {
             evaluation.governed = governed.take();
+            evaluation.labels.identity = forward.identity.clone();
             evaluation.relatives = known.relatives.clone();
             evaluation.order = known.order.clone();
             let answer = evaluate(evaluation, &stanza, forward.query.as_deref());
@@ -231,6 +232,7 @@ impl PubsubService<'_> {
         evaluation.usage.topics = Some(&self.pubsub.topics);
         evaluation.usage.meter = Some(self.engine.meter());
         let answer = evaluate(&mut evaluation);
+        let denial = evaluation.labels.denial.take();
         if let Some(reason) = evaluation.strained {
             io.out.push(Output::Count(Event::Refused(reason.name())));
         }
@@ -239,6 +241,9 @@ impl PubsubService<'_> {
                 && let Some(quota) = crate::quotas::Quota::of_error(error)
             {
                 io.count_refusal(quota.refusal());
+            }
+            if let Some(denial) = denial {
+                labels::refuse(self.engine, origin.as_str(), address.entity(), &denial, io);
             }
             if matches!(answer, Err(Refusal::AskQuota)) {
                 self.ask_for_place(address, &origin.to_bare(), io);
@@ -440,6 +445,7 @@ pub(super) fn evaluate(
     stanza: &Stanza,
     query: Option<&Element>,
 ) -> Result<Option<Element>, Refusal> {
+    evaluation.note_label(stanza);
     match stanza.kind {
         Kind::Iq(type_ @ (IqType::Get | IqType::Set)) => {
             let query = query.ok_or_else(StanzaError::bad_request)?;

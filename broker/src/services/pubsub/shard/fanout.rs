@@ -17,7 +17,7 @@ use crate::engine::session::{Item, Session};
 use crate::engine::{Config, Effect, Io, SessionIndex, Transaction};
 use crate::link::{Addressee, EdgeId, Fanout, Origin, Recipient, Serial, ToEdge};
 use crate::pubsub::effect::{Finding, Notify};
-use crate::pubsub::rules::{is_governed, topic_of};
+use crate::pubsub::rules::{is_governed, topic_of, topics_in};
 use crate::pubsub::{NodeAddress, Options, PubsubService, node_of_notification};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
@@ -42,12 +42,12 @@ pub(super) struct Page<'a> {
     foreign: Vec<Jid>,
     /// The writes to digests.
     digests: Transaction,
-    /// The topics that its readers need the right to.
+    /// What its readers need the right to.
     pub(super) revealed: Revealed,
 }
 
 impl<'a> Page<'a> {
-    pub(super) fn new(notify: &'a Notify, rendering: &'a Rendering, stamp: u64, later: Vec<u64>) -> Self {
+    fn new(notify: &'a Notify, rendering: &'a Rendering, stamp: u64, later: Vec<u64>) -> Self {
         Self {
             notify,
             rendering,
@@ -335,15 +335,14 @@ impl PubsubService<'_> {
     }
 }
 
-/// The topics that a notification reveals. Only one that has come through a collection has to be parsed for that.
+/// What a notification reveals. Only one that has come through a collection has to be parsed for its topics.
 fn revealed_by(notify: &Notify, config: &Config) -> Revealed {
-    if notify.ends || !is_governed(config, notify.address.service.as_str()) {
-        return Revealed::default();
-    }
-    match notify.way.depth {
-        0 => Revealed(vec![topic_of(&notify.address).into_owned()]),
-        _ => Revealed::by(&notify.stanza, config),
-    }
+    let topics = match notify.way.depth {
+        _ if notify.ends || !is_governed(config, notify.address.service.as_str()) => Vec::new(),
+        0 => vec![topic_of(&notify.address).into_owned()],
+        _ => topics_in(&notify.stanza, config),
+    };
+    Revealed::of(topics, &notify.stanza, notify.address.entity(), config)
 }
 
 /// XEP-0060 §7.1.2.4: the headers with the SubIDs that a notification is for.

@@ -11,6 +11,7 @@ use super::usage::LastPassed;
 use crate::engine::{Config, Creators};
 use crate::link::ShardId;
 use crate::link::mqtt::fleet::FleetRow;
+use crate::policy::Bounds;
 use crate::pubsub::config::PublishModel;
 use crate::pubsub::rows::{AffiliationRow, affiliations_prefix};
 use crate::pubsub::{AccessModel, Affiliation, Evaluation, Node};
@@ -99,6 +100,8 @@ pub(crate) struct Access {
     pub(super) delivers_notifications: bool,
     pub(super) delivers_payloads: bool,
     pub(super) last_passed: LastPassed,
+    /// `None` in a domain without security labels.
+    pub(super) labels: Option<Bounds>,
 }
 
 impl Access {
@@ -187,6 +190,7 @@ impl Evaluation<'_> {
         let ends_history = node.state.items > 0 && self.keep(node) == Some(0);
         Ok(Access {
             last_passed: LastPassed::of(node),
+            labels: self.bounds(node),
             publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
             readers: (listed.collect(), Accounts::new(only, fleets)),
             delivers_notifications: config.deliver_notifications,

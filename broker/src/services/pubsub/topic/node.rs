@@ -136,8 +136,11 @@ impl Evaluation<'_> {
         })
     }
 
-    /// Items have been published.
-    pub(crate) fn topic_published(&mut self, node: &Node, items: &[(String, ItemRow)]) {
+    /// Items have been published, with the security label of this name unless that is empty.
+    pub(crate) fn topic_published(&mut self, node: &Node, items: &[(String, ItemRow)], label: &str) {
+        if let Some(source) = &mut self.topic.source {
+            add_label(source, label);
+        }
         if self.topic.watched.is_some() && self.can_be_topic() {
             self.show_to_watches(items);
         }
@@ -149,7 +152,8 @@ impl Evaluation<'_> {
         let is_recorded = recording::is_recorded(self);
         if is_recorded && items.is_empty() {
             let nothing = Payload::new(bytes::Bytes::new(), None);
-            let message = Message::of_payload(self.address.node.as_str(), nothing);
+            let mut message = Message::of_payload(self.address.node.as_str(), nothing);
+            add_label(&mut message, label);
             self.topic.recorded.push(message);
         }
         for (id, item) in items {
@@ -183,7 +187,9 @@ impl Evaluation<'_> {
     }
 
     fn message_of(&self, item: &ItemRow) -> Message {
-        Message::of_payload(self.address.node.as_str(), Payload::from_xml(&item.payload))
+        let mut message = Message::of_payload(self.address.node.as_str(), Payload::from_xml(&item.payload));
+        add_label(&mut message, &item.label);
+        message
     }
 
     /// §3.3.1.3.
@@ -228,7 +234,10 @@ impl Evaluation<'_> {
         if self.topic.unwritten.is_some() {
             return Ok(());
         }
+        let (label, mut message) = (self.label_for(&node, std::slice::from_ref(item))?, message.clone());
+        add_label(&mut message, &label);
         let row = ItemRow {
+            label,
             payload: item
                 .payload
                 .as_ref()
@@ -238,7 +247,7 @@ impl Evaluation<'_> {
             at: self.now.0,
             place: 0,
         };
-        self.retain(&node, RETAINED_ITEM, &row, message, true);
+        self.retain(&node, RETAINED_ITEM, &row, &message, true);
         self.tracker().note_publish(&mut node, false)?;
         self.put_state(&node);
         Ok(())
@@ -299,9 +308,11 @@ impl Evaluation<'_> {
         id: &str,
         affiliation: Affiliation,
     ) -> Result<bool, StanzaError> {
-        let Some(row) = self.retained_row()?.filter(|row| id == RETAINED_ITEM || id == row.id) else {
+        let row = self.retained_row()?.filter(|row| id == RETAINED_ITEM || id == row.id);
+        let Some(row) = row.filter(|row| self.is_cleared_for(&row.item)) else {
             return Ok(false);
         };
+        self.note_removed(id, &row.item);
         if affiliation != Affiliation::Owner && row.item.publisher != self.origin.bare_str() {
             self.may_publish(node)?;
         }
@@ -360,6 +371,13 @@ impl Evaluation<'_> {
         });
         outcome.access = Some(access);
         Ok(outcome)
+    }
+}
+
+#[inline]
+fn add_label(message: &mut Message, label: &str) {
+    if !label.is_empty() {
+        message.add_label(label);
     }
 }
 

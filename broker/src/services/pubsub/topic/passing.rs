@@ -10,6 +10,7 @@ use crate::browse::Publication;
 use crate::engine::{Engine, Io, Transaction};
 use crate::link::ShardId;
 use crate::link::mqtt::Message;
+use crate::policy::Bounds;
 use crate::pubsub::{Evaluation, NodeAddress, PubsubService, attachments};
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
@@ -76,7 +77,10 @@ impl PubsubService<'_> {
     }
 
     /// Routes a message without a write, and keeps it as the topic's last value unless that keeps nothing.
-    pub(super) fn pass_on(&mut self, from: ShardId, call: u64, publish: Publish, access: &Access, io: &mut Io<'_>) {
+    pub(super) fn pass_on(&mut self, from: ShardId, call: u64, mut publish: Publish, access: &Access, io: &mut Io<'_>) {
+        publish
+            .message
+            .label_by_default(access.labels.as_ref().and_then(Bounds::default_name));
         let is_settled = self.engine.is_settled(&publish.topic);
         let mut transaction = match is_settled {
             true => Transaction::of_shard(),
@@ -136,6 +140,7 @@ fn passes(access: &Access, account: &str, message: &Message, engine: &Engine) ->
     (message.qos == 0 || access.keeps_nothing)
         && access.volatile_bytes_max.is_some_and(|max| bytes <= max)
         && access.publishers.contains(account, engine.config())
+        && access.labels.as_ref().is_none_or(|labels| labels.admit(labels.catalogue.level_of(message)).is_ok())
         // An administrator would make a topic of their own, with other readers.
         && !(access.is_unwritten && access.publishers.is_of_others(account))
 }

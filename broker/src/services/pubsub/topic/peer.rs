@@ -176,6 +176,9 @@ pub(crate) struct Routing {
     /// Access rules would not change that.
     #[prost(bool, tag = "259")]
     pub(crate) is_private: bool,
+    /// The security label of a message that has none. Not below feature level 17.
+    #[prost(string, optional, tag = "200")]
+    pub(crate) default_label: Option<String>,
 }
 
 /// The subscribers of a message in one shard, as in [`Deliver`].

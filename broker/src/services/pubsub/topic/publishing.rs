@@ -8,8 +8,9 @@ use super::access::Access;
 use super::peer::{EffectBody, PeerBody, Publish, Reply, Returned, Routing, account_of, session_id};
 use crate::devices::{Cause, Incident, IncidentKind};
 use crate::engine::{Io, Loss, Pressure, RefusalReason, Transaction};
-use crate::link::mqtt::{FRAMES_MAX, reason_of};
+use crate::link::mqtt::{FRAMES_MAX, LABEL_DENIED, reason_of};
 use crate::link::{FrameId, ShardId};
+use crate::policy::Denial;
 use crate::pubsub::payload::NewItem;
 use crate::pubsub::{NodeAddress, PubsubService, Refusal, Waiver};
 use heronry_mqtt::Reason;
@@ -262,6 +263,8 @@ impl PubsubService<'_> {
             (Err(_), Some(taken)) if mode == Mode::Trial => Ok(taken),
             (Err(Refusal::AskQuota), _) => Err(Reason::SERVER_BUSY),
             (Err(_), _) if is_strained => Err(Reason::SERVER_BUSY),
+            // That is recorded already.
+            (Err(Refusal::Error(error)), _) if Denial::has_caused(&error) => Err(LABEL_DENIED),
             (Err(refusal), _) => {
                 io.count_refusal(RefusalReason::MqttPublish);
                 let incident = match &refusal {

@@ -176,6 +176,10 @@ impl PubsubService<'_> {
             is_stored_later: false,
             is_closed: access.is_closed(),
             is_private: access.is_private(),
+            default_label: access
+                .labels
+                .as_ref()
+                .and_then(|labels| labels.default_name().map(str::to_owned)),
         }
     }
 
@@ -213,7 +217,8 @@ impl PubsubService<'_> {
     /// One member of each matching group, and how many groups are left out.
     fn next_members(&self, topic: &str, access: &Access, is_acknowledged: bool) -> (Vec<(ShardId, Member)>, usize) {
         let may_be_handed_on = (is_acknowledged && self.engine.feature_level() >= levels::HANDING_ON)
-            || self.engine.config().policies.have_rules();
+            || self.engine.config().policies.have_rules()
+            || self.engine.config().policies.have_labels();
         let (mut chosen, mut bytes, mut left_out) = (Vec::new(), 0, 0);
         for (key, group) in self.pubsub.topics.routes.shared.matching(topic) {
             let reads = |client: &str, row: &RouteRow| self.member_reads(access, client, row);

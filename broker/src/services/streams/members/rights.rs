@@ -2,7 +2,7 @@
 
 use super::super::checks::{self, no_stream, quoted};
 use crate::engine::streams;
-use crate::engine::{Engine, Io};
+use crate::engine::{Engine, Io, labels};
 use crate::link::mqtt::queue::PREFIX;
 use crate::link::streams::{Consumer, ConsumerName, Record, Refusal, RefusalKind};
 use crate::policy::{Action, Owners, Subject};
@@ -69,7 +69,7 @@ pub(super) fn is_for(consumer: &Consumer, account: &str) -> Result<(), Refusal> 
     Err(Refusal::new(RefusalKind::Forbidden, sentence))
 }
 
-/// Whether a subject may have a record of its domain. A refusal by access rules is counted and traced.
+/// Whether a subject may have a record of its domain. A refusal by access rules or by its label is counted and traced.
 pub(crate) fn may_read(engine: &Engine, subject: &Subject<'_>, record: &Record, io: &mut Io<'_>) -> bool {
     let config = engine.config();
     let (policies, domain) = (&config.policies, subject.domain());
@@ -77,7 +77,10 @@ pub(crate) fn may_read(engine: &Engine, subject: &Subject<'_>, record: &Record, 
         || (!record.is_private && policies.rules_of(domain).is_some() && !policies.is_provisional(domain))
         || has_published(engine, subject.account, record, io)
         || Jid::parse(subject.account).is_ok_and(|account| config.administers_own(&account));
-    is_open && may_subscribe(engine, subject, &[&record.message.topic], io) && !is_hidden(engine, subject, record, io)
+    is_open
+        && may_subscribe(engine, subject, &[&record.message.topic], io)
+        && !is_hidden(engine, subject, record, io)
+        && (!policies.have_labels() || labels::message_reaches(engine, &record.message, subject, io))
 }
 
 /// Whether a record is from before the owner of the thing by which a subject may read it.

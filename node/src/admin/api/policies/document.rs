@@ -12,6 +12,9 @@ pub(super) struct PolicyDocument {
     /// What an MQTT 3.1.1 client gets for a denied publish: `disconnect` or `ignore`.
     #[serde(skip_serializing_if = "Option::is_none")]
     denied_publish: Option<String>,
+    /// The security labels, from the lowest on. An empty list removes those that the domain has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    label: Option<Vec<Object<SecurityLabel>>>,
     /// The access rules.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     rule: Vec<Object<AccessRule>>,
@@ -54,6 +57,31 @@ struct TopicSettings {
     /// A duration such as `30d`, or `never`.
     #[serde(skip_serializing_if = "Option::is_none")]
     expire_after: Option<String>,
+    /// The security label of what is published without one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    default_label: Option<String>,
+    /// The highest security label that may be published.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clearance: Option<String>,
+}
+
+/// A security label.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct SecurityLabel {
+    name: String,
+    /// The text that XMPP clients show instead of the name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    marking: Option<String>,
+    /// The colour of that text, such as `red` or `#ff0000`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    color: Option<String>,
+    /// The colour behind it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    background: Option<String>,
+    /// The same label by RFC 2634, in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ess: Option<String>,
 }
 
 /// A list of texts, or a single one.

@@ -99,6 +99,8 @@ struct Attempt {
     /// Claims of its token.
     #[serde(default)]
     claims: BTreeMap<String, String>,
+    /// The security label of the message, in place of the topic's default.
+    label: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -122,6 +124,9 @@ struct Explanation {
     rule: Option<String>,
     /// What the owner of a thing has to do with it, as a clause; null when no rule with `thing:` was tried.
     owner_rule: Option<String>,
+    /// Why a security label denies what rules allow, as a clause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    label_denial: Option<String>,
     /// The action that has decided: retaining needs `publish` too.
     action: String,
     /// The address, or `anonymous`.
@@ -262,6 +267,7 @@ async fn explain<B: Broker>(
         roles: attempt.roles,
         attributes: attempt.attributes,
         claims: attempt.claims,
+        label: attempt.label.unwrap_or_default(),
     };
     let found = admin.explain_rules(request).await?;
     Ok(Json(Explanation {
@@ -270,6 +276,7 @@ async fn explain<B: Broker>(
         line: Some(found.line).filter(|line| *line > 0),
         rule: non_empty(found.rule),
         owner_rule: non_empty(found.owner_rule),
+        label_denial: non_empty(found.label_denial),
         action: found.action,
         account: found.account,
         account_missing: found.is_missing,

@@ -74,7 +74,7 @@ pub(in crate::services::mqtt::session) fn answered(
             io.count_refusal(RefusalReason::MqttPublish);
             let incident = Incident::of_mqtt_refusal(&frame_ref.client, &message.topic, Reason::NOT_AUTHORIZED);
             io.report(incident.with_detail("only the broker publishes to this topic of a thing's shadow"));
-            service.denied_publish(&frame_ref.client, &message, is_strict)
+            service.denied_publish(&frame_ref.client, &message, Reason::NOT_AUTHORIZED, is_strict)
         }
         Some(_) => Reason::UNSPECIFIED_ERROR,
     };
