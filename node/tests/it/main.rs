@@ -55,6 +55,7 @@ mod said;
 mod scheduling;
 mod sdk;
 mod sdk_pubsub;
+mod sdk_serverless;
 mod sdk_streams;
 mod sdk_things;
 mod secret;

@@ -66,7 +66,7 @@ async fn soon<T>(future: impl Future<Output = T>) -> T {
     timeout(PATIENCE, future).await.unwrap()
 }
 
-async fn eventually(holds: impl AsyncFn() -> bool) {
+pub(crate) async fn eventually(holds: impl AsyncFn() -> bool) {
     soon(async {
         while !holds().await {
             sleep(Duration::from_millis(20)).await;
@@ -76,7 +76,7 @@ async fn eventually(holds: impl AsyncFn() -> bool) {
 }
 
 #[track_caller]
-fn values(readout: Result<Readout, RequestError>) -> Vec<String> {
+pub(crate) fn values(readout: Result<Readout, RequestError>) -> Vec<String> {
     readout
         .unwrap()
         .fields
@@ -86,7 +86,7 @@ fn values(readout: Result<Readout, RequestError>) -> Vec<String> {
 }
 
 #[track_caller]
-fn condition<T: Debug>(result: Result<T, RequestError>) -> Condition {
+pub(crate) fn condition<T: Debug>(result: Result<T, RequestError>) -> Condition {
     result.unwrap_err().condition().unwrap()
 }
 

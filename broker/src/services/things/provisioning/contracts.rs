@@ -253,6 +253,7 @@ pub(in crate::services::things) fn counted(cx: &mut Evaluation<'_>, use_: &Use) 
     };
     cx.reply(&request, reply);
     match request.interface {
+        Some(Interface::Decisions) if use_.refusal.is_none() && request.payload.attr("once") == Some("true") => Ok(()),
         // XEP-0324 §3.5.1: a device that does not know `once` would keep the decision.
         Some(Interface::Decisions) => notices::clear_cache(cx),
         _ => Ok(()),

@@ -16,7 +16,7 @@ use crate::engine::Activity;
 use contracts::Chosen;
 use heronry_xmpp::stanza::{ErrorType, StanzaError};
 use heronry_xmpp::xep::iot::provisioning::{Action, Query};
-use heronry_xmpp::xep::iot::{FieldTypes, NodeRef, Selection};
+use heronry_xmpp::xep::iot::{FieldTypes, NodeRef, Selection, flag};
 use rules::{RulesRow, StoredRule};
 
 /// Nodes of one query that owners are asked about. The others' turn comes when the caller asks again.
@@ -54,6 +54,12 @@ pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
     }
     if challenges(cx, request, &query)? {
         return Ok(Reply::Later);
+    }
+    if flag(&request.payload, "ahead")? == Some(true) {
+        // A device prepares for an outage (`docs/decisions/0051-serverless.md`). No caller waits, so the owner is not
+        // asked; and no contract has the empty id, so rules alone decide and no use is counted.
+        let by_rules = reduce(cx, &query, &mut Vec::new(), Some(&mut Some(Chosen::default())))?;
+        return Ok(Reply::Decision(query.decision(request.generation, by_rules.as_ref())));
     }
     let mut decision = query.decision(request.generation, decide(cx, &query)?.as_ref());
     if let Some(Chosen { id, is_metered, .. }) = &cx.proofs.contract {
