@@ -65,11 +65,11 @@ export function contracts(lifetime, query) {
   /** @type {[string, string][]} */
   const choices = STATUSES.map((name) => [name, words(name)]);
   const actions = [
-    searchBox("Of the party", query.party, (party) => list.filter(query, { party })),
+    searchBox("A party's account", query.party, (party) => list.filter(query, { party })),
     picker("Status", [["", "Any status"], ...choices], query.status, (status) => list.filter(query, { status })),
     may("operator") && button("Propose a contract", () => propose(query.domain, EXAMPLE), { icon: "plus" }),
   ];
-  return card({ title: "Contracts", actions }, list.element);
+  return card({}, h("div", { class: "toolbar" }, actions), list.element);
 }
 
 /**

@@ -1,6 +1,7 @@
 // The identities at a trust provider, and one identity with what an operator decides about it.
 
 import { call } from "../lib/api.js";
+import { h } from "../lib/dom.js";
 import { date, readable, words } from "../lib/format.js";
 import { go, href } from "../lib/router.js";
 import { may } from "../lib/session.js";
@@ -57,11 +58,11 @@ export function identities(lifetime, query) {
   /** @type {[string, string][]} */
   const choices = STATUSES.map((name) => [name, words(name)]);
   const actions = [
-    searchBox("Of the account", query.account, (account) => list.filter(query, { account })),
+    searchBox("An account's name", query.account, (account) => list.filter(query, { account })),
     picker("Status", [["", "Any status"], ...choices], query.status, (status) => list.filter(query, { status })),
     may("operator") && button("Apply for an identity", () => apply(query.domain), { icon: "plus" }),
   ];
-  return card({ title: "Identities", actions }, list.element);
+  return card({}, h("div", { class: "toolbar" }, actions), list.element);
 }
 
 /**
