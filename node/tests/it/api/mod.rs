@@ -4,6 +4,7 @@ mod frame;
 mod routes;
 mod streams;
 mod things;
+mod trust;
 
 use std::{fs, path::Path, process::Command};
 

@@ -18,17 +18,17 @@ use crate::{
     process::{Ended, Place},
 };
 
-fn run(place: &Place, words: &str) -> Ended {
+pub(super) fn run(place: &Place, words: &str) -> Ended {
     place.run(&Vec::from_iter(words.split(' ')))
 }
 
 #[track_caller]
-fn said(place: &Place, words: &str) -> Value {
+pub(super) fn said(place: &Place, words: &str) -> Value {
     serde_json::from_str(&run(place, &format!("{words} --json")).ok().stdout).unwrap()
 }
 
 #[track_caller]
-fn refused(place: &Place, words: &str, reason: &str) {
+pub(super) fn refused(place: &Place, words: &str, reason: &str) {
     let ended = run(place, words);
     assert_eq!(ended.code, Some(12), "{words}: {}", ended.stderr);
     assert!(ended.stderr.contains(reason), "{words}: {}", ended.stderr);
