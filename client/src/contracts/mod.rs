@@ -267,6 +267,10 @@ fn describe(error: &RequestError) -> String {
     match (&refusal.text, refusal.condition) {
         (None, Condition::RemoteServerTimeout) => format!("does not answer ({refusal})"),
         (None, Condition::RemoteServerNotFound) => format!("is off, or cannot be reached ({refusal})"),
+        // Either our own server says so of the provider, or the provider of its partner.
+        (Some(text), Condition::RemoteServerTimeout | Condition::RemoteServerNotFound) => {
+            format!("cannot answer: {text} ({refusal})")
+        }
         (Some(text), _) => format!("refuses: {text} ({refusal})"),
         (None, _) => format!("refuses ({refusal})"),
     }
