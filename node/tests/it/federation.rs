@@ -6,14 +6,18 @@ use std::process::Command;
 use crate::confined::namespaces;
 
 fn check(arguments: &str) {
+    run("python3", "checks.py", arguments);
+}
+
+fn run(python: &str, script: &str, arguments: &str) {
     if namespaces().is_none() {
         return eprintln!("SKIPPED: namespaces for networks and mounts are not allowed here");
     }
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/federation/checks.py");
-    let mut python = Command::new("python3");
+    let script = format!("{}/tests/interop/federation/{script}", env!("CARGO_MANIFEST_DIR"));
+    let mut python = Command::new(python);
     python
-        .args(["-B", script, env!("CARGO_BIN_EXE_heronry")])
-        .args(arguments.split(' '));
+        .args(["-B", &script, env!("CARGO_BIN_EXE_heronry")])
+        .args(arguments.split_whitespace());
     assert!(python.status().unwrap().success(), "see above");
 }
 
@@ -95,4 +99,9 @@ fn messages_between_clusters_arrive_once_and_in_order_while_cores_are_killed() {
 #[test]
 fn things_are_found_claimed_and_controlled_across_domains() {
     check("things");
+}
+
+#[test]
+fn an_office_of_another_broker_reads_by_contract_as_the_guide_says() {
+    run(&crate::interop::python(), "contracts.py", "");
 }

@@ -31,3 +31,8 @@ fn a_devices_page_opens_in_chromium_apart_from_the_api() {
 fn tokens_and_webhooks_outlive_gateways_cores_and_a_restore() {
     checks("pods.py", 5);
 }
+
+#[test]
+fn parties_apply_and_sign_over_http_and_with_commands() {
+    checks("http_trust.py", 4);
+}
