@@ -3,6 +3,7 @@
 //! The archive consists of the node's stored items: each item once, at the time of its last publish. An item's UID is
 //! its [`place`](super::rows::place).
 
+use crate::pubsub::labels;
 use crate::pubsub::rows::{order_key, order_prefix, read_order};
 use crate::pubsub::rules::is_shown;
 use crate::pubsub::{Answer, Evaluation, ItemRow, Node, errors, item_element, items_event};
@@ -138,7 +139,7 @@ impl Evaluation<'_> {
         Element::new("forwarded", NS_FORWARD).with_child(delay).with_child(
             Element::new("message", CLIENT)
                 .with_child(event)
-                .with_children(self.label_element(&item.label)),
+                .with_children(labels::label_element(self, &item.label)),
         )
     }
 

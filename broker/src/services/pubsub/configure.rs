@@ -3,6 +3,7 @@
 use super::config::{Config, NodeType};
 use super::evaluation::{Answer, Evaluation, Node};
 use crate::pubsub::collection_nodes::{Kinship, default_form};
+use crate::pubsub::labels;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::data_forms::{Form, Kind};
 use heronry_xmpp::xep::pubsub::{NS_EVENT, NS_OWNER};
@@ -29,7 +30,7 @@ impl Evaluation<'_> {
         self.note_max_items(&mut node, Some(form));
         let before = std::mem::take(&mut node.config);
         node.config = self.configured(&before, form)?;
-        self.may_lower_clearance(&node, &before)?;
+        labels::may_lower_clearance(self, &node, &before)?;
         self.note_reader(&mut node);
         self.relate(&mut node, &Kinship::of(form)?, false)?;
         if node.config == before && node.row.parents == row.parents {

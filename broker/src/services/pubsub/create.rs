@@ -8,6 +8,7 @@ use super::limits::Limits;
 use super::rows::{Affiliation, AffiliationRow, NodeRow, StateRow, affiliation_key, node_key};
 use crate::engine::account::anonymous::is_temporary;
 use crate::pubsub::collection_nodes::Kinship;
+use crate::pubsub::labels;
 use crate::pubsub::pep::{self, vcard4};
 use crate::pubsub::topic::usage::counts;
 use crate::pubsub::{attachments, social_feed};
@@ -88,7 +89,7 @@ impl Evaluation<'_> {
             return Err(StanzaError::not_acceptable().with_text("only a new node of a service can be made a topic"));
         }
         self.may_aggregate(&changed)?;
-        self.may_have_labels(config, &changed)?;
+        labels::may_have_labels(self, config, &changed)?;
         Ok(changed)
     }
 

@@ -8,7 +8,7 @@ use super::address::{NodeAddress, NodeId};
 use super::config::Config as NodeConfig;
 use super::effect::{Notify, PubsubEffect};
 use super::errors;
-use super::labels::AsLabelled;
+use super::labels::{self, AsLabelled};
 use super::limits::Limits;
 use super::payload::Action;
 use super::rows::{Affiliation, AffiliationRow, NodeRow, StateRow, affiliation_key, node_key, state_key};
@@ -253,7 +253,7 @@ impl<'a> Evaluation<'a> {
             Action::ModifyAffiliations(changes) => self.modify_affiliations(changes),
             Action::Archive(query) => self.archive(&query),
             Action::Info => self.info(),
-            Action::Labels(request) => self.offer_labels(&request),
+            Action::Labels(request) => labels::offer_labels(self, &request),
             Action::DiscoItems { page } => self.disco_items(page),
         }
     }

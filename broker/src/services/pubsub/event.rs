@@ -7,6 +7,7 @@ use super::evaluation::{Evaluation, Node};
 use super::payload::SubscriptionState;
 use super::rows::ItemRow;
 use super::rules::hides;
+use crate::pubsub::labels;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xep::data_forms::{self, Field, FieldType, Form};
@@ -66,7 +67,7 @@ impl Evaluation<'_> {
             .with_attr("from", self.address.service.as_str())
             .with_attr("stamp", date_time(item.at));
         let number = self.message_number();
-        let label = self.label_element(&item.label);
+        let label = labels::label_element(self, &item.label);
         Stanza::message(message_type(&node.config), [&event, &delay].into_iter().chain(&label))
             .with_from(&self.address.service)
             .with_id(notification_id(number, &self.address.node))

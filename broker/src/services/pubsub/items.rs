@@ -10,6 +10,7 @@ use super::rows::{ItemRow, item_key, order_key, order_prefix, read_order};
 use super::rules::is_shown;
 use crate::engine::account::disco;
 use crate::pubsub::compare_and_publish;
+use crate::pubsub::labels;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::pubsub::{NS, NS_SEQUENCE};
@@ -85,7 +86,7 @@ impl Evaluation<'_> {
         let shown = (slice.items.iter()).map(|(id, row)| (item_element(NS, &node.config, id, row, true), row));
         let items = Element::new("items", NS)
             .with_attr("node", self.address.node.as_str())
-            .with_children(self.with_labels(shown));
+            .with_children(labels::with_labels(self, shown));
         let values = compare_and_publish::values(&slice.items).filter(|_| node.config.item_values);
         let items = items.with_children(values);
         let mut pubsub = Element::new("pubsub", NS).with_child(items);
@@ -300,10 +301,13 @@ impl Evaluation<'_> {
         }
         let slice = self.page(&node, page.as_ref())?;
         let items = slice.items.iter().filter(|(_, item)| is_shown(self, item));
-        let items = self.with_labels(items.map(|(id, row)| {
-            let item = Element::new("item", disco::NS_ITEMS).with_attr("jid", self.address.service.as_str());
-            (item.with_attr("name", &**id), row)
-        }));
+        let items = labels::with_labels(
+            self,
+            items.map(|(id, row)| {
+                let item = Element::new("item", disco::NS_ITEMS).with_attr("jid", self.address.service.as_str());
+                (item.with_attr("name", &**id), row)
+            }),
+        );
         let query = Element::new("query", disco::NS_ITEMS)
             .with_attr("node", self.address.node.as_str())
             .with_children(items);

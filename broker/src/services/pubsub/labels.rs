@@ -43,206 +43,204 @@ pub(crate) struct AsLabelled {
     removed: BTreeMap<String, String>,
 }
 
-impl<'a> Evaluation<'a> {
-    /// The catalogue of the node's domain.
-    #[inline]
-    pub(crate) fn catalogue(&self) -> Option<&'a Arc<Catalogue>> {
-        let config = self.config;
-        config
-            .policies
-            .have_labels()
-            .then(|| config.catalogue_at(self.address.service.domain()))?
-    }
+/// The catalogue of the node's domain.
+#[inline]
+pub(crate) fn catalogue_of<'a>(cx: &Evaluation<'a>) -> Option<&'a Arc<Catalogue>> {
+    let config = cx.config;
+    config
+        .policies
+        .have_labels()
+        .then(|| config.catalogue_at(cx.address.service.domain()))?
+}
 
-    /// The labels that a node takes. Its own settings and the policy's both hold, so no owner opens what the policy
-    /// closes.
-    pub(crate) fn bounds(&self, node: &Node) -> Option<Bounds> {
-        let catalogue = self.catalogue()?;
-        let mut bounds = catalogue.bounds((!self.address.is_of_account()).then(|| self.address.node.as_str()));
-        let [default, clearance] = own_levels(catalogue, &node.config);
-        bounds.default = bounds.default.max(default);
-        bounds.clearance = match clearance {
-            // A summary of attachments has the default label.
-            _ if attachments::is_reserved(&self.address.node) => bounds.default.clone().unwrap_or(Level::LOWEST),
-            Some(Level::Unknown(_)) => Level::LOWEST,
-            Some(own) => own.min(bounds.clearance),
-            None => bounds.clearance,
+/// The labels that a node takes. Its own settings and the policy's both hold, so no owner opens what the policy
+/// closes.
+pub(crate) fn bounds_of(cx: &Evaluation<'_>, node: &Node) -> Option<Bounds> {
+    let catalogue = catalogue_of(cx)?;
+    let mut bounds = catalogue.bounds((!cx.address.is_of_account()).then(|| cx.address.node.as_str()));
+    let [default, clearance] = own_levels(catalogue, &node.config);
+    bounds.default = bounds.default.max(default);
+    bounds.clearance = match clearance {
+        // A summary of attachments has the default label.
+        _ if attachments::is_reserved(&cx.address.node) => bounds.default.clone().unwrap_or(Level::LOWEST),
+        Some(Level::Unknown(_)) => Level::LOWEST,
+        Some(own) => own.min(bounds.clearance),
+        None => bounds.clearance,
+    };
+    Some(bounds)
+}
+
+/// Notes the label of the stanza that is evaluated.
+#[inline]
+pub(super) fn note_label(cx: &mut Evaluation<'_>, stanza: &Stanza) {
+    if let Some(catalogue) = catalogue_of(cx) {
+        cx.labels.given = catalogue.highest(&SecurityLabel::all_in(stanza));
+    }
+}
+
+/// §6.1: the name of the label of items that are published together; empty for none.
+///
+/// # Errors
+/// `insufficient-clearance`.
+pub(crate) fn label_for(cx: &mut Evaluation<'_>, node: &Node, items: &[NewItem]) -> Result<String, StanzaError> {
+    let Some(bounds) = bounds_of(cx, node) else {
+        return Ok(String::new());
+    };
+    let payloads = items.iter().filter_map(|item| item.payload.as_ref());
+    let labels = Vec::from_iter(payloads.flat_map(|payload| SecurityLabel::all_in_xml(payload.xml())));
+    let label = match bounds.admit(bounds.catalogue.highest(&labels).max(cx.labels.given.clone())) {
+        Ok(level) => level.map(|level| bounds.catalogue.name(&level).to_owned()),
+        Err(denial) if cx.waiver == Waiver::All => Some(denial.label.into()),
+        Err(denial) => return Err(cx.labels.denial.insert(denial).error()),
+    };
+    Ok(label.unwrap_or_default())
+}
+
+/// The name of the label of what the service itself publishes; empty for none.
+pub(super) fn default_label(cx: &Evaluation<'_>, node: &Node) -> String {
+    let bounds = bounds_of(cx, node);
+    bounds
+        .as_ref()
+        .and_then(Bounds::default_name)
+        .unwrap_or_default()
+        .to_owned()
+}
+
+/// Whether a notification from below may pass a collection (§9.2.1), or count in an aggregator, whose results have
+/// its default label.
+pub(crate) fn takes_from_below(cx: &Evaluation<'_>, node: &Node, notification: &Stanza) -> bool {
+    bounds_of(cx, node).is_none_or(|bounds| {
+        let highest = match node.config.is_aggregator() {
+            true => bounds.default.unwrap_or(Level::LOWEST),
+            false => bounds.clearance,
         };
-        Some(bounds)
-    }
+        bounds.catalogue.highest(&SecurityLabel::all_in(notification)) <= Some(highest)
+    })
+}
 
-    /// Notes the label of the stanza that is evaluated.
-    #[inline]
-    pub(super) fn note_label(&mut self, stanza: &Stanza) {
-        if let Some(catalogue) = self.catalogue() {
-            self.labels.given = catalogue.highest(&SecurityLabel::all_in(stanza));
+/// Whether the requester is cleared for an item. Operators are.
+pub(crate) fn is_cleared_for(cx: &Evaluation<'_>, item: &ItemRow) -> bool {
+    catalogue_of(cx).is_none_or(|catalogue| {
+        cx.config.is_operator(cx.origin) || level_of(catalogue, item) <= Some(clearance_of(cx, catalogue))
+    })
+}
+
+/// Whether an item is above the lowest label.
+pub(crate) fn is_restricted(cx: &Evaluation<'_>, item: &ItemRow) -> bool {
+    catalogue_of(cx).is_some_and(|catalogue| level_of(catalogue, item) > Some(Level::LOWEST))
+}
+
+/// `<securitylabel/>` for the name of a label, unless that is empty.
+#[inline]
+pub(crate) fn label_element(cx: &Evaluation<'_>, name: &str) -> Option<Element> {
+    let catalogue = catalogue_of(cx).filter(|_| !name.is_empty())?;
+    Some(catalogue.element(&catalogue.level(name)))
+}
+
+/// §6.1: a notification with the label of its items.
+#[inline]
+pub(crate) fn labelled(cx: &Evaluation<'_>, message: Stanza, name: &str) -> Stanza {
+    match label_element(cx, name) {
+        Some(label) => message.with_appended(&label),
+        None => message,
+    }
+}
+
+/// §4.3, §5.2: the elements of items, each with a reference to its label, and then those labels.
+pub(super) fn with_labels<'i>(
+    cx: &Evaluation<'_>,
+    items: impl Iterator<Item = (Element, &'i ItemRow)>,
+) -> Vec<Element> {
+    let (mut elements, mut labels) = (Vec::new(), BTreeMap::new());
+    for (mut element, item) in items {
+        if let Some(mut label) = label_element(cx, &item.label) {
+            element.set_attr_ns("label", NS_PUBSUB, &*item.label);
+            label.set_attr_ns("id", NS_PUBSUB, &*item.label);
+            labels.insert(&item.label, label);
         }
+        elements.push(element);
     }
+    elements.extend(labels.into_values());
+    elements
+}
 
-    /// §6.1: the name of the label of items that are published together; empty for none.
-    ///
-    /// # Errors
-    /// `insufficient-clearance`.
-    pub(crate) fn label_for(&mut self, node: &Node, items: &[NewItem]) -> Result<String, StanzaError> {
-        let Some(bounds) = self.bounds(node) else {
-            return Ok(String::new());
-        };
-        let payloads = items.iter().filter_map(|item| item.payload.as_ref());
-        let labels = Vec::from_iter(payloads.flat_map(|payload| SecurityLabel::all_in_xml(payload.xml())));
-        let label = match bounds.admit(bounds.catalogue.highest(&labels).max(self.labels.given.clone())) {
-            Ok(level) => level.map(|level| bounds.catalogue.name(&level).to_owned()),
-            Err(denial) if self.waiver == Waiver::All => Some(denial.label.into()),
-            Err(denial) => return Err(self.labels.denial.insert(denial).error()),
-        };
-        Ok(label.unwrap_or_default())
+/// Notes the label of an item that is removed, for the notification of that (§6.2).
+pub(crate) fn note_removed(cx: &mut Evaluation<'_>, id: &str, item: &ItemRow) {
+    if !item.label.is_empty() {
+        cx.labels.removed.insert(id.to_owned(), item.label.clone());
     }
+}
 
-    /// The name of the label of what the service itself publishes; empty for none.
-    pub(super) fn default_label(&self, node: &Node) -> String {
-        let bounds = self.bounds(node);
-        bounds
-            .as_ref()
-            .and_then(Bounds::default_name)
-            .unwrap_or_default()
-            .to_owned()
+/// The name of the label that a removed item had; empty for none.
+pub(super) fn label_of_removed(cx: &Evaluation<'_>, id: &str) -> String {
+    cx.labels.removed.get(id).cloned().unwrap_or_default()
+}
+
+/// §4.1: the labels that the requester may use at this node.
+pub(super) fn offer_labels(cx: &Evaluation<'_>, request: &Element) -> Answer {
+    let node = cx.node()?;
+    if !cx.shows(&node)? {
+        return Err(StanzaError::item_not_found().into());
     }
+    let bounds = bounds_of(cx, &node).ok_or_else(StanzaError::service_unavailable)?;
+    let clearance = bounds.clearance.min(clearance_of(cx, &bounds.catalogue));
+    let default = bounds.default.unwrap_or(Level::LOWEST);
+    Ok(Some(bounds.catalogue.offer(request, &clearance, &default)))
+}
 
-    /// Whether a notification from below may pass a collection (§9.2.1), or count in an aggregator, whose results have
-    /// its default label.
-    pub(crate) fn takes_from_below(&self, node: &Node, notification: &Stanza) -> bool {
-        self.bounds(node).is_none_or(|bounds| {
-            let highest = match node.config.is_aggregator() {
-                true => bounds.default.unwrap_or(Level::LOWEST),
-                false => bounds.clearance,
-            };
-            bounds.catalogue.highest(&SecurityLabel::all_in(notification)) <= Some(highest)
-        })
-    }
-
-    /// Whether the requester is cleared for an item. Operators are.
-    pub(crate) fn is_cleared_for(&self, item: &ItemRow) -> bool {
-        self.catalogue().is_none_or(|catalogue| {
-            self.config.is_operator(self.origin) || level_of(catalogue, item) <= Some(self.clearance(catalogue))
-        })
-    }
-
-    /// Whether an item is above the lowest label.
-    pub(crate) fn is_restricted(&self, item: &ItemRow) -> bool {
-        self.catalogue()
-            .is_some_and(|catalogue| level_of(catalogue, item) > Some(Level::LOWEST))
-    }
-
-    /// `<securitylabel/>` for the name of a label, unless that is empty.
-    #[inline]
-    pub(crate) fn label_element(&self, name: &str) -> Option<Element> {
-        let catalogue = self.catalogue().filter(|_| !name.is_empty())?;
-        Some(catalogue.element(&catalogue.level(name)))
-    }
-
-    /// §6.1: a notification with the label of its items.
-    #[inline]
-    pub(crate) fn labelled(&self, message: Stanza, name: &str) -> Stanza {
-        match self.label_element(name) {
-            Some(label) => message.with_appended(&label),
-            None => message,
+/// §7.1: adds the fields about labels to the form of a configuration, where there is a catalogue.
+pub(crate) fn show_labels(cx: &Evaluation<'_>, config: &Config, form: &mut Form) {
+    let Some(catalogue) = catalogue_of(cx) else { return };
+    let is_form = form.kind == Kind::Form;
+    form.fields.extend(config.label_fields(form.kind).map(|field| {
+        Field {
+            type_: field.type_.and(Some(FieldType::ListSingle)),
+            options: [""]
+                .into_iter()
+                .chain(catalogue.names())
+                .filter(|_| is_form)
+                .map(str::to_owned)
+                .collect(),
+            ..field
         }
-    }
+    }));
+}
 
-    /// §4.3, §5.2: the elements of items, each with a reference to its label, and then those labels.
-    pub(super) fn with_labels<'i>(&self, items: impl Iterator<Item = (Element, &'i ItemRow)>) -> Vec<Element> {
-        let (mut elements, mut labels) = (Vec::new(), BTreeMap::new());
-        for (mut element, item) in items {
-            if let Some(mut label) = self.label_element(&item.label) {
-                element.set_attr_ns("label", NS_PUBSUB, &*item.label);
-                label.set_attr_ns("id", NS_PUBSUB, &*item.label);
-                labels.insert(&item.label, label);
-            }
-            elements.push(element);
-        }
-        elements.extend(labels.into_values());
-        elements
+/// §7.1: checks the labels in a configuration, if they are new.
+///
+/// # Errors
+/// `not-acceptable`.
+pub(super) fn may_have_labels(cx: &Evaluation<'_>, before: &Config, config: &Config) -> Result<(), StanzaError> {
+    if (&before.default_label, &before.clearance) == (&config.default_label, &config.clearance) {
+        return Ok(());
     }
+    let problem = match catalogue_of(cx).map(|catalogue| own_levels(catalogue, config)) {
+        None => "the domain has no security labels",
+        Some([Some(Level::Unknown(_)), _] | [_, Some(Level::Unknown(_))]) => "the domain has no such security label",
+        Some([default, clearance @ Some(_)]) if default > clearance => "the default label is above the clearance",
+        Some(_) => return Ok(()),
+    };
+    Err(StanzaError::not_acceptable().with_text(problem))
+}
 
-    /// Notes the label of an item that is removed, for the notification of that (§6.2).
-    pub(crate) fn note_removed(&mut self, id: &str, item: &ItemRow) {
-        if !item.label.is_empty() {
-            self.labels.removed.insert(id.to_owned(), item.label.clone());
-        }
+/// §7.1.1: checks that a node's clearance is lowered only while it is empty.
+///
+/// # Errors
+/// `conflict`.
+pub(super) fn may_lower_clearance(cx: &Evaluation<'_>, node: &Node, before: &Config) -> Result<(), StanzaError> {
+    let Some(catalogue) = catalogue_of(cx) else {
+        return Ok(());
+    };
+    let ([_, former], [_, new]) = (own_levels(catalogue, before), own_levels(catalogue, &node.config));
+    let is_lower = new.is_some() && (former.is_none() || new < former);
+    if is_lower && (node.state.items > 0 || cx.retained_item(node)?.is_some()) {
+        return Err(StanzaError::conflict().with_text("purge the node before you lower its clearance"));
     }
+    Ok(())
+}
 
-    /// The name of the label that a removed item had; empty for none.
-    pub(super) fn label_of_removed(&self, id: &str) -> String {
-        self.labels.removed.get(id).cloned().unwrap_or_default()
-    }
-
-    /// §4.1: the labels that the requester may use at this node.
-    pub(super) fn offer_labels(&self, request: &Element) -> Answer {
-        let node = self.node()?;
-        if !self.shows(&node)? {
-            return Err(StanzaError::item_not_found().into());
-        }
-        let bounds = self.bounds(&node).ok_or_else(StanzaError::service_unavailable)?;
-        let clearance = bounds.clearance.min(self.clearance(&bounds.catalogue));
-        let default = bounds.default.unwrap_or(Level::LOWEST);
-        Ok(Some(bounds.catalogue.offer(request, &clearance, &default)))
-    }
-
-    /// §7.1: adds the fields about labels to the form of a configuration, where there is a catalogue.
-    pub(crate) fn show_labels(&self, config: &Config, form: &mut Form) {
-        let Some(catalogue) = self.catalogue() else { return };
-        let is_form = form.kind == Kind::Form;
-        form.fields.extend(config.label_fields(form.kind).map(|field| {
-            Field {
-                type_: field.type_.and(Some(FieldType::ListSingle)),
-                options: [""]
-                    .into_iter()
-                    .chain(catalogue.names())
-                    .filter(|_| is_form)
-                    .map(str::to_owned)
-                    .collect(),
-                ..field
-            }
-        }));
-    }
-
-    /// §7.1: checks the labels in a configuration, if they are new.
-    ///
-    /// # Errors
-    /// `not-acceptable`.
-    pub(super) fn may_have_labels(&self, before: &Config, config: &Config) -> Result<(), StanzaError> {
-        if (&before.default_label, &before.clearance) == (&config.default_label, &config.clearance) {
-            return Ok(());
-        }
-        let problem = match self.catalogue().map(|catalogue| own_levels(catalogue, config)) {
-            None => "the domain has no security labels",
-            Some([Some(Level::Unknown(_)), _] | [_, Some(Level::Unknown(_))]) => {
-                "the domain has no such security label"
-            }
-            Some([default, clearance @ Some(_)]) if default > clearance => "the default label is above the clearance",
-            Some(_) => return Ok(()),
-        };
-        Err(StanzaError::not_acceptable().with_text(problem))
-    }
-
-    /// §7.1.1: checks that a node's clearance is lowered only while it is empty.
-    ///
-    /// # Errors
-    /// `conflict`.
-    pub(super) fn may_lower_clearance(&self, node: &Node, before: &Config) -> Result<(), StanzaError> {
-        let Some(catalogue) = self.catalogue() else {
-            return Ok(());
-        };
-        let ([_, former], [_, new]) = (own_levels(catalogue, before), own_levels(catalogue, &node.config));
-        let is_lower = new.is_some() && (former.is_none() || new < former);
-        if is_lower && (node.state.items > 0 || self.retained_item(node)?.is_some()) {
-            return Err(StanzaError::conflict().with_text("purge the node before you lower its clearance"));
-        }
-        Ok(())
-    }
-
-    fn clearance(&self, catalogue: &Catalogue) -> Level {
-        catalogue.clearance(&Subject::at(self.origin.as_str(), self.labels.identity.as_deref()))
-    }
+fn clearance_of(cx: &Evaluation<'_>, catalogue: &Catalogue) -> Level {
+    catalogue.clearance(&Subject::at(cx.origin.as_str(), cx.labels.identity.as_deref()))
 }
 
 /// An item's XML as it is stored. A `<payload/>` names its label itself, which is how gateways and their clients get it.

@@ -8,12 +8,12 @@ use super::errors;
 use super::evaluation::{Answer, Evaluation, Node, Refusal, Waiver};
 use super::event::{item_element, items_event, retract_element};
 use super::items::end_of_item;
-use super::labels::stored_payload;
 use super::payload::NewItem;
 use super::rows::{Affiliation, ItemRow, item_key, order_key, order_prefix, order_value, place, place_in, read_order};
 use crate::engine::Creators;
 use crate::pubsub::attachments;
 use crate::pubsub::collection_nodes::Kinship;
+use crate::pubsub::labels;
 use crate::pubsub::social_feed;
 use crate::pubsub::topic::recording;
 use crate::sizes::Bound;
@@ -84,7 +84,7 @@ impl Evaluation<'_> {
         items: &[NewItem],
     ) -> Result<Vec<(String, ItemRow)>, StanzaError> {
         super::topic::states::protect(self)?;
-        let label = self.label_for(node, items)?;
+        let label = labels::label_for(self, node, items)?;
         self.keeps_up(node)?;
         let may_store = self.tracker().may_store()?;
         let items_max = self.items_max(node);
@@ -103,7 +103,7 @@ impl Evaluation<'_> {
                 payload: item
                     .payload
                     .as_ref()
-                    .map_or_else(String::new, |payload| stored_payload(payload.xml(), &label)),
+                    .map_or_else(String::new, |payload| labels::stored_payload(payload.xml(), &label)),
                 label: label.clone(),
                 publisher: publisher.clone(),
                 at: self.now.0,
@@ -269,9 +269,9 @@ impl Evaluation<'_> {
 
     /// The service itself publishes an item, in the name of the node's creator.
     pub(crate) fn put_own_item(&mut self, node: &mut Node, id: &str, payload: &str) -> Result<(), StanzaError> {
-        let label = self.default_label(node);
+        let label = labels::default_label(self, node);
         let row = ItemRow {
-            payload: stored_payload(payload, &label),
+            payload: labels::stored_payload(payload, &label),
             label: label.clone(),
             publisher: node.row.creator.clone(),
             at: self.now.0,
@@ -380,11 +380,11 @@ impl Evaluation<'_> {
         let mut evicted = Vec::with_capacity(oldest.len());
         for (key, id) in oldest {
             let (id, _) = read_order(&id).ok_or_else(StanzaError::internal_server_error)?;
-            if self.catalogue().is_some()
+            if labels::catalogue_of(self).is_some()
                 && node.config.notify_retract
                 && let Some(item) = self.item(node, &id)?
             {
-                self.note_removed(&id, &item);
+                labels::note_removed(self, &id, &item);
             }
             node.state.oldest = place_in(&key).map_or(node.state.oldest, |place| place + 1);
             self.rows
@@ -422,7 +422,7 @@ impl Evaluation<'_> {
         let event = items_event(&self.address.node, entries);
         let message = self.numbered(node, event);
         if node.config.deliver_notifications {
-            self.notify(node, self.labelled(message, label), false);
+            self.notify(node, labels::labelled(self, message, label), false);
         }
     }
 
@@ -433,12 +433,15 @@ impl Evaluation<'_> {
         }
         let mut by_label: BTreeMap<String, BTreeSet<&String>> = BTreeMap::new();
         for id in ids {
-            by_label.entry(self.label_of_removed(id)).or_default().insert(id);
+            by_label
+                .entry(labels::label_of_removed(self, id))
+                .or_default()
+                .insert(id);
         }
         for (label, ids) in by_label {
             let entries = ids.into_iter().map(|id| retract_element(id));
             let message = self.numbered(node, items_event(&self.address.node, entries));
-            self.notify(node, self.labelled(message, &label), false);
+            self.notify(node, labels::labelled(self, message, &label), false);
         }
     }
 }

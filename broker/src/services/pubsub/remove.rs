@@ -9,6 +9,7 @@ use super::rows::{
 };
 use super::topic::usage::counts;
 use crate::pubsub::collection_nodes::rows::{children_prefix, heard_prefix};
+use crate::pubsub::labels;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::pubsub::NS_EVENT;
 use heronry_xmpp::xml::Element;
@@ -30,7 +31,7 @@ impl Evaluation<'_> {
         for id in ids {
             let was_retained = self.retract_retained(&node, id, affiliation)?;
             // XEP-0314 §6.2.
-            let item = self.item(&node, id)?.filter(|item| self.is_cleared_for(item));
+            let item = self.item(&node, id)?.filter(|item| labels::is_cleared_for(self, item));
             let Some(item) = item.filter(|item| !(was_retained && self.is_void(item))) else {
                 if was_retained {
                     continue;
@@ -61,7 +62,7 @@ impl Evaluation<'_> {
         self.rows
             .delete(order_key(self.address, incarnation, generation, item.place));
         node.state.items = node.state.items.saturating_sub(1);
-        self.note_removed(id, item);
+        labels::note_removed(self, id, item);
     }
 
     /// §8.5.

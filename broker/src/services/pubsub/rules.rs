@@ -11,6 +11,7 @@ use super::{Action, Answer, Evaluation, Node, NodeAddress, NodeId, attachments, 
 use crate::engine::Config;
 use crate::identity::SessionIdentity;
 use crate::policy::{Action as Right, Attempt, Owners, Subject};
+use crate::pubsub::labels;
 use crate::pubsub::topic::rows::retained_key;
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -228,7 +229,7 @@ pub(super) fn hides(cx: &Evaluation<'_>, item: &ItemRow, reader: &Jid) -> bool {
 
 /// Whether the requester gets an item of the history.
 pub(super) fn is_shown(cx: &Evaluation<'_>, item: &ItemRow) -> bool {
-    !cx.is_void(item) && !hides(cx, item, cx.origin) && cx.is_cleared_for(item)
+    !cx.is_void(item) && !hides(cx, item, cx.origin) && labels::is_cleared_for(cx, item)
 }
 
 fn owners_at<'a>(cx: &Evaluation<'a>) -> Owners<'a> {

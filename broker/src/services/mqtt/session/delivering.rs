@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
+use super::labels;
 use super::lines::Work;
 use super::payloads::{Batch, is_worth_sharing};
 use super::resources::is_client_barred;
@@ -435,7 +436,11 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) -> bool {
         if self.engine.config().policies.have_labels() {
-            deliveries.retain(|(name, row)| row.message.iter().all(|message| self.is_cleared(name, message, io)));
+            deliveries.retain(|(name, row)| {
+                row.message
+                    .iter()
+                    .all(|message| labels::is_cleared(self, name, message, io))
+            });
         }
         self.make_way_for_rows(deliveries.iter().map(|(name, _)| *name), io);
         let clients = deliveries.chunk_by(|one, other| one.0 == other.0).count();

@@ -24,55 +24,59 @@ impl Client {
     }
 }
 
-impl MqttService<'_> {
-    /// Whether a client is cleared for a message. A refusal is counted. A session that has ended gets nothing anyway.
-    #[inline]
-    pub(super) fn is_cleared(&self, name: &str, message: &Message, io: &mut Io<'_>) -> bool {
-        !self.engine.config().policies.have_labels()
-            || self.mqtt.sessions.client(name).is_none_or(|client| {
-                let reaches = |reader: &Subject<'_>| labels::message_reaches(self.engine, message, reader, io);
-                as_subject(name, client.identity.as_deref(), reaches)
-            })
-    }
+/// Whether a client is cleared for a message. A refusal is counted. A session that has ended gets nothing anyway.
+#[inline]
+pub(super) fn is_cleared(service: &MqttService<'_>, name: &str, message: &Message, io: &mut Io<'_>) -> bool {
+    !service.engine.config().policies.have_labels()
+        || service.mqtt.sessions.client(name).is_none_or(|client| {
+            let reaches = |reader: &Subject<'_>| labels::message_reaches(service.engine, message, reader, io);
+            as_subject(name, client.identity.as_deref(), reaches)
+        })
+}
 
-    /// Whether the label of a message lets a client publish it to a qualified topic. A refusal is recorded.
-    #[inline]
-    pub(super) fn may_label(&self, name: &str, topic: &str, message: &Message, io: &mut Io<'_>) -> bool {
-        !self.engine.config().policies.have_labels()
-            || may_publish(self.engine, (name, self.identity_of(name)), topic, message, io)
-    }
+/// Whether the label of a message lets a client publish it to a qualified topic. A refusal is recorded.
+#[inline]
+pub(super) fn may_label(
+    service: &MqttService<'_>,
+    name: &str,
+    topic: &str,
+    message: &Message,
+    io: &mut Io<'_>,
+) -> bool {
+    !service.engine.config().policies.have_labels()
+        || may_publish(service.engine, (name, identity_of(service, name)), topic, message, io)
+}
 
-    /// The label of a client's message to an address.
-    ///
-    /// # Errors
-    /// The client may not send it there. That is recorded.
-    pub(super) fn label_for(
-        &self,
-        name: &str,
-        to: &Jid,
-        message: &Message,
-        io: &mut Io<'_>,
-    ) -> Result<Option<Label>, Reason> {
-        let (sender, config) = (Subject::at(name, self.identity_of(name)), self.engine.config());
-        let Some(label) = Label::of_message(message, &sender, config) else {
-            return Ok(None);
-        };
-        let checked = label.check(Holder::Sender, &sender);
-        match checked.and_then(|()| label.check_destination(to, config)) {
-            Ok(()) => Ok(Some(label)),
-            Err(denial) => {
-                labels::refuse(self.engine, name, to.bare_str(), &denial, io);
-                Err(LABEL_DENIED)
-            }
+/// The label of a client's message to an address.
+///
+/// # Errors
+/// The client may not send it there. That is recorded.
+pub(super) fn label_for(
+    service: &MqttService<'_>,
+    name: &str,
+    to: &Jid,
+    message: &Message,
+    io: &mut Io<'_>,
+) -> Result<Option<Label>, Reason> {
+    let (sender, config) = (Subject::at(name, identity_of(service, name)), service.engine.config());
+    let Some(label) = Label::of_message(message, &sender, config) else {
+        return Ok(None);
+    };
+    let checked = label.check(Holder::Sender, &sender);
+    match checked.and_then(|()| label.check_destination(to, config)) {
+        Ok(()) => Ok(Some(label)),
+        Err(denial) => {
+            labels::refuse(service.engine, name, to.bare_str(), &denial, io);
+            Err(LABEL_DENIED)
         }
-    }
-
-    fn identity_of(&self, name: &str) -> Option<&Identity> {
-        self.mqtt.sessions.client(name)?.identity.as_deref()
     }
 }
 
-/// As [`MqttService::may_label`], for a client with this identity. A shadow keeps no labels, so it takes only the lowest.
+fn identity_of<'s>(service: &'s MqttService<'_>, name: &str) -> Option<&'s Identity> {
+    service.mqtt.sessions.client(name)?.identity.as_deref()
+}
+
+/// As [`may_label`], for a client with this identity. A shadow keeps no labels, so it takes only the lowest.
 #[cold]
 pub(super) fn may_publish(
     engine: &Engine,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 
 use super::delivering::{Recipient, merged};
+use super::labels;
 use super::sequencing::shadows;
 use super::{FrameRef, things};
 use crate::engine::hooks::ClientIndex;
@@ -88,7 +89,7 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) -> Result<(ShardId, Forward), Reason> {
         let from = Jid::parse(client).map_err(|_| Reason::NOT_AUTHORIZED)?;
-        let label = self.label_for(client, &to, message, io)?;
+        let label = labels::label_for(self, client, &to, message, io)?;
         if message.topic.starts_with(THINGS) {
             return Ok(things::for_twin(
                 self.engine,

@@ -1,6 +1,7 @@
 //! Access rules for MQTT clients (`docs/decisions/0035-access-rules.md`). A client's own shard asks them, with the
 //! identity that it has in that moment: when it publishes or subscribes, and again for each message that it is sent.
 
+use super::labels;
 use super::payloads::Batch;
 use super::permits::Asked;
 use super::publishing::{Target, target_of};
@@ -127,7 +128,7 @@ impl MqttService<'_> {
         let needs_owner = |client: &Client| !client.reads_whoever_owns(self.engine.config(), name, topic);
         self.may_read(name, topic, io)
             // The messages of a publication have one label.
-            && deliver.publication.messages.first().is_none_or(|message| self.is_cleared(name, message, io))
+            && deliver.publication.messages.first().is_none_or(|message| labels::is_cleared(self, name, message, io))
             && !(is_former && sessions.is(name, needs_owner))
             && sessions.hears(self.engine, name, (publisher, topic), io)
     }
@@ -188,7 +189,7 @@ impl MqttService<'_> {
         let permits = |subject: &Subject<'_>| self.engine.permits(subject, action_of(will), &topic, io);
         let identity = account.with(connect.grant.as_deref());
         let is_allowed = as_subject(name, identity.as_deref(), permits)
-            && (!has_labels || super::labels::may_publish(self.engine, (name, identity.as_deref()), &topic, will, io));
+            && (!has_labels || labels::may_publish(self.engine, (name, identity.as_deref()), &topic, will, io));
         is_allowed.then_some(()).ok_or(Reason::NOT_AUTHORIZED)
     }
 
@@ -235,7 +236,8 @@ impl MqttService<'_> {
             let topic = row.message.as_ref().map_or("", |message| &message.topic);
             if let Some(topic) = qualified(self.engine.config(), name, topic) {
                 // Only to count and trace it.
-                let _ = self.may_read(name, &topic, io) && row.message.iter().all(|it| self.is_cleared(name, it, io));
+                let _ = self.may_read(name, &topic, io)
+                    && row.message.iter().all(|it| labels::is_cleared(self, name, it, io));
             }
             let key = position.key(self.engine, name);
             match row.share {

@@ -7,6 +7,7 @@ pub(super) mod shadows;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::labels;
 use super::publishing::note_received;
 use super::{Client, FrameRef, Sessions, transaction_of};
 use crate::devices::Incident;
@@ -175,7 +176,7 @@ impl MqttService<'_> {
                 packet.is_strict,
             ));
         }
-        if known.is_none() && !self.may_label(&publish.publisher, &publish.topic, &publish.message, io) {
+        if known.is_none() && !labels::may_label(self, &publish.publisher, &publish.topic, &publish.message, io) {
             known = Some(self.denied_publish(&publish.publisher, &publish.message, LABEL_DENIED, packet.is_strict));
         }
         if known.is_none() && self.would_overtake_will(&publish.publisher, to) {

@@ -7,6 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use prost::Message as _;
 
 use super::TICK_MAX;
+use super::labels;
 use super::publishing::{Target, target_of};
 use crate::engine::{Effect, Io, RefusalReason, Transaction};
 use crate::levels;
@@ -136,7 +137,7 @@ impl MqttService<'_> {
         self.engine.trace_client("will published", name, Some(&message), io.now);
         match target_of(self.engine, name, &message) {
             Ok(Target::Topic(topic)) if !self.may_publish(name, &topic, &message, io) => {}
-            Ok(Target::Topic(topic)) if !self.may_label(name, &topic, &message, io) => {}
+            Ok(Target::Topic(topic)) if !labels::may_label(self, name, &topic, &message, io) => {}
             Ok(Target::Topic(topic)) => {
                 self.mqtt.sessions.report_to_twin(self.engine, name, &message, io);
                 let to = self.engine.config().shard_of(&topic);

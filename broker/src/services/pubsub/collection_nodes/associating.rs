@@ -12,6 +12,7 @@ use crate::engine::account::disco;
 use crate::link::ShardId;
 use crate::pubsub::config::{Config, NodeType};
 use crate::pubsub::effect::PubsubEffect;
+use crate::pubsub::labels;
 use crate::pubsub::rules::is_enforced;
 use crate::pubsub::{Answer, Evaluation, Node, NodeAddress, NodeEffect, NodeId, Refusal, errors};
 use heronry_xmpp::stanza::StanzaError;
@@ -322,7 +323,7 @@ impl Evaluation<'_> {
         let collections = node.row.parents.iter().map(|parent| parent.node.clone()).collect();
         let mut form = node.config.form(kind);
         self.show_keep(node, &mut form);
-        self.show_labels(&node.config, &mut form);
+        labels::show_labels(self, &node.config, &mut form);
         if kind == Kind::Form {
             self.offer_roster_groups(&mut form)?;
         }

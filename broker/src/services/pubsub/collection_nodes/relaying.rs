@@ -9,6 +9,7 @@ use super::DEPTH_MAX;
 use super::notice::{CollectionNotice, Event, News, NotifiedNode, Source, Way};
 use super::rows::{ParentRow, ShownRow, heard_key};
 use crate::pubsub::address::notification_id;
+use crate::pubsub::labels;
 use crate::pubsub::{Evaluation, Node, NodeId};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::pubsub::NS_EVENT;
@@ -147,7 +148,7 @@ impl Evaluation<'_> {
             };
             self.rows.put(key, &row);
         }
-        if !self.takes_from_below(node, &event.stanza) {
+        if !labels::takes_from_below(self, node, &event.stanza) {
             return Ok(());
         }
         if node.config.is_aggregator() {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use crate::feature::Context;
+use crate::pubsub::labels;
 use crate::pubsub::{Evaluation, Node, NodeAddress, NodeId};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xml::{Element, Limits};
@@ -31,6 +32,6 @@ impl Evaluation<'_> {
             None => self.newest_item(node).ok()??.1,
         };
         let payload = Element::parse(&item.payload, &Limits::trusted()).ok();
-        payload.filter(|_| !self.is_restricted(&item))
+        payload.filter(|_| !labels::is_restricted(self, &item))
     }
 }

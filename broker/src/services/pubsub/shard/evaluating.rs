@@ -445,7 +445,7 @@ pub(super) fn evaluate(
     stanza: &Stanza,
     query: Option<&Element>,
 ) -> Result<Option<Element>, Refusal> {
-    evaluation.note_label(stanza);
+    crate::pubsub::labels::note_label(evaluation, stanza);
     match stanza.kind {
         Kind::Iq(type_ @ (IqType::Get | IqType::Set)) => {
             let query = query.ok_or_else(StanzaError::bad_request)?;

@@ -13,6 +13,7 @@ use crate::link::ShardId;
 use crate::link::mqtt::fleet::FleetRow;
 use crate::policy::Bounds;
 use crate::pubsub::config::PublishModel;
+use crate::pubsub::labels;
 use crate::pubsub::rows::{AffiliationRow, affiliations_prefix};
 use crate::pubsub::{AccessModel, Affiliation, Evaluation, Node};
 use crate::tables::{Table, shard_key};
@@ -190,7 +191,7 @@ impl Evaluation<'_> {
         let ends_history = node.state.items > 0 && self.keep(node) == Some(0);
         Ok(Access {
             last_passed: LastPassed::of(node),
-            labels: self.bounds(node),
+            labels: labels::bounds_of(self, node),
             publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
             readers: (listed.collect(), Accounts::new(only, fleets)),
             delivers_notifications: config.deliver_notifications,

@@ -13,6 +13,7 @@ use crate::engine::{Engine, Io, Transaction};
 use crate::link::ShardId;
 use crate::link::mqtt::{Message, SECOND};
 use crate::pubsub::config::{AccessModel, ItemReply, PublishModel};
+use crate::pubsub::labels;
 use crate::pubsub::payload::{Action, NewItem};
 use crate::pubsub::topic::index::{is_certificate, is_topic};
 use crate::pubsub::topic::peer::Publication;
@@ -234,7 +235,10 @@ impl Evaluation<'_> {
         if self.topic.unwritten.is_some() {
             return Ok(());
         }
-        let (label, mut message) = (self.label_for(&node, std::slice::from_ref(item))?, message.clone());
+        let (label, mut message) = (
+            labels::label_for(self, &node, std::slice::from_ref(item))?,
+            message.clone(),
+        );
         add_label(&mut message, &label);
         let row = ItemRow {
             label,
@@ -309,10 +313,10 @@ impl Evaluation<'_> {
         affiliation: Affiliation,
     ) -> Result<bool, StanzaError> {
         let row = self.retained_row()?.filter(|row| id == RETAINED_ITEM || id == row.id);
-        let Some(row) = row.filter(|row| self.is_cleared_for(&row.item)) else {
+        let Some(row) = row.filter(|row| labels::is_cleared_for(self, &row.item)) else {
             return Ok(false);
         };
-        self.note_removed(id, &row.item);
+        labels::note_removed(self, id, &row.item);
         if affiliation != Affiliation::Owner && row.item.publisher != self.origin.bare_str() {
             self.may_publish(node)?;
         }
