@@ -60,17 +60,17 @@ pub(crate) async fn read(Caller(session): Caller, Path(name): Path<String>, uri:
     };
     let value = value.ok_or_else(|| Problem::not_found("the topic has no such value"))?;
     let time = value.time.map(event::time);
-    let label = (value.payload.properties.iter()).rfind(|(name, _)| name == security_labels::PROPERTY);
+    let labels = (value.payload.properties.iter()).filter(|(name, _)| name == security_labels::PROPERTY);
     let headers = [
         ("content-type", Some(value.payload.content_type_or_default())),
         ("cache-control", Some("no-store")),
         ("heronry-id", Some(&value.id)),
         ("heronry-time", time.as_deref()),
-        (LABEL_HEADER, label.map(|(_, name)| name.as_str())),
     ];
     // What a publisher has named and a header cannot carry is left out.
     let headers = headers
         .into_iter()
+        .chain(labels.map(|(_, name)| (LABEL_HEADER, Some(name.as_str()))))
         .filter_map(|(name, text)| Some((name.parse().ok()?, text?.parse().ok()?)));
     Ok((headers.collect(), value.payload.bytes))
 }

@@ -793,3 +793,54 @@ fn nothing_leaks_while_a_clearance_is_lowered_and_leaders_fail() {
         }
     }
 }
+
+#[test]
+fn a_push_notification_has_no_labelled_body() {
+    let conversation =
+        Conversation::read("ann/desk connects\nbob/desk connects\ngateway.example.org/1 connects\n").unwrap();
+    for level in LEVELS {
+        let mut world = World::stage(Topology::Apart, 1, &conversation);
+        conversation::play(&conversation, &mut world).unwrap();
+        apply_row(&mut world, policy(&LEVELS));
+        ["ann", "bob"]
+            .into_iter()
+            .for_each(|user| clear(&mut world, user, "secret"));
+        let summary = "<summary xmlns='urn:heronry:push:0' detail='body'/>";
+        let enable = format!("<enable xmlns='urn:xmpp:push:0' jid='gateway.example.org' node='n'>{summary}</enable>");
+        world.stanza("ann", &format!("<iq type='set' id='e'>{enable}</iq>"));
+        world.say(&desk("ann"), &element("<inactive xmlns='urn:xmpp:csi:0'/>"));
+        world.calm();
+        world.say(&desk("bob"), &element(&chat("chat", "ann@example.org/desk", level)));
+        let notification = world.hear(&FullJid::parse("gateway.example.org/1").unwrap()).unwrap();
+        assert_eq!(
+            format!("{notification:?}").contains("-text"),
+            level == "open",
+            "{level}"
+        );
+    }
+}
+
+#[test]
+fn a_total_begins_anew_when_the_policy_lowers_its_label() {
+    let mut world = labelled_world();
+    world.sets(
+        "ann",
+        &creation(
+            "vault/sum",
+            &[("heronry#aggregate", "sum"), ("heronry#aggregate_window", "0")],
+        ),
+    );
+    world.sets("ann", &creation("watts", &[("pubsub#collection", "vault/sum")]));
+    let mut lowered = policy(&LEVELS);
+    lowered.catalogue.as_mut().unwrap().topics.clear();
+    for (level, watts, sum) in [("secret", 100, "sum='100'"), ("open", 1, "sum='1'")] {
+        let item = format!(
+            "<item><watts xmlns='urn:example'>{watts}</watts></item>{}",
+            label(level)
+        );
+        world.sets("ann", &format!("<publish node='watts'>{item}</publish>"));
+        world.sleep(1);
+        assert_has(&world.pubsub("ann", "get", "<items node='vault/sum'/>"), sum);
+        apply_row(&mut world, lowered.clone());
+    }
+}

@@ -14,7 +14,8 @@ use super::reason::Reason;
 use super::rows::RegistrationRow;
 use crate::engine::account::stored::is_result;
 use crate::engine::session::Session;
-use crate::engine::{Io, SessionIndex, Transaction};
+use crate::engine::{Config, Io, SessionIndex, Transaction};
+use crate::policy::{Label, Level};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
@@ -90,7 +91,7 @@ impl Pushes<'_> {
             return;
         };
         let (full, account) = (session.full.clone(), session.full.bare());
-        let reason = |(at, stanza): (Timestamp, Arc<Stanza>)| Some((at.0, reason_of(&stanza)?));
+        let reason = |(at, stanza): (Timestamp, Arc<Stanza>)| Some((at.0, reason_of(&stanza, self.engine.config())?));
         let reasons: Vec<(u64, Reason)> = session.outbound.unconfirmed(&full).filter_map(reason).collect();
         self.change_registrations(transaction, &account, io, |pushes, transaction, registrations, io| {
             let is_own = |registration: &&mut RegistrationRow| registration.resource == full.resource();
@@ -163,7 +164,9 @@ impl Pushes<'_> {
         io: &mut Io<'_>,
         is_concerned: impl Fn(&Self, &RegistrationRow) -> bool,
     ) {
-        let Some(reason) = reason_of(stanza) else { return };
+        let Some(reason) = reason_of(stanza, self.engine.config()) else {
+            return;
+        };
         self.change_registrations(transaction, account, io, |pushes, transaction, registrations, io| {
             for registration in registrations {
                 if is_concerned(pushes, registration) {
@@ -180,9 +183,14 @@ impl Pushes<'_> {
 }
 
 /// As [`Reason::of`], except for results that the client has requested and for the message that ends a registration.
-fn reason_of(stanza: &Stanza) -> Option<Reason> {
+fn reason_of(stanza: &Stanza, config: &Config) -> Option<Reason> {
     if is_result(stanza) || push::disabled_node(stanza).is_some() {
         return None;
     }
-    Reason::of(stanza)
+    let mut reason = Reason::of(stanza)?;
+    // A summary has no security label, and leaves the domain.
+    if Label::of(stanza, None, config).is_some_and(|label| label.level > Level::LOWEST) {
+        reason.body.iter_mut().for_each(String::clear);
+    }
+    Some(reason)
 }

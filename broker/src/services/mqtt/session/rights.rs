@@ -18,7 +18,7 @@ use crate::pubsub::topic::peer::{Deliver, HandOn, PeerBody, Publication, Reply, 
 use heronry_mqtt::Reason;
 
 /// The answer to a publish that is acknowledged and dropped. MQTT 3.1.1 has no reason codes, so no client sees it.
-const IGNORED: Reason = Reason::NO_MATCHING_SUBSCRIBERS;
+pub(super) const IGNORED: Reason = Reason::NO_MATCHING_SUBSCRIBERS;
 
 /// Asks about the client at a full JID.
 pub(super) fn as_subject<T>(name: &str, identity: Option<&Identity>, ask: impl FnOnce(&Subject<'_>) -> T) -> T {
@@ -40,7 +40,7 @@ fn action_of(message: &Message) -> Action {
 
 /// Whether a client keeps its connection when rules refuse this message: its domain's policy has
 /// `denied_publish = "ignore"`, or it is the state that a bridge sends unasked, and that `#` does not match.
-fn ignores_denied(config: &Config, name: &str, message: &Message) -> bool {
+pub(super) fn ignores_denied(config: &Config, name: &str, message: &Message) -> bool {
     let policy = config.policies.of(Subject::at(name, None).domain());
     is_bridge_state(&message.topic) || policy.is_some_and(Policy::ignores_denied_publish)
 }

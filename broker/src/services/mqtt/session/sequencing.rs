@@ -337,10 +337,18 @@ impl MqttService<'_> {
                 .as_ref()
                 .and_then(|routing| routing.default_label.as_deref());
             turn.publish.message.label_by_default(default);
-            turn.answer = Some(if reason.is_error() {
-                Err(reason)
-            } else {
-                Ok(reply.routing)
+            let is_ignored = || {
+                turn.is_strict
+                    && super::rights::ignores_denied(
+                        self.engine.config(),
+                        &turn.publish.publisher,
+                        &turn.publish.message,
+                    )
+            };
+            turn.answer = Some(match reason {
+                LABEL_DENIED if is_ignored() => Err(super::rights::IGNORED),
+                _ if reason.is_error() => Err(reason),
+                _ => Ok(reply.routing),
             });
         }
         let is_due = turns.is_due();

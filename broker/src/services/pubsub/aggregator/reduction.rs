@@ -45,6 +45,9 @@ pub(super) struct Reduction {
     /// Low bits that the values of the histogram have lost.
     #[prost(uint32, tag = "10")]
     lost_bits: u32,
+    /// The node's default security label when the last sample came, up to which samples count. Not below feature level 17.
+    #[prost(string, tag = "200")]
+    pub(super) label: String,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]

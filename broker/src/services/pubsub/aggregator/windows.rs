@@ -78,6 +78,11 @@ impl Evaluation<'_> {
                 .read(&self.window_key(node, Phase::Published, end, group))?
                 .unwrap_or_default(),
         };
+        let label = self.default_label(node);
+        if is_of_former_label(&reduction, &label) {
+            reduction = Reduction::default();
+        }
+        reduction.label = label;
 
         let for_percentiles = functions(node).any(|(_, function)| matches!(function, Function::Percentile(_)));
         for item in items {
@@ -160,6 +165,9 @@ impl Evaluation<'_> {
         group: &str,
         reduction: &Reduction,
     ) -> Result<(), StanzaError> {
+        if is_of_former_label(reduction, &self.default_label(node)) {
+            return Ok(());
+        }
         let (mut id, mut members) = ("total".to_owned(), Vec::new());
         if end > 0 {
             id = date_time(end.saturating_sub(u64::from(node.config.aggregate_window) * SECOND));
@@ -210,6 +218,11 @@ fn waits(node: &Node) -> impl Iterator<Item = (Phase, u64)> + use<> {
     [(Phase::Open, DELAY), (Phase::Published, LATENESS_MAX)]
         .into_iter()
         .filter(move |_| has_windows)
+}
+
+/// Whether the policy has changed the node's default label since these samples came, which may be above the new one.
+fn is_of_former_label(reduction: &Reduction, label: &str) -> bool {
+    !reduction.label.is_empty() && reduction.label != label
 }
 
 fn functions(node: &Node) -> impl Iterator<Item = (&str, Function)> {
