@@ -142,7 +142,7 @@ impl IdentityRow {
 
     /// `conflict` unless it has one of these states.
     fn must_be(&self, states: &[IdentityStatus]) -> Result<()> {
-        let text = || format!("the identity is {}", self.identity.status.name());
+        let text = || format!("the identity is {} already", self.identity.status.name());
         let holds = states.contains(&self.identity.status);
         holds
             .then_some(())

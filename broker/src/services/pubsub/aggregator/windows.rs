@@ -9,6 +9,7 @@ use super::reduction::{Function, Reduction};
 use super::samples::samples;
 use crate::pubsub::collection_nodes::DEPTH_MAX;
 use crate::pubsub::collection_nodes::notice::Event;
+use crate::pubsub::labels::default_label;
 use crate::pubsub::{Evaluation, Node, of_node};
 use crate::rows::decode;
 use crate::tables::Table;
@@ -78,7 +79,7 @@ impl Evaluation<'_> {
                 .read(&self.window_key(node, Phase::Published, end, group))?
                 .unwrap_or_default(),
         };
-        let label = self.default_label(node);
+        let label = default_label(self, node);
         if is_of_former_label(&reduction, &label) {
             reduction = Reduction::default();
         }
@@ -165,7 +166,7 @@ impl Evaluation<'_> {
         group: &str,
         reduction: &Reduction,
     ) -> Result<(), StanzaError> {
-        if is_of_former_label(reduction, &self.default_label(node)) {
+        if is_of_former_label(reduction, &default_label(self, node)) {
             return Ok(());
         }
         let (mut id, mut members) = ("total".to_owned(), Vec::new());
