@@ -106,7 +106,7 @@ def changed_bytes_are_detected() -> None:
         assert "signed by   the trust provider of " + domain in output(f"office verify {name}.jws")
         for at in [30, len(document) // 2, len(document) - 5]:
             Path("changed.jws").write_text(changed(document, at))
-            output(f"heronry party verify changed.jws --keys bikes.example=bikes.json --keys city.example=city.json", code=12)
+            output("heronry party verify changed.jws --keys bikes.example=bikes.json --keys city.example=city.json", code=12)
     terms = auditor.signed_terms(Path("contract.jws").read_text().strip(), "bikes.example")
     assert refuses(lambda csv: auditor.statement_of(document, csv.encode(), terms), changed(Path("statement.csv").read_bytes().decode(), 70))
 
