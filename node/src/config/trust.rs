@@ -64,8 +64,10 @@ impl Trust {
                 format!("names `{partner}`, which is no domain such as `example.net`"),
             ));
         }
-        let is_wrong =
-            |rule: &&String| matches!(rule.as_str(), "" | "role:") || rule.trim_end_matches('*').contains('*');
+        let is_wrong = |rule: &&String| match rule.strip_prefix("role:") {
+            Some(role) => role.is_empty() || role.contains('*'),
+            None => rule.is_empty() || rule.contains(':') || rule.strip_suffix('*').unwrap_or(rule).contains('*'),
+        };
         if let Some(rule) = self.approve.iter().find(is_wrong) {
             return Some((
                 "trust.approve",
@@ -114,4 +116,30 @@ impl Trust {
 fn domain(name: &str) -> Option<Box<str>> {
     let address = BareJid::parse(name).ok().filter(|address| address.local().is_none())?;
     Some(address.domain().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_that_could_approve_nobody_is_refused() {
+        let is_refused = |rule: &str| {
+            let approve = vec![rule.to_owned()];
+            Trust {
+                approve,
+                ..Trust::default()
+            }
+            .problem()
+            .is_some()
+        };
+        assert_eq!(
+            ["*", "ann", "meter-*", "ann@example.org", "role:staff"].map(is_refused),
+            [false; 5]
+        );
+        assert_eq!(
+            ["", "role:", "role:*", "rol:staff", "*-meter", "a**"].map(is_refused),
+            [true; 6]
+        );
+    }
 }

@@ -97,6 +97,10 @@ pub(super) fn statement(
     StatementArgs { id, period, csv }: StatementArgs,
     provider: &Provider<'_>,
 ) -> Result<(), Failure> {
+    // The parser finds this only if both follow the subcommand.
+    if csv && provider.json {
+        return Err(Failure::usage("--csv and --json exclude each other"));
+    }
     let signed = provider.ask(&GetStatement { id, period })?;
     match csv {
         true => say(signed.csv.strip_suffix('\n').unwrap_or(&signed.csv)),
