@@ -233,6 +233,12 @@ impl Node {
         Arc::clone(&self.broker)
     }
 
+    /// As [`Self::broker`], with its methods compiled here, once.
+    #[inline(never)]
+    pub(crate) fn dyn_broker(&self) -> Arc<dyn crate::admin::DynBroker> {
+        self.broker()
+    }
+
     /// The node as its links to other nodes see it.
     pub fn peering(&self) -> &Peering {
         &self.peering

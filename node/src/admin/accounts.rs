@@ -12,14 +12,14 @@ use heronry_xmpp::sasl::{OldHash, ScramHash};
 use tonic::Status;
 
 use super::{
-    Broker, Cursor, Role, UserFilter, UserPage, credentials, identities,
+    Cursor, Role, UserFilter, UserPage, credentials, identities,
     service::{AdminService, Credentials, Replies},
 };
 
 /// Accounts asked of the broker at a time.
 const PAGE: usize = 256;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Creates an account.
     pub(super) async fn add_account(&self, request: UserAddRequest) -> Result<UserAddReply, Status> {
         let account = self.account(&request.jid)?;

@@ -6,10 +6,10 @@ use heronry_broker::admin_access::{AccessStep, AuditBatch, AuditQuery};
 use heronry_proto::admin::{AuditEntry, AuditListReply, AuditListRequest};
 use tonic::Status;
 
-use super::{Broker, BrokerError, patience::PATIENCE, service::AdminService};
+use super::{BrokerError, patience::PATIENCE, service::AdminService};
 use crate::clock::{micros, unix_micros};
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Notes in the audit log what the caller does. The entry belongs to the caller's domain, or else to that of the
     /// address or domain with which `subject` begins.
     pub(super) fn audit(&self, act: &'static str, subject: &str) {

@@ -7,14 +7,14 @@ use heronry_proto::admin::{BanChangeManyReply, BanChangeManyRequest, BannedNetwo
 use tonic::Status;
 
 use super::{
-    BanChange, Broker, Network, NoNetwork, Until,
+    BanChange, Network, NoNetwork, Until,
     service::{AdminService, Replies},
 };
 
 /// Networks that one request bans, at most.
 pub(crate) const BANS_AT_ONCE_MAX: usize = 8192;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Bans networks for a time or for good, or ends their bans.
     pub(super) async fn change_bans(&self, request: BanChangeManyRequest) -> Result<BanChangeManyReply, Status> {
         if request.networks.len() > BANS_AT_ONCE_MAX {

@@ -9,7 +9,7 @@ use heronry_xmpp::xep::iot::NodeRef;
 use tonic::Status;
 
 use super::{
-    Broker, Role,
+    Role,
     browsing::{Wanted, parts},
     service::{AdminService, Replies},
     topics::Watched,
@@ -18,17 +18,14 @@ use super::{
 /// Entries in one reply.
 const PAGE: usize = 256;
 
-pub(super) async fn watch<B: Broker>(
-    admin: &AdminService<B>,
-    request: WatchRequest,
-) -> Result<Replies<WatchReply>, Status> {
+pub(super) async fn watch(admin: &AdminService, request: WatchRequest) -> Result<Replies<WatchReply>, Status> {
     let label = format!("{}.", admin.config().pubsub.service);
     let service = admin.topics_of(request.service.trim_start_matches(label.as_str()), Role::Reader)?;
     let polls = admin.watch_topics(&service, &request.filter).await?;
     Ok(polls.map_ok(watch_reply).boxed())
 }
 
-pub(super) fn things<B: Broker>(admin: AdminService<B>, request: SearchRequest) -> Replies<Things> {
+pub(super) fn things(admin: AdminService, request: SearchRequest) -> Replies<Things> {
     let wanted = wanted(request);
     let pages = parts(move |from| {
         let (admin, wanted) = (admin.clone(), wanted.clone());
@@ -40,7 +37,7 @@ pub(super) fn things<B: Broker>(admin: AdminService<B>, request: SearchRequest) 
     pages.map_ok(reply).boxed()
 }
 
-pub(super) async fn one_thing<B: Broker>(admin: &AdminService<B>, request: ThingRequest) -> Result<Thing, Status> {
+pub(super) async fn one_thing(admin: &AdminService, request: ThingRequest) -> Result<Thing, Status> {
     let node = NodeRef {
         id: request.node,
         source: request.source,
@@ -49,7 +46,7 @@ pub(super) async fn one_thing<B: Broker>(admin: &AdminService<B>, request: Thing
     admin.thing(&request.address, node).await.map(thing)
 }
 
-pub(super) fn rooms<B: Broker>(admin: AdminService<B>, request: SearchRequest) -> Replies<Rooms> {
+pub(super) fn rooms(admin: AdminService, request: SearchRequest) -> Replies<Rooms> {
     let wanted = wanted(request);
     let pages = parts(move |from| {
         let (admin, wanted) = (admin.clone(), wanted.clone());
@@ -61,7 +58,7 @@ pub(super) fn rooms<B: Broker>(admin: AdminService<B>, request: SearchRequest) -
     pages.map_ok(reply).boxed()
 }
 
-pub(super) fn occupants<B: Broker>(admin: AdminService<B>, address: String) -> Replies<Occupants> {
+pub(super) fn occupants(admin: AdminService, address: String) -> Replies<Occupants> {
     let pages = parts(move |from| {
         let (admin, address) = (admin.clone(), address.clone());
         async move { admin.room_occupants_from(&address, from, PAGE).await }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
-    Broker, Role, ShardOfMap, Target, patiently,
+    Role, ShardOfMap, Target, patiently,
     service::{AdminService, Replies},
 };
 
@@ -40,7 +40,7 @@ pub(super) struct Wanted {
     pub(super) needs_position: bool,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// A page of things, without their twins.
     pub(super) async fn things(
         &self,

@@ -5,9 +5,9 @@ use heronry_proto::admin::{
 };
 use tonic::Status;
 
-use super::{Broker, Role, service::AdminService};
+use super::{Role, service::AdminService};
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     pub(super) async fn init_cluster(&self, force: bool) -> Result<ClusterInitReply, Status> {
         self.audit("cluster", "init");
         Ok(self.broker().cluster_init(force).await?)

@@ -10,7 +10,7 @@ use heronry_xmpp::{
 };
 use tonic::{Code, Status};
 
-use super::{Broker, Target, credentials, service::AdminService};
+use super::{DynBroker, Target, credentials, service::AdminService};
 use crate::config::Config;
 
 /// The names that it may have, in the order in which they are tried.
@@ -18,7 +18,7 @@ const NAMES: [&str; 5] = ["demo", "demo2", "demo3", "demo4", "demo5"];
 
 /// An account of the first domain that logs in with this password; it is made if there is none. An account that has
 /// another password or is disabled is left alone, and the next name is taken.
-pub(crate) async fn account<B: Broker>(config: &Config, broker: Arc<B>, password: &str) -> Result<BareJid, Status> {
+pub(crate) async fn account(config: &Config, broker: Arc<dyn DynBroker>, password: &str) -> Result<BareJid, Status> {
     let service = AdminService::new(config, broker);
     let prepared = credentials::password(password).map_err(Status::invalid_argument)?;
     let domain = service.served_domain("")?;
@@ -45,7 +45,7 @@ pub(crate) async fn account<B: Broker>(config: &Config, broker: Arc<B>, password
     )))
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     async fn logs_in(&self, account: &Listed, password: &Password) -> Result<bool, Status> {
         let is_active = Administer::IsActive {
             account: account.jid.clone(),

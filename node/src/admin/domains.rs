@@ -12,7 +12,7 @@ use heronry_proto::admin::{Domain, DomainChangeRequest, DomainQuotas, DomainRemo
 use heronry_xmpp::jid::{self, BareJid};
 use tonic::{Code, Status};
 
-use super::{Broker, BrokerError, Role, ShardOfMap, Target, UserFilter, credentials, patiently, service::AdminService};
+use super::{BrokerError, Role, ShardOfMap, Target, UserFilter, credentials, patiently, service::AdminService};
 
 /// Accounts that are removed at the same time, and so share commits.
 const REMOVED_AT_ONCE: usize = 64;
@@ -20,7 +20,7 @@ const REMOVED_AT_ONCE: usize = 64;
 /// Added domains that an error names.
 const NAMED_MAX: usize = 8;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Whether a prepared domain is configured or added.
     pub(super) fn serves(&self, domain: &str) -> bool {
         self.is_configured(domain) || self.broker().added_domains().contains(domain)

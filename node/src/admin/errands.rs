@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use super::{
-    Broker, BrokerError, Target,
+    BrokerError, Target,
     patience::{PATIENCE, TRY_AGAIN},
     service::AdminService,
     stanzas::random,
@@ -28,7 +28,7 @@ pub(super) struct Outcome {
     pub(super) messages: Vec<Element>,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Sends an iq from an account, or from a served domain, and awaits its answer. It is carried out once, also across a
     /// failover. The caller's rights are not checked here.
     ///

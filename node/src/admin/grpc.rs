@@ -32,7 +32,7 @@ use heronry_proto::keys::{KeyCommand, KeyList};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::{
-    BanChange, Broker, Until,
+    BanChange, Until,
     accounts::listed,
     bans, browse_replies, metrics,
     service::{AdminService, Replies},
@@ -43,7 +43,7 @@ use crate::config;
 type Answer<T> = Result<Response<T>, Status>;
 
 #[async_trait]
-impl<B: Broker> admin_server::Admin for AdminService<B> {
+impl admin_server::Admin for AdminService {
     async fn status(&self, _: Request<StatusRequest>) -> Answer<StatusReply> {
         Ok(Response::new(self.node_status().await))
     }

@@ -15,32 +15,32 @@ use axum::{
 };
 use tonic::Status;
 
-use super::{Broker, Probed, access, api, console, guard, metrics, service::AdminService, transport::Peer};
+use super::{Probed, access, api, console, guard, metrics, service::AdminService, transport::Peer};
 use crate::telemetry::metrics::Recorded;
 
 /// How long the answer to a change waits for its audit entry to be stored.
 const AUDIT_PATIENCE: Duration = Duration::from_secs(1);
 
 /// What the routes share.
-pub(super) struct Shared<B> {
-    pub(super) service: AdminService<B>,
+pub(super) struct Shared {
+    pub(super) service: AdminService,
     pub(super) hosts: Vec<String>,
     pub(super) metrics: Recorded,
 }
 
-pub(super) fn router<B: Broker>(shared: Arc<Shared<B>>) -> Router {
+pub(super) fn router(shared: Arc<Shared>) -> Router {
     Router::new()
-        .route("/healthz", probe(healthz::<B>))
-        .route("/readyz", probe(readyz::<B>))
-        .route("/metrics", get(render_metrics::<B>))
+        .route("/healthz", probe(healthz))
+        .route("/readyz", probe(readyz))
+        .route("/metrics", get(render_metrics))
         .fallback(no_such_path)
         .with_state(Arc::clone(&shared))
         .merge(access::grpc(Arc::clone(&shared)))
         .merge(api::router(Arc::clone(&shared)))
         .merge(console::router())
-        .layer(middleware::from_fn_with_state(Arc::clone(&shared), await_audit::<B>))
-        .layer(middleware::from_fn_with_state(Arc::clone(&shared), require_tls::<B>))
-        .layer(middleware::from_fn_with_state(shared, refuse_strangers::<B>))
+        .layer(middleware::from_fn_with_state(Arc::clone(&shared), await_audit))
+        .layer(middleware::from_fn_with_state(Arc::clone(&shared), require_tls))
+        .layer(middleware::from_fn_with_state(shared, refuse_strangers))
 }
 
 /// GET and HEAD, and OPTIONS, which is what `HAProxy` asks with unless it is told otherwise.
@@ -59,7 +59,7 @@ async fn no_such_path() -> Response {
 }
 
 /// Whether the process is of any use; if not, why not, a line each.
-async fn healthz<B: Broker>(State(shared): State<Arc<Shared<B>>>) -> Response {
+async fn healthz(State(shared): State<Arc<Shared>>) -> Response {
     let Probed { lives, problems, .. } = shared.service.broker().probed();
     match lives {
         true => "ok\n".into_response(),
@@ -68,7 +68,7 @@ async fn healthz<B: Broker>(State(shared): State<Arc<Shared<B>>>) -> Response {
 }
 
 /// Whether clients can log in; and what is wrong, a line each, also when they can.
-async fn readyz<B: Broker>(State(shared): State<Arc<Shared<B>>>) -> Response {
+async fn readyz(State(shared): State<Arc<Shared>>) -> Response {
     let Probed { ready, problems, .. } = shared.service.broker().probed();
     match ready {
         true => lines("ready", &problems).into_response(),
@@ -88,7 +88,7 @@ fn lines(first: &str, others: &[String]) -> String {
         .collect()
 }
 
-async fn render_metrics<B: Broker>(State(shared): State<Arc<Shared<B>>>) -> Response {
+async fn render_metrics(State(shared): State<Arc<Shared>>) -> Response {
     let of_streams = shared.service.stream_metrics().await;
     // It reads files of the operating system's.
     let rendered = tokio::task::spawn_blocking(move || {
@@ -101,7 +101,7 @@ async fn render_metrics<B: Broker>(State(shared): State<Arc<Shared<B>>>) -> Resp
     }
 }
 
-async fn refuse_strangers<B: Broker>(State(shared): State<Arc<Shared<B>>>, request: Request, next: Next) -> Response {
+async fn refuse_strangers(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
     let refusal = match guard::check(request.version(), request.uri(), request.headers(), &shared.hosts) {
         Ok(()) => return next.run(request).await,
         Err(refusal) => refusal,
@@ -121,7 +121,7 @@ async fn refuse_strangers<B: Broker>(State(shared): State<Arc<Shared<B>>>, reque
     }
 }
 
-async fn require_tls<B: Broker>(State(shared): State<Arc<Shared<B>>>, request: Request, next: Next) -> Response {
+async fn require_tls(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
     let has_tls = request.extensions().get::<Peer>().is_some_and(|peer| peer.has_tls);
     let is_public = matches!(request.uri().path(), "/healthz" | "/readyz" | "/metrics");
     if has_tls || is_public || !shared.service.config().admin.tls {
@@ -135,7 +135,7 @@ async fn require_tls<B: Broker>(State(shared): State<Arc<Shared<B>>>, request: R
 }
 
 /// Holds an answer back until the audit entries of its time are stored, so that any node lists them afterwards.
-async fn await_audit<B: Broker>(State(shared): State<Arc<Shared<B>>>, request: Request, next: Next) -> Response {
+async fn await_audit(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
     let (trail, may_change) = (shared.service.trail(), !request.method().is_safe());
     let before = trail.written();
     let response = next.run(request).await;

@@ -9,12 +9,12 @@ use heronry_proto::admin::{UserCountReply, UserListRequest, UserSetRequest};
 use heronry_xmpp::jid::{self, BareJid};
 use tonic::Status;
 
-use super::{Broker, BrokerError, Target, credentials, import, service::AdminService};
+use super::{BrokerError, Target, credentials, import, service::AdminService};
 
 /// Names of attributes that a count reports, and so columns of an export.
 const ATTRIBUTE_NAMES_MAX: usize = 400;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Creates an account that is more than an address and keys.
     pub(super) async fn add_with_identity(&self, account: ImportedAccount) -> Result<(), Status> {
         let jid = account.jid.clone();

@@ -18,7 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::{
-    Broker, BrokerError, Caller, credentials, metrics,
+    BrokerError, Caller, DynBroker, credentials, metrics,
     service::{AdminService, Credentials, Replies},
 };
 
@@ -50,8 +50,8 @@ const REPLIES_WAITING: usize = 16;
 type Requests = Replies<UserImportRequest>;
 
 /// One import.
-struct Import<B> {
-    service: AdminService<B>,
+struct Import {
+    service: AdminService,
     existing: Existing,
     lanes: Vec<Lane>,
     preparing: FuturesUnordered<BoxFuture<'static, Result<Vec<Prepared>, Status>>>,
@@ -85,7 +85,7 @@ struct Committed {
     results: Result<Vec<Imported>, BrokerError>,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Begins to import accounts. It ends early when the replies are dropped.
     pub(super) fn import_accounts(&self, requests: Requests) -> Replies<UserImportReply> {
         self.audit("import-accounts", self.caller().domain.as_deref().unwrap_or("*"));
@@ -95,8 +95,8 @@ impl<B: Broker> AdminService<B> {
     }
 }
 
-impl<B: Broker> Import<B> {
-    fn new(service: AdminService<B>, replies: mpsc::Sender<Result<UserImportReply, Status>>) -> Self {
+impl Import {
+    fn new(service: AdminService, replies: mpsc::Sender<Result<UserImportReply, Status>>) -> Self {
         Self {
             service,
             existing: Existing::default(),
@@ -256,8 +256,8 @@ impl<B: Broker> Import<B> {
 }
 
 /// Writes a batch; again, while its lane is unavailable for a moment.
-async fn write<B: Broker>(
-    broker: &B,
+async fn write(
+    broker: &dyn DynBroker,
     accounts: Arc<[ImportedAccount]>,
     existing: Existing,
 ) -> Result<Vec<Imported>, BrokerError> {
@@ -270,7 +270,7 @@ async fn write<B: Broker>(
     }
 }
 
-fn account<B: Broker>(service: &AdminService<B>, user: ImportedUser) -> Result<ImportedAccount, Status> {
+fn account(service: &AdminService, user: ImportedUser) -> Result<ImportedAccount, Status> {
     let jid = service.account(&user.jid)?;
     service.require_right_to_enter(&jid)?;
     let name = credentials::spelling(&user.jid, &jid).map_err(Status::invalid_argument)?;

@@ -13,7 +13,7 @@ use heronry_xmpp::jid::{self, BareJid, Jid};
 use tonic::{Code, Status};
 
 use super::{
-    Broker, BrokerError, SessionCursor, ShardOfMap, Target,
+    BrokerError, SessionCursor, ShardOfMap, Target,
     service::{AdminService, Replies},
 };
 
@@ -23,7 +23,7 @@ const ENDED_AT_ONCE: usize = 64;
 /// Sessions whose details are asked for at the same time.
 const DETAILED_AT_ONCE: usize = 16;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// An address as an operator writes it: of an account by [`Self::known_account`], a service or another domain, with
     /// a resource or without.
     pub(super) async fn address(&self, text: &str) -> Result<Jid, Status> {

@@ -14,13 +14,13 @@ use heronry_xmpp::{
 };
 use tonic::Status;
 
-use super::{Broker, Role, Target, service::AdminService};
+use super::{Role, Target, service::AdminService};
 use crate::{
     config::{Inviters, Registration},
     wire,
 };
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The keys with which the operator's shard answers a command that has been checked and audited.
     pub(super) async fn execute_key_command(&self, command: proto::KeyCommand) -> Result<proto::KeyList, Status> {
         let settings = &self.config().registration;

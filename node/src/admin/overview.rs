@@ -13,7 +13,7 @@ use heronry_proto::administer::{Figures, Histogram};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Broker, NodeFigures, service::AdminService};
+use super::{NodeFigures, service::AdminService};
 
 /// How long an overview is given again: a little less than a second, so that one look a second gets a new one each.
 const FRESH: Duration = Duration::from_millis(900);
@@ -55,7 +55,7 @@ pub(super) struct Overview {
     latencies: BTreeMap<String, Histogram>,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The overview of a domain, or of all that the caller sees. Refusals and latencies are those of the cluster.
     pub(super) async fn overview(&self, domain: &str) -> Result<Arc<Overview>, Status> {
         let domain = self.domain_or_all(domain)?;

@@ -12,13 +12,13 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
-    Broker, ShardOfMap, Target,
+    ShardOfMap, Target,
     patience::{PATIENCE, patiently_until},
     service::AdminService,
 };
 use crate::policy_file;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Replaces a domain's policy in all shards.
     pub(super) async fn apply_policy(&self, request: PolicyApplyRequest) -> Result<PolicyApplyReply, Status> {
         self.put_policy(request, true).await

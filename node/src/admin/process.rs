@@ -8,13 +8,13 @@ use heronry_proto::{
 };
 use tonic::Status;
 
-use super::{Broker, Role, service::AdminService};
+use super::{Role, service::AdminService};
 use crate::telemetry;
 
 /// How long the node goes on after it was told to stop, so that the answer reaches whoever has said so.
 const STOP_AFTER: Duration = Duration::from_millis(100);
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// This node at a glance.
     pub(super) async fn node_status(&self) -> StatusReply {
         let status = self.broker().status().await;

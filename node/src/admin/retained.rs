@@ -16,7 +16,7 @@ use heronry_xmpp::{jid::BareJid, xml::are_chars};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::{Broker, Target, service::AdminService};
+use super::{Target, service::AdminService};
 
 /// The most values in one request. They are offered at the same time, and so share commits.
 pub(crate) const VALUES_MAX: usize = 256;
@@ -29,7 +29,7 @@ const TRY_AGAIN: Duration = Duration::from_millis(100);
 /// Whether the topic has taken the value, or the reason why it cannot have it.
 type Offered = Result<bool, String>;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Sets the retained values of topics that have none of their own.
     pub(super) async fn import_retained(&self, request: RetainedImportRequest) -> Result<RetainedImportReply, Status> {
         if request.values.len() > VALUES_MAX {

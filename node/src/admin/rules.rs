@@ -22,7 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::{
-    Broker, BrokerError, ShardOfMap, Target,
+    BrokerError, ShardOfMap, Target,
     patience::patiently,
     service::{AdminService, Replies},
     stanzas::random,
@@ -41,7 +41,7 @@ struct DryRun {
     rules: Vec<RuleRow>,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The verdict of the rules in force about one attempt, with the text of the deciding rule.
     pub(super) async fn explain_rules(&self, request: PolicyExplainRequest) -> Result<PolicyExplainReply, Status> {
         let named = self.served_domain(&request.domain)?;

@@ -9,7 +9,7 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
-use super::{Broker, Token, access::Access, http, service::AdminService, transport};
+use super::{Broker, DynBroker, Token, access::Access, http, service::AdminService, transport};
 use crate::{StartError, config::Config, login::OidcProvider, telemetry::metrics::Recorded, tls::Tls};
 
 /// How long requests that are being answered may take after [`Admin::stop`].
@@ -95,7 +95,17 @@ impl Admin {
     }
 
     /// Has `broker` answer at an address that was taken before there was one.
-    pub fn start_at<B: Broker>(mut at: AdminAddress, config: &Config, broker: Arc<B>, options: AdminOptions) -> Self {
+    pub fn start_at<B: Broker>(at: AdminAddress, config: &Config, broker: Arc<B>, options: AdminOptions) -> Self {
+        Self::start_dyn(at, config, broker, options)
+    }
+
+    /// As [`Self::start_at`], without compiling the broker's methods in the caller's crate.
+    pub(crate) fn start_dyn(
+        mut at: AdminAddress,
+        config: &Config,
+        broker: Arc<dyn DynBroker>,
+        options: AdminOptions,
+    ) -> Self {
         let (AdminOptions { token, metrics }, tls) = (options, broker.certificates());
         let service = AdminService::with_access(config, broker, Access::new(token, at.provider.take()));
         let router = http::router(Arc::new(http::Shared {

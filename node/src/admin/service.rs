@@ -15,17 +15,17 @@ use heronry_xmpp::{
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::Status;
 
-use super::{Broker, BrokerError, Caller, Role, access::Access, credentials, overview::Overviews};
+use super::{BrokerError, Caller, DynBroker, Role, access::Access, credentials, overview::Overviews};
 use crate::{config::Config, telemetry::AuditTrail};
 
 /// The replies of a call that has several.
 pub(super) type Replies<T> = stream::BoxStream<'static, Result<T, Status>>;
 
 /// The service for one caller; clones share everything.
-pub(super) struct AdminService<B>(Arc<Inner<B>>, Arc<Caller>);
+pub(super) struct AdminService(Arc<Inner>, Arc<Caller>);
 
-struct Inner<B> {
-    broker: Arc<B>,
+struct Inner {
+    broker: Arc<dyn DynBroker>,
     config: Config,
     access: Access,
     trail: Arc<AuditTrail>,
@@ -44,19 +44,19 @@ pub(super) enum Credentials {
     Keys(ScramKeySet),
 }
 
-impl<B> Clone for AdminService<B> {
+impl Clone for AdminService {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0), Arc::clone(&self.1))
     }
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// A service for this process's own calls, which have the rights of the token.
-    pub(super) fn new(config: &Config, broker: Arc<B>) -> Self {
+    pub(super) fn new(config: &Config, broker: Arc<dyn DynBroker>) -> Self {
         Self::with_access(config, broker, Access::default())
     }
 
-    pub(super) fn with_access(config: &Config, broker: Arc<B>, access: Access) -> Self {
+    pub(super) fn with_access(config: &Config, broker: Arc<dyn DynBroker>, access: Access) -> Self {
         let inner = Arc::new(Inner {
             access,
             trail: broker.audit_trail(),
@@ -98,8 +98,8 @@ impl<B: Broker> AdminService<B> {
         &self.0.config
     }
 
-    pub(super) fn broker(&self) -> &B {
-        &self.0.broker
+    pub(super) fn broker(&self) -> &dyn DynBroker {
+        &*self.0.broker
     }
 
     pub(super) fn overviews(&self) -> &Overviews {

@@ -8,7 +8,7 @@ use heronry_broker::shard::{Findings, HOPS_MAX, Inspect, Lane};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
-use super::{Broker, ShardOfMap, service::AdminService};
+use super::{ShardOfMap, service::AdminService};
 
 /// How long a shard may have no leader, or pass nothing on.
 const STUCK_MAX: Duration = Duration::from_secs(60);
@@ -16,7 +16,7 @@ const STUCK_MAX: Duration = Duration::from_secs(60);
 /// The pause between two looks at a shard.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Returns when every message that was acknowledged before the call is in a row of its recipient, or has been
     /// delivered.
     pub(super) async fn settle(&self) -> Result<(), Status> {

@@ -19,7 +19,7 @@ use heronry_xmpp::{
 use tonic::Status;
 
 use super::{
-    Broker, BrokerError, Role, ShardOfMap, Target, by_one_map,
+    BrokerError, Role, ShardOfMap, Target, by_one_map,
     service::{AdminService, Replies},
 };
 
@@ -31,7 +31,7 @@ const PAGE: usize = 64;
 /// How often shards are asked for the steps of a trace.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Sends a chat message from the domain of its recipient, and gives its id.
     pub(super) async fn send(&self, request: SendMessageRequest) -> Result<String, Status> {
         let (account, resource) = self.split_resource(&request.to);

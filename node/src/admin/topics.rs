@@ -19,7 +19,7 @@ use heronry_xmpp::{
 use tonic::{Code, Status};
 
 use super::{
-    Broker, Role, ShardOfMap, Target,
+    Role, ShardOfMap, Target,
     browsing::{Part, Position, number, page_of},
     service::{AdminService, Replies},
     stanzas::random,
@@ -76,7 +76,7 @@ pub(super) struct Watched {
     pub(super) interrupted_shards: Vec<u16>,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The pubsub service of a domain, as [`Self::domain_for`] finds that.
     pub(super) fn topics_of(&self, domain: &str, role: Role) -> Result<BareJid, Status> {
         let domain = self.domain_for(domain, role)?;

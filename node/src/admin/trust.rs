@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::{
-    Broker,
     Role::{self, Administrator, Operator, Reader},
     errands::{refused, unreadable},
     service::AdminService,
@@ -76,7 +75,7 @@ impl Offer {
     }
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The provider's answer to a request of a route.
     ///
     /// # Errors

@@ -193,7 +193,7 @@ async fn start(config: &Config, metrics: Recorded) -> Result<(Node, Admin), Star
     let token =
         Token::of_broker(config.data()).map_err(|error| StartError::data(config.data().join(token::FILE), error))?;
     let node = Node::begin_in(directory, config.clone()).await?;
-    let admin = Admin::start_at(address, config, node.broker(), AdminOptions { token, metrics });
+    let admin = Admin::start_dyn(address, config, node.dyn_broker(), AdminOptions { token, metrics });
     Ok((node, admin))
 }
 

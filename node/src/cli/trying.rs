@@ -161,7 +161,7 @@ impl Demo {
     async fn prepare(config: &Config, node: &Node, admin: SocketAddr) -> Result<Self, String> {
         let unusable = |file: &str, error| format!("{} cannot be used: {error}", config.data().join(file).display());
         let password = password(config.data()).map_err(|error| unusable(PASSWORD_FILE, error))?;
-        let account = demo::account(config, node.broker(), &password).await;
+        let account = demo::account(config, node.dyn_broker(), &password).await;
         let http = node.gateways().into_iter().find(|(key, _)| *key == HTTP.key);
         let demo = Self {
             account: account.map_err(|status| status.message().to_owned())?,

@@ -31,7 +31,7 @@ impl Node {
         if !self.config.sinks.run || !self.config.roles.contains(&Role::Core) {
             return;
         }
-        let (broker, config) = (Arc::downgrade(&self.broker), Arc::new(self.config.clone()));
+        let (broker, config) = (Arc::downgrade(&self.dyn_broker()), Arc::new(self.config.clone()));
         let name = format!("node {}", heronry_cluster::NodeId(self.broker.node.0));
         let runner = Runner::new(name, Arc::new(Local { broker, config }), &self.config);
         let (mut has_sinks, stop) = (self.broker.statuses.has_sinks(), CancellationToken::new());

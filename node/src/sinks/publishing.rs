@@ -16,7 +16,7 @@ use heronry_xmpp::{jid::BareJid, xml::are_chars};
 use prost::Message as _;
 
 use crate::{
-    admin::{Broker, BrokerError, ShardOfMap, patiently},
+    admin::{BrokerError, DynBroker, ShardOfMap, patiently},
     config::Config,
 };
 
@@ -48,8 +48,8 @@ pub(super) fn message(publish: heronry_mqtt::Publish) -> Message {
 
 /// Publishes the messages of a sink, those of one shard in order, and returns why each is refused: nothing for one that
 /// is not.
-pub(super) async fn publish<B: Broker>(
-    broker: &B,
+pub(super) async fn publish(
+    broker: &dyn DynBroker,
     config: &Config,
     (domain, sink): (&str, &str),
     messages: Vec<Message>,
@@ -94,8 +94,8 @@ fn node_of(message: &Message, config: &Config) -> Result<NodeId, String> {
 }
 
 /// Gives a shard its messages, as many at a time as it takes. A message that has to wait is offered again for a while.
-async fn in_order<B: Broker>(
-    broker: &B,
+async fn in_order(
+    broker: &dyn DynBroker,
     shard: ShardOfMap,
     sink: &str,
     publishes: &[Publish],
@@ -109,8 +109,8 @@ async fn in_order<B: Broker>(
 }
 
 /// The outcomes of the first messages, of one at least.
-async fn offer<B: Broker>(
-    broker: &B,
+async fn offer(
+    broker: &dyn DynBroker,
     shard: ShardOfMap,
     sink: &str,
     publishes: &[Publish],

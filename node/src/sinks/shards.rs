@@ -17,7 +17,7 @@ use tonic::Status;
 
 use super::publishing::publish;
 use crate::{
-    admin::{Broker, BrokerError},
+    admin::{BrokerError, DynBroker},
     config::Config,
 };
 
@@ -36,8 +36,8 @@ pub(crate) trait Shards: Send + Sync {
 }
 
 /// The shards through the node of this process.
-pub(crate) struct Local<B> {
-    pub(crate) broker: Weak<B>,
+pub(crate) struct Local {
+    pub(crate) broker: Weak<dyn DynBroker>,
     pub(crate) config: Arc<Config>,
 }
 
@@ -51,14 +51,14 @@ impl dyn Shards {
     }
 }
 
-impl<B: Broker> Local<B> {
-    fn broker(&self) -> Result<Arc<B>, Problem> {
+impl Local {
+    fn broker(&self) -> Result<Arc<dyn DynBroker>, Problem> {
         let broker = self.broker.upgrade();
         broker.ok_or_else(|| Problem("the broker is stopping".to_owned()))
     }
 }
 
-impl<B: Broker> Shards for Local<B> {
+impl Shards for Local {
     fn ask(&self, part: u32, request: Request) -> BoxFuture<'_, Result<Answer, Problem>> {
         Box::pin(async move {
             ask(&*self.broker()?, part, request)
@@ -81,8 +81,8 @@ impl<B: Broker> Shards for Local<B> {
 }
 
 /// Carries out the request of a runner in another process. It is not audited, so it changes no catalog.
-pub(crate) async fn relay<B: Broker>(
-    broker: &B,
+pub(crate) async fn relay(
+    broker: &dyn DynBroker,
     config: &Config,
     relayed: SinkRelayRequest,
 ) -> Result<SinkRelayReply, Status> {
@@ -103,7 +103,7 @@ pub(crate) async fn relay<B: Broker>(
     Ok(reply)
 }
 
-async fn ask<B: Broker>(broker: &B, part: u32, request: Request) -> Result<Answer, BrokerError> {
+async fn ask(broker: &dyn DynBroker, part: u32, request: Request) -> Result<Answer, BrokerError> {
     let shard = shard_of_part(part, broker.shard_map()?.shards());
     match broker.ask_shard(shard, Administer::Streams(Box::new(request))).await? {
         Administered::Streams(answer) => Ok(*answer),

@@ -10,13 +10,13 @@ use super::{
     secret::{Kind, Secret},
 };
 use crate::{
-    admin::{Broker, Role, patience::PATIENCE, service::AdminService},
+    admin::{Role, patience::PATIENCE, service::AdminService},
     clock::unix_micros,
 };
 
 const NAME_BYTES_MAX: usize = 64;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Makes a key, and tells its secret.
     pub(in crate::admin) async fn add_api_key(&self, request: ApiKeyAddRequest) -> Result<ApiKeyAddReply, Status> {
         let (name, domain, now) = (request.name, self.named_scope(&request.domain)?, unix_micros());

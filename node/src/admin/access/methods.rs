@@ -18,7 +18,7 @@ use tonic::{Code, Status, codegen::Service as _};
 
 use super::RECHECK_AFTER;
 use crate::admin::{
-    Broker, Caller,
+    Caller,
     Role::{Administrator, Operator, Reader},
     http::{Shared, is_grpc},
 };
@@ -50,12 +50,12 @@ fn require(caller: &Caller, method: &str) -> Result<(), Status> {
 }
 
 /// The route of all gRPC methods.
-pub(in crate::admin) fn grpc<B: Broker>(shared: Arc<Shared<B>>) -> Router {
+pub(in crate::admin) fn grpc(shared: Arc<Shared>) -> Router {
     let path = format!("/{SERVICE_NAME}/{{method}}");
-    Router::new().route(&path, any(call::<B>)).with_state(shared)
+    Router::new().route(&path, any(call)).with_state(shared)
 }
 
-async fn call<B: Broker>(State(shared): State<Arc<Shared<B>>>, request: Request) -> Response {
+async fn call(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     // gRPC over HTTP/2, "Requests": whoever speaks something else would take what gRPC says with 200 for a success.
     if !is_grpc(request.headers()) {
         return (StatusCode::UNSUPPORTED_MEDIA_TYPE, "this path is for gRPC\n").into_response();
@@ -69,7 +69,8 @@ async fn call<B: Broker>(State(shared): State<Arc<Shared<B>>>, request: Request)
         Err(refusal) => return refusal.into_http(),
     };
     let body = requests_while_valid(body, Arc::clone(&shared), head.clone());
-    let mut request = Request::from_parts(head.clone(), body);
+    // The server is compiled for each type of body, and backups call it with this one.
+    let mut request = Request::from_parts(head.clone(), tonic::body::Body::new(body));
     request.extensions_mut().insert(head.clone());
     let mut server = AdminServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX);
     let Ok(response) = server.call(request).await;
@@ -81,7 +82,7 @@ async fn call<B: Broker>(State(shared): State<Arc<Shared<B>>>, request: Request)
 }
 
 /// Requests that break off when their caller's key has ended: an import, or a call that is held back, has no deadline.
-fn requests_while_valid<B: Broker>(requests: Body, shared: Arc<Shared<B>>, head: Parts) -> Body {
+fn requests_while_valid(requests: Body, shared: Arc<Shared>, head: Parts) -> Body {
     let open = (requests.into_data_stream(), shared, head, Instant::now());
     let chunks = stream::unfold(Some(open), |open| async move {
         let (mut chunks, shared, head, mut checked) = open?;
@@ -99,7 +100,7 @@ fn requests_while_valid<B: Broker>(requests: Body, shared: Arc<Shared<B>>, head:
 }
 
 /// Replies that end when their caller's key does. The first is not held back: it may tell of that key's removal.
-fn while_valid<B: Broker>(replies: Body, shared: Arc<Shared<B>>, head: Parts) -> Body {
+fn while_valid(replies: Body, shared: Arc<Shared>, head: Parts) -> Body {
     let open = (BodyStream::new(replies), shared, head, true);
     let frames = stream::unfold(Some(open), |open| async move {
         let (mut frames, shared, head, is_first) = open?;

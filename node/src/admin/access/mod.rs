@@ -30,7 +30,7 @@ use self::{
 };
 pub(super) use self::{methods::grpc, sessions::Session};
 use super::{
-    Broker, BrokerError, Caller, Role, Token, http::Shared, metrics, patience::patiently_until, service::AdminService,
+    BrokerError, Caller, Role, Token, http::Shared, metrics, patience::patiently_until, service::AdminService,
 };
 use crate::{login::OidcProvider, telemetry::OPERATOR};
 
@@ -60,19 +60,19 @@ impl Access {
     }
 }
 
-impl<B: Broker> Shared<B> {
+impl Shared {
     /// The service for the caller of a request.
     ///
     /// # Errors
     /// `UNAUTHENTICATED` without valid credentials, `PERMISSION_DENIED` for a forged request of a browser,
     /// `RESOURCE_EXHAUSTED` after too many wrong guesses, and `UNAVAILABLE` when a key cannot be checked now.
-    pub(super) async fn service_for(&self, head: &Parts) -> Result<AdminService<B>, Status> {
+    pub(super) async fn service_for(&self, head: &Parts) -> Result<AdminService, Status> {
         let session = self.service.session_of(head).await?;
         Ok(self.service.for_caller(session.caller))
     }
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The rights of a request by its header `Authorization`, or else by its cookie. Errors are those of
     /// [`Shared::service_for`].
     pub(super) async fn session_of(&self, head: &Parts) -> Result<Session, Status> {

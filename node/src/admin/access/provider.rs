@@ -14,7 +14,7 @@ use super::{
     secret::{derived, random_text},
 };
 use crate::{
-    admin::{Broker, api::PREFIX, service::AdminService},
+    admin::{api::PREFIX, service::AdminService},
     login::{OidcLogin, OidcProvider},
 };
 
@@ -24,7 +24,7 @@ const CALLBACK: &str = "/session/oidc/callback";
 /// How long a user may take at the provider.
 const LOGIN_LIFETIME: Duration = Duration::from_secs(10 * 60);
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The URL at the provider to which a browser goes, and the cookie with which it comes back.
     pub(in crate::admin) async fn begin_oidc_login(&self, head: &Parts) -> Result<(HeaderMap, String), Status> {
         let secret = random_text()?;

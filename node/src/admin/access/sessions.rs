@@ -20,7 +20,7 @@ use super::{
     token_holder,
 };
 use crate::{
-    admin::{Broker, BrokerError, Caller, service::AdminService},
+    admin::{BrokerError, Caller, service::AdminService},
     clock::{micros, unix_micros},
 };
 
@@ -85,7 +85,7 @@ impl LocalSessions {
     }
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Begins a session with the token or a key. The headers set its cookie.
     pub(in crate::admin) async fn log_in(&self, key: &str, head: &Parts) -> Result<(HeaderMap, Session), Status> {
         let holder = self.holder_of(key.trim(), head).await?;

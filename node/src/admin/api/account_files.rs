@@ -18,7 +18,6 @@ use super::{Csv, Download, Events, Operation, Problem, Query, accounts::Filter};
 use crate::{
     account_file::{self, Accounts, Blanks, Reading, writing},
     admin::{
-        Broker,
         Role::{Administrator, Operator},
         service::AdminService,
     },
@@ -34,7 +33,7 @@ const WAITING_MAX: usize = 8;
 const REFUSALS_AT_ONCE: usize = 256;
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("POST /account-imports", "import_accounts", Operator, import, "Import accounts")
             .details(
@@ -118,8 +117,8 @@ struct Report {
 }
 
 /// The reader of a file, on a thread of its own.
-struct FileReader<B> {
-    admin: AdminService<B>,
+struct FileReader {
+    admin: AdminService,
     accounts: Accounts,
     existing: ExistingUsers,
     /// `None` in a check.
@@ -127,8 +126,8 @@ struct FileReader<B> {
     reports: mpsc::Sender<Result<Report, Status>>,
 }
 
-async fn import<B: Broker>(
-    admin: AdminService<B>,
+async fn import(
+    admin: AdminService,
     Query(how): Query<Importing>,
     Csv(file): Csv,
 ) -> Result<Events<ImportProgress>, Problem> {
@@ -192,7 +191,7 @@ impl ImportProgress {
     }
 }
 
-impl<B: Broker> FileReader<B> {
+impl FileReader {
     /// Reads until the file ends or the caller has gone.
     fn run(mut self) {
         loop {
@@ -255,7 +254,7 @@ impl<B: Broker> FileReader<B> {
     }
 }
 
-async fn export<B: Broker>(admin: AdminService<B>, Query(filter): Query<Filter>) -> Result<Download, Problem> {
+async fn export(admin: AdminService, Query(filter): Query<Filter>) -> Result<Download, Problem> {
     let request = UserListRequest::from(filter);
     let count = admin.count_accounts(request.clone()).await?;
     let header = as_csv(|file| file.write_record(writing::header(&count)));

@@ -14,7 +14,7 @@ use super::{Created, Json, Operation, Page, Paging, Path, Problem, Query, Time, 
 use crate::{
     account_file::mechanism,
     admin::{
-        Broker, Cursor,
+        Cursor,
         Role::{Operator, Reader},
         accounts::listed,
         service::AdminService,
@@ -22,7 +22,7 @@ use crate::{
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     [
         Operation::new("GET /accounts", "list_accounts", Reader, list, "List accounts")
             .details("They are in no particular order."),
@@ -181,7 +181,7 @@ struct StoredMessages {
 
 impl Filter {
     /// Refuses a domain that is not served, which would look like one without accounts.
-    fn check<B: Broker>(&self, admin: &AdminService<B>) -> Result<(), Problem> {
+    fn check(&self, admin: &AdminService) -> Result<(), Problem> {
         if let Some(domain) = &self.domain {
             admin.served_domain(domain)?;
         }
@@ -214,11 +214,7 @@ impl From<ListedUser> for Account {
     }
 }
 
-async fn list<B: Broker>(
-    admin: AdminService<B>,
-    Query(filter): Query<Filter>,
-    paging: Paging,
-) -> Result<Page<Account>, Problem> {
+async fn list(admin: AdminService, Query(filter): Query<Filter>, paging: Paging) -> Result<Page<Account>, Problem> {
     filter.check(&admin)?;
     let (admin, request) = (&admin, &UserListRequest::from(filter));
     let fetch = |after: Option<Vec<u8>>, count: usize| async move {
@@ -229,7 +225,7 @@ async fn list<B: Broker>(
     Ok(paging.gather(fetch).await?.map(|account| listed(account).into()))
 }
 
-async fn count<B: Broker>(admin: AdminService<B>, Query(filter): Query<Filter>) -> Result<Json<AccountCount>, Problem> {
+async fn count(admin: AdminService, Query(filter): Query<Filter>) -> Result<Json<AccountCount>, Problem> {
     filter.check(&admin)?;
     let count = admin.count_accounts(filter.into()).await?;
     Ok(Json(AccountCount {
@@ -240,7 +236,7 @@ async fn count<B: Broker>(admin: AdminService<B>, Query(filter): Query<Filter>) 
     }))
 }
 
-async fn add<B: Broker>(admin: AdminService<B>, Json(new): Json<NewAccount>) -> Result<Created<AddedAccount>, Problem> {
+async fn add(admin: AdminService, Json(new): Json<NewAccount>) -> Result<Created<AddedAccount>, Problem> {
     let identity = IdentityChange {
         add_roles: new.roles,
         attributes: new.attributes,
@@ -255,12 +251,12 @@ async fn add<B: Broker>(admin: AdminService<B>, Json(new): Json<NewAccount>) -> 
     Ok(Created(AddedAccount { jid }))
 }
 
-async fn show<B: Broker>(admin: AdminService<B>, Path(named): Path<Named>) -> Result<Json<Account>, Problem> {
+async fn show(admin: AdminService, Path(named): Path<Named>) -> Result<Json<Account>, Problem> {
     Ok(Json(listed(admin.listed_account(&named.account).await?).into()))
 }
 
-async fn change<B: Broker>(
-    admin: AdminService<B>,
+async fn change(
+    admin: AdminService,
     Path(named): Path<Named>,
     Json(change): Json<AccountChange>,
 ) -> Result<Json<Account>, Problem> {
@@ -279,7 +275,7 @@ async fn change<B: Broker>(
     show(admin, Path(named)).await
 }
 
-async fn delete<B: Broker>(admin: AdminService<B>, Path(named): Path<Named>) -> Result<(), Problem> {
+async fn delete(admin: AdminService, Path(named): Path<Named>) -> Result<(), Problem> {
     if admin.is_of_gateways(&admin.known_account(&named.account).await?) {
         return Err(Problem::invalid("the gateways need this account: it cannot be deleted"));
     }
@@ -287,8 +283,8 @@ async fn delete<B: Broker>(admin: AdminService<B>, Path(named): Path<Named>) -> 
     Ok(())
 }
 
-async fn set_password<B: Broker>(
-    admin: AdminService<B>,
+async fn set_password(
+    admin: AdminService,
     Path(named): Path<Named>,
     Json(new): Json<NewPassword>,
 ) -> Result<(), Problem> {
@@ -300,23 +296,19 @@ async fn set_password<B: Broker>(
     Ok(())
 }
 
-async fn disable<B: Broker>(admin: AdminService<B>, Path(named): Path<Named>) -> Result<(), Problem> {
+async fn disable(admin: AdminService, Path(named): Path<Named>) -> Result<(), Problem> {
     let (jid, disabled) = (named.account, true);
     admin.disable_account(UserDisableRequest { jid, disabled }).await?;
     Ok(())
 }
 
-async fn enable<B: Broker>(admin: AdminService<B>, Path(named): Path<Named>) -> Result<(), Problem> {
+async fn enable(admin: AdminService, Path(named): Path<Named>) -> Result<(), Problem> {
     let (jid, disabled) = (named.account, false);
     admin.disable_account(UserDisableRequest { jid, disabled }).await?;
     Ok(())
 }
 
-async fn tokens<B: Broker>(
-    admin: AdminService<B>,
-    Path(named): Path<Named>,
-    paging: Paging,
-) -> Result<Page<LoginToken>, Problem> {
+async fn tokens(admin: AdminService, Path(named): Path<Named>, paging: Paging) -> Result<Page<LoginToken>, Problem> {
     let held = admin.account_tokens(UserTokensRequest { jid: named.account }).await?;
     let page = paging.cut(held.tokens, |token: &HeldToken| {
         (token.client.clone(), token.expires, token.used)
@@ -329,8 +321,8 @@ async fn tokens<B: Broker>(
     }))
 }
 
-async fn revoke<B: Broker>(
-    admin: AdminService<B>,
+async fn revoke(
+    admin: AdminService,
     Path(named): Path<Named>,
     Query(of): Query<OfClient>,
 ) -> Result<Json<RevokedTokens>, Problem> {
@@ -343,10 +335,7 @@ async fn revoke<B: Broker>(
     Ok(Json(RevokedTokens { revoked }))
 }
 
-async fn messages<B: Broker>(
-    admin: AdminService<B>,
-    Path(named): Path<Named>,
-) -> Result<Json<StoredMessages>, Problem> {
+async fn messages(admin: AdminService, Path(named): Path<Named>) -> Result<Json<StoredMessages>, Problem> {
     let (jid, drop) = (named.account, false);
     let stored = admin.stored_messages(UserMessagesRequest { jid, drop }).await?;
     Ok(Json(StoredMessages {
@@ -356,10 +345,7 @@ async fn messages<B: Broker>(
     }))
 }
 
-async fn drop_all<B: Broker>(
-    admin: AdminService<B>,
-    Path(named): Path<Named>,
-) -> Result<Json<StoredMessages>, Problem> {
+async fn drop_all(admin: AdminService, Path(named): Path<Named>) -> Result<Json<StoredMessages>, Problem> {
     let mut all = StoredMessages::default();
     loop {
         let (jid, drop) = (named.account.clone(), true);

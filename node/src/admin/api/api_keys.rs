@@ -6,12 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{Created, Json, Operation, Page, Paging, Path, Problem, Query, Time, non_empty};
 use crate::admin::{
-    Broker,
     Role::{self, Administrator},
     service::AdminService,
 };
 
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /api-keys", "list_api_keys", Administrator, list, "List the keys").checks_domain(),
         Operation::new("POST /api-keys", "add_api_key", Administrator, add, "Make a key")
@@ -82,17 +81,13 @@ struct OfDomain {
     domain: String,
 }
 
-async fn list<B: Broker>(
-    admin: AdminService<B>,
-    Query(of): Query<OfDomain>,
-    paging: Paging,
-) -> Result<Page<ApiKey>, Problem> {
+async fn list(admin: AdminService, Query(of): Query<OfDomain>, paging: Paging) -> Result<Page<ApiKey>, Problem> {
     let keys = admin.list_api_keys(&of.domain).await?;
     let page = paging.cut(keys, |key| (key.domain.clone(), key.name.clone()))?;
     Ok(page.map(ApiKey::from))
 }
 
-async fn add<B: Broker>(admin: AdminService<B>, Json(new): Json<NewApiKey>) -> Result<Created<AddedApiKey>, Problem> {
+async fn add(admin: AdminService, Json(new): Json<NewApiKey>) -> Result<Created<AddedApiKey>, Problem> {
     if new.domain.as_deref() == Some("") {
         return Err(Problem::invalid(
             "`domain` is empty: leave it out for a key of the whole cluster",
@@ -111,11 +106,7 @@ async fn add<B: Broker>(admin: AdminService<B>, Json(new): Json<NewApiKey>) -> R
     }))
 }
 
-async fn remove<B: Broker>(
-    admin: AdminService<B>,
-    Path(key): Path<Named>,
-    Query(of): Query<OfDomain>,
-) -> Result<(), Problem> {
+async fn remove(admin: AdminService, Path(key): Path<Named>, Query(of): Query<OfDomain>) -> Result<(), Problem> {
     Ok(admin.remove_api_key(&key.name, &of.domain).await?)
 }
 

@@ -7,7 +7,6 @@ use serde::Deserialize;
 use super::{Json, Operation, Problem, Query, Text};
 use crate::{
     admin::{
-        Broker,
         Role::{Administrator, Reader},
         apply::Outcome,
         service::AdminService,
@@ -18,7 +17,7 @@ use crate::{
 /// The largest body: the largest file in UTF-16, with its byte order mark.
 const BODY_BYTES_MAX: usize = 2 * FILE_BYTES_MAX + 2;
 
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("POST /apply", "apply_file", Administrator, apply, "Apply a file")
             .details(
@@ -54,18 +53,14 @@ impl Pruning {
     }
 }
 
-async fn apply<B: Broker>(
-    admin: AdminService<B>,
+async fn apply(
+    admin: AdminService,
     Query(pruning): Query<Pruning>,
     Text(text): Text,
 ) -> Result<Json<Outcome>, Problem> {
     Ok(Json(admin.apply_file(&pruning.request(text)).await?))
 }
 
-async fn diff<B: Broker>(
-    admin: AdminService<B>,
-    Query(pruning): Query<Pruning>,
-    Text(text): Text,
-) -> Result<Json<Outcome>, Problem> {
+async fn diff(admin: AdminService, Query(pruning): Query<Pruning>, Text(text): Text) -> Result<Json<Outcome>, Problem> {
     Ok(Json(admin.diff_file(&pruning.request(text)).await?))
 }

@@ -5,9 +5,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Operation, Page, Paging, Problem, Query, Time, non_empty};
-use crate::admin::{Broker, Role::Reader, service::AdminService};
+use crate::admin::{Role::Reader, service::AdminService};
 
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /audit", "list_audit_entries", Reader, list, "List audit entries")
             .details("The latest is first. Entries expire after `admin.audit_retention`.")
@@ -54,11 +54,7 @@ fn moment(text: &str) -> Result<u64, Problem> {
     Time::parse_past(text).map(|time| time.0).ok_or_else(unusable)
 }
 
-async fn list<B: Broker>(
-    admin: AdminService<B>,
-    Query(filter): Query<Filter>,
-    paging: Paging,
-) -> Result<Page<AuditEntry>, Problem> {
+async fn list(admin: AdminService, Query(filter): Query<Filter>, paging: Paging) -> Result<Page<AuditEntry>, Problem> {
     let since = filter.since.as_deref().map(moment).transpose()?;
     let until = filter.until.as_deref().map(moment).transpose()?;
     let (admin, filter) = (&admin, &filter);

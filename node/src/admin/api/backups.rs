@@ -22,7 +22,7 @@ use tonic::Status;
 
 use super::{Download, Json, Operation, Problem, Query, Time, Upload, next_chunk};
 use crate::{
-    admin::{Broker, Role::Administrator, service::AdminService},
+    admin::{Role::Administrator, service::AdminService},
     backup::{self, BackupError, file::CHUNK_BYTES_MAX, restore, tar},
     data,
 };
@@ -40,7 +40,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const PART_BYTES: usize = 256 << 10;
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("POST /backups", "make_backup", Administrator, make, "Download a backup").details(
             "The answer is a tar archive of the directory that `heronry backup` writes, and has keys of accounts. It \
@@ -119,7 +119,7 @@ impl From<BackupError> for Problem {
     }
 }
 
-async fn make<B: Broker>(admin: AdminService<B>, Query(how): Query<Making>) -> Result<Download, Problem> {
+async fn make(admin: AdminService, Query(how): Query<Making>) -> Result<Download, Problem> {
     let (folder, made) = on_thread(move || {
         let (folder, mut client) = (Folder::take(admin.config().data())?, client(admin));
         let bar = ProgressBar::hidden();
@@ -150,8 +150,8 @@ async fn make<B: Broker>(admin: AdminService<B>, Query(how): Query<Making>) -> R
     })
 }
 
-async fn bring_back<B: Broker>(
-    admin: AdminService<B>,
+async fn bring_back(
+    admin: AdminService,
     Query(how): Query<Restoring>,
     Upload(body): Upload,
 ) -> Result<Json<Restore>, Problem> {
@@ -191,7 +191,7 @@ async fn bring_back<B: Broker>(
 }
 
 /// A client whose calls are answered by this service, without a connection.
-fn client<B: Broker>(admin: AdminService<B>) -> AdminClient<AdminServer<AdminService<B>>> {
+fn client(admin: AdminService) -> AdminClient<AdminServer<AdminService>> {
     let server = AdminServer::new(admin).max_decoding_message_size(CHUNK_BYTES_MAX);
     AdminClient::new(server).max_decoding_message_size(CHUNK_BYTES_MAX)
 }

@@ -6,14 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{Json, Operation, Page, Paging, Problem, Query, Time};
 use crate::admin::{
-    Broker,
     Role::{Operator, Reader},
     Until,
     bans::network,
     service::AdminService,
 };
 
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /bans", "list_bans", Reader, list, "List the banned networks"),
         Operation::new("POST /bans", "add_bans", Operator, add, "Ban networks")
@@ -50,7 +49,7 @@ struct Lifted {
     network: Vec<String>,
 }
 
-async fn list<B: Broker>(admin: AdminService<B>, paging: Paging) -> Result<Page<Ban>, Problem> {
+async fn list(admin: AdminService, paging: Paging) -> Result<Page<Ban>, Problem> {
     let admin = &admin;
     let fetch = |after: Option<String>, count: usize| async move {
         let after = after.as_deref().map(network).transpose()?;
@@ -69,7 +68,7 @@ async fn list<B: Broker>(admin: AdminService<B>, paging: Paging) -> Result<Page<
     }))
 }
 
-async fn add<B: Broker>(admin: AdminService<B>, Json(new): Json<NewBans>) -> Result<(), Problem> {
+async fn add(admin: AdminService, Json(new): Json<NewBans>) -> Result<(), Problem> {
     if new.seconds.is_some() && new.until.is_some() {
         return Err(Problem::invalid("give either `seconds` or `until`"));
     }
@@ -82,7 +81,7 @@ async fn add<B: Broker>(admin: AdminService<B>, Json(new): Json<NewBans>) -> Res
     Ok(())
 }
 
-async fn lift<B: Broker>(admin: AdminService<B>, Query(lifted): Query<Lifted>) -> Result<(), Problem> {
+async fn lift(admin: AdminService, Query(lifted): Query<Lifted>) -> Result<(), Problem> {
     let request = BanChangeManyRequest {
         networks: networks(lifted.network, 0),
         ..BanChangeManyRequest::default()

@@ -7,14 +7,13 @@ use tonic::Status;
 
 use super::{Accepted, Json, NodeName, Operation, Page, Paging, Path, Problem, non_empty};
 use crate::admin::{
-    Broker,
     Role::{Administrator, Reader},
     reports::cluster::{ClusterStatus, QuorumCheck, ShardCount, ShardPlacement},
     service::AdminService,
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /cluster", "show_cluster", Reader, show, "Show the cluster with its nodes and shards")
             .details("Every member that can be reached is asked."),
@@ -146,7 +145,7 @@ impl From<ClusterSetting> for Setting {
     }
 }
 
-async fn show<B: Broker>(admin: AdminService<B>) -> Result<Json<Cluster>, Problem> {
+async fn show(admin: AdminService) -> Result<Json<Cluster>, Problem> {
     let status = admin.broker().cluster_status().await?;
     Ok(Json(Cluster {
         status: (&status).into(),
@@ -154,7 +153,7 @@ async fn show<B: Broker>(admin: AdminService<B>) -> Result<Json<Cluster>, Proble
     }))
 }
 
-async fn check<B: Broker>(admin: AdminService<B>) -> Result<Json<QuorumCheck>, Problem> {
+async fn check(admin: AdminService) -> Result<Json<QuorumCheck>, Problem> {
     let status: ClusterStatusReply = admin.broker().cluster_status().await?;
     match status.waits_for.as_str() {
         "" => Ok(Json((&status).into())),
@@ -164,7 +163,7 @@ async fn check<B: Broker>(admin: AdminService<B>) -> Result<Json<QuorumCheck>, P
     }
 }
 
-async fn init<B: Broker>(admin: AdminService<B>, Json(how): Json<Forcing>) -> Result<Json<FoundedCluster>, Problem> {
+async fn init(admin: AdminService, Json(how): Json<Forcing>) -> Result<Json<FoundedCluster>, Problem> {
     let reply = admin.init_cluster(how.force).await?;
     Ok(Json(FoundedCluster {
         founded: reply.founded,
@@ -173,24 +172,18 @@ async fn init<B: Broker>(admin: AdminService<B>, Json(how): Json<Forcing>) -> Re
     }))
 }
 
-async fn drain<B: Broker>(
-    admin: AdminService<B>,
-    Path(node): Path<NamedNode>,
-) -> Result<Accepted<ChangedNode>, Problem> {
+async fn drain(admin: AdminService, Path(node): Path<NamedNode>) -> Result<Accepted<ChangedNode>, Problem> {
     let reply = admin.drain_node(node.name()).await?;
     Ok(Accepted(ChangedNode::new(reply.node_id, reply.notice)))
 }
 
-async fn cancel_drain<B: Broker>(
-    admin: AdminService<B>,
-    Path(node): Path<NamedNode>,
-) -> Result<Json<ChangedNode>, Problem> {
+async fn cancel_drain(admin: AdminService, Path(node): Path<NamedNode>) -> Result<Json<ChangedNode>, Problem> {
     let reply = admin.cancel_drain(node.name()).await?;
     Ok(Json(ChangedNode::new(reply.node_id, reply.notice)))
 }
 
-async fn evict<B: Broker>(
-    admin: AdminService<B>,
+async fn evict(
+    admin: AdminService,
     Path(node): Path<NamedNode>,
     Json(how): Json<Forcing>,
 ) -> Result<Json<ChangedNode>, Problem> {
@@ -198,22 +191,19 @@ async fn evict<B: Broker>(
     Ok(Json(ChangedNode::new(reply.node_id, String::new())))
 }
 
-async fn rebalance<B: Broker>(admin: AdminService<B>) -> Result<(), Problem> {
+async fn rebalance(admin: AdminService) -> Result<(), Problem> {
     Ok(admin.rebalance_cluster().await?)
 }
 
-async fn split<B: Broker>(
-    admin: AdminService<B>,
-    Json(wanted): Json<WantedShards>,
-) -> Result<Accepted<ShardCount>, Problem> {
+async fn split(admin: AdminService, Json(wanted): Json<WantedShards>) -> Result<Accepted<ShardCount>, Problem> {
     Ok(Accepted(ShardCount::from(&admin.split_shards(wanted.shards).await?)))
 }
 
-async fn cancel_split<B: Broker>(admin: AdminService<B>) -> Result<Accepted<ShardCount>, Problem> {
+async fn cancel_split(admin: AdminService) -> Result<Accepted<ShardCount>, Problem> {
     Ok(Accepted(ShardCount::from(&admin.cancel_split().await?)))
 }
 
-async fn upgrade<B: Broker>(admin: AdminService<B>) -> Result<Json<Upgrade>, Problem> {
+async fn upgrade(admin: AdminService) -> Result<Json<Upgrade>, Problem> {
     let reply = admin.upgrade_cluster().await?;
     Ok(Json(Upgrade {
         before: reply.before,
@@ -221,28 +211,24 @@ async fn upgrade<B: Broker>(admin: AdminService<B>) -> Result<Json<Upgrade>, Pro
     }))
 }
 
-async fn settings<B: Broker>(admin: AdminService<B>, paging: Paging) -> Result<Page<Setting>, Problem> {
+async fn settings(admin: AdminService, paging: Paging) -> Result<Page<Setting>, Problem> {
     let all = admin.settings_after(None).await?;
     Ok(paging.cut(all, |setting| setting.name.clone())?.map(Setting::from))
 }
 
-async fn set<B: Broker>(
-    admin: AdminService<B>,
+async fn set(
+    admin: AdminService,
     Path(named): Path<NamedSetting>,
     Json(new): Json<NewValue>,
 ) -> Result<Json<Setting>, Problem> {
     change(&admin, &named.name, Some(new.value)).await
 }
 
-async fn reset<B: Broker>(admin: AdminService<B>, Path(named): Path<NamedSetting>) -> Result<Json<Setting>, Problem> {
+async fn reset(admin: AdminService, Path(named): Path<NamedSetting>) -> Result<Json<Setting>, Problem> {
     change(&admin, &named.name, None).await
 }
 
-async fn change<B: Broker>(
-    admin: &AdminService<B>,
-    name: &str,
-    value: Option<String>,
-) -> Result<Json<Setting>, Problem> {
+async fn change(admin: &AdminService, name: &str, value: Option<String>) -> Result<Json<Setting>, Problem> {
     let all = admin.settings_after(Some((name.to_owned(), value))).await?;
     let found = all.into_iter().find(|setting| setting.name == name);
     let found = found.ok_or_else(|| Problem::not_found(format!("there is no setting {name:?}")))?;

@@ -9,14 +9,13 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{Json, Object, Operation, Page, Paging, Path, Problem};
 use crate::admin::{
-    Broker,
     Role::{Administrator, Reader},
     domains::{account_of, prepared},
     service::AdminService,
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /domains", "list_domains", Reader, list, "List domains")
             .details("The configured ones come first.")
@@ -173,7 +172,7 @@ impl DomainChange {
 }
 
 /// The prepared name, and the domain if there is one.
-async fn look_up<B: Broker>(admin: &AdminService<B>, named: &Named) -> Result<(String, Option<wire::Domain>), Problem> {
+async fn look_up(admin: &AdminService, named: &Named) -> Result<(String, Option<wire::Domain>), Problem> {
     let name = prepared(&named.domain).map_err(Problem::invalid)?;
     admin.caller().require_domain(&name)?;
     let found = admin
@@ -184,12 +183,12 @@ async fn look_up<B: Broker>(admin: &AdminService<B>, named: &Named) -> Result<(S
     Ok((name, found))
 }
 
-async fn existing<B: Broker>(admin: &AdminService<B>, named: &Named) -> Result<wire::Domain, Problem> {
+async fn existing(admin: &AdminService, named: &Named) -> Result<wire::Domain, Problem> {
     let (name, found) = look_up(admin, named).await?;
     found.ok_or_else(|| Problem::not_found(format!("there is no domain {name}")))
 }
 
-async fn list<B: Broker>(admin: AdminService<B>, paging: Paging) -> Result<Page<Domain>, Problem> {
+async fn list(admin: AdminService, paging: Paging) -> Result<Page<Domain>, Problem> {
     let configured = &admin.config().domains;
     let place = |domain: &wire::Domain| {
         let at = configured.iter().position(|name| *name == domain.name);
@@ -198,12 +197,12 @@ async fn list<B: Broker>(admin: AdminService<B>, paging: Paging) -> Result<Page<
     Ok(paging.cut(admin.list_domains().await?, place)?.map(Domain::from))
 }
 
-async fn show<B: Broker>(admin: AdminService<B>, Path(named): Path<Named>) -> Result<Json<Domain>, Problem> {
+async fn show(admin: AdminService, Path(named): Path<Named>) -> Result<Json<Domain>, Problem> {
     Ok(Json(existing(&admin, &named).await?.into()))
 }
 
-async fn put<B: Broker>(
-    admin: AdminService<B>,
+async fn put(
+    admin: AdminService,
     Path(named): Path<Named>,
     Json(change): Json<DomainChange>,
 ) -> Result<Json<Domain>, Problem> {
@@ -211,8 +210,8 @@ async fn put<B: Broker>(
     Ok(Json(admin.change_domain(change.request(name, now)?).await?.into()))
 }
 
-async fn change<B: Broker>(
-    admin: AdminService<B>,
+async fn change(
+    admin: AdminService,
     Path(named): Path<Named>,
     Json(change): Json<DomainChange>,
 ) -> Result<Json<Domain>, Problem> {
@@ -221,7 +220,7 @@ async fn change<B: Broker>(
     Ok(Json(admin.change_domain(request).await?.into()))
 }
 
-async fn remove<B: Broker>(admin: AdminService<B>, Path(named): Path<Named>) -> Result<Json<RemovedDomain>, Problem> {
+async fn remove(admin: AdminService, Path(named): Path<Named>) -> Result<Json<RemovedDomain>, Problem> {
     existing(&admin, &named).await?;
     let wire::DomainRemoveReply { name, accounts } = admin.remove_domain(&named.domain).await?;
     Ok(Json(RemovedDomain { name, accounts }))

@@ -6,13 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{Json, NodeName, Operation, Page, Paging, Problem};
 use crate::admin::{
-    Broker,
     Role::{Administrator, Reader},
     service::AdminService,
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /federation", "list_federation", Reader, list, "List streams and queues for other servers")
             .checks_domain(),
@@ -123,7 +122,7 @@ impl From<wire::PairStatus> for DomainPair {
     }
 }
 
-async fn list<B: Broker>(admin: AdminService<B>, paging: Paging) -> Result<Page<DomainPair>, Problem> {
+async fn list(admin: AdminService, paging: Paging) -> Result<Page<DomainPair>, Problem> {
     let pairs = admin.federation_pairs().await?.pairs;
     paging.cut(
         pairs.into_iter().map(DomainPair::from).collect(),
@@ -131,10 +130,7 @@ async fn list<B: Broker>(admin: AdminService<B>, paging: Paging) -> Result<Page<
     )
 }
 
-async fn test<B: Broker>(
-    admin: AdminService<B>,
-    Json(pair): Json<TestedPair>,
-) -> Result<Json<FederationTest>, Problem> {
+async fn test(admin: AdminService, Json(pair): Json<TestedPair>) -> Result<Json<FederationTest>, Problem> {
     let TestedPair { remote, local } = pair;
     let reply = admin.test_federation(wire::Pair { remote, local }).await?;
     let transcript = reply.transcript.into_iter().map(|line| DialStep {

@@ -36,11 +36,10 @@ mod trust;
 
 pub(super) use self::frame::*;
 pub(crate) use self::{devices::AsJson, records::StreamRecord, topics::Encoding};
-use super::Broker;
 
 /// All operations by subject, each with its name and sentence in the description.
 #[rustfmt::skip]
-fn operations<B: Broker>() -> Vec<Subject<B>> {
+fn operations() -> Vec<Subject> {
     vec![
         Subject::new("overview", "Health and live figures of the cluster or of a domain.", overview::operations()),
         Subject::new("topics", "The tree of topics, their messages and subscribers.", topics::operations()),

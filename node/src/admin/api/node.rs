@@ -13,7 +13,6 @@ use tonic::Status;
 use super::{Json, Operation, Problem};
 use crate::{
     admin::{
-        Broker,
         Role::{Administrator, Operator, Reader},
         domains::to_the_end,
         reports::{Bundle, BundleParts, NodeStatus},
@@ -25,7 +24,7 @@ use crate::{
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /status", "show_status", Reader, status, "Show how this node is"),
         Operation::new("GET /configuration", "show_configuration", Reader, configuration, "Show this node's configuration"),
@@ -67,28 +66,28 @@ struct SelfTestOutcome {
     message_seconds: Option<f64>,
 }
 
-async fn status<B: Broker>(admin: AdminService<B>) -> Result<Json<NodeStatus>, Problem> {
+async fn status(admin: AdminService) -> Result<Json<NodeStatus>, Problem> {
     Ok(Json(admin.node_status().await.into()))
 }
 
-async fn configuration<B: Broker>(admin: AdminService<B>) -> Result<Json<Configuration>, Problem> {
+async fn configuration(admin: AdminService) -> Result<Json<Configuration>, Problem> {
     let keys = config::without_secrets(admin.config());
     Ok(Json(Configuration { keys }))
 }
 
-async fn log<B: Broker>(admin: AdminService<B>) -> Result<Json<LogFilter>, Problem> {
+async fn log(admin: AdminService) -> Result<Json<LogFilter>, Problem> {
     let filter = admin.change_log_filter(LogFilterRequest::default())?.filter;
     Ok(Json(LogFilter { filter }))
 }
 
-async fn set_log<B: Broker>(admin: AdminService<B>, Json(new): Json<LogFilter>) -> Result<Json<LogFilter>, Problem> {
+async fn set_log(admin: AdminService, Json(new): Json<LogFilter>) -> Result<Json<LogFilter>, Problem> {
     let filter = Some(new.filter);
     let filter = admin.change_log_filter(LogFilterRequest { filter })?.filter;
     Ok(Json(LogFilter { filter }))
 }
 
 /// The caller names no address: the broker would connect to it from inside its network.
-async fn self_test<B: Broker>(admin: AdminService<B>) -> Result<Json<SelfTestOutcome>, Problem> {
+async fn self_test(admin: AdminService) -> Result<Json<SelfTestOutcome>, Problem> {
     let listener = admin.config().edge.c2s.iter().find(|address| address.port() != 0);
     let server = reachable(*listener.ok_or_else(|| Status::failed_precondition("`edge.c2s` names no port to test"))?);
     let test = SelfTest::new(&admin.served_domain("")?)?;
@@ -116,7 +115,7 @@ fn reachable(listener: SocketAddr) -> SocketAddr {
     }
 }
 
-async fn bundle<B: Broker>(admin: AdminService<B>, recorded: Recorded) -> Result<Json<Bundle>, Problem> {
+async fn bundle(admin: AdminService, recorded: Recorded) -> Result<Json<Bundle>, Problem> {
     let measured = admin.clone();
     // It reads files of the operating system's.
     let metrics = tokio::task::spawn_blocking(move || {
@@ -134,7 +133,7 @@ async fn bundle<B: Broker>(admin: AdminService<B>, recorded: Recorded) -> Result
     Ok(Json(parts.into()))
 }
 
-async fn stop<B: Broker>(admin: AdminService<B>) -> Result<(), Problem> {
+async fn stop(admin: AdminService) -> Result<(), Problem> {
     admin.stop_process();
     Ok(())
 }

@@ -7,9 +7,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Json, NodeName, Operation, Problem, Query, Time};
-use crate::admin::{Broker, Probed, Role::Reader, overview, service::AdminService};
+use crate::admin::{Probed, Role::Reader, overview, service::AdminService};
 
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new(
             "GET /overview",
@@ -126,7 +126,7 @@ struct RefusalRate {
     per_second: f64,
 }
 
-async fn show<B: Broker>(admin: AdminService<B>, Query(scope): Query<Scope>) -> Result<Json<Overview>, Problem> {
+async fn show(admin: AdminService, Query(scope): Query<Scope>) -> Result<Json<Overview>, Problem> {
     let figures = admin.overview(&scope.domain).await?;
     let sees_cluster = admin.caller().domain.is_none();
     let Probed { ready, problems, .. } = admin.broker().probed();

@@ -8,7 +8,6 @@ use super::{
     things::{NodeQuery, ThingPath},
 };
 use crate::admin::{
-    Broker,
     Role::{Operator, Reader},
     service::AdminService,
     things::{
@@ -19,7 +18,7 @@ use crate::admin::{
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     let operations = [
         Operation::new("POST /things", "add_thing", Operator, add, "Register a thing")
             .details("An unclaimed thing gets the new tags. One that has an owner keeps its own."),
@@ -100,32 +99,28 @@ struct TagSearch {
     domain: String,
 }
 
-async fn add<B: Broker>(admin: AdminService<B>, Json(thing): Json<NewThing>) -> Result<Created<AddedThing>, Problem> {
+async fn add(admin: AdminService, Json(thing): Json<NewThing>) -> Result<Created<AddedThing>, Problem> {
     Ok(Created(admin.add_thing(thing).await?))
 }
 
-async fn tag<B: Broker>(
-    admin: AdminService<B>,
-    Path(path): Path<ThingPath>,
-    Json(change): Json<TagChange>,
-) -> Result<(), Problem> {
+async fn tag(admin: AdminService, Path(path): Path<ThingPath>, Json(change): Json<TagChange>) -> Result<(), Problem> {
     Ok(admin.tag_thing(&path.address, &change.tags).await?)
 }
 
-async fn import<B: Broker>(
-    admin: AdminService<B>,
+async fn import(
+    admin: AdminService,
     Query(how): Query<ThingImport>,
     Csv(file): Csv,
 ) -> Result<Events<ThingImportProgress>, Problem> {
     Ok(Events::new(admin.import_things(file, how).await?))
 }
 
-async fn claim<B: Broker>(admin: AdminService<B>, Json(claim): Json<Claim>) -> Result<Json<ThingName>, Problem> {
+async fn claim(admin: AdminService, Json(claim): Json<Claim>) -> Result<Json<ThingName>, Problem> {
     Ok(Json(admin.claim_thing(claim).await?))
 }
 
-async fn search<B: Broker>(
-    admin: AdminService<B>,
+async fn search(
+    admin: AdminService,
     Query(query): Query<TagSearch>,
     paging: Paging,
 ) -> Result<Page<FoundThing>, Problem> {
@@ -133,8 +128,8 @@ async fn search<B: Broker>(
     Ok(page(admin.search_things(&listing, &query.condition).await?))
 }
 
-async fn owned<B: Broker>(
-    admin: AdminService<B>,
+async fn owned(
+    admin: AdminService,
     Path(path): Path<OwnerPath>,
     Query(query): Query<RegistryQuery>,
     paging: Paging,
@@ -143,8 +138,8 @@ async fn owned<B: Broker>(
     Ok(page(admin.owned_things(&listing, &path.owner).await?))
 }
 
-async fn questions<B: Broker>(
-    admin: AdminService<B>,
+async fn questions(
+    admin: AdminService,
     Path(path): Path<OwnerPath>,
     Query(query): Query<RegistryQuery>,
     paging: Paging,
@@ -153,8 +148,8 @@ async fn questions<B: Broker>(
     Ok(page(admin.open_questions(&listing, &path.owner).await?))
 }
 
-async fn read<B: Broker>(
-    admin: AdminService<B>,
+async fn read(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(query): Query<ActingQuery>,
     Json(names): Json<FieldNames>,
@@ -162,8 +157,8 @@ async fn read<B: Broker>(
     Ok(Json(admin.read_thing(&query.at(path), names).await?))
 }
 
-async fn set<B: Broker>(
-    admin: AdminService<B>,
+async fn set(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(query): Query<ActingQuery>,
     Json(setting): Json<Setting>,
@@ -171,16 +166,16 @@ async fn set<B: Broker>(
     Ok(Json(admin.set_thing(&query.at(path), setting).await?))
 }
 
-async fn state<B: Broker>(
-    admin: AdminService<B>,
+async fn state(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(node): Query<NodeQuery>,
 ) -> Result<Json<TwinState>, Problem> {
     Ok(Json(admin.twin_state(&ActingQuery::from(node).at(path)).await?))
 }
 
-async fn desire<B: Broker>(
-    admin: AdminService<B>,
+async fn desire(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(query): Query<ActingQuery>,
     Json(desire): Json<Desire>,
@@ -188,16 +183,16 @@ async fn desire<B: Broker>(
     Ok(Json(admin.desire_state(&query.at(path), desire).await?))
 }
 
-async fn rules<B: Broker>(
-    admin: AdminService<B>,
+async fn rules(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(query): Query<ActingQuery>,
 ) -> Result<Json<ThingRules>, Problem> {
     Ok(Json(admin.thing_rules(&query.at(path)).await?))
 }
 
-async fn set_rule<B: Broker>(
-    admin: AdminService<B>,
+async fn set_rule(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(query): Query<ActingQuery>,
     Json(rule): Json<NewThingRule>,
@@ -205,32 +200,32 @@ async fn set_rule<B: Broker>(
     Ok(admin.set_thing_rule(&query.at(path), rule).await?)
 }
 
-async fn clear_rules<B: Broker>(
-    admin: AdminService<B>,
+async fn clear_rules(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(query): Query<ActingQuery>,
 ) -> Result<(), Problem> {
     Ok(admin.change_thing(&query.at(path), Change::ClearRules).await?)
 }
 
-async fn hide<B: Broker>(
-    admin: AdminService<B>,
+async fn hide(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(query): Query<ActingQuery>,
 ) -> Result<(), Problem> {
     Ok(admin.change_thing(&query.at(path), Change::Hide).await?)
 }
 
-async fn disown<B: Broker>(
-    admin: AdminService<B>,
+async fn disown(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(query): Query<ActingQuery>,
 ) -> Result<(), Problem> {
     Ok(admin.change_thing(&query.at(path), Change::Disown).await?)
 }
 
-async fn remove<B: Broker>(
-    admin: AdminService<B>,
+async fn remove(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(node): Query<NodeQuery>,
 ) -> Result<(), Problem> {

@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Created, Json, Object, Operation, Page, Paging, Problem, Query, non_empty, page_of};
 use crate::admin::{
-    Broker,
     Role::{Operator, Reader},
     ShardOfMap,
     node_requests::{self as requests, attribute, entries},
@@ -29,7 +28,7 @@ use crate::admin::{
 const PAYLOADS_BYTES_MAX: usize = 16 << 20;
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     [
         Operation::new("GET /pubsub/nodes", "list_pubsub_nodes", Reader, list, "List the nodes of a service"),
         Operation::new("DELETE /pubsub/nodes", "delete_pubsub_node", Operator, delete, "Delete a node with its items")
@@ -189,9 +188,9 @@ struct RetainedImport {
 
 impl Node {
     /// The `<pubsub/>` of the node's result.
-    async fn ask<B: Broker>(
+    async fn ask(
         &self,
-        admin: &AdminService<B>,
+        admin: &AdminService,
         set: bool,
         action: Element,
         page: Option<rsm::Page>,
@@ -207,9 +206,9 @@ impl Node {
     }
 
     /// A page of one of the node's lists, whose entries have their state in an attribute of this name.
-    async fn members<B: Broker>(
+    async fn members(
         &self,
-        admin: &AdminService<B>,
+        admin: &AdminService,
         paging: Paging,
         [list, state]: [&'static str; 2],
     ) -> Result<Page<NodeMember>, Problem> {
@@ -226,11 +225,7 @@ impl Node {
     }
 }
 
-async fn list<B: Broker>(
-    admin: AdminService<B>,
-    Query(at): Query<Service>,
-    paging: Paging,
-) -> Result<Page<PubsubNode>, Problem> {
+async fn list(admin: AdminService, Query(at): Query<Service>, paging: Paging) -> Result<Page<PubsubNode>, Problem> {
     let (admin, service, map) = (&admin, &admin.pubsub_service(&at.service)?, &admin.shard_map()?);
     let fetch = |position: Option<(u16, Option<String>)>, count: usize| async move {
         let (shard, after) = position.unwrap_or_else(|| (ShardOfMap::first(map).0, None));
@@ -246,13 +241,13 @@ async fn list<B: Broker>(
     }))
 }
 
-async fn delete<B: Broker>(admin: AdminService<B>, Query(node): Query<Node>) -> Result<(), Problem> {
+async fn delete(admin: AdminService, Query(node): Query<Node>) -> Result<(), Problem> {
     node.ask(&admin, true, Element::new("delete", NS_OWNER), None)
         .await
         .map(drop)
 }
 
-async fn show<B: Broker>(admin: AdminService<B>, Query(node): Query<Node>) -> Result<Json<NodeConfiguration>, Problem> {
+async fn show(admin: AdminService, Query(node): Query<Node>) -> Result<Json<NodeConfiguration>, Problem> {
     let form = node
         .ask(&admin, false, Element::new("configure", NS_OWNER), None)
         .await?;
@@ -262,24 +257,24 @@ async fn show<B: Broker>(admin: AdminService<B>, Query(node): Query<Node>) -> Re
     }))
 }
 
-async fn affiliations<B: Broker>(
-    admin: AdminService<B>,
+async fn affiliations(
+    admin: AdminService,
     Query(node): Query<Node>,
     paging: Paging,
 ) -> Result<Page<NodeMember>, Problem> {
     node.members(&admin, paging, ["affiliations", "affiliation"]).await
 }
 
-async fn subscriptions<B: Broker>(
-    admin: AdminService<B>,
+async fn subscriptions(
+    admin: AdminService,
     Query(node): Query<Node>,
     paging: Paging,
 ) -> Result<Page<NodeMember>, Problem> {
     node.members(&admin, paging, ["subscriptions", "subscription"]).await
 }
 
-async fn subscribers<B: Broker>(
-    admin: AdminService<B>,
+async fn subscribers(
+    admin: AdminService,
     Query(node): Query<Node>,
     paging: Paging,
 ) -> Result<Page<MqttSubscriber>, Problem> {
@@ -299,8 +294,8 @@ async fn subscribers<B: Broker>(
     }))
 }
 
-async fn items<B: Broker>(
-    admin: AdminService<B>,
+async fn items(
+    admin: AdminService,
     Query(node): Query<Node>,
     Query(wanted): Query<Wanted>,
 ) -> Result<Page<Item>, Problem> {
@@ -320,10 +315,7 @@ async fn items<B: Broker>(
     Ok(Page::new(items.collect(), None::<()>))
 }
 
-async fn publish<B: Broker>(
-    admin: AdminService<B>,
-    Json(new): Json<NewItem>,
-) -> Result<Created<PublishedItem>, Problem> {
+async fn publish(admin: AdminService, Json(new): Json<NewItem>) -> Result<Created<PublishedItem>, Problem> {
     let action = requests::publish(new.payload()?, new.id);
     let (node, service) = (new.node, new.service);
     let node = Node { node, service };
@@ -368,10 +360,7 @@ impl NewItem {
     }
 }
 
-async fn import<B: Broker>(
-    admin: AdminService<B>,
-    Json(all): Json<RetainedValues>,
-) -> Result<Json<RetainedImport>, Problem> {
+async fn import(admin: AdminService, Json(all): Json<RetainedValues>) -> Result<Json<RetainedImport>, Problem> {
     let values = all.values.into_iter().map(|Object(value)| {
         Ok(RetainedValue {
             payload: decoded(&value.base64)?.into(),

@@ -16,7 +16,6 @@ use super::{
     topics::{Encoding, written},
 };
 use crate::admin::{
-    Broker,
     Role::Reader,
     service::AdminService,
     streams::{Batch, Reading, Selection},
@@ -30,7 +29,7 @@ const ANSWER_BYTES: usize = 4 << 20;
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     let all = [
         Operation::new("GET /streams/{stream}/records", "read_stream", Reader, read, "Read records")
             .details("In the order of time, by default from the beginning. Pass `position` as `from` to go on."),
@@ -105,8 +104,8 @@ pub(crate) struct DeadLetter {
     original: String,
 }
 
-async fn read<B: Broker>(
-    admin: AdminService<B>,
+async fn read(
+    admin: AdminService,
     Path(StreamPath { stream }): Path<StreamPath>,
     Query(selection): Query<Selection>,
     Query(Limit { limit }): Query<Limit>,
@@ -138,8 +137,8 @@ async fn read<B: Broker>(
     Ok(Json(answer))
 }
 
-async fn tail<B: Broker>(
-    admin: AdminService<B>,
+async fn tail(
+    admin: AdminService,
     Path(StreamPath { stream }): Path<StreamPath>,
     Query(selection): Query<Selection>,
 ) -> Result<Events<StreamRecords>, Problem> {

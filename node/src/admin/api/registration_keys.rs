@@ -11,7 +11,6 @@ use tonic::Status;
 use super::{Created, Csv, Json, Operation, Page, Paging, Path, Problem, Time};
 use crate::{
     admin::{
-        Broker,
         Role::{Administrator, Reader},
         keys::{from_now, invitation, new_secret, state, taken},
         service::AdminService,
@@ -23,7 +22,7 @@ use crate::{
 const INVITATION_LASTS: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /registration-keys", "list_registration_keys", Reader, list, "List keys and invitations"),
         Operation::new("POST /registration-keys", "add_registration_key", Administrator, add, "Make a key")
@@ -131,12 +130,12 @@ impl From<RegistrationKey> for Key {
     }
 }
 
-async fn ask<B: Broker>(admin: &AdminService<B>, command: KeyCommand) -> Result<Vec<RegistrationKey>, Status> {
+async fn ask(admin: &AdminService, command: KeyCommand) -> Result<Vec<RegistrationKey>, Status> {
     let listed = admin.execute_key_command(wire::keys::encode_command(&command)).await?;
     Ok(wire::keys::decode_list(listed))
 }
 
-async fn add_all<B: Broker>(admin: &AdminService<B>, keys: &[RegistrationKey]) -> Result<(), Status> {
+async fn add_all(admin: &AdminService, keys: &[RegistrationKey]) -> Result<(), Status> {
     for (done, chunk) in keys.chunks(KEYS_AT_ONCE_MAX).enumerate() {
         if let Some(key) = ask(admin, KeyCommand::Add(chunk.to_vec())).await?.first() {
             return Err(Status::already_exists(taken(key, done * KEYS_AT_ONCE_MAX)));
@@ -145,7 +144,7 @@ async fn add_all<B: Broker>(admin: &AdminService<B>, keys: &[RegistrationKey]) -
     Ok(())
 }
 
-async fn list<B: Broker>(admin: AdminService<B>, paging: Paging) -> Result<Page<Key>, Problem> {
+async fn list(admin: AdminService, paging: Paging) -> Result<Page<Key>, Problem> {
     let admin = &admin;
     let fetch = |after: Option<String>, count: usize| async move {
         let mut keys = ask(admin, KeyCommand::List(after.unwrap_or_default())).await?;
@@ -156,8 +155,8 @@ async fn list<B: Broker>(admin: AdminService<B>, paging: Paging) -> Result<Page<
     Ok(paging.gather(fetch).await?.map(Key::from))
 }
 
-async fn add<B: Broker>(
-    admin: AdminService<B>,
+async fn add(
+    admin: AdminService,
     Json(new): Json<NewRegistrationKey>,
 ) -> Result<Created<AddedRegistrationKey>, Problem> {
     let key = RegistrationKey {
@@ -175,10 +174,7 @@ async fn add<B: Broker>(
     }))
 }
 
-async fn invite<B: Broker>(
-    admin: AdminService<B>,
-    Json(new): Json<NewInvitation>,
-) -> Result<Created<Invitation>, Problem> {
+async fn invite(admin: AdminService, Json(new): Json<NewInvitation>) -> Result<Created<Invitation>, Problem> {
     let domain = BareJid::new(None, &admin.served_domain(&new.domain)?);
     let domain = domain.map_err(|error| Problem::invalid(error.to_string()))?;
     let expires = new.expires.map_or_else(|| from_now(INVITATION_LASTS), |time| time.0);
@@ -187,7 +183,7 @@ async fn invite<B: Broker>(
     Ok(Created(Invitation { key: key.into(), uri }))
 }
 
-async fn import<B: Broker>(admin: AdminService<B>, Csv(file): Csv) -> Result<Json<ImportedKeys>, Problem> {
+async fn import(admin: AdminService, Csv(file): Csv) -> Result<Json<ImportedKeys>, Problem> {
     let read = tokio::task::spawn_blocking(move || {
         let text = text_file::decode(&file[..], key_file::FILE_BYTES_MAX);
         key_file::parse(&text.map_err(|error| error.to_string())?)
@@ -198,15 +194,15 @@ async fn import<B: Broker>(admin: AdminService<B>, Csv(file): Csv) -> Result<Jso
     Ok(Json(ImportedKeys { imported: keys.len() }))
 }
 
-async fn change<B: Broker>(
-    admin: AdminService<B>,
+async fn change(
+    admin: AdminService,
     Path(Named { id }): Path<Named>,
     Json(new): Json<NewQuota>,
 ) -> Result<Json<Key>, Problem> {
     only(&id, ask(&admin, KeyCommand::SetQuota(id.clone(), new.quota)).await?)
 }
 
-async fn revoke<B: Broker>(admin: AdminService<B>, Path(Named { id }): Path<Named>) -> Result<Json<Key>, Problem> {
+async fn revoke(admin: AdminService, Path(Named { id }): Path<Named>) -> Result<Json<Key>, Problem> {
     only(&id, ask(&admin, KeyCommand::Revoke(id.clone())).await?)
 }
 

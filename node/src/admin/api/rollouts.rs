@@ -5,7 +5,6 @@ use serde::Deserialize;
 
 use super::{Created, Json, Operation, Page, Paging, Path, Problem, Query};
 use crate::admin::{
-    Broker,
     Role::{Operator, Reader},
     errands::unreadable,
     service::AdminService,
@@ -13,7 +12,7 @@ use crate::admin::{
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     let operations = [
         Operation::new("GET /rollouts", "list_rollouts", Reader, list, "List the rollouts of a domain"),
         Operation::new("POST /rollouts", "add_rollout", Operator, add, "Send a job to the things that a search finds")
@@ -54,32 +53,24 @@ struct JobQuery {
     state: Option<JobState>,
 }
 
-async fn list<B: Broker>(
-    admin: AdminService<B>,
-    Query(of): Query<OfDomain>,
-    paging: Paging,
-) -> Result<Page<Rollout>, Problem> {
+async fn list(admin: AdminService, Query(of): Query<OfDomain>, paging: Paging) -> Result<Page<Rollout>, Problem> {
     paging.cut(admin.rollouts(&of.domain).await?, |rollout| rollout.name.clone())
 }
 
-async fn add<B: Broker>(
-    admin: AdminService<B>,
+async fn add(
+    admin: AdminService,
     Query(of): Query<OfDomain>,
     Json(new): Json<NewRollout>,
 ) -> Result<Created<Rollout>, Problem> {
     Ok(Created(admin.add_rollout(&of.domain, new).await?))
 }
 
-async fn show<B: Broker>(
-    admin: AdminService<B>,
-    path: Path<RolloutPath>,
-    of: Query<OfDomain>,
-) -> Result<Json<Rollout>, Problem> {
+async fn show(admin: AdminService, path: Path<RolloutPath>, of: Query<OfDomain>) -> Result<Json<Rollout>, Problem> {
     Ok(Json(admin.rollout(&named(path, of)).await?))
 }
 
-async fn jobs<B: Broker>(
-    admin: AdminService<B>,
+async fn jobs(
+    admin: AdminService,
     path: Path<RolloutPath>,
     of: Query<OfDomain>,
     Query(query): Query<JobQuery>,
@@ -90,44 +81,24 @@ async fn jobs<B: Broker>(
     Ok(Page::new(jobs, next))
 }
 
-async fn pause<B: Broker>(
-    admin: AdminService<B>,
-    path: Path<RolloutPath>,
-    of: Query<OfDomain>,
-) -> Result<Json<Rollout>, Problem> {
+async fn pause(admin: AdminService, path: Path<RolloutPath>, of: Query<OfDomain>) -> Result<Json<Rollout>, Problem> {
     steer(&admin, &named(path, of), Steering::Pause).await
 }
 
-async fn resume<B: Broker>(
-    admin: AdminService<B>,
-    path: Path<RolloutPath>,
-    of: Query<OfDomain>,
-) -> Result<Json<Rollout>, Problem> {
+async fn resume(admin: AdminService, path: Path<RolloutPath>, of: Query<OfDomain>) -> Result<Json<Rollout>, Problem> {
     steer(&admin, &named(path, of), Steering::Resume).await
 }
 
-async fn cancel<B: Broker>(
-    admin: AdminService<B>,
-    path: Path<RolloutPath>,
-    of: Query<OfDomain>,
-) -> Result<Json<Rollout>, Problem> {
+async fn cancel(admin: AdminService, path: Path<RolloutPath>, of: Query<OfDomain>) -> Result<Json<Rollout>, Problem> {
     steer(&admin, &named(path, of), Steering::Cancel).await
 }
 
-async fn remove<B: Broker>(
-    admin: AdminService<B>,
-    path: Path<RolloutPath>,
-    of: Query<OfDomain>,
-) -> Result<(), Problem> {
+async fn remove(admin: AdminService, path: Path<RolloutPath>, of: Query<OfDomain>) -> Result<(), Problem> {
     admin.steer_rollout(&named(path, of), Steering::Remove).await?;
     Ok(())
 }
 
-async fn steer<B: Broker>(
-    admin: &AdminService<B>,
-    which: &RolloutName,
-    steering: Steering,
-) -> Result<Json<Rollout>, Problem> {
+async fn steer(admin: &AdminService, which: &RolloutName, steering: Steering) -> Result<Json<Rollout>, Problem> {
     Ok(Json(
         admin.steer_rollout(which, steering).await?.ok_or_else(unreadable)?,
     ))

@@ -6,14 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{Json, Operation, Page, Paging, Path, Problem, Query, non_empty};
 use crate::admin::{
-    Broker,
     Role::{Operator, Reader},
     browsing::Wanted,
     service::AdminService,
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     let all = [
         Operation::new("GET /rooms", "list_rooms", Reader, list, "List or search rooms")
             .details("Whether they are public or not, in no particular order."),
@@ -82,11 +81,7 @@ struct Occupant {
     affiliation: String,
 }
 
-async fn list<B: Broker>(
-    admin: AdminService<B>,
-    Query(query): Query<RoomSearch>,
-    paging: Paging,
-) -> Result<Page<Room>, Problem> {
+async fn list(admin: AdminService, Query(query): Query<RoomSearch>, paging: Paging) -> Result<Page<Room>, Problem> {
     let wanted = Wanted {
         domain: query.domain,
         text: query.search,
@@ -98,15 +93,11 @@ async fn list<B: Broker>(
     Ok(Page::new(rooms, next).map(Room::from))
 }
 
-async fn show<B: Broker>(admin: AdminService<B>, Path(path): Path<RoomPath>) -> Result<Json<Room>, Problem> {
+async fn show(admin: AdminService, Path(path): Path<RoomPath>) -> Result<Json<Room>, Problem> {
     Ok(Json(admin.room(&path.address).await?.into()))
 }
 
-async fn occupants<B: Broker>(
-    admin: AdminService<B>,
-    Path(path): Path<RoomPath>,
-    paging: Paging,
-) -> Result<Page<Occupant>, Problem> {
+async fn occupants(admin: AdminService, Path(path): Path<RoomPath>, paging: Paging) -> Result<Page<Occupant>, Problem> {
     let from = paging.position()?;
     let (occupants, next) = admin.room_occupants_from(&path.address, from, paging.limit).await?;
     Ok(Page::new(occupants, next).map(|occupant| Occupant {
@@ -117,8 +108,8 @@ async fn occupants<B: Broker>(
     }))
 }
 
-async fn destroy<B: Broker>(
-    admin: AdminService<B>,
+async fn destroy(
+    admin: AdminService,
     Path(path): Path<RoomPath>,
     Query(query): Query<Destruction>,
 ) -> Result<(), Problem> {

@@ -9,7 +9,7 @@ use tonic::Status;
 use super::{Created, Head, Json, OpenQuery, Operation, Problem, Redirect, Time, WithHeaders};
 use crate::{
     admin::{
-        Broker, LINK_LIFETIME,
+        LINK_LIFETIME,
         Role::{self, Reader},
         access,
         service::AdminService,
@@ -18,7 +18,7 @@ use crate::{
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /session", "show_session", Reader, show, "Tell who the caller is, and how to log in")
             .public(),
@@ -104,7 +104,7 @@ struct Callback {
     error: Option<String>,
 }
 
-async fn show<B: Broker>(admin: AdminService<B>, Head(head): Head) -> Result<Json<ConsoleSession>, Problem> {
+async fn show(admin: AdminService, Head(head): Head) -> Result<Json<ConsoleSession>, Problem> {
     let shown = head.headers.get(header::AUTHORIZATION);
     let shows_key = shown.is_some_and(|shown| !shown.as_bytes().starts_with(b"Basic"));
     let session = match admin.session_of(&head).await {
@@ -115,8 +115,8 @@ async fn show<B: Broker>(admin: AdminService<B>, Head(head): Head) -> Result<Jso
     Ok(Json(described(&admin, session)))
 }
 
-async fn log_in<B: Broker>(
-    admin: AdminService<B>,
+async fn log_in(
+    admin: AdminService,
     Head(head): Head,
     Json(login): Json<Login>,
 ) -> Result<WithHeaders<Created<ConsoleSession>>, Problem> {
@@ -128,11 +128,11 @@ async fn log_in<B: Broker>(
     Ok(WithHeaders(cookie, Created(described(&admin, Some(session)))))
 }
 
-async fn log_out<B: Broker>(admin: AdminService<B>, Head(head): Head) -> Result<WithHeaders<()>, Problem> {
+async fn log_out(admin: AdminService, Head(head): Head) -> Result<WithHeaders<()>, Problem> {
     Ok(WithHeaders(admin.log_out(&head).await?, ()))
 }
 
-async fn add_link<B: Broker>(admin: AdminService<B>, Head(head): Head) -> Result<Created<ConsoleLink>, Problem> {
+async fn add_link(admin: AdminService, Head(head): Head) -> Result<Created<ConsoleLink>, Problem> {
     let (now, link) = (Time(unix_micros()), admin.one_time_link(&head).await?);
     Ok(Created(ConsoleLink {
         url: link.origin + &link.path,
@@ -140,12 +140,12 @@ async fn add_link<B: Broker>(admin: AdminService<B>, Head(head): Head) -> Result
     }))
 }
 
-async fn begin_oidc<B: Broker>(admin: AdminService<B>, Head(head): Head) -> Result<WithHeaders<Redirect>, Problem> {
+async fn begin_oidc(admin: AdminService, Head(head): Head) -> Result<WithHeaders<Redirect>, Problem> {
     Ok(redirected(admin.begin_oidc_login(&head).await))
 }
 
-async fn end_oidc<B: Broker>(
-    admin: AdminService<B>,
+async fn end_oidc(
+    admin: AdminService,
     Head(head): Head,
     OpenQuery(back): OpenQuery<Callback>,
 ) -> Result<WithHeaders<Redirect>, Problem> {
@@ -167,7 +167,7 @@ fn redirected(next: Result<(HeaderMap, String), Status>) -> WithHeaders<Redirect
     WithHeaders(headers, Redirect(url))
 }
 
-fn described<B: Broker>(admin: &AdminService<B>, session: Option<access::Session>) -> ConsoleSession {
+fn described(admin: &AdminService, session: Option<access::Session>) -> ConsoleSession {
     let mut logins = vec![LoginMethod::Key, LoginMethod::Link];
     logins.extend(admin.config().admin.oidc.issuer.is_some().then_some(LoginMethod::Oidc));
     ConsoleSession {

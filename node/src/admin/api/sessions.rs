@@ -8,14 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{Created, Json, NodeName, Operation, Page, Paging, Problem, Query, Time, page_of};
 use crate::admin::{
-    Broker,
     Role::{Operator, Reader},
     SessionCursor,
     service::AdminService,
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     [
         Operation::new("GET /sessions", "list_sessions", Reader, list, "List sessions"),
         Operation::new("DELETE /sessions", "end_sessions", Operator, end, "End a session, or all of an account")
@@ -166,11 +165,7 @@ impl From<wire::SessionDetails> for SessionDetails {
     }
 }
 
-async fn list<B: Broker>(
-    admin: AdminService<B>,
-    Query(listing): Query<Listing>,
-    paging: Paging,
-) -> Result<Page<Session>, Problem> {
+async fn list(admin: AdminService, Query(listing): Query<Listing>, paging: Paging) -> Result<Page<Session>, Problem> {
     let at = match &listing.jid {
         Some(jid) => Some(admin.address(jid).await?),
         None => None,
@@ -194,7 +189,7 @@ async fn list<B: Broker>(
     Ok(Page { items, next }.map(Session::from))
 }
 
-async fn end<B: Broker>(admin: AdminService<B>, Query(ending): Query<Ending>) -> Result<Json<EndedSessions>, Problem> {
+async fn end(admin: AdminService, Query(ending): Query<Ending>) -> Result<Json<EndedSessions>, Problem> {
     let ended = admin
         .end_sessions(SessionEndRequest { jid: ending.jid })
         .await?
@@ -202,7 +197,7 @@ async fn end<B: Broker>(admin: AdminService<B>, Query(ending): Query<Ending>) ->
     Ok(Json(EndedSessions { ended }))
 }
 
-async fn send<B: Broker>(admin: AdminService<B>, Json(new): Json<NewMessage>) -> Result<Created<SentMessage>, Problem> {
+async fn send(admin: AdminService, Json(new): Json<NewMessage>) -> Result<Created<SentMessage>, Problem> {
     let NewMessage { to, text } = new;
     let id = admin.send(SendMessageRequest { to, text }).await?;
     Ok(Created(SentMessage { id }))

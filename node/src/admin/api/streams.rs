@@ -5,7 +5,6 @@ use serde::Deserialize;
 
 use super::{Created, Json, Object, Operation, Page, Paging, Path, Problem, Query};
 use crate::admin::{
-    Broker,
     Role::{Administrator, Operator, Reader},
     service::AdminService,
     streams::{
@@ -18,7 +17,7 @@ const CHANGING: &str = "What the body does not name stays.";
 const SEEKING: &str = "Backwards or forwards. What it has done after that place it gets again.";
 
 #[rustfmt::skip]
-pub(super) fn streams<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn streams() -> Vec<Operation> {
     let all = [
         Operation::new("GET /streams", "list_streams", Reader, list_streams, "List streams"),
         Operation::new("POST /streams", "add_stream", Administrator, add_stream, "Add a stream").details(ADDING),
@@ -32,7 +31,7 @@ pub(super) fn streams<B: Broker>() -> Vec<Operation<B>> {
 }
 
 #[rustfmt::skip]
-pub(super) fn consumers<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn consumers() -> Vec<Operation> {
     let all = [
         Operation::new("GET /consumers", "list_consumers", Reader, list_consumers, "List the consumers of all streams"),
         Operation::new("GET /streams/{stream}/consumers", "list_stream_consumers", Reader, consumers_of, "List a stream's consumers"),
@@ -49,7 +48,7 @@ pub(super) fn consumers<B: Broker>() -> Vec<Operation<B>> {
 }
 
 #[rustfmt::skip]
-pub(super) fn sinks<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn sinks() -> Vec<Operation> {
     let all = [
         Operation::new("GET /sinks", "list_sinks", Reader, list_sinks, "List sinks"),
         Operation::new("POST /sinks", "add_sink", Administrator, add_sink, "Add a sink")
@@ -129,8 +128,8 @@ fn name(of_body: &mut String, of_path: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-async fn list_streams<B: Broker>(
-    admin: AdminService<B>,
+async fn list_streams(
+    admin: AdminService,
     Query(Among { domain }): Query<Among>,
     paging: Paging,
 ) -> Result<Page<StreamState>, Problem> {
@@ -138,8 +137,8 @@ async fn list_streams<B: Broker>(
     paging.cut(streams, |it| (it.domain.clone(), it.settings.name.clone()))
 }
 
-async fn add_stream<B: Broker>(
-    admin: AdminService<B>,
+async fn add_stream(
+    admin: AdminService,
     Query(Within { domain }): Query<Within>,
     Json(new): Json<StreamSettings>,
 ) -> Result<Created<StreamState>, Problem> {
@@ -152,16 +151,16 @@ async fn add_stream<B: Broker>(
     ))
 }
 
-async fn show_stream<B: Broker>(
-    admin: AdminService<B>,
+async fn show_stream(
+    admin: AdminService,
     Path(StreamPath { stream }): Path<StreamPath>,
     Query(Within { domain }): Query<Within>,
 ) -> Result<Json<StreamState>, Problem> {
     Ok(Json(admin.survey_of_one(&domain, &stream).await?.stream(&stream)?))
 }
 
-async fn change_stream<B: Broker>(
-    admin: AdminService<B>,
+async fn change_stream(
+    admin: AdminService,
     Path(StreamPath { stream }): Path<StreamPath>,
     Query(Within { domain }): Query<Within>,
     Json(mut new): Json<StreamSettings>,
@@ -175,8 +174,8 @@ async fn change_stream<B: Broker>(
     ))
 }
 
-async fn remove_stream<B: Broker>(
-    admin: AdminService<B>,
+async fn remove_stream(
+    admin: AdminService,
     Path(StreamPath { stream: name }): Path<StreamPath>,
     Query(Within { domain }): Query<Within>,
 ) -> Result<(), Problem> {
@@ -184,8 +183,8 @@ async fn remove_stream<B: Broker>(
     Ok(())
 }
 
-async fn list_consumers<B: Broker>(
-    admin: AdminService<B>,
+async fn list_consumers(
+    admin: AdminService,
     Query(Among { domain }): Query<Among>,
     paging: Paging,
 ) -> Result<Page<ConsumerState>, Problem> {
@@ -193,8 +192,8 @@ async fn list_consumers<B: Broker>(
     paging.cut(admin.survey(&domain, "").await?.consumers, key)
 }
 
-async fn consumers_of<B: Broker>(
-    admin: AdminService<B>,
+async fn consumers_of(
+    admin: AdminService,
     Path(StreamPath { stream }): Path<StreamPath>,
     Query(Within { domain }): Query<Within>,
     paging: Paging,
@@ -203,8 +202,8 @@ async fn consumers_of<B: Broker>(
     paging.cut(consumers, |it| it.settings.name.clone())
 }
 
-async fn add_consumer<B: Broker>(
-    admin: AdminService<B>,
+async fn add_consumer(
+    admin: AdminService,
     Path(StreamPath { stream }): Path<StreamPath>,
     Query(Within { domain }): Query<Within>,
     Json(mut new): Json<ConsumerSettings>,
@@ -219,16 +218,16 @@ async fn add_consumer<B: Broker>(
     ))
 }
 
-async fn show_consumer<B: Broker>(
-    admin: AdminService<B>,
+async fn show_consumer(
+    admin: AdminService,
     Path(ConsumerPath { stream, consumer }): Path<ConsumerPath>,
     Query(Within { domain }): Query<Within>,
 ) -> Result<Json<ConsumerState>, Problem> {
     Ok(Json(admin.survey_of_one(&domain, &stream).await?.consumer(&consumer)?))
 }
 
-async fn change_consumer<B: Broker>(
-    admin: AdminService<B>,
+async fn change_consumer(
+    admin: AdminService,
     Path(ConsumerPath { stream, consumer }): Path<ConsumerPath>,
     Query(Within { domain }): Query<Within>,
     Json(mut new): Json<ConsumerSettings>,
@@ -243,8 +242,8 @@ async fn change_consumer<B: Broker>(
     ))
 }
 
-async fn remove_consumer<B: Broker>(
-    admin: AdminService<B>,
+async fn remove_consumer(
+    admin: AdminService,
     Path(ConsumerPath { stream, consumer: name }): Path<ConsumerPath>,
     Query(Within { domain }): Query<Within>,
 ) -> Result<(), Problem> {
@@ -254,8 +253,8 @@ async fn remove_consumer<B: Broker>(
     Ok(())
 }
 
-async fn seek_consumer<B: Broker>(
-    admin: AdminService<B>,
+async fn seek_consumer(
+    admin: AdminService,
     Path(ConsumerPath { stream, consumer }): Path<ConsumerPath>,
     Query(Within { domain }): Query<Within>,
     Json(Seek { to }): Json<Seek>,
@@ -267,8 +266,8 @@ async fn seek_consumer<B: Broker>(
     Ok(Json(survey.consumer(&consumer)?))
 }
 
-async fn list_sinks<B: Broker>(
-    admin: AdminService<B>,
+async fn list_sinks(
+    admin: AdminService,
     Query(Among { domain }): Query<Among>,
     paging: Paging,
 ) -> Result<Page<SinkState>, Problem> {
@@ -276,8 +275,8 @@ async fn list_sinks<B: Broker>(
     paging.cut(sinks, |it| (it.domain.clone(), it.settings.name.clone()))
 }
 
-async fn add_sink<B: Broker>(
-    admin: AdminService<B>,
+async fn add_sink(
+    admin: AdminService,
     Query(Within { domain }): Query<Within>,
     Json(new): Json<SinkSettings>,
 ) -> Result<Created<SinkState>, Problem> {
@@ -287,16 +286,16 @@ async fn add_sink<B: Broker>(
     ))
 }
 
-async fn show_sink<B: Broker>(
-    admin: AdminService<B>,
+async fn show_sink(
+    admin: AdminService,
     Path(SinkPath { sink }): Path<SinkPath>,
     Query(Within { domain }): Query<Within>,
 ) -> Result<Json<SinkState>, Problem> {
     Ok(Json(admin.survey_of_one(&domain, "").await?.sink(&sink)?))
 }
 
-async fn change_sink<B: Broker>(
-    admin: AdminService<B>,
+async fn change_sink(
+    admin: AdminService,
     Path(SinkPath { sink }): Path<SinkPath>,
     Query(Within { domain }): Query<Within>,
     Json(mut new): Json<SinkSettings>,
@@ -307,8 +306,8 @@ async fn change_sink<B: Broker>(
     ))
 }
 
-async fn remove_sink<B: Broker>(
-    admin: AdminService<B>,
+async fn remove_sink(
+    admin: AdminService,
     Path(SinkPath { sink: name }): Path<SinkPath>,
     Query(Within { domain }): Query<Within>,
 ) -> Result<(), Problem> {
@@ -316,8 +315,8 @@ async fn remove_sink<B: Broker>(
     Ok(())
 }
 
-async fn seek_sink<B: Broker>(
-    admin: AdminService<B>,
+async fn seek_sink(
+    admin: AdminService,
     Path(SinkPath { sink }): Path<SinkPath>,
     Query(Within { domain }): Query<Within>,
     Json(Seek { to }): Json<Seek>,
@@ -331,8 +330,8 @@ async fn seek_sink<B: Broker>(
     ))
 }
 
-async fn test_sink<B: Broker>(
-    admin: AdminService<B>,
+async fn test_sink(
+    admin: AdminService,
     Path(SinkPath { sink }): Path<SinkPath>,
     Query(Within { domain }): Query<Within>,
     Json(test): Json<SinkTest>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::operations;
-use crate::{cli, node::LocalBroker};
+use crate::cli;
 
 /// For each operation, or several that are needed together, the commands and the gRPC methods that it stands for.
 #[rustfmt::skip]
@@ -153,10 +153,7 @@ fn every_grpc_method_has_a_route() {
 #[test]
 fn the_listed_operations_exist_and_no_two_are_alike() {
     let (mut ids, mut routes) = (BTreeSet::new(), BTreeSet::new());
-    for operation in operations::<LocalBroker>()
-        .iter()
-        .flat_map(|subject| &subject.operations)
-    {
+    for operation in operations().iter().flat_map(|subject| &subject.operations) {
         assert!(ids.insert(operation.id), "{}", operation.id);
         assert!(
             routes.insert(format!("{} {}", operation.method, operation.path)),

@@ -8,9 +8,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Json, Operation, Page, Paging, Path, Problem, Query, Time, non_empty};
-use crate::admin::{Broker, Role::Reader, browsing::Wanted, service::AdminService, things::TagValue};
+use crate::admin::{Role::Reader, browsing::Wanted, service::AdminService, things::TagValue};
 
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /things", "list_things", Reader, list, "List or search things")
             .details("Whether they are public or not, in no particular order.")
@@ -110,11 +110,7 @@ struct TwinField {
     at: Time,
 }
 
-async fn list<B: Broker>(
-    admin: AdminService<B>,
-    Query(query): Query<ThingSearch>,
-    paging: Paging,
-) -> Result<Page<Thing>, Problem> {
+async fn list(admin: AdminService, Query(query): Query<ThingSearch>, paging: Paging) -> Result<Page<Thing>, Problem> {
     let wanted = Wanted {
         domain: query.domain,
         text: query.search,
@@ -126,8 +122,8 @@ async fn list<B: Broker>(
     Ok(Page::new(things, next).map(Thing::from))
 }
 
-async fn show<B: Broker>(
-    admin: AdminService<B>,
+async fn show(
+    admin: AdminService,
     Path(path): Path<ThingPath>,
     Query(query): Query<NodeQuery>,
 ) -> Result<Json<ThingDetails>, Problem> {

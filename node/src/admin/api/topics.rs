@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Events, Json, Operation, Page, Paging, Problem, Query, Time};
 use crate::admin::{
-    Broker,
     Role::{Operator, Reader},
     browsing::Position,
     service::AdminService,
@@ -24,7 +23,7 @@ const PUBLISH_BYTES_MAX: usize = 16 << 20;
 const MEDIA_TYPE_BYTES_MAX: usize = 255;
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     let all = [
         Operation::new("GET /topics", "list_topics", Reader, list, "List one level of the tree of topics")
             .details("In the order of names, at most 200 in a page, with the first 256 bytes of each value."),
@@ -207,23 +206,19 @@ struct LiveMessages {
     interrupted_shards: Vec<u16>,
 }
 
-async fn list<B: Broker>(
-    admin: AdminService<B>,
-    Query(query): Query<LevelQuery>,
-    paging: Paging,
-) -> Result<Page<Topic>, Problem> {
+async fn list(admin: AdminService, Query(query): Query<LevelQuery>, paging: Paging) -> Result<Page<Topic>, Problem> {
     let (service, after) = (admin.topics_of(&query.domain, Reader)?, paging.position()?);
     let (topics, next) = admin.topic_level(&service, query.prefix, after, paging.limit).await?;
     Ok(Page::new(topics, next).map(Topic::from))
 }
 
-async fn show<B: Broker>(admin: AdminService<B>, Query(query): Query<TopicQuery>) -> Result<Json<Topic>, Problem> {
+async fn show(admin: AdminService, Query(query): Query<TopicQuery>) -> Result<Json<Topic>, Problem> {
     let service = admin.topics_of(&query.domain, Reader)?;
     Ok(Json(admin.topic(&service, &query.topic).await?.into()))
 }
 
-async fn subscribers<B: Broker>(
-    admin: AdminService<B>,
+async fn subscribers(
+    admin: AdminService,
     Query(query): Query<TopicQuery>,
     paging: Paging,
 ) -> Result<Page<TopicSubscriber>, Problem> {
@@ -235,8 +230,8 @@ async fn subscribers<B: Broker>(
     Ok(paging.gather(fetch).await?.map(TopicSubscriber::from))
 }
 
-async fn messages<B: Broker>(
-    admin: AdminService<B>,
+async fn messages(
+    admin: AdminService,
     Query(query): Query<TopicQuery>,
     paging: Paging,
 ) -> Result<Page<TopicMessage>, Problem> {
@@ -245,10 +240,7 @@ async fn messages<B: Broker>(
     Ok(Page::new(items, next).map(TopicMessage::from))
 }
 
-async fn watch<B: Broker>(
-    admin: AdminService<B>,
-    Query(query): Query<FilterQuery>,
-) -> Result<Events<LiveMessages>, Problem> {
+async fn watch(admin: AdminService, Query(query): Query<FilterQuery>) -> Result<Events<LiveMessages>, Problem> {
     let service = admin.topics_of(&query.domain, Reader)?;
     let polls = admin.watch_topics(&service, &query.filter).await?;
     Ok(Events::new(polls.try_filter_map(|watched| {
@@ -261,7 +253,7 @@ async fn watch<B: Broker>(
     })))
 }
 
-async fn publish<B: Broker>(admin: AdminService<B>, Json(new): Json<NewMessage>) -> Result<(), Problem> {
+async fn publish(admin: AdminService, Json(new): Json<NewMessage>) -> Result<(), Problem> {
     let service = admin.topics_of(&new.domain, Operator)?;
     if new.qos > 2 {
         return Err(Problem::malformed("qos: it is 0, 1 or 2"));
@@ -288,12 +280,12 @@ async fn publish<B: Broker>(admin: AdminService<B>, Json(new): Json<NewMessage>)
     Ok(admin.publish_message(&service, message).await?)
 }
 
-async fn clear<B: Broker>(admin: AdminService<B>, Query(query): Query<TopicQuery>) -> Result<(), Problem> {
+async fn clear(admin: AdminService, Query(query): Query<TopicQuery>) -> Result<(), Problem> {
     let service = admin.topics_of(&query.domain, Operator)?;
     Ok(admin.clear_topic(&service, &query.topic).await?)
 }
 
-async fn delete<B: Broker>(admin: AdminService<B>, Query(query): Query<TopicQuery>) -> Result<(), Problem> {
+async fn delete(admin: AdminService, Query(query): Query<TopicQuery>) -> Result<(), Problem> {
     let service = admin.topics_of(&query.domain, Operator)?;
     Ok(admin.delete_topic(&service, &query.topic).await?)
 }

@@ -10,14 +10,13 @@ use serde::Deserialize;
 
 use super::{Created, Download, Json, Operation, Page, Paging, Path, Problem, Query, Time, page_of};
 use crate::admin::{
-    Broker,
     Role::{Administrator, Operator, Reader},
     service::AdminService,
     trust::Asking,
 };
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     let operations = [
         Operation::new("GET /trust/keys", "list_trust_keys", Reader, keys, "Show the provider's public keys")
             .details("A JWK Set, the newest key first. Every route below `/trust` answers 409 while the provider is off."),
@@ -130,8 +129,8 @@ struct Reason {
     reason: Option<String>,
 }
 
-async fn keys<B: Broker>(
-    admin: AdminService<B>,
+async fn keys(
+    admin: AdminService,
     Query(of): Query<OfDomain>,
     Query(query): Query<KeyQuery>,
 ) -> Result<Json<KeySet>, Problem> {
@@ -139,12 +138,12 @@ async fn keys<B: Broker>(
     Ok(Json(admin.ask_provider(of.operator(), GetKeys { at }).await?))
 }
 
-async fn rotate<B: Broker>(admin: AdminService<B>, Query(of): Query<OfDomain>) -> Result<Created<KeySet>, Problem> {
+async fn rotate(admin: AdminService, Query(of): Query<OfDomain>) -> Result<Created<KeySet>, Problem> {
     Ok(Created(admin.ask_provider(of.operator(), RotateKey {}).await?))
 }
 
-async fn identities<B: Broker>(
-    admin: AdminService<B>,
+async fn identities(
+    admin: AdminService,
     Query(of): Query<OfDomain>,
     Query(query): Query<IdentityQuery>,
     paging: Paging,
@@ -162,24 +161,21 @@ async fn identities<B: Broker>(
     paging.gather(fetch).await
 }
 
-async fn apply<B: Broker>(
-    admin: AdminService<B>,
+async fn apply(
+    admin: AdminService,
     Query(acting): Query<AsAccount>,
     Json(application): Json<Apply>,
 ) -> Result<Created<Identity>, Problem> {
     Ok(Created(admin.ask_provider(by(Some(acting.r#as)), application).await?))
 }
 
-async fn identity<B: Broker>(
-    admin: AdminService<B>,
-    Path(IdPath { id }): Path<IdPath>,
-) -> Result<Json<Identity>, Problem> {
+async fn identity(admin: AdminService, Path(IdPath { id }): Path<IdPath>) -> Result<Json<Identity>, Problem> {
     let request = GetIdentity { id, watch: false };
     Ok(Json(admin.ask_provider(by(None), request).await?))
 }
 
-async fn approve<B: Broker>(
-    admin: AdminService<B>,
+async fn approve(
+    admin: AdminService,
     Path(IdPath { id }): Path<IdPath>,
     Json(approval): Json<Approval>,
 ) -> Result<Json<Identity>, Problem> {
@@ -187,35 +183,31 @@ async fn approve<B: Broker>(
     Ok(Json(admin.ask_provider(by(None), Approve { id, until }).await?))
 }
 
-async fn reject<B: Broker>(
-    admin: AdminService<B>,
+async fn reject(
+    admin: AdminService,
     Path(IdPath { id }): Path<IdPath>,
     Json(Reason { reason }): Json<Reason>,
 ) -> Result<Json<Identity>, Problem> {
     Ok(Json(admin.ask_provider(by(None), Reject { id, reason }).await?))
 }
 
-async fn obsolete<B: Broker>(
-    admin: AdminService<B>,
+async fn obsolete(
+    admin: AdminService,
     Path(IdPath { id }): Path<IdPath>,
     Json(Reason { reason }): Json<Reason>,
 ) -> Result<Json<Identity>, Problem> {
     Ok(Json(admin.ask_provider(by(None), Obsolete { id, reason }).await?))
 }
 
-async fn compromised<B: Broker>(
-    admin: AdminService<B>,
+async fn compromised(
+    admin: AdminService,
     Path(IdPath { id }): Path<IdPath>,
     Json(Reason { reason }): Json<Reason>,
 ) -> Result<Json<Identity>, Problem> {
     Ok(Json(admin.ask_provider(by(None), Compromised { id, reason }).await?))
 }
 
-async fn templates<B: Broker>(
-    admin: AdminService<B>,
-    Query(of): Query<OfDomain>,
-    paging: Paging,
-) -> Result<Page<Template>, Problem> {
+async fn templates(admin: AdminService, Query(of): Query<OfDomain>, paging: Paging) -> Result<Page<Template>, Problem> {
     let fetch = |at: Option<(Option<String>, String)>, count| {
         let at = at.unwrap_or_default();
         let page = admin.ask_provider(of.operator(), GetTemplates { after: at.0.clone() });
@@ -227,16 +219,16 @@ async fn templates<B: Broker>(
     paging.gather(fetch).await
 }
 
-async fn put_template<B: Broker>(
-    admin: AdminService<B>,
+async fn put_template(
+    admin: AdminService,
     Query(of): Query<OfDomain>,
     Json(template): Json<Template>,
 ) -> Result<Json<Template>, Problem> {
     Ok(Json(admin.ask_provider(of.operator(), template).await?))
 }
 
-async fn delete_template<B: Broker>(
-    admin: AdminService<B>,
+async fn delete_template(
+    admin: AdminService,
     Path(TemplatePath { name }): Path<TemplatePath>,
     Query(of): Query<OfDomain>,
 ) -> Result<(), Problem> {
@@ -244,8 +236,8 @@ async fn delete_template<B: Broker>(
     Ok(())
 }
 
-async fn contracts<B: Broker>(
-    admin: AdminService<B>,
+async fn contracts(
+    admin: AdminService,
     Query(of): Query<OfDomain>,
     Query(query): Query<ContractQuery>,
     paging: Paging,
@@ -263,8 +255,8 @@ async fn contracts<B: Broker>(
     paging.gather(fetch).await
 }
 
-async fn propose<B: Broker>(
-    admin: AdminService<B>,
+async fn propose(
+    admin: AdminService,
     Query(OfDomain { domain }): Query<OfDomain>,
     Query(AsParty { r#as: account }): Query<AsParty>,
     Json(proposal): Json<Proposal>,
@@ -272,15 +264,12 @@ async fn propose<B: Broker>(
     Ok(Created(admin.ask_provider(Asking { domain, account }, proposal).await?))
 }
 
-async fn contract<B: Broker>(
-    admin: AdminService<B>,
-    Path(IdPath { id }): Path<IdPath>,
-) -> Result<Json<Contract>, Problem> {
+async fn contract(admin: AdminService, Path(IdPath { id }): Path<IdPath>) -> Result<Json<Contract>, Problem> {
     Ok(Json(admin.ask_provider(by(None), GetContract { id }).await?))
 }
 
-async fn sign<B: Broker>(
-    admin: AdminService<B>,
+async fn sign(
+    admin: AdminService,
     Path(IdPath { id }): Path<IdPath>,
     Query(acting): Query<AsAccount>,
     Json(request): Json<Sign>,
@@ -292,8 +281,8 @@ async fn sign<B: Broker>(
     Ok(Json(admin.ask_provider(by(Some(acting.r#as)), request).await?))
 }
 
-async fn end<B: Broker>(
-    admin: AdminService<B>,
+async fn end(
+    admin: AdminService,
     Path(IdPath { id }): Path<IdPath>,
     Query(acting): Query<AsParty>,
     Json(Reason { reason }): Json<Reason>,
@@ -301,16 +290,16 @@ async fn end<B: Broker>(
     Ok(Json(admin.ask_provider(by(acting.r#as), End { id, reason }).await?))
 }
 
-async fn statement<B: Broker>(
-    admin: AdminService<B>,
+async fn statement(
+    admin: AdminService,
     Path(IdPath { id }): Path<IdPath>,
     Query(PeriodQuery { period }): Query<PeriodQuery>,
 ) -> Result<Json<SignedStatement>, Problem> {
     Ok(Json(admin.ask_provider(by(None), GetStatement { id, period }).await?))
 }
 
-async fn statement_file<B: Broker>(
-    admin: AdminService<B>,
+async fn statement_file(
+    admin: AdminService,
     path: Path<IdPath>,
     query: Query<PeriodQuery>,
 ) -> Result<Download, Problem> {

@@ -27,7 +27,7 @@ use self::{
     streams::StreamPlan,
 };
 use super::{
-    Broker, Role,
+    Role,
     domains::{prepared, to_the_end},
     patience::PATIENCE,
     patiently,
@@ -122,7 +122,7 @@ pub(crate) fn check(text: &str, config: &Config) -> Result<Outcome, String> {
     Ok(Outcome::new(plan.changes, declared.warnings))
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// What [`apply_file`](Self::apply_file) would change, or its refusal.
     pub(super) async fn diff_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
         Ok(self.plan(request).await?.2)

@@ -21,7 +21,7 @@ use tonic::Status;
 
 pub(crate) use self::verdict::sentence;
 use super::{
-    Broker, Role, ShardOfMap, Target,
+    Role, ShardOfMap, Target,
     service::{AdminService, Replies},
 };
 
@@ -31,7 +31,7 @@ const SESSIONS_SHOWN: usize = 20;
 /// Pages of a fleet's sessions among which connected ones are looked for.
 const PAGES_MAX: usize = 64;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// A device that has an account or a session.
     pub(super) async fn show_device(&self, name: &str) -> Result<Device, Status> {
         let device = self.device_at(&self.find_device(name).await?).await?;

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::{
-    admin::{Broker, Role, ShardOfMap, service::AdminService},
+    admin::{Role, ShardOfMap, service::AdminService},
     incidents::split,
 };
 
@@ -47,7 +47,7 @@ const PAGES_FOR_CLIENT: usize = 50;
 /// The bytes of a position before those of a row's name: a slot and a table.
 const NAMELESS_BYTES: usize = 3;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// One page of a search.
     pub(in crate::admin) async fn search_devices(
         &self,

@@ -26,7 +26,7 @@ use tonic::{Code, Status};
 
 use super::verdict::{is_of_device, verdict};
 use crate::{
-    admin::{Broker, Recorded, Role, Target, service::AdminService},
+    admin::{Recorded, Role, Target, service::AdminService},
     incidents::{ANSWER_MAX, split},
 };
 
@@ -38,7 +38,7 @@ const SUBSCRIBERS_MAX: usize = 50;
 /// IP addresses of a device whose refused connections are asked for.
 const ADDRESSES_MAX: usize = 8;
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The state and the incidents of a device, what rules say and who subscribes if there is a topic, and the verdict.
     pub(in crate::admin) async fn explain_device(&self, request: WhyNotRequest) -> Result<WhyNotReply, Status> {
         let WhyNotRequest { topic, .. } = &request;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
 
 use super::{ConsumerSettings, SinkSettings, StreamSettings, Survey, missing, settings::start};
-use crate::admin::{Broker, Role, domains::to_the_end, service::AdminService};
+use crate::admin::{Role, domains::to_the_end, service::AdminService};
 
 /// What a caller wants changed. To add what exists with the same settings is no error.
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ pub(in crate::admin) struct Step {
     stream: String,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Makes a change in all shards. The answer is the survey of its stream, or after a removal an empty one.
     pub(in crate::admin) async fn edit_streams(&self, domain: &str, edit: Edit) -> Result<Survey, Status> {
         let domain = self.domain_for(domain, edit.role())?;

@@ -11,7 +11,7 @@ use metrics::gauge;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 use super::Survey;
-use crate::admin::{Broker, service::AdminService};
+use crate::admin::service::AdminService;
 
 /// The streams that have metrics, and the consumers and sinks together.
 const SUBJECTS_MAX: usize = 256;
@@ -63,7 +63,7 @@ pub(crate) const METRICS: &[Metric] = &[
     .with(CONSUMER),
 ];
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The metrics of streams as Prometheus reads them; nothing at a node that does not lead the first shard.
     pub(in crate::admin) async fn stream_metrics(&self) -> String {
         if !self.broker().leads(FIRST_SHARD) {

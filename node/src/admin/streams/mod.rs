@@ -34,10 +34,7 @@ pub(crate) use self::{
     survey::{ConsumerState, Progress, SinkState, StreamState, Survey},
 };
 pub(super) use self::{changes::Step, reading::Batch};
-use super::{
-    Broker,
-    service::{AdminService, Replies},
-};
+use super::service::{AdminService, Replies};
 use crate::policy_file::shortened;
 
 /// What a command asks. An empty domain is the caller's own, or else all for a survey and the first for the others.
@@ -58,7 +55,7 @@ pub(crate) enum Call {
     },
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Answers a [`Call`].
     pub(super) async fn answer_stream_call(&self, call: StreamJson) -> Result<StreamJson, Status> {
         let answer = match parsed(&call)? {

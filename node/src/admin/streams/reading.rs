@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 
 use super::{changes::stream_in, missing, settings::start};
 use crate::admin::{
-    Broker, Role,
+    Role,
     service::{AdminService, Replies},
 };
 
@@ -98,7 +98,7 @@ struct Part {
     is_asked: bool,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The batches of a reading. The first has no records, and tells where it begins.
     pub(in crate::admin) async fn read_stream(&self, reading: Reading) -> Result<Replies<Batch>, Status> {
         let (domain, stream, read) = self.readable(&reading.stream, &reading.selection).await?;

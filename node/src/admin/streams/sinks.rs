@@ -17,7 +17,7 @@ use super::{
     changes::{sink_in, stream_in},
 };
 use crate::{
-    admin::{Broker, Role, api::non_empty, service::AdminService},
+    admin::{Role, api::non_empty, service::AdminService},
     clock::unix_micros,
     sinks,
 };
@@ -175,7 +175,7 @@ impl std::fmt::Debug for SinkSettings {
     }
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// What [`SinkSettings::onto`] makes, if the caller may have it.
     pub(super) async fn checked_sink(
         &self,

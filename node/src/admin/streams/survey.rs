@@ -18,7 +18,7 @@ use tonic::Status;
 use super::{ConsumerSettings, SinkSettings, StreamSettings, missing};
 use crate::{
     admin::{
-        Broker, Role,
+        Role,
         api::{Time, non_empty},
         service::AdminService,
     },
@@ -117,7 +117,7 @@ pub(crate) struct Progress {
     pub(crate) complete: bool,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The survey of a domain, or of all that the caller sees; with the name of a stream, only of that.
     pub(in crate::admin) async fn survey(&self, domain: &str, stream: &str) -> Result<Survey, Status> {
         let domain = self.domain_or_all(domain)?.unwrap_or_default();

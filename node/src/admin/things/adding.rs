@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 
 use super::{TagMap, checked_tags};
 use crate::admin::{
-    Broker, Role, credentials,
+    Role, credentials,
     errands::{refused, service_of},
     patiently,
     service::{AdminService, Credentials},
@@ -81,7 +81,7 @@ pub(super) struct Registered {
     pub(super) owner: Option<BareJid>,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Registers a thing, and has its owner claim it if it names one.
     pub(in crate::admin) async fn add_thing(&self, thing: NewThing) -> Result<AddedThing, Status> {
         self.caller().require_role(Role::Operator)?;

@@ -19,7 +19,7 @@ use super::adding::{Registered, Registration};
 use crate::{
     account_file::{self, Blanks, Reading, things::Things},
     admin::{
-        Broker, Role,
+        Role,
         service::{AdminService, Replies},
     },
 };
@@ -84,7 +84,7 @@ pub(crate) struct RefusedThing {
 /// The number of a line, and its thing or what is wrong with it.
 type Line = (u64, Result<Registration, Status>);
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Checks a file, and begins to import it if every line can be used. The import ends early when its progress is
     /// dropped.
     pub(in crate::admin) async fn import_things(

@@ -33,7 +33,7 @@ pub(crate) use self::{
     values::{Desire, FieldNames, Readings, Setting, SettingOutcome, TwinState},
 };
 use super::{
-    Broker, Role,
+    Role,
     errands::{Outcome, refused, service_of},
     service::{AdminService, Replies},
 };
@@ -113,7 +113,7 @@ struct Act {
     account: BareJid,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Answers a [`Call`].
     pub(super) async fn answer_thing_call(&self, call: ThingJson) -> Result<ThingJson, Status> {
         let answer = match parsed(&call.json)? {

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::{Acting, TagMap, ThingName, checked_tags, tag_map, tag_name};
 use crate::admin::{
-    Broker, Role,
+    Role,
     errands::{refused, service_of, unreadable},
     service::AdminService,
 };
@@ -83,7 +83,7 @@ pub(crate) enum Change {
     Remove,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Claims a thing for an account.
     pub(in crate::admin) async fn claim_thing(&self, claim: Claim) -> Result<ThingName, Status> {
         self.caller().require_role(Role::Operator)?;

@@ -18,7 +18,7 @@ use tonic::Status;
 
 use super::owning::search;
 use crate::admin::{
-    Broker, Role, Target,
+    Role, Target,
     api::Time,
     errands::{refused, service_of, unreadable},
     service::AdminService,
@@ -193,7 +193,7 @@ impl Default for Pace {
     }
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Answers a [`RolloutCall`].
     pub(super) async fn answer_rollout_call(&self, which: &RolloutName, call: RolloutCall) -> Result<Value, Status> {
         Ok(match call {

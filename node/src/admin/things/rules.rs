@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tonic::Status;
 
 use super::{Acting, Listed, Listing, ThingName};
-use crate::admin::{Broker, Role, errands::unreadable, service::AdminService};
+use crate::admin::{Role, errands::unreadable, service::AdminService};
 
 /// What a caller wants of a thing.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
@@ -80,7 +80,7 @@ pub(crate) struct Question {
     pub(crate) fields: Vec<String>,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// The rules and the open questions of a thing.
     pub(in crate::admin) async fn thing_rules(&self, acting: &Acting) -> Result<ThingRules, Status> {
         let act = self.act(acting, Role::Reader).await?;

@@ -18,7 +18,7 @@ use tonic::Status;
 
 use super::{Act, Acting};
 use crate::admin::{
-    Broker, Role,
+    Role,
     errands::{refused, unreadable},
     service::AdminService,
 };
@@ -102,7 +102,7 @@ pub(crate) struct TwinState {
     pub(crate) version: u64,
 }
 
-impl<B: Broker> AdminService<B> {
+impl AdminService {
     /// Asks the thing for its momentary values; its twin answers while it sleeps.
     pub(in crate::admin) async fn read_thing(&self, acting: &Acting, names: FieldNames) -> Result<Readings, Status> {
         let act = self.audited_act(acting, "read-thing", "").await?;

@@ -11,12 +11,11 @@ use serde::{Deserialize, Serialize};
 use self::{details::Device, why_not::WhyNot};
 use super::{Events, Json, Operation, Problem, Query, Time, non_empty};
 use crate::admin::{
-    Broker,
     Role::{Operator, Reader},
     service::AdminService,
 };
 
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /devices", "search_devices", Reader, search, "Search for devices")
             .details("A page takes about 0.2 s at most, so among many devices it may be empty and have a next one.")
@@ -144,10 +143,7 @@ struct DeviceTraceStep {
     message: String,
 }
 
-async fn search<B: Broker>(
-    admin: AdminService<B>,
-    Query(asked): Query<Searched>,
-) -> Result<Json<FoundDevices>, Problem> {
+async fn search(admin: AdminService, Query(asked): Query<Searched>) -> Result<Json<FoundDevices>, Problem> {
     if asked.limit.is_some_and(|limit| !(1..=1000).contains(&limit)) {
         return Err(Problem::malformed("limit: it is from 1 to 1000"));
     }
@@ -166,11 +162,11 @@ async fn search<B: Broker>(
     }))
 }
 
-async fn show<B: Broker>(admin: AdminService<B>, Query(named): Query<Named>) -> Result<Json<Device>, Problem> {
+async fn show(admin: AdminService, Query(named): Query<Named>) -> Result<Json<Device>, Problem> {
     Ok(Json(admin.show_device(&named.device).await?.into()))
 }
 
-async fn why_not<B: Broker>(admin: AdminService<B>, Query(asked): Query<Asked>) -> Result<Json<WhyNot>, Problem> {
+async fn why_not(admin: AdminService, Query(asked): Query<Asked>) -> Result<Json<WhyNot>, Problem> {
     let request = WhyNotRequest {
         device: asked.device,
         topic: asked.topic.unwrap_or_default(),
@@ -179,7 +175,7 @@ async fn why_not<B: Broker>(admin: AdminService<B>, Query(asked): Query<Asked>) 
     Ok(Json(admin.explain_device(request).await?.into()))
 }
 
-async fn trace<B: Broker>(admin: AdminService<B>, Query(named): Query<Named>) -> Result<Events<DeviceTrace>, Problem> {
+async fn trace(admin: AdminService, Query(named): Query<Named>) -> Result<Events<DeviceTrace>, Problem> {
     let mut silent_before = None;
     let news = admin.trace_device(&named.device).await?.try_filter(move |reply| {
         let has_changed = silent_before.replace(reply.silent_shards.clone()).as_ref() != Some(&reply.silent_shards);

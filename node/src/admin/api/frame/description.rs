@@ -11,7 +11,6 @@ use super::{
     repeats::{HEADER, KEY_BYTES_MAX},
     streams::EVENTS,
 };
-use crate::admin::Broker;
 
 const INTRODUCTION: &str = "Everything that the command `heronry` can do with a running broker. Any node answers for the \
     whole cluster, unless an operation says \"this node\". Lists come in pages: pass `next` as `cursor` until it is \
@@ -33,7 +32,7 @@ struct Schemas {
 }
 
 /// The whole description.
-pub(super) fn document<B: Broker>(subjects: &[Subject<B>]) -> Value {
+pub(super) fn document(subjects: &[Subject]) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|it| it.definitions_path = "/components/schemas".into());
     let mut schemas = Schemas {
         read: settings.clone().with(|it| it.inline_subschemas = true).into_generator(),
@@ -66,7 +65,7 @@ pub(super) fn document<B: Broker>(subjects: &[Subject<B>]) -> Value {
     })
 }
 
-fn described<B: Broker>(operation: &Operation<B>, subject: &str, schemas: &mut Schemas) -> Value {
+fn described(operation: &Operation, subject: &str, schemas: &mut Schemas) -> Value {
     let rights = match operation.role.map(|role| role.name()) {
         None => "It needs no credentials.".to_owned(),
         Some(role) if operation.checks_domain => format!("It needs the role `{role}`, for the cluster or the domain."),
@@ -216,12 +215,12 @@ fn without_null(mut schema: Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use crate::{admin::api::operations, node::LocalBroker};
+    use crate::admin::api::operations;
 
     /// `make docs` writes it. tools/lint.sh checks the console's requests against it.
     #[test]
     fn the_page_is_up_to_date() {
-        let description = format!("{:#}\n", super::document(&operations::<LocalBroker>()));
+        let description = format!("{:#}\n", super::document(&operations()));
         expect_test::expect_file!["../../../../../docs/openapi.json"].assert_eq(&description);
     }
 }

@@ -1,6 +1,6 @@
 //! The frame of the admin API: what an operation is made of, and what happens around its handler.
 //!
-//! A handler is `async fn(AdminService<B>, inputs…) -> Result<output, Problem>`, with up to three inputs. Its signature
+//! A handler is `async fn(AdminService, inputs…) -> Result<output, Problem>`, with up to three inputs. Its signature
 //! says how a request is read, and is the operation's description.
 //!
 //! | inputs | outputs |

@@ -9,20 +9,20 @@ use super::{
     input::{Incoming, Input},
     output::Output,
 };
-use crate::admin::{Broker, Role, service::AdminService};
+use crate::admin::{Role, service::AdminService};
 
 /// The largest body of a request, unless its operation says otherwise.
 pub(super) const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// The operations about one thing.
-pub(in crate::admin) struct Subject<B> {
+pub(in crate::admin) struct Subject {
     pub(in crate::admin) name: &'static str,
     pub(super) sentence: &'static str,
-    pub(in crate::admin) operations: Vec<Operation<B>>,
+    pub(in crate::admin) operations: Vec<Operation>,
 }
 
 /// One method at one path.
-pub(in crate::admin) struct Operation<B> {
+pub(in crate::admin) struct Operation {
     pub(in crate::admin) method: Method,
     /// Below `/api/v1`. A segment such as `{domain}` is a field of the handler's [`Path`](super::Path).
     pub(in crate::admin) path: &'static str,
@@ -39,17 +39,17 @@ pub(in crate::admin) struct Operation<B> {
     /// Whether the answer is written while it is made.
     pub(super) writes_stream: bool,
     pub(super) describe: fn(&mut Described<'_>),
-    pub(super) start: Start<B>,
+    pub(super) start: Start,
 }
 
 /// Reads the inputs of a handler, and calls it.
-type Start<B> = Box<dyn Fn(AdminService<B>, &mut Incoming) -> Result<Running, Problem> + Send + Sync>;
+type Start = Box<dyn Fn(AdminService, &mut Incoming) -> Result<Running, Problem> + Send + Sync>;
 
 /// A handler at work.
 pub(super) type Running = BoxFuture<'static, Result<Response, Problem>>;
 
 /// A function that answers an operation; `Inputs` is the tuple of its arguments after the service.
-pub(in crate::admin) trait Handler<B, Inputs>: Send + Sync + 'static {
+pub(in crate::admin) trait Handler<Inputs>: Send + Sync + 'static {
     /// Whether one of its inputs is a stream.
     const READS_STREAM: bool;
     /// Whether its output is one.
@@ -57,15 +57,11 @@ pub(in crate::admin) trait Handler<B, Inputs>: Send + Sync + 'static {
 
     fn describe(described: &mut Described<'_>);
 
-    fn start(&self, admin: AdminService<B>, request: &mut Incoming) -> Result<Running, Problem>;
+    fn start(&self, admin: AdminService, request: &mut Incoming) -> Result<Running, Problem>;
 }
 
-impl<B> Subject<B> {
-    pub(in crate::admin) const fn new(
-        name: &'static str,
-        sentence: &'static str,
-        operations: Vec<Operation<B>>,
-    ) -> Self {
+impl Subject {
+    pub(in crate::admin) const fn new(name: &'static str, sentence: &'static str, operations: Vec<Operation>) -> Self {
         Self {
             name,
             sentence,
@@ -74,13 +70,13 @@ impl<B> Subject<B> {
     }
 }
 
-impl<B: Broker> Operation<B> {
+impl Operation {
     /// An operation for callers that have `role` for the whole cluster. `route` is a method and a path, such as
     /// `GET /domains/{domain}`; `summary` is a few words in the imperative, without a full stop.
     ///
     /// # Panics
     /// When `route` is not of that form.
-    pub(in crate::admin) fn new<H: Handler<B, Inputs>, Inputs>(
+    pub(in crate::admin) fn new<H: Handler<Inputs>, Inputs>(
         route: &'static str,
         id: &'static str,
         role: Role,
@@ -136,9 +132,9 @@ impl<B: Broker> Operation<B> {
 
 macro_rules! handler_with {
     ($($input:ident: $Input:ident),*) => {
-        impl<B, F, Work, O, $($Input),*> Handler<B, ($($Input,)*)> for F
+        impl<F, Work, O, $($Input),*> Handler<($($Input,)*)> for F
         where
-            F: Fn(AdminService<B>, $($Input),*) -> Work + Send + Sync + 'static,
+            F: Fn(AdminService, $($Input),*) -> Work + Send + Sync + 'static,
             Work: Future<Output = Result<O, Problem>> + Send + 'static,
             O: Output,
             $($Input: Input,)*
@@ -151,7 +147,7 @@ macro_rules! handler_with {
                 O::describe(described);
             }
 
-            fn start(&self, admin: AdminService<B>, request: &mut Incoming) -> Result<Running, Problem> {
+            fn start(&self, admin: AdminService, request: &mut Incoming) -> Result<Running, Problem> {
                 $(let $input = $Input::read(request)?;)*
                 request.check_all_read()?;
                 let work = self(admin, $($input),*);

@@ -29,15 +29,15 @@ use super::{
     streams::{EVENTS, problem_event},
 };
 use crate::admin::{
-    Broker, Caller, Role, access::RECHECK_AFTER, api::operations, http::Shared, metrics, service::AdminService,
+    Caller, Role, access::RECHECK_AFTER, api::operations, http::Shared, metrics, service::AdminService,
 };
 
 /// What the paths of all operations begin with.
 pub(in crate::admin) const PREFIX: &str = "/api/v1";
 
-struct Api<B> {
-    shared: Arc<Shared<B>>,
-    subjects: Vec<Subject<B>>,
+struct Api {
+    shared: Arc<Shared>,
+    subjects: Vec<Subject>,
     /// It is made when it is first asked for.
     description: OnceLock<Bytes>,
     bodies: Bodies,
@@ -47,7 +47,7 @@ struct Api<B> {
 }
 
 /// The routes of all paths that begin with `/api`.
-pub(in crate::admin) fn router<B: Broker>(shared: Arc<Shared<B>>) -> Router {
+pub(in crate::admin) fn router(shared: Arc<Shared>) -> Router {
     let connections = usize::from(shared.service.config().limits.admin_connections_max);
     let api = Api {
         shared,
@@ -58,15 +58,15 @@ pub(in crate::admin) fn router<B: Broker>(shared: Arc<Shared<B>>) -> Router {
         streams: Arc::new(Semaphore::new((connections * 3 / 4).max(1))),
     };
     Router::new()
-        .route("/api", any(serve::<B>))
-        .route("/api/", any(serve::<B>))
-        .route("/api/{*path}", any(serve::<B>))
-        .route("/api/v1/openapi.json", any(describe::<B>))
+        .route("/api", any(serve))
+        .route("/api/", any(serve))
+        .route("/api/{*path}", any(serve))
+        .route("/api/v1/openapi.json", any(describe))
         .with_state(Arc::new(api))
 }
 
 /// The description has no secrets, and tools fetch it without credentials.
-async fn describe<B: Broker>(State(api): State<Arc<Api<B>>>, method: Method) -> Response {
+async fn describe(State(api): State<Arc<Api>>, method: Method) -> Response {
     if method != Method::GET && method != Method::HEAD {
         return wrong_method(&[&Method::GET]);
     }
@@ -78,7 +78,7 @@ async fn describe<B: Broker>(State(api): State<Arc<Api<B>>>, method: Method) -> 
         .into_response()
 }
 
-async fn serve<B: Broker>(State(api): State<Arc<Api<B>>>, request: Request) -> Response {
+async fn serve(State(api): State<Arc<Api>>, request: Request) -> Response {
     let at_path = api.operations_at(request.uri().path());
     let method = match request.method() {
         &Method::HEAD => Method::GET,
@@ -111,19 +111,19 @@ fn wrong_method(allowed: &[&Method]) -> Response {
     ([(header::ALLOW, allowed)], problem).into_response()
 }
 
-impl<B: Broker> Api<B> {
+impl Api {
     /// The operations of a path. A word in a pattern counts before a name in braces.
-    fn operations_at(&self, path: &str) -> Vec<&Operation<B>> {
+    fn operations_at(&self, path: &str) -> Vec<&Operation> {
         let path = path.strip_prefix(PREFIX).unwrap_or_default();
         let all = self.subjects.iter().flat_map(|subject| &subject.operations);
         let mut found: Vec<_> = all.filter(|operation| fits(operation.path, path)).collect();
-        let names = |operation: &Operation<B>| operation.path.matches('{').count();
+        let names = |operation: &Operation| operation.path.matches('{').count();
         let fewest = found.iter().map(|operation| names(operation)).min();
         found.retain(|operation| Some(names(operation)) == fewest);
         found
     }
 
-    async fn answer(&self, operation: &Operation<B>, request: Request) -> Result<Response, Problem> {
+    async fn answer(&self, operation: &Operation, request: Request) -> Result<Response, Problem> {
         let (head, body) = request.into_parts();
         let admin = admitted(&self.shared, operation.role, operation.checks_domain, &head).await?;
         let checked = Instant::now();
@@ -162,7 +162,7 @@ impl<B: Broker> Api<B> {
     /// A stream that holds its permit, and ends when its caller has lost the right to it.
     fn watched(
         &self,
-        operation: &Operation<B>,
+        operation: &Operation,
         head: Parts,
         response: Response,
         permit: OwnedSemaphorePermit,
@@ -188,12 +188,12 @@ impl<B: Broker> Api<B> {
 }
 
 /// The service for the caller of a request, if that has the role.
-async fn admitted<B: Broker>(
-    shared: &Shared<B>,
+async fn admitted(
+    shared: &Shared,
     role: Option<Role>,
     checks_domain: bool,
     head: &Parts,
-) -> Result<AdminService<B>, Problem> {
+) -> Result<AdminService, Problem> {
     let Some(role) = role else {
         return Ok(shared.service.for_caller(Caller {
             name: "anonymous".to_owned(),

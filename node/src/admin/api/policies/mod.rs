@@ -14,7 +14,6 @@ use self::document::{PolicyDocument, about_entry};
 use super::{Events, Json, Operation, Path, Problem, Query, TextOr, Time, domains::Named, non_empty};
 use crate::{
     admin::{
-        Broker,
         Role::{Administrator, Operator, Reader},
         service::AdminService,
     },
@@ -28,7 +27,7 @@ const BODY_BYTES_MAX: usize = 2 * FILE_BYTES_MAX + 2;
 const WARNINGS_MAX: usize = 100;
 
 #[rustfmt::skip]
-pub(super) fn operations<B: Broker>() -> Vec<Operation<B>> {
+pub(super) fn operations() -> Vec<Operation> {
     [
         Operation::new("GET /domains/{domain}/policy", "show_policy", Reader, show, "Show the policy"),
         Operation::new("PUT /domains/{domain}/policy", "apply_policy", Administrator, apply, "Replace the policy")
@@ -185,8 +184,8 @@ impl From<PolicyDryRunReply> for DryRunCounts {
 }
 
 /// The file of a body, if the domain can have it as its policy.
-fn checked<B: Broker>(
-    admin: &AdminService<B>,
+fn checked(
+    admin: &AdminService,
     named: &Named,
     body: TextOr<PolicyDocument>,
 ) -> Result<(String, CheckedPolicy), Problem> {
@@ -211,7 +210,7 @@ fn checked<B: Broker>(
     Ok((text, checked))
 }
 
-async fn show<B: Broker>(admin: AdminService<B>, Path(named): Path<Named>) -> Result<Json<Policy>, Problem> {
+async fn show(admin: AdminService, Path(named): Path<Named>) -> Result<Json<Policy>, Problem> {
     let shown = admin.show_policy(&named.domain).await?;
     Ok(Json(Policy {
         domain: shown.domain,
@@ -222,16 +221,16 @@ async fn show<B: Broker>(admin: AdminService<B>, Path(named): Path<Named>) -> Re
     }))
 }
 
-async fn check<B: Broker>(
-    admin: AdminService<B>,
+async fn check(
+    admin: AdminService,
     Path(named): Path<Named>,
     body: TextOr<PolicyDocument>,
 ) -> Result<Json<CheckedPolicy>, Problem> {
     checked(&admin, &named, body).map(|(_, checked)| Json(checked))
 }
 
-async fn apply<B: Broker>(
-    admin: AdminService<B>,
+async fn apply(
+    admin: AdminService,
     Path(named): Path<Named>,
     body: TextOr<PolicyDocument>,
 ) -> Result<Json<CheckedPolicy>, Problem> {
@@ -241,14 +240,14 @@ async fn apply<B: Broker>(
     Ok(Json(checked))
 }
 
-async fn clear<B: Broker>(admin: AdminService<B>, Path(named): Path<Named>) -> Result<(), Problem> {
+async fn clear(admin: AdminService, Path(named): Path<Named>) -> Result<(), Problem> {
     let (domain, text) = (named.domain, "# no settings\n".to_owned());
     admin.apply_policy(PolicyApplyRequest { domain, text }).await?;
     Ok(())
 }
 
-async fn explain<B: Broker>(
-    admin: AdminService<B>,
+async fn explain(
+    admin: AdminService,
     Path(named): Path<Named>,
     Json(attempt): Json<Attempt>,
 ) -> Result<Json<Explanation>, Problem> {
@@ -285,8 +284,8 @@ async fn explain<B: Broker>(
     }))
 }
 
-async fn dry_run<B: Broker>(
-    admin: AdminService<B>,
+async fn dry_run(
+    admin: AdminService,
     Path(named): Path<Named>,
     Query(lasting): Query<Lasting>,
     body: TextOr<PolicyDocument>,
