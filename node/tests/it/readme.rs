@@ -94,7 +94,7 @@ fn the_table_of_extensions_is_what_the_program_speaks() {
 
 #[test]
 fn the_table_of_exit_codes_is_the_programs() {
-    let code = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/cli/failure.rs")).unwrap();
+    let code = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("cli/src/failure.rs")).unwrap();
     let documented: Vec<_> = code
         .lines()
         .filter_map(|line| line.strip_prefix("//! | "))

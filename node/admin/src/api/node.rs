@@ -1,0 +1,137 @@
+//! Routes for the process that answers: its status, configuration, log, self-test, debug bundle and end.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
+
+use heronry_node_config as config;
+use heronry_node_telemetry::metrics::Recorded;
+use heronry_proto::admin::LogFilterRequest;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+
+use super::{Json, Operation, Problem};
+use crate::{
+    Role::{Administrator, Operator, Reader},
+    domains::to_the_end,
+    reports::{Bundle, BundleParts, NodeStatus},
+    self_test::SelfTest,
+    service::AdminService,
+};
+
+#[rustfmt::skip]
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::new("GET /status", "show_status", Reader, status, "Show how this node is"),
+        Operation::new("GET /configuration", "show_configuration", Reader, configuration, "Show this node's configuration"),
+        Operation::new("GET /log", "show_log_filter", Reader, log, "Show what this node logs"),
+        Operation::new("PUT /log", "set_log_filter", Administrator, set_log, "Change what this node logs")
+            .details("The filter holds until the process ends."),
+        Operation::new("POST /self-test", "run_self_test", Operator, self_test, "Test this node as a device would")
+            .details("A temporary account logs in at the first address of `edge.c2s`, and sends itself a message."),
+        Operation::new("GET /debug-bundle", "make_debug_bundle", Reader, bundle, "Collect facts for a report"),
+        Operation::new("POST /stop", "stop_node", Administrator, stop, "Stop this node, as SIGTERM does"),
+    ]
+}
+
+/// The configuration of a node.
+#[derive(Serialize, JsonSchema)]
+struct Configuration {
+    /// The keys that differ from their defaults, with their values as TOML and without secrets.
+    keys: BTreeMap<String, String>,
+}
+
+/// What a node logs.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct LogFilter {
+    /// A level, or levels by module, such as `warn,heronry_node=debug`.
+    #[schemars(example = &"info")]
+    filter: String,
+}
+
+/// The outcome of a self-test.
+#[derive(Serialize, JsonSchema)]
+struct SelfTestOutcome {
+    passed: bool,
+    /// The address that was tried.
+    server: String,
+    /// Why it has failed.
+    reason: Option<String>,
+    login_seconds: Option<f64>,
+    message_seconds: Option<f64>,
+}
+
+async fn status(admin: AdminService) -> Result<Json<NodeStatus>, Problem> {
+    Ok(Json(admin.node_status().await.into()))
+}
+
+async fn configuration(admin: AdminService) -> Result<Json<Configuration>, Problem> {
+    let keys = config::without_secrets(admin.config());
+    Ok(Json(Configuration { keys }))
+}
+
+async fn log(admin: AdminService) -> Result<Json<LogFilter>, Problem> {
+    let filter = admin.change_log_filter(LogFilterRequest::default())?.filter;
+    Ok(Json(LogFilter { filter }))
+}
+
+async fn set_log(admin: AdminService, Json(new): Json<LogFilter>) -> Result<Json<LogFilter>, Problem> {
+    let filter = Some(new.filter);
+    let filter = admin.change_log_filter(LogFilterRequest { filter })?.filter;
+    Ok(Json(LogFilter { filter }))
+}
+
+/// The caller names no address: the broker would connect to it from inside its network.
+async fn self_test(admin: AdminService) -> Result<Json<SelfTestOutcome>, Problem> {
+    let listener = admin.config().edge.c2s.iter().find(|address| address.port() != 0);
+    let server = reachable(*listener.ok_or_else(|| Status::failed_precondition("`edge.c2s` names no port to test"))?);
+    let test = SelfTest::new(&admin.served_domain("")?)?;
+    let outcome = to_the_end(async move {
+        admin.add_account(test.adding()).await?;
+        let outcome = test.run(server).await;
+        admin.delete_account(test.deleting()).await.map(|_| outcome)
+    });
+    let outcome = outcome.await?;
+    Ok(Json(SelfTestOutcome {
+        passed: outcome.is_ok(),
+        server: server.to_string(),
+        login_seconds: outcome.as_ref().ok().map(|times| times.login.as_secs_f64()),
+        message_seconds: outcome.as_ref().ok().map(|times| times.message.as_secs_f64()),
+        reason: outcome.err(),
+    }))
+}
+
+/// The address at which this machine reaches a listener of its own.
+fn reachable(listener: SocketAddr) -> SocketAddr {
+    match listener.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, listener.port()).into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, listener.port()).into(),
+        _ => listener,
+    }
+}
+
+async fn bundle(admin: AdminService, recorded: Recorded) -> Result<Json<Bundle>, Problem> {
+    let measured = admin.clone();
+    // It reads files of the operating system's.
+    let metrics = tokio::task::spawn_blocking(move || {
+        measured.broker().measure();
+        recorded.render()
+    });
+    let broker = admin.broker();
+    let parts = BundleParts {
+        node: admin.node_status().await,
+        cluster: broker.cluster_status().await.map_err(|error| error.to_string()),
+        settings: broker.cluster_settings(None).await.map_err(|error| error.to_string()),
+        configuration: Ok(config::without_secrets(admin.config())),
+        metrics: metrics.await.map_err(|error| error.to_string()),
+    };
+    Ok(Json(parts.into()))
+}
+
+async fn stop(admin: AdminService) -> Result<(), Problem> {
+    admin.stop_process();
+    Ok(())
+}

@@ -1,0 +1,288 @@
+//! `heronry apply` in the Admin service: domains, policies and streams become what a file says (`docs/apply.md`).
+//!
+//! `file` reads the file, `plan` and `streams` compare it with the cluster and try each step, and only then are the
+//! steps taken, by the functions that the single commands use.
+
+mod file;
+mod lines;
+mod plan;
+mod streams;
+
+use futures::TryStreamExt as _;
+use heronry_broker::{
+    domains::{DomainChange, DomainRow, DomainState, DomainStep, Quotas},
+    link::streams::Catalog,
+    policy::{FIRST_SHARD, PolicyRequest},
+    shard::Administer,
+};
+use heronry_node_config::Config;
+use heronry_node_control::{patience::PATIENCE, patiently};
+use heronry_proto::admin::{ApplyChange, ApplyReply, ApplyRequest, PolicyApplyRequest, UserListRequest};
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::time::Instant;
+use tonic::{Code, Status};
+
+use self::{
+    file::Declared,
+    plan::{Held, Plan, PolicyStep},
+    streams::StreamPlan,
+};
+use super::{
+    Role,
+    domains::{prepared, to_the_end},
+    service::AdminService,
+};
+
+/// The most warnings about one file.
+const WARNINGS_MAX: usize = 20;
+
+/// What a file changes.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "ApplyOutcome")]
+pub struct Outcome {
+    /// The changes in the order in which they are made. There are none if the cluster is as the file says.
+    changes: Vec<Change>,
+    /// Sentences about rules that are valid and probably miss what they mean.
+    warnings: Vec<String>,
+}
+
+/// A change of one domain, policy, stream, consumer or sink.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "ApplyChange")]
+struct Change {
+    action: Action,
+    kind: Kind,
+    /// The domain that is changed, or to which that belongs.
+    domain: String,
+    /// The name of a stream or sink; of a consumer `STREAM/NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    /// The lines that differ and those around them. Each begins with `+`, `-` or a space.
+    diff: Vec<String>,
+}
+
+/// What happens to it.
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+enum Action {
+    Add,
+    Change,
+    Remove,
+}
+
+/// What it is.
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+enum Kind {
+    Domain,
+    Policy,
+    Stream,
+    Consumer,
+    Sink,
+}
+
+impl Outcome {
+    fn new(changes: Vec<Change>, mut warnings: Vec<String>) -> Self {
+        if warnings.len() > WARNINGS_MAX {
+            let more = warnings.drain(WARNINGS_MAX..).len();
+            warnings.push(format!("and {more} more"));
+        }
+        Self { changes, warnings }
+    }
+}
+
+impl From<Outcome> for ApplyReply {
+    fn from(Outcome { changes, warnings }: Outcome) -> Self {
+        let change = |change: Change| ApplyChange {
+            action: format!("{:?}", change.action).to_lowercase(),
+            kind: format!("{:?}", change.kind).to_lowercase(),
+            domain: change.domain,
+            name: change.name.unwrap_or_default(),
+            diff: change.diff,
+        };
+        let changes = changes.into_iter().map(change).collect();
+        Self { changes, warnings }
+    }
+}
+
+/// What a file would change in a new cluster with this configuration.
+///
+/// # Errors
+/// A sentence about its first mistake.
+pub fn check(text: &str, config: &Config) -> Result<Outcome, String> {
+    let declared = file::parse(text, config)?;
+    let mut plan = Plan::new(&declared, Held::default(), config, false)?;
+    for streams in &declared.streams {
+        plan.changes.extend(streams.plan(None, config, false, false)?.changes);
+    }
+    Ok(Outcome::new(plan.changes, declared.warnings))
+}
+
+impl AdminService {
+    /// What [`apply_file`](Self::apply_file) would change, or its refusal.
+    pub(super) async fn diff_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
+        Ok(self.plan(request).await?.2)
+    }
+
+    /// Makes domains, policies and streams what a file says. A refusal comes before the first change.
+    pub(super) async fn apply_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
+        let (plan, streams, outcome) = self.plan(request).await?;
+        let service = self.clone();
+        to_the_end(async move { service.carry_out(plan, streams).await }).await?;
+        Ok(outcome)
+    }
+
+    async fn plan(&self, request: &ApplyRequest) -> Result<(Plan, Vec<StreamPlan>, Outcome), Status> {
+        let declared = file::parse(&request.text, self.config()).map_err(Status::invalid_argument)?;
+        let held = self.held(&declared, request.prune).await?;
+        let mut plan = Plan::new(&declared, held, self.config(), request.prune).map_err(Status::failed_precondition)?;
+        for step in &plan.policies {
+            self.checked_policy(&step.text, &step.domain)?;
+        }
+        for row in &plan.removals {
+            self.check_removal(row, &request.allow_removal).await?;
+        }
+        let mut streams = self.plan_streams(&declared, request).await?;
+        let first_removal = plan.changes.len() - plan.removals.len();
+        let mut changes = std::mem::take(&mut plan.changes);
+        let of_streams = streams.iter_mut().flat_map(|plan| std::mem::take(&mut plan.changes));
+        changes.splice(first_removal..first_removal, of_streams);
+        Ok((plan, streams, Outcome::new(changes, declared.warnings)))
+    }
+
+    /// The plans for the streams of the named domains. A stream with records is removed only if the caller has named it.
+    async fn plan_streams(&self, declared: &Declared, request: &ApplyRequest) -> Result<Vec<StreamPlan>, Status> {
+        let has_entries = declared.streams.iter().any(|streams| !streams.is_empty());
+        if !has_entries && !request.prune {
+            return Ok(Vec::new());
+        }
+        let catalogs: Vec<Catalog> = match self.catalogs("").await {
+            // Below their feature level there are no streams to remove.
+            Err(status) if !has_entries && status.code() == Code::FailedPrecondition => Vec::new(),
+            catalogs => catalogs?,
+        };
+        let (mut plans, may_apply) = (Vec::new(), self.caller().may(Role::Administrator, None));
+        for streams in &declared.streams {
+            let (domain, config) = (&streams.domain, self.config());
+            let held = catalogs.iter().find(|catalog| catalog.domain == *domain);
+            let plan = streams.plan(held, config, request.prune, may_apply);
+            let plan = plan.map_err(Status::failed_precondition)?;
+            for name in &plan.removals {
+                let (stream, path) = (
+                    self.survey(domain, name).await?.stream(name)?,
+                    format!("{domain}/{name}"),
+                );
+                if (stream.records > 0 || !stream.complete) && !request.allow_removal.contains(&path) {
+                    return Err(Status::failed_precondition(format!(
+                        "the file does not name the stream {name} of {domain}, which has records: declare it, or \
+                         delete them with --allow-removal {path}"
+                    )));
+                }
+            }
+            plans.push(plan);
+        }
+        Ok(plans)
+    }
+
+    /// The cluster's domains, and the policies that a file may replace.
+    async fn held(&self, declared: &Declared, prune: bool) -> Result<Held, Status> {
+        // This is refused below the feature level of domains and rules, where `domain_rows` only finds none.
+        let any_page = Administer::Domain(DomainStep::List(String::new()).into());
+        self.insist(FIRST_SHARD, any_page).await?;
+        let mut held = Held {
+            domains: patiently(|| self.broker().domain_rows()).await?,
+            ..Held::default()
+        };
+        for domain in &declared.domains {
+            if domain.policy.is_none() && !prune {
+                continue;
+            }
+            let request = PolicyRequest {
+                domain: domain.name.clone(),
+                policy: None,
+                wants_text: true,
+            };
+            let until = Instant::now() + PATIENCE;
+            if let (1.., text) = self.ask_about_policy(FIRST_SHARD, &request, until).await? {
+                held.policies.insert(request.domain, text);
+            }
+        }
+        Ok(held)
+    }
+
+    /// Refuses to remove a domain that is in use, unless the caller has named it or its removal has begun.
+    async fn check_removal(&self, row: &DomainRow, allowed: &[String]) -> Result<(), Status> {
+        let name = &row.name;
+        let is_allowed = allowed.iter().any(|it| prepared(it).as_ref() == Ok(name));
+        if is_allowed || row.state() == DomainState::Removing {
+            return Ok(());
+        }
+        let usage = self.broker().domain_usage(name);
+        let has = match (
+            self.has_accounts(name).await?,
+            usage.connections,
+            usage.topics,
+            usage.stored_bytes,
+        ) {
+            (false, 0, 0, 0) => return Ok(()),
+            (true, ..) => "accounts",
+            (_, 1.., ..) => "connections",
+            _ => "topics or stored data",
+        };
+        Err(Status::failed_precondition(format!(
+            "the file does not name {name}, which has {has}: declare it, or delete all that with --allow-removal {name}"
+        )))
+    }
+
+    async fn has_accounts(&self, domain: &str) -> Result<bool, Status> {
+        let mut pages = self.user_pages(UserListRequest {
+            domain: domain.to_owned(),
+            ..UserListRequest::default()
+        });
+        while let Some(page) = pages.try_next().await? {
+            if !page.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn carry_out(&self, plan: Plan, streams: Vec<StreamPlan>) -> Result<(), Status> {
+        self.repeat_domains(&plan.same_domains).await?;
+        for change in plan.domains {
+            let act = change.state.map_or("change-domain", |_| "add-domain");
+            self.make_change(change, act).await?;
+        }
+        for PolicyStep { domain, text, is_same } in plan.policies {
+            self.put_policy(PolicyApplyRequest { domain, text }, !is_same).await?;
+        }
+        for StreamPlan { domain, steps, .. } in streams {
+            for step in steps {
+                self.take_step(&domain, step).await?;
+            }
+        }
+        for row in plan.removals {
+            self.remove_domain(&row.name).await?;
+        }
+        Ok(())
+    }
+
+    /// Brings unchanged domains to the shards and nodes that a failed command has left without them.
+    async fn repeat_domains(&self, rows: &[DomainRow]) -> Result<(), Status> {
+        for (index, row) in rows.iter().enumerate() {
+            let mut change = DomainChange {
+                name: row.name.clone(),
+                ..DomainChange::default()
+            };
+            // A change that names a message rate has every node read all domains, so one such is enough.
+            if index + 1 == rows.len() {
+                change.quotas.messages_per_second = row.quotas.messages_per_second.or(Some(Quotas::UNLIMITED));
+            }
+            self.broker().domain_change(change).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,66 @@
+//! The port for operators: `/healthz`, `/readyz`, `/metrics`, the console, the admin API and the Admin service, over
+//! HTTP/1.1 and HTTP/2.
+//!
+//! It listens on loopback unless told otherwise. Health and metrics are for everybody who reaches it; the API and the
+//! Admin service want the token, a key or a session.
+
+mod access;
+pub mod account_file;
+mod accounts;
+mod api;
+pub mod apply;
+mod audit;
+pub mod backup;
+mod bans;
+mod browse_replies;
+mod browsing;
+mod caller;
+mod cluster;
+mod console;
+pub mod credentials;
+pub mod demo;
+mod devices;
+mod domains;
+mod errands;
+mod grpc;
+mod guard;
+mod http;
+mod identities;
+mod import;
+mod inspection;
+pub mod key_file;
+pub mod keys;
+mod metrics;
+pub mod node_requests;
+mod overview;
+mod policy;
+pub mod policy_file;
+mod process;
+pub mod reports;
+pub mod retained;
+mod rules;
+pub mod self_test;
+mod server;
+mod service;
+mod settling;
+mod stanzas;
+pub mod streams;
+pub mod things;
+pub mod token;
+mod topics;
+mod transport;
+mod trust;
+
+pub use self::access::LINK_LIFETIME;
+pub use self::api::{AsJson, Encoding, StreamRecord};
+pub use self::bans::BANS_AT_ONCE_MAX;
+pub use self::devices::sentence as incident_sentence;
+pub use self::metrics::METRICS;
+
+pub use heronry_node_config::admin_role::Role;
+
+pub use self::{
+    caller::Caller,
+    server::{Admin, AdminAddress, AdminOptions},
+    token::Token,
+};

@@ -1,0 +1,233 @@
+//! Owning things: claims, searches, an owner's list, and the changes that end or limit a registration.
+
+use heronry_xmpp::{
+    jid::BareJid,
+    stanza::{Condition, IqType, StanzaError},
+    xep::iot::{
+        Interface, TagValue, Tags,
+        registry::{Notice, Request},
+        search::{CURSOR, Comparison, Found, Page, Search, Test},
+    },
+    xml::Element,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+
+use super::{Acting, TagMap, ThingName, checked_tags, tag_map, tag_name};
+use crate::{
+    Role,
+    errands::{refused, service_of, unreadable},
+    service::AdminService,
+};
+
+/// A claim. It has either `label` or `tags`.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Claim {
+    /// The account that gets the thing.
+    #[schemars(example = &"juliet@example.org")]
+    pub owner: String,
+    /// The code of the thing's label, such as `iotdisco:KEY=7f3a9c1e55d2;SN=1042`.
+    pub label: Option<String>,
+    /// All tags that the thing has registered.
+    pub tags: Option<TagMap>,
+    /// Whether the searches of all clients find it.
+    #[serde(default)]
+    pub public: bool,
+    /// The thing's domain. Without it: that which the label names, or else the owner's.
+    pub domain: Option<String>,
+}
+
+/// Which page of which registry's list is meant.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Listing {
+    /// Empty: that of the owner, or else the caller's own or the first.
+    pub domain: String,
+    /// [`Listed::next`] of the page before, or nothing.
+    pub cursor: String,
+    /// Without it, and at most: `limits.things.page_max`.
+    pub limit: Option<usize>,
+}
+
+/// A page of a list.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Listed<T> {
+    /// The items of this page.
+    pub items: Vec<T>,
+    /// The cursor of the next page, if there is one.
+    pub next: Option<String>,
+}
+
+/// A thing that has an owner.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct FoundThing {
+    /// Its address and node.
+    #[serde(flatten)]
+    pub name: ThingName,
+    /// Null in a search while the generation `xep` is off.
+    pub owner: Option<String>,
+    /// What it says about itself. Its `KEY` is never among them.
+    pub tags: TagMap,
+}
+
+/// A change that needs nothing but the thing.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    /// Its rules and questions are deleted.
+    ClearRules,
+    /// Searches do not find it any more.
+    Hide,
+    /// It loses its owner, tags, rules and twin.
+    Disown,
+    /// It leaves the registry.
+    Remove,
+}
+
+impl AdminService {
+    /// Claims a thing for an account.
+    pub(crate) async fn claim_thing(&self, claim: Claim) -> Result<ThingName, Status> {
+        self.caller().require_role(Role::Operator)?;
+        let owner = self.known_account(&claim.owner).await?;
+        let (tags, registry) = match (&claim.label, &claim.tags) {
+            (Some(label), None) => Tags::from_uri(label).map_err(refused)?,
+            (None, Some(tags)) if !tags.is_empty() => (checked_tags(tags)?, None),
+            _ => return Err(Status::invalid_argument("a claim has either a label or tags")),
+        };
+        let labelled = registry.as_ref().map(|it| it.domain());
+        let labelled = labelled.map(|host| host.strip_prefix("things.").unwrap_or(host));
+        let domain = claim.domain.as_deref().or(labelled).unwrap_or_else(|| owner.domain());
+        let service = service_of(&self.domain_for(domain, Role::Operator)?)?;
+        self.claim(&owner, &service, tags, claim.public).await
+    }
+
+    /// The audit log gets the attempt, and then the thing; it never gets tags.
+    pub(super) async fn claim(
+        &self,
+        owner: &BareJid,
+        service: &BareJid,
+        tags: Tags,
+        public: bool,
+    ) -> Result<ThingName, Status> {
+        self.audit("try-claim", owner.as_str());
+        let request = Request::Claim { tags, public }.to_element(self.generation());
+        let outcome = self.run_errand(owner, service, IqType::Set, &request).await?;
+        let result = outcome.result.map_err(|error| match error.condition {
+            Condition::ItemNotFound => Status::not_found("no unclaimed thing has exactly these tags"),
+            _ => refused(error),
+        })?;
+        let Some(Ok(Notice::Claimed { jid, node, .. })) = result.as_ref().map(Notice::parse) else {
+            return Err(unreadable());
+        };
+        let name = ThingName::new(&jid, node);
+        self.audit("claim-thing", &format!("{name} as {owner}"));
+        Ok(name)
+    }
+
+    /// A page of the public things that meet all conditions, such as `SN=10*` and `V>=2`.
+    pub(crate) async fn search_things(
+        &self,
+        listing: &Listing,
+        conditions: &[String],
+    ) -> Result<Listed<FoundThing>, Status> {
+        let domain = self.domain_for(&listing.domain, Role::Reader)?;
+        let from = BareJid::new(None, &domain).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let request = search(conditions)?.to_element(self.generation());
+        self.page_of_list(&from, listing, request, found_things).await
+    }
+
+    /// A page of an owner's things.
+    pub(crate) async fn owned_things(&self, listing: &Listing, owner: &str) -> Result<Listed<FoundThing>, Status> {
+        let owner = self.known_account(owner).await?;
+        let request = self.generation().element(Interface::Rules, "getDevices");
+        self.page_of_list(&owner, listing, request, found_things).await
+    }
+
+    /// Carries out a change for the thing's owner; a thing is removed in its own name.
+    pub(crate) async fn change_thing(&self, acting: &Acting, change: Change) -> Result<(), Status> {
+        let name = match change {
+            Change::ClearRules => "clear-thing-rules",
+            Change::Hide => "hide-thing",
+            Change::Disown => "disown-thing",
+            Change::Remove => "remove-thing",
+        };
+        let own = matches!(change, Change::Remove).then(|| acting.for_itself());
+        let act = self.audited_act(own.as_ref().unwrap_or(acting), name, "").await?;
+        let (thing, node, generation) = (act.thing.clone(), act.node.clone(), self.generation());
+        let request = match change {
+            Change::ClearRules => act.onto(generation.element(Interface::Rules, "deleteRules")),
+            Change::Hide => Request::Remove(thing, node).to_element(generation),
+            Change::Disown => Request::Disown(thing, node).to_element(generation),
+            Change::Remove => {
+                // The service does not say whether there was a record.
+                self.thing(thing.as_str(), node.clone()).await?;
+                Request::Unregister(node).to_element(generation)
+            }
+        };
+        self.ask_as_owner(&act, IqType::Set, &request).await.map(drop)
+    }
+
+    /// Each page costs the same, wherever in the list it is.
+    pub(super) async fn page_of_list<T>(
+        &self,
+        from: &BareJid,
+        listing: &Listing,
+        request: Element,
+        items: fn(&Element) -> Result<Vec<T>, StanzaError>,
+    ) -> Result<Listed<T>, Status> {
+        let named = Some(listing.domain.as_str()).filter(|domain| !domain.is_empty());
+        let service = service_of(&self.domain_for(named.unwrap_or_else(|| from.domain()), Role::Reader)?)?;
+        let page = Page {
+            offset: 0,
+            max_count: listing.limit,
+        };
+        let request = page.onto(request).with_attr(CURSOR, &listing.cursor);
+        let outcome = self.run_errand(from, &service, IqType::Get, &request).await?;
+        let page = outcome.result.map_err(refused)?.ok_or_else(unreadable)?;
+        Ok(Listed {
+            items: items(&page).map_err(|_| unreadable())?,
+            next: page.attr(CURSOR).map(str::to_owned),
+        })
+    }
+}
+
+fn found_things(page: &Element) -> Result<Vec<FoundThing>, StanzaError> {
+    let things = Found::parse(page)?.things.into_iter().map(|thing| FoundThing {
+        name: ThingName::new(&thing.jid, thing.node),
+        owner: thing.owner.map(|owner| owner.to_string()),
+        tags: tag_map(&thing.tags),
+    });
+    Ok(things.collect())
+}
+
+/// Conditions as those of an `iotdisco:` URI, but that `*` after `=` is any text, and that known numbers need no `#`.
+pub(super) fn search(conditions: &[String]) -> Result<Search, Status> {
+    let mut search = Search::default();
+    for written in conditions {
+        let name_end = written.find(['<', '>', '=', '~']).ok_or_else(|| {
+            Status::invalid_argument(format!("{written:?} is no condition such as SN=1042, SN=10* or V>=2"))
+        })?;
+        if written[..name_end].ends_with('!') || written[name_end..].starts_with("==") {
+            return Err(Status::invalid_argument(format!(
+                "{written:?} is no condition: equal is =, and not equal is <>"
+            )));
+        }
+        let (name, is_number) = tag_name(written[..name_end].trim());
+        let test = written[name_end..].replace('\\', "\\\\").replace(';', "\\;");
+        let uri = format!("iotdisco:{}{name}{test}", if is_number { "#" } else { "" });
+        let (found, None) = Search::from_uri(&uri).map_err(refused)? else {
+            return Err(Status::invalid_argument("R names a registry, and is no tag"));
+        };
+        search.conditions.extend(found.conditions);
+    }
+    for condition in &mut search.conditions {
+        if let Test::Compare(Comparison::Equal, TagValue::Text(text)) = &condition.test
+            && text.contains('*')
+        {
+            let (mask, wildcard) = (text.clone(), "*".to_owned());
+            condition.test = Test::Mask { mask, wildcard };
+        }
+    }
+    Ok(search)
+}

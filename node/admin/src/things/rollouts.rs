@@ -1,0 +1,371 @@
+//! Rollouts in the Admin service (`docs/guides/rollouts.md`). The shard of a domain's things service has them.
+
+use std::collections::BTreeMap;
+
+use heronry_broker::{
+    browse::{Browse, Browsed},
+    rollouts::{self as shard, DevicePage, DeviceState, Plan, Request, State, What},
+    things::check_rollout,
+};
+use heronry_node_control::Target;
+use heronry_xmpp::{
+    jid,
+    xml::{Element, Limits},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tonic::Status;
+
+use super::owning::search;
+use crate::{
+    Role,
+    api::Time,
+    errands::{refused, service_of, unreadable},
+    service::AdminService,
+};
+
+/// What `heronry rollout` asks about a rollout.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RolloutCall {
+    /// It is answered with all [`Rollout`]s of the domain.
+    List,
+    /// It is answered with the [`Rollout`], as is the next.
+    Add(Box<NewRollout>),
+    /// It is answered with the [`Rollout`].
+    Show,
+    /// It is answered with the [`Rollout`], unless that is gone.
+    Steer(Steering),
+    /// With the place of a page; it is answered with [`Jobs`].
+    Jobs(Option<JobState>, Vec<u8>),
+}
+
+/// A rollout of a domain.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RolloutName {
+    /// Empty: the caller's own, or the first.
+    pub domain: String,
+    /// The rollout's name.
+    pub name: String,
+}
+
+/// A new rollout. It has either `package` or `document`.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewRollout {
+    /// Up to 64 letters, digits, `.`, `_` and `-`. Things get it as the id of their job.
+    #[schemars(example = &"lamps-2")]
+    pub name: String,
+    /// Conditions that the tags of a thing all meet, such as `MODEL=lamp` and `V<2`. An empty list means every thing.
+    pub target: Vec<String>,
+    /// The software that things install.
+    pub package: Option<Package>,
+    /// Any other job, as things get it.
+    pub document: Option<Map<String, Value>>,
+    /// Its pace.
+    #[serde(default)]
+    pub pace: Pace,
+    /// It only finds its things until it is resumed.
+    #[serde(default)]
+    pub paused: bool,
+}
+
+/// A software package.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "RolloutPackage")]
+pub struct Package {
+    /// Such as `lamp-2.0.bin`.
+    pub file_name: String,
+    /// Where things get it. Without it: the package of this name that an administrator has announced.
+    #[serde(default)]
+    pub url: String,
+    /// What things check it with.
+    #[serde(default)]
+    pub signature: String,
+    /// Its size.
+    #[serde(default)]
+    pub bytes: u64,
+}
+
+/// How fast a rollout proceeds, and when it stops itself.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "RolloutPace")]
+pub struct Pace {
+    /// Things a minute at first, up to 30 000.
+    pub rate: u32,
+    /// The rate doubles with every so many successes.
+    pub double_after: Option<u32>,
+    /// Where the doubling ends.
+    pub rate_max: Option<u32>,
+    /// The most things that have the job and have not finished it.
+    pub at_once: Option<u32>,
+    /// Seconds that a thing has from when it is sent the job.
+    pub timeout: u32,
+    /// The percentage of failures and time-outs among the results that stops the rollout.
+    pub stop_at_percent: u32,
+    /// The results that it needs for that judgement.
+    pub stop_after: u32,
+}
+
+/// An operator's change of a rollout's state.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "each variant is the command of that name")]
+pub enum Steering {
+    Pause,
+    Resume,
+    Cancel,
+    Remove,
+}
+
+/// A rollout with its progress.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Rollout {
+    /// Its name.
+    pub name: String,
+    /// `running`, `paused`, `stopped` (by its failures), `finished`, `cancelled` or `deleting`.
+    pub state: String,
+    /// When it was added.
+    pub created: Time,
+    /// The conditions of its things.
+    pub target: Vec<String>,
+    /// Whether things are still being found.
+    pub searching: bool,
+    /// Its pace.
+    pub pace: Pace,
+    /// Things a minute, as far as the rate has grown.
+    pub rate: u32,
+    /// The things that it has found.
+    pub things: u64,
+    /// How many of them are in each state.
+    pub jobs: BTreeMap<String, u64>,
+    /// The queued things that were asleep at their turn and have not returned.
+    pub asleep: u64,
+    /// What things get; null in a list.
+    pub document: Option<Map<String, Value>>,
+}
+
+/// How far a thing is in a rollout.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
+#[serde(rename_all = "snake_case")]
+#[value(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "comments on variants would change the schema")]
+pub enum JobState {
+    Queued,
+    Sent,
+    Running,
+    Succeeded,
+    Failed,
+    TimedOut,
+    Cancelled,
+}
+
+/// A thing in a rollout.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RolloutJob")]
+pub struct Job {
+    /// The thing's account.
+    pub address: String,
+    /// `queued`, `sent`, `running`, `succeeded`, `failed`, `timed_out` or `cancelled`.
+    pub state: String,
+    /// When that, or the detail, has last changed.
+    pub since: Time,
+    /// What the thing or the broker says about it; may be empty.
+    pub detail: String,
+}
+
+/// A page of jobs, and the place of the next.
+pub type Jobs = (Vec<Job>, Option<Vec<u8>>);
+
+/// The jobs in one answer to a command.
+const JOBS_PER_CALL: usize = 1000;
+
+impl Pace {
+    /// Slow enough that a bad job is stopped within its first minutes.
+    pub const DEFAULT: Self = Self {
+        rate: 60,
+        double_after: None,
+        rate_max: None,
+        at_once: None,
+        timeout: 3600,
+        stop_at_percent: 10,
+        stop_after: 10,
+    };
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self::DEFAULT
+    }
+}
+
+impl AdminService {
+    /// Answers a [`RolloutCall`].
+    pub(super) async fn answer_rollout_call(&self, which: &RolloutName, call: RolloutCall) -> Result<Value, Status> {
+        Ok(match call {
+            RolloutCall::List => json!(self.rollouts(&which.domain).await?),
+            RolloutCall::Add(new) => json!(self.add_rollout(&which.domain, *new).await?),
+            RolloutCall::Show => json!(self.rollout(which).await?),
+            RolloutCall::Steer(steering) => json!(self.steer_rollout(which, steering).await?),
+            RolloutCall::Jobs(state, from) => json!(self.rollout_jobs(which, state, from, JOBS_PER_CALL).await?),
+        })
+    }
+
+    /// All rollouts of a domain, in the order of their names.
+    pub(crate) async fn rollouts(&self, domain: &str) -> Result<Vec<Rollout>, Status> {
+        let all = RolloutName {
+            domain: domain.to_owned(),
+            ..RolloutName::default()
+        };
+        let found = self.ask_about_rollout(&all, None, What::List(())).await?;
+        Ok(found.rollouts.into_iter().map(Rollout::from).collect())
+    }
+
+    /// Makes a rollout, which begins at once unless it is paused.
+    pub(crate) async fn add_rollout(&self, domain: &str, new: NewRollout) -> Result<Rollout, Status> {
+        let domain = self.domain_for(domain, Role::Operator)?;
+        let query = search(&new.target)?.to_element(self.generation()).to_bytes();
+        Element::parse(query.clone(), &Limits::default())
+            .map_err(|error| Status::invalid_argument(format!("no tag meets such a condition: {error}")))?;
+        let plan = Plan {
+            document: new.document.map(|it| json!(it).to_string()).unwrap_or_default(),
+            package: new.package.map(Package::into_shard),
+            target: new.target,
+            search: query,
+            pace: new.pace.into(),
+            is_paused: new.paused,
+        };
+        check_rollout(&new.name, &plan, &self.config().limits.things).map_err(refused)?;
+        let (which, what) = (RolloutName { domain, name: new.name }, What::Create(Box::new(plan)));
+        only(self.ask_about_rollout(&which, Some("add-rollout"), what).await?).ok_or_else(unreadable)
+    }
+
+    /// One rollout with its document.
+    pub(crate) async fn rollout(&self, which: &RolloutName) -> Result<Rollout, Status> {
+        only(self.ask_about_rollout(which, None, What::Show(())).await?).ok_or_else(unreadable)
+    }
+
+    /// Changes the state of a rollout. `None`: it is gone.
+    pub(crate) async fn steer_rollout(
+        &self,
+        which: &RolloutName,
+        steering: Steering,
+    ) -> Result<Option<Rollout>, Status> {
+        let (act, state) = match steering {
+            Steering::Pause => ("pause-rollout", State::Paused),
+            Steering::Resume => ("resume-rollout", State::Running),
+            Steering::Cancel => ("cancel-rollout", State::Cancelled),
+            Steering::Remove => ("remove-rollout", State::Deleting),
+        };
+        Ok(only(
+            self.ask_about_rollout(which, Some(act), What::Become(state.into()))
+                .await?,
+        ))
+    }
+
+    /// A page of a rollout's things, in the order of their states and of the times at which they got them.
+    pub(crate) async fn rollout_jobs(
+        &self,
+        which: &RolloutName,
+        state: Option<JobState>,
+        from: Vec<u8>,
+        limit: usize,
+    ) -> Result<Jobs, Status> {
+        let page = DevicePage {
+            state: state.map(|state| DeviceState::ALL[state as usize].into()),
+            from: from.into(),
+            limit: u32::try_from(limit).unwrap_or(u32::MAX),
+        };
+        let found = self.ask_about_rollout(which, None, What::Devices(page)).await?;
+        let jobs = found.rollout_devices.into_iter().map(|device| Job {
+            state: device.state().name().to_owned(),
+            address: device.address,
+            since: Time(device.since),
+            detail: device.detail,
+        });
+        Ok((jobs.collect(), found.next.map(Vec::from)))
+    }
+
+    /// A request with an `act` needs an operator, and is audited.
+    async fn ask_about_rollout(
+        &self,
+        RolloutName { domain, name }: &RolloutName,
+        act: Option<&'static str>,
+        what: What,
+    ) -> Result<Browsed, Status> {
+        let domain = self.domain_for(domain, act.map_or(Role::Reader, |_| Role::Operator))?;
+        let shard = Target::Slot(jid::slot(service_of(&domain)?.as_str()));
+        if let Some(act) = act {
+            self.audit_in(&domain, act, name);
+        }
+        let unknown = Status::not_found(format!("{domain} has no rollout {name:?}"));
+        // The repeat of a creation would be told that the name is taken.
+        let is_repeatable = !matches!(what, What::Create(_));
+        let (name, what) = (name.clone(), Some(what));
+        let request = Browse::Rollouts(Request { domain, name, what });
+        let found = match is_repeatable {
+            true => self.browse_patiently(shard, request).await?,
+            false => self.browse(shard, request).await?,
+        };
+        found.ok_or(unknown)
+    }
+}
+
+impl Package {
+    fn into_shard(self) -> shard::Package {
+        shard::Package {
+            file_name: self.file_name,
+            url: self.url,
+            signature: self.signature,
+            bytes: self.bytes,
+        }
+    }
+}
+
+impl From<Pace> for shard::Pace {
+    fn from(pace: Pace) -> Self {
+        Self {
+            rate: pace.rate,
+            double_after: pace.double_after,
+            rate_max: pace.rate_max,
+            at_once: pace.at_once,
+            timeout_seconds: pace.timeout,
+            stop_percent: pace.stop_at_percent,
+            stop_after: pace.stop_after,
+        }
+    }
+}
+
+impl From<shard::Rollout> for Rollout {
+    fn from(rollout: shard::Rollout) -> Self {
+        let names = DeviceState::NAMES.into_iter().map(str::to_owned);
+        Self {
+            state: rollout.state().name().to_owned(),
+            name: rollout.name,
+            created: Time(rollout.created),
+            target: rollout.target,
+            searching: rollout.is_searching,
+            pace: Pace {
+                rate: rollout.pace.rate,
+                double_after: rollout.pace.double_after,
+                rate_max: rollout.pace.rate_max,
+                at_once: rollout.pace.at_once,
+                timeout: rollout.pace.timeout_seconds,
+                stop_at_percent: rollout.pace.stop_percent,
+                stop_after: rollout.pace.stop_after,
+            },
+            rate: rollout.rate,
+            things: rollout.counts.iter().sum(),
+            jobs: names.zip(rollout.counts).collect(),
+            asleep: rollout.asleep,
+            document: serde_json::from_str(&rollout.document).ok(),
+        }
+    }
+}
+
+fn only(mut found: Browsed) -> Option<Rollout> {
+    found.rollouts.pop().map(Rollout::from)
+}

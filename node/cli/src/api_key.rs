@@ -1,0 +1,137 @@
+//! `heronry api-key add|list|remove`.
+
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
+use heronry_node_admin::Role;
+use heronry_node_clock::unix_micros;
+use heronry_node_config::Config;
+use heronry_proto::admin::{ApiKey, ApiKeyAddRequest, ApiKeyListRequest, ApiKeyRemoveRequest};
+use serde_json::{Value, json};
+
+use super::{
+    Failure,
+    audit::{moment_ahead, written},
+    client::{self, Client},
+    note, say,
+};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ApiKeyCommand {
+    /// Make a key and print it, once; it serves as HERONRY_ADMIN_TOKEN, in the admin API and in the console
+    Add {
+        /// Letters, digits, hyphens, underscores and dots
+        name: String,
+        /// What its holder may do
+        #[arg(long, value_enum)]
+        role: Role,
+        #[command(flatten)]
+        of: OfDomain,
+        /// When it ends: a time from now such as 90d, a date, or 2030-01-31T12:00:00Z
+        #[arg(long, value_name = "TIME", value_parser = moment_ahead)]
+        expires: Option<u64>,
+        /// Print a JSON object, with the key as `secret`
+        #[arg(long)]
+        json: bool,
+    },
+    /// Print the keys without their secrets, one a line
+    List {
+        #[command(flatten)]
+        of: OfDomain,
+        /// Print a JSON array
+        #[arg(long)]
+        json: bool,
+    },
+    /// End a key and its sessions, at all nodes
+    Remove {
+        /// Which key
+        name: String,
+        #[command(flatten)]
+        of: OfDomain,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct OfDomain {
+    /// The domain that the key is confined to
+    // An unset variable in a script must not make a key for the whole cluster.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    domain: Option<String>,
+}
+
+pub(super) fn run(command: ApiKeyCommand, config: &Config) -> Result<(), Failure> {
+    match command {
+        ApiKeyCommand::Add {
+            name,
+            role,
+            of,
+            expires,
+            json,
+        } => {
+            let request = ApiKeyAddRequest {
+                name,
+                role: role.name().to_owned(),
+                domain: of.domain.unwrap_or_default(),
+                expires,
+            };
+            add(request, json, config)
+        }
+        ApiKeyCommand::List { of, json } => list(of.domain.unwrap_or_default(), json, config),
+        ApiKeyCommand::Remove { name, of } => {
+            let request = ApiKeyRemoveRequest {
+                name: name.clone(),
+                domain: of.domain.unwrap_or_default(),
+            };
+            client::call(config, Client::api_key_remove, request)?;
+            say(format_args!("key {name} removed"));
+            Ok(())
+        }
+    }
+}
+
+fn add(request: ApiKeyAddRequest, json: bool, config: &Config) -> Result<(), Failure> {
+    let added = client::call(config, Client::api_key_add, request)?;
+    let key = added.key.unwrap_or_default();
+    if json {
+        let mut object = as_json(&key);
+        object["secret"] = added.secret.into();
+        say(object);
+    } else {
+        say(added.secret);
+        note(format_args!("the key {} is shown only this once", key.name));
+    }
+    Ok(())
+}
+
+fn list(domain: String, json: bool, config: &Config) -> Result<(), Failure> {
+    let keys = client::call(config, Client::api_key_list, ApiKeyListRequest { domain })?.keys;
+    if json {
+        say(keys.iter().map(as_json).collect::<Value>());
+        return Ok(());
+    }
+    let width = keys.iter().map(|key| key.name.len()).max().unwrap_or_default();
+    for key in &keys {
+        let (name, role) = (&key.name, &key.role);
+        let scope = if key.domain.is_empty() {
+            "the cluster"
+        } else {
+            &key.domain
+        };
+        let end = match key.expires {
+            Some(at) if at <= unix_micros() => format!(", expired {}", written(at)),
+            Some(at) => format!(", until {}", written(at)),
+            None => String::new(),
+        };
+        say(format_args!("{name:width$}  {role} of {scope}{end}"));
+    }
+    Ok(())
+}
+
+fn as_json(key: &ApiKey) -> Value {
+    json!({
+        "name": key.name,
+        "role": key.role,
+        "domain": (!key.domain.is_empty()).then_some(&key.domain),
+        "created": written(key.created),
+        "created_by": key.created_by,
+        "expires": key.expires.map(written),
+    })
+}

@@ -1,0 +1,232 @@
+//! `heronry pubsub watch`, `heronry thing list` and `heronry room`.
+
+use std::time::Duration;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use clap::{Args, Subcommand};
+use futures::TryStreamExt as _;
+use heronry_node_config::Config;
+use heronry_proto::browse::{Occupant, Publish, Room, RoomRequest, SearchRequest, Thing, WatchRequest};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::{
+    Failure,
+    client::{self, Client},
+    cluster::table,
+    note,
+    operate::time,
+    printable, say, write_line,
+};
+
+#[derive(Debug, Args)]
+pub(super) struct WatchArgs {
+    /// A topic, or an MQTT filter such as 'plant/#'
+    filter: String,
+    /// The pubsub service, for example pubsub.example.org [default: that of the first domain]
+    #[arg(long, value_name = "JID", default_value = "", hide_default_value = true)]
+    service: String,
+    /// End after this time, for example 30s
+    #[arg(long = "for", value_name = "TIME", value_parser = humantime::parse_duration)]
+    duration: Option<Duration>,
+    /// End after so many messages
+    #[arg(long, short = 'n')]
+    count: Option<usize>,
+    /// Print a JSON object a line: at (UTC), topic, payload, encoding, bytes, qos, retain, publisher
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct SearchArgs {
+    /// Only those with this in their address, name or tags, in any case
+    #[arg(default_value = "", hide_default_value = true)]
+    text: String,
+    /// Only those of this domain
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub(super) domain: String,
+    /// Print JSON
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum RoomCommand {
+    /// Print all rooms, whether they are public or not
+    List(SearchArgs),
+    /// Print a room and its occupants
+    Show {
+        /// For example hall@conference.example.org, or hall in the first domain
+        room: String,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Remove a room with its archive; its occupants are told
+    Destroy {
+        /// For example hall@conference.example.org, or hall in the first domain
+        room: String,
+        /// What the occupants are told
+        #[arg(long, default_value = "", hide_default_value = true)]
+        reason: String,
+    },
+}
+
+pub(super) fn watch(args: &WatchArgs, config: &Config) -> Result<(), Failure> {
+    let request = WatchRequest {
+        service: args.service.clone(),
+        filter: args.filter.clone(),
+    };
+    client::ask_for_long(config, async |admin| {
+        let mut replies = admin.pubsub_watch(request).await?.into_inner();
+        note(format!("watching {}; Ctrl-C ends it", printable(&args.filter)));
+        let (began, mut wanted, mut interrupted) = (Instant::now(), args.count.unwrap_or(usize::MAX), Vec::new());
+        while let Some(reply) = replies.message().await? {
+            let mut shown = reply.publishes.iter().take(wanted);
+            let written = shown.try_for_each(|publish| write_line(publish_line(publish, args.json)));
+            wanted = wanted.saturating_sub(reply.publishes.len());
+            if reply.skipped > 0 {
+                note(format!("{} messages came too fast to be shown", reply.skipped));
+            }
+            let shards = reply.interrupted_shards;
+            if shards != interrupted && !shards.is_empty() {
+                note(format!("messages of the shards {shards:?} may be missing"));
+            }
+            interrupted = shards;
+            if written.is_err() || wanted == 0 || args.duration.is_some_and(|duration| began.elapsed() >= duration) {
+                break;
+            }
+        }
+        Ok(())
+    })
+}
+
+pub(super) fn list_things(args: &SearchArgs, config: &Config) -> Result<(), Failure> {
+    let mut things: Vec<Thing> = client::ask_for_long(config, async |admin| {
+        let pages = admin.thing_list(args.request()).await?.into_inner();
+        pages.map_ok(|page| page.things).try_concat().await
+    })?;
+    things.sort_by_cached_key(thing_name);
+    let row = |thing: &Thing| {
+        let tags = thing.tags.iter().map(|(name, value)| format!("{name}={value}"));
+        let (public, tags) = (if thing.public { "yes" } else { "no" }, Vec::from_iter(tags).join(" "));
+        cells([&thing_name(thing), or_dash(&thing.owner), public, &tags])
+    };
+    match args.json {
+        true => say(things.iter().map(thing_json).collect::<Value>()),
+        false => say(table("thing owner public tags", things.iter().map(row))),
+    }
+    Ok(())
+}
+
+pub(super) fn room(command: RoomCommand, config: &Config) -> Result<(), Failure> {
+    match command {
+        RoomCommand::List(args) => {
+            let mut rooms: Vec<Room> = client::ask_for_long(config, async |admin| {
+                let pages = admin.room_list(args.request()).await?.into_inner();
+                pages.map_ok(|page| page.rooms).try_concat().await
+            })?;
+            rooms.sort_by(|one, other| one.address.cmp(&other.address));
+            match args.json {
+                true => say(rooms.iter().map(room_json).collect::<Value>()),
+                false => say(room_table(&rooms)),
+            }
+        }
+        RoomCommand::Show { room, json } => show_room(room, json, config)?,
+        RoomCommand::Destroy { room, reason } => {
+            let address = room.clone();
+            client::call(config, Client::room_destroy, RoomRequest { address, reason })?;
+            say(format!("{room} destroyed"));
+        }
+    }
+    Ok(())
+}
+
+fn show_room(address: String, json: bool, config: &Config) -> Result<(), Failure> {
+    let request = RoomRequest {
+        address,
+        ..RoomRequest::default()
+    };
+    let (room, occupants): (Room, Vec<Occupant>) = client::ask(config, async |admin| {
+        let room = admin.room_show(request.clone()).await?.into_inner();
+        let pages = admin.room_occupants(request).await?.into_inner();
+        Ok((room, pages.map_ok(|page| page.occupants).try_concat().await?))
+    })?;
+    if json {
+        let occupant = |it: &Occupant| json!({ "nickname": it.nickname, "address": it.address, "role": it.role, "affiliation": it.affiliation });
+        say(json!({ "room": room_json(&room), "occupants": occupants.iter().map(occupant).collect::<Value>() }));
+    } else {
+        let row = |it: &Occupant| cells([&it.nickname, &it.address, &it.role, &it.affiliation]);
+        say(room_table(&[room]) + "\n");
+        say(table("nickname address role affiliation", occupants.iter().map(row)));
+    }
+    Ok(())
+}
+
+impl SearchArgs {
+    fn request(&self) -> SearchRequest {
+        SearchRequest {
+            domain: self.domain.clone(),
+            text: self.text.clone(),
+        }
+    }
+}
+
+fn publish_line(publish: &Publish, json: bool) -> String {
+    let at = humantime::format_rfc3339_micros(time(publish.at)).to_string();
+    let Publish { topic, publisher, .. } = publish;
+    let (payload, encoding) = match std::str::from_utf8(&publish.payload) {
+        Ok(text) => (text.to_owned(), "text"),
+        Err(_) => (BASE64.encode(&publish.payload), "base64"),
+    };
+    if json {
+        let (bytes, qos, retain) = (publish.bytes, publish.qos, publish.retain);
+        let object = json!({
+            "at": at, "topic": topic, "payload": payload, "encoding": encoding, "bytes": bytes, "qos": qos,
+            "retain": retain, "publisher": publisher,
+        });
+        return object.to_string();
+    }
+    let mark = if encoding == "text" { "" } else { "base64:" };
+    let is_cut = publish.bytes > publish.payload.len() as u64;
+    let rest = if is_cut { "…" } else { "" };
+    printable(&format!("{at}  {publisher}  {topic}  {mark}{payload}{rest}"))
+}
+
+/// The account, and the node if there is one.
+pub(super) fn thing_name(thing: &Thing) -> String {
+    let name = thing.name.clone().unwrap_or_default();
+    let parts = [name.address, name.node, name.source, name.partition];
+    parts.join(" ").trim_end().to_owned()
+}
+
+pub(super) fn thing_json(thing: &Thing) -> Value {
+    let name = thing.name.clone().unwrap_or_default();
+    json!({
+        "address": name.address, "node": name.node, "source": name.source, "partition": name.partition,
+        "owner": thing.owner, "public": thing.public, "tags": thing.tags,
+    })
+}
+
+fn room_json(room: &Room) -> Value {
+    json!({
+        "address": room.address, "name": room.name, "subject": room.subject, "occupants": room.occupants,
+        "features": room.features,
+    })
+}
+
+fn room_table(rooms: &[Room]) -> String {
+    let row = |room: &Room| {
+        let (occupants, features) = (room.occupants.to_string(), room.features.join(","));
+        cells([&room.address, &occupants, &room.name, &features, &room.subject])
+    };
+    table("room occupants name features subject", rooms.iter().map(row))
+}
+
+fn cells<const N: usize>(texts: [&str; N]) -> Vec<String> {
+    texts.map(printable).into()
+}
+
+pub(super) const fn or_dash(text: &str) -> &str {
+    if text.is_empty() { "-" } else { text }
+}

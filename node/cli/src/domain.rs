@@ -1,0 +1,219 @@
+//! `heronry domain add|list|show|set|remove`.
+
+use std::io::{self, IsTerminal as _, Write as _};
+
+use clap::{ArgAction, Args, Subcommand};
+use heronry_node_config::Config;
+use heronry_proto::admin::{Domain, DomainChangeRequest, DomainListRequest, DomainRemoveRequest};
+use heronry_xmpp::jid::BareJid;
+use serde_json::{Value, json};
+
+use super::{Failure, client, note, quotas, say};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum DomainCommand {
+    /// Serve a further domain, in the whole cluster
+    Add {
+        /// The part of its addresses after the @
+        domain: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Print the domains with their usage, one a line
+    List {
+        /// Print a JSON array
+        #[arg(long)]
+        json: bool,
+    },
+    /// Print a domain's settings, usage and quotas
+    Show {
+        /// Which domain
+        domain: String,
+        /// Print a JSON object
+        #[arg(long)]
+        json: bool,
+    },
+    /// Change a domain's settings; the others stay
+    Set {
+        /// Which domain; also one of the configuration
+        domain: String,
+        #[command(flatten)]
+        settings: Settings,
+        /// This account administers the domain no longer; may be repeated
+        #[arg(long, value_name = "ACCOUNT")]
+        remove_admin: Vec<String>,
+    },
+    /// End a domain's connections, and delete it with its accounts, topics, rooms and policy
+    Remove {
+        /// Which domain; not one of the configuration
+        domain: String,
+        /// Do not ask for confirmation
+        #[arg(long, short = 'y', visible_alias = "force")]
+        yes: bool,
+        /// Print a JSON object
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Settings {
+    /// This account of the domain administers it, too; may be repeated
+    #[arg(long, value_name = "ACCOUNT")]
+    admin: Vec<String>,
+    /// Stop everything between this domain and all others; --isolated=false ends that
+    #[arg(long, value_name = "BOOL", action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    isolated: Option<bool>,
+    /// Print the domain as a JSON object
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    quotas: quotas::QuotaOptions,
+}
+
+pub(super) fn run(command: DomainCommand, config: &Config) -> Result<(), Failure> {
+    match command {
+        DomainCommand::Add { domain, settings } => {
+            let request = DomainChangeRequest {
+                add: true,
+                ..settings.request(domain)
+            };
+            change(request, settings.json, config)
+        }
+        DomainCommand::Set {
+            domain,
+            settings,
+            remove_admin,
+        } => {
+            let request = DomainChangeRequest {
+                dismissed: remove_admin,
+                ..settings.request(domain)
+            };
+            change(request, settings.json, config)
+        }
+        DomainCommand::List { json } => list(json, config),
+        DomainCommand::Show { domain, json } => {
+            show(&named(&domain, config)?, json);
+            Ok(())
+        }
+        DomainCommand::Remove { domain, yes, json } => remove(domain, yes, json, config),
+    }
+}
+
+impl Settings {
+    fn request(&self, name: String) -> DomainChangeRequest {
+        DomainChangeRequest {
+            name,
+            appointed: self.admin.clone(),
+            isolated: self.isolated,
+            quotas: Some(self.quotas.change()),
+            ..DomainChangeRequest::default()
+        }
+    }
+}
+
+fn change(request: DomainChangeRequest, json: bool, config: &Config) -> Result<(), Failure> {
+    let adds = request.add;
+    let domain = client::ask_for_long(config, async |admin| admin.domain_change(request).await)?.into_inner();
+    show(&domain, json);
+    if adds && !domain.has_certificate {
+        note(format_args!(
+            "this node has no certificate for {}: clients that check that name need one in `tls.further_certificates`",
+            domain.name
+        ));
+    }
+    Ok(())
+}
+
+fn list(json: bool, config: &Config) -> Result<(), Failure> {
+    let domains = all(config)?;
+    if json {
+        say(Value::from_iter(domains.iter().map(to_json)));
+        return Ok(());
+    }
+    let width = domains.iter().map(|domain| domain.name.chars().count()).max();
+    for domain in &domains {
+        let (name, width) = (&domain.name, width.unwrap_or_default());
+        let isolated = if domain.isolated { "  isolated" } else { "" };
+        let usage = quotas::lines(domain)
+            .map(|(name, value)| format!("{value} {name}"))
+            .join(", ");
+        say(format_args!("{name:width$}  {:10}  {usage}{isolated}", state(domain)));
+    }
+    Ok(())
+}
+
+fn show(domain: &Domain, json: bool) {
+    if json {
+        return say(to_json(domain));
+    }
+    let row = |name: &str, value: &str| say(format_args!("{name:13}{value}"));
+    row("domain", &domain.name);
+    row("state", state(domain));
+    row("isolated", if domain.isolated { "yes" } else { "no" });
+    let admins = domain.admins.join(", ");
+    row("admins", if admins.is_empty() { "none" } else { &admins });
+    quotas::lines(domain).iter().for_each(|(name, value)| row(name, value));
+}
+
+fn remove(name: String, is_confirmed: bool, json: bool, config: &Config) -> Result<(), Failure> {
+    if !is_confirmed {
+        confirm(
+            &name,
+            &format!("this deletes {name} with its accounts, topics, rooms and policy"),
+        )?;
+    }
+    let request = DomainRemoveRequest { name };
+    let removed = client::ask_for_long(config, async |admin| admin.domain_remove(request).await)?.into_inner();
+    let (name, accounts) = (removed.name, removed.accounts);
+    match (json, accounts) {
+        (true, _) => say(json!({ "domain": name, "accounts": accounts })),
+        (false, 1) => say(format_args!("{name} removed, with 1 account")),
+        (false, _) => say(format_args!("{name} removed, with {accounts} accounts")),
+    }
+    Ok(())
+}
+
+/// Has the operator type the name of what is deleted.
+pub(super) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
+    if !io::stdin().is_terminal() {
+        return Err(Failure::usage(format!("{warning}: confirm that with --yes")));
+    }
+    let _ = write!(io::stderr(), "heronry: {warning}\nType its name to go on: ");
+    let mut typed = String::new();
+    match io::stdin().read_line(&mut typed).is_ok() && typed.trim() == name {
+        true => Ok(()),
+        false => Err(Failure::refused("that is not its name: nothing was removed")),
+    }
+}
+
+fn all(config: &Config) -> Result<Vec<Domain>, Failure> {
+    let reply = client::ask_for_long(config, async |admin| admin.domain_list(DomainListRequest {}).await)?;
+    Ok(reply.into_inner().domains)
+}
+
+fn named(name: &str, config: &Config) -> Result<Domain, Failure> {
+    let prepared = BareJid::new(None, name).ok();
+    let is_named = |domain: &Domain| prepared.as_ref().is_some_and(|jid| jid.as_str() == domain.name);
+    let found = all(config)?.into_iter().find(is_named);
+    found.ok_or_else(|| Failure::refused(format!("there is no domain {name:?}: see `heronry domain list`")))
+}
+
+const fn state(domain: &Domain) -> &'static str {
+    match (domain.configured, domain.removing) {
+        (true, _) => "configured",
+        (false, false) => "added",
+        (false, true) => "removing",
+    }
+}
+
+fn to_json(domain: &Domain) -> Value {
+    json!({
+        "domain": domain.name,
+        "state": state(domain),
+        "isolated": domain.isolated,
+        "admins": domain.admins,
+        "usage": quotas::usage_json(domain),
+        "quotas": quotas::quotas_json(domain),
+    })
+}

@@ -1,0 +1,374 @@
+//! Reader of `mosquitto.conf`, after mosquitto.conf(5): which options hold for which listener.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket},
+    path::{Path, PathBuf},
+};
+
+use super::{
+    bridge,
+    lines::{self, Line, Place, first_word},
+    options::{Kind, kind_of},
+    report::Omissions,
+};
+use crate::Failure;
+
+const DEFAULT_PORT: u16 = 1883;
+
+/// The value of an option.
+#[derive(Clone, Debug)]
+pub(super) struct Setting {
+    pub(super) place: Place,
+    pub(super) value: String,
+}
+
+/// Options by their names. The last line of each counts.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Settings(BTreeMap<String, Setting>);
+
+/// A listener on TCP.
+#[derive(Debug)]
+pub(super) struct Listener {
+    pub(super) place: Place,
+    pub(super) addresses: Vec<SocketAddr>,
+    /// Its own, and those on logins and rights that hold for it.
+    pub(super) settings: Settings,
+}
+
+/// What a configuration says.
+#[derive(Debug)]
+pub(super) struct Conf {
+    /// Those that Heronry can serve. If there are none, one without addresses stands for the users and their rights.
+    pub(super) listeners: Vec<Listener>,
+    pub(super) global: Settings,
+}
+
+/// A configuration while it is read.
+#[derive(Default)]
+struct Reader {
+    /// The directory of the main file.
+    directory: PathBuf,
+    global: Settings,
+    /// The options of the listener that has no line `listener`.
+    default: Settings,
+    /// The options of each other one, with that line.
+    named: Vec<Settings>,
+}
+
+impl Conf {
+    /// The files that this option of the listeners names. Those below the working directory are relative to it.
+    pub(super) fn files(&self, option: &str) -> Vec<String> {
+        let here = std::env::current_dir().unwrap_or_default();
+        let mut files = Vec::new();
+        for listener in &self.listeners {
+            if let Some(file) = listener.settings.text(option).map(Path::new) {
+                files.push(file.strip_prefix(&here).unwrap_or(file).display().to_string());
+            }
+        }
+        files.sort_unstable();
+        files.dedup();
+        files
+    }
+}
+
+impl Settings {
+    pub(super) fn get(&self, name: &str) -> Option<&Setting> {
+        self.0.get(name)
+    }
+
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        self.get(name).map(|setting| &*setting.value)
+    }
+
+    /// The first word of a value. mosquitto ignores the rest for all but names and paths.
+    pub(super) fn word(&self, name: &str) -> Option<&str> {
+        self.text(name).map(|text| first_word(text).0)
+    }
+
+    pub(super) fn is_on(&self, name: &str) -> bool {
+        matches!(self.word(name), Some("true" | "1"))
+    }
+
+    /// A number, unless it is one that stands for no limit.
+    pub(super) fn limit(&self, name: &str) -> Option<u64> {
+        self.word(name)?.parse().ok().filter(|limit| *limit > 0)
+    }
+}
+
+impl Listener {
+    pub(super) fn has_tls(&self) -> bool {
+        self.settings.get("certfile").is_some() && self.settings.get("keyfile").is_some()
+    }
+
+    pub(super) fn is_websocket(&self) -> bool {
+        self.settings.word("protocol") == Some("websockets")
+    }
+
+    pub(super) fn needs_certificate(&self) -> bool {
+        self.has_tls() && self.settings.is_on("require_certificate")
+    }
+
+    /// What in a client's certificate is its user name, as a value of `tls.client_identity`.
+    pub(super) fn identity(&self) -> Option<&'static str> {
+        let options = [
+            ("use_identity_as_username", "common-name"),
+            ("use_subject_as_username", "subject"),
+        ];
+        let chosen = options.into_iter().find(|(option, _)| self.settings.is_on(option));
+        chosen.filter(|_| self.has_tls()).map(|(_, identity)| identity)
+    }
+
+    pub(super) fn admits_anonymous(&self) -> bool {
+        self.settings.is_on("allow_anonymous") && self.identity().is_none()
+    }
+
+    /// Whether it admits any user name without a look at the password.
+    pub(super) fn admits_any_name(&self) -> bool {
+        self.admits_anonymous() && self.settings.get("password_file").is_none() && !self.has_plugin()
+    }
+
+    /// Whether a plugin has a say in logins and rights.
+    pub(super) fn has_plugin(&self) -> bool {
+        ["plugin", "auth_plugin", "global_plugin", "plugin_use"]
+            .iter()
+            .any(|name| self.settings.get(name).is_some())
+    }
+}
+
+/// Reads a configuration with the files that it includes.
+///
+/// # Errors
+/// A file cannot be read, is no configuration, or has a line that mosquitto would not start with.
+pub(super) fn read(file: &Path, omissions: &mut Omissions) -> Result<Conf, Failure> {
+    let mut reader = Reader {
+        directory: file.parent().unwrap_or(file).to_owned(),
+        ..Reader::default()
+    };
+    let lines = lines::read(file)?;
+    if lines
+        .iter()
+        .all(|line| kind_of(first_word(&line.text).0) == Kind::Unknown)
+    {
+        let sentence = format!(
+            "{} has no option of mosquitto: name its configuration file",
+            file.display()
+        );
+        return Err(Failure::usage(sentence));
+    }
+    if let Some(line) = line_of_acl(&lines) {
+        let problem = "this looks like an ACL file: name mosquitto.conf, which names it in `acl_file`";
+        return Err(line.place.invalid(problem));
+    }
+    reader.take(&lines, true, omissions)?;
+    reader.finish(&lines[0].place, omissions)
+}
+
+/// A line that shows a file to be an ACL file. `user`, and `topic` in a bridge, are options too.
+fn line_of_acl(lines: &[Line]) -> Option<&Line> {
+    let is = |line: &Line, name: &str| first_word(&line.text).0 == name;
+    let pattern = lines.iter().find(|line| is(line, "pattern"));
+    let mut before_bridges = lines.iter().take_while(|line| !is(line, "connection"));
+    let topic = before_bridges.find(|line| is(line, "topic"));
+    let has_only_users = lines
+        .iter()
+        .all(|line| is(line, "user") || kind_of(first_word(&line.text).0) == Kind::Unknown);
+    let second_user = lines.iter().filter(|line| is(line, "user")).nth(1);
+    topic.or(pattern).or_else(|| second_user.filter(|_| has_only_users))
+}
+
+impl Reader {
+    fn take(&mut self, lines: &[Line], is_main: bool, omissions: &mut Omissions) -> Result<(), Failure> {
+        // Each file begins at the default listener.
+        let mut current = None;
+        for (index, Line { place, text }) in lines.iter().enumerate() {
+            let (name, value) = first_word(text);
+            let kind = kind_of(name);
+            if value.is_empty() && kind != Kind::Unknown {
+                return Err(place.invalid(format_args!("`{name}` has no value")));
+            }
+            let value = self.checked(name, value).map_err(|problem| place.invalid(problem))?;
+            if let Some(reason) = kind.omission(name, &value) {
+                omissions.at(place, reason);
+            }
+            match name {
+                "include_dir" if is_main => {
+                    for file in included(Path::new(&value))
+                        .map_err(|error| place.invalid(format_args!("{value} cannot be read: {error}")))?
+                    {
+                        self.take(&lines::read(&file)?, false, omissions)?;
+                    }
+                }
+                "connection" => omissions.at(place, bridge::replacement(&value, &lines[index + 1..])),
+                "listener" => {
+                    current = Some(self.named.len());
+                    self.named.push(Settings::default());
+                }
+                _ => {}
+            }
+            let is_of_listener = kind.is_of_listener(self.global.is_on("per_listener_settings"));
+            let settings = match current {
+                _ if matches!(name, "port" | "bind_address") => &mut self.default,
+                _ if !is_of_listener => &mut self.global,
+                Some(index) => &mut self.named[index],
+                None => &mut self.default,
+            };
+            let place = place.clone();
+            settings.0.insert(name.to_owned(), Setting { place, value });
+        }
+        Ok(())
+    }
+
+    /// The value of an option, with a path made absolute. mosquitto reads a relative one from its working directory,
+    /// which is not known: the file is looked for beside the configuration, and then from here.
+    fn checked(&self, name: &str, value: &str) -> Result<String, String> {
+        let is_switch = ["allow_", "use_", "per_listener_", "require_"]
+            .iter()
+            .any(|start| name.starts_with(start));
+        if is_switch && kind_of(name) != Kind::Unknown && !matches!(first_word(value).0, "true" | "false" | "1" | "0") {
+            return Err(format!("`{name}` must be true or false"));
+        }
+        let paths = [
+            "include_dir",
+            "password_file",
+            "acl_file",
+            "cafile",
+            "certfile",
+            "keyfile",
+            "crlfile",
+        ];
+        if !paths.contains(&name) {
+            return Ok(value.to_owned());
+        }
+        // A container has its files in another directory than its host.
+        let below = Path::new(value)
+            .ancestors()
+            .skip(1)
+            .filter_map(|above| Path::new(value).strip_prefix(above).ok());
+        let mut places = [self.directory.join(value), value.into()]
+            .into_iter()
+            .chain(below.map(|tail| self.directory.join(tail)));
+        let path = places
+            .find(|path| !matches!(path.try_exists(), Ok(false)))
+            .unwrap_or_else(|| self.directory.join(value));
+        let path = std::path::absolute(path).map_err(|error| error.to_string())?;
+        Ok(path.to_string_lossy().into_owned())
+    }
+
+    fn finish(mut self, start: &Place, omissions: &mut Omissions) -> Result<Conf, Failure> {
+        let is_local = self.named.is_empty()
+            && ["port", "bind_address"]
+                .iter()
+                .all(|name| self.default.get(name).is_none());
+        if is_local {
+            // Without a listener mosquitto serves anonymous clients of its own machine.
+            for (name, value) in [("bind_address", "localhost"), ("allow_anonymous", "true")] {
+                let (place, value) = (start.clone(), value.to_owned());
+                let setting = self.global.get(name).cloned().unwrap_or(Setting { place, value });
+                self.default.0.entry(name.to_owned()).or_insert(setting);
+            }
+        }
+        let opening = ["port", "bind_address", "certfile", "password_file"];
+        let is_open = opening.iter().any(|name| self.default.get(name).is_some());
+        let default = (is_open || self.default.limit("max_connections").is_some()).then_some(self.default);
+        let mut listeners = Vec::new();
+        for mut settings in default.into_iter().chain(self.named) {
+            let shared = self
+                .global
+                .0
+                .iter()
+                .filter(|(name, _)| matches!(kind_of(name), Kind::Security | Kind::SecurityOmitted(_)));
+            settings
+                .0
+                .extend(shared.map(|(name, setting)| (name.clone(), setting.clone())));
+            listeners.extend(listener(settings, start, omissions)?);
+        }
+        let global = self.global;
+        if listeners.is_empty() {
+            let (place, addresses, settings) = (start.clone(), Vec::new(), global.clone());
+            listeners.push(Listener {
+                place,
+                addresses,
+                settings,
+            });
+        }
+        Ok(Conf { listeners, global })
+    }
+}
+
+/// The listener with these options, if Heronry can serve its clients.
+fn listener(settings: Settings, start: &Place, omissions: &mut Omissions) -> Result<Option<Listener>, Failure> {
+    let line = ["listener", "port", "bind_address"]
+        .into_iter()
+        .find_map(|name| settings.get(name));
+    let place = line.map_or(start, |line| &line.place).clone();
+    let (port, host) = match settings.text("listener").map(first_word) {
+        Some((port, rest)) => (
+            Some(port),
+            Some(first_word(rest).0).filter(|host| !host.is_empty() && !host.starts_with('#')),
+        ),
+        None => (settings.word("port"), settings.word("bind_address")),
+    };
+    let port = port
+        .map_or(Ok(DEFAULT_PORT), str::parse)
+        .map_err(|_| place.invalid("a port is a number up to 65535"))?;
+    // To serve one of these as an ordinary listener would let other clients in, or let them see other topics.
+    let obstacle = ["mount_point", "psk_hint", "bind_interface"]
+        .into_iter()
+        .find(|name| settings.get(name).is_some());
+    let addresses = match obstacle {
+        _ if port == 0 => Err("Heronry has no Unix sockets".to_owned()),
+        Some(option) => Err(format!("it has `{option}`")),
+        None => addresses(host, port, settings.word("socket_domain")),
+    };
+    let addresses = addresses.map_err(|why| omissions.at(&place, format!("this listener is left out: {why}")));
+    Ok(addresses.ok().map(|addresses| Listener {
+        place,
+        addresses,
+        settings,
+    }))
+}
+
+fn addresses(host: Option<&str>, port: u16, family: Option<&str>) -> Result<Vec<SocketAddr>, String> {
+    let Some(host) = host else {
+        let ip: IpAddr = match family {
+            Some("ipv6") => Ipv6Addr::UNSPECIFIED.into(),
+            None if serves_both_families() => Ipv6Addr::UNSPECIFIED.into(),
+            _ => Ipv4Addr::UNSPECIFIED.into(),
+        };
+        return Ok(vec![(ip, port).into()]);
+    };
+    let found = (host, port)
+        .to_socket_addrs()
+        .map_err(|error| format!("{host} has no address here ({error})"))?;
+    // A machine without IPv6 may still have `::1` for localhost.
+    let mut found =
+        Vec::from_iter(found.filter(|address| address.is_ipv4() || host.contains(':') || serves_both_families()));
+    found.sort_unstable();
+    found.dedup();
+    Ok(found)
+}
+
+/// Whether this machine has IPv6, and `[::]` includes IPv4 there.
+fn serves_both_families() -> bool {
+    let socket = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0))
+        .and_then(|_| socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None));
+    socket.and_then(|socket| socket.only_v6()).is_ok_and(|only| !only)
+}
+
+/// The files `*.conf` of a directory, in mosquitto's order: by letter, and the capital one first.
+fn included(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let mut files = fs::read_dir(directory)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<std::io::Result<Vec<_>>>()?;
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "conf"));
+    files.sort_by_cached_key(|file| {
+        Vec::from_iter(
+            file.to_string_lossy()
+                .bytes()
+                .map(|byte| (byte.to_ascii_uppercase(), byte)),
+        )
+    });
+    Ok(files)
+}

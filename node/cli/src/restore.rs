@@ -1,0 +1,72 @@
+//! `heronry restore DIR`.
+
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use clap::Args;
+use heronry_node_admin::backup::{
+    left_out,
+    manifest::Manifest,
+    restore::{check, read_manifest, restore},
+};
+use heronry_node_config::Config;
+
+use super::{Failure, backup::note_left_out, client, progress, say};
+
+#[derive(Debug, Args)]
+pub(super) struct RestoreArgs {
+    /// What `heronry backup` has written
+    directory: PathBuf,
+    /// Only read the backup and check that it is whole; no broker is needed
+    #[arg(long)]
+    check: bool,
+    /// Say what was restored as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
+    let began = Instant::now();
+    let manifest = read_manifest(&args.directory)?;
+    let (bytes, ..) = manifest.sums();
+    let bar = progress::bar(Some(bytes));
+    let checked = check(&args.directory, &manifest, &bar);
+    bar.finish_and_clear();
+    checked?;
+    if args.check {
+        report(args, &manifest, "checked", began.elapsed());
+        return Ok(());
+    }
+    let bar = progress::bar(Some(0));
+    let restored = client::ask_within(config, None, async |admin| {
+        restore(admin, &args.directory, &manifest, &bar).await
+    });
+    bar.finish_and_clear();
+    let what = if restored? { "restored" } else { "restored already" };
+    report(args, &manifest, what, began.elapsed());
+    Ok(())
+}
+
+fn report(args: &RestoreArgs, manifest: &Manifest, what: &str, took: Duration) {
+    let (bytes, rows, accounts) = manifest.sums();
+    if args.json {
+        return say(serde_json::json!({
+            "backup": manifest.backup,
+            "what": what,
+            "shards": manifest.shards.len(),
+            "accounts": accounts,
+            "rows": rows,
+            "bytes": bytes,
+            "bans": manifest.bans.as_ref().map_or(0, |bans| bans.networks),
+            "seconds": took.as_secs_f64(),
+            "left_out": left_out(),
+        }));
+    }
+    say(format_args!(
+        "{accounts} accounts of cluster {} ({}) {what}",
+        manifest.name, manifest.cluster
+    ));
+    note_left_out();
+}

@@ -1,0 +1,157 @@
+//! `heronry sink add|list|show|change|seek|remove|test|run`.
+
+use clap::{Args, Subcommand};
+use heronry_node_admin::streams::{Call, Edit, Sample, SinkSettings, SinkState, SinkTrial};
+use heronry_node_config::Config;
+use serde_json::json;
+
+use super::{All, One, Row, call, consumer::Place, progress, target::TargetFlags};
+use crate::{ConfigurationArgs, Failure, cluster, printable, run::RunArgs, say, sink_run};
+
+pub(super) const HEADER: &str = "sink stream to lag behind dead missed state";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SinkCommand {
+    /// Write a stream's records to PostgreSQL, HTTP, Kafka, S3 or another MQTT broker
+    Add(SinkArgs),
+    /// Print the sinks with their lag, and what is wrong with each
+    List(All),
+    /// Print a sink's settings, lag and position, without its secrets
+    Show(Named),
+    /// Change a sink's settings; the others stay, and so does its position
+    ///
+    /// A list is one setting: --column replaces all columns, so name every one that is to stay. The same holds for
+    /// --topics, --where, --header, --tag and --bridge.
+    #[command(mut_arg("start", |start| start.hide(true)))]
+    Change(SinkArgs),
+    /// Move a sink back, to write records again, or forwards, to skip them
+    Seek {
+        #[command(flatten)]
+        named: Named,
+        #[command(flatten)]
+        place: Place,
+    },
+    /// Remove a sink; what it has written stays in its target
+    Remove(Named),
+    /// Connect to a sink's target, and print the row for a sample without writing it
+    ///
+    /// Further settings are tried in place of the sink's own. With --stream and --to, the sink need not exist.
+    #[command(mut_arg("start", |start| start.hide(true)))]
+    Test {
+        #[command(flatten)]
+        sample: Sample,
+        #[command(flatten)]
+        sink: SinkArgs,
+    },
+    /// Run sinks in a process of their own
+    Run(RunArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SinkArgs {
+    #[command(flatten)]
+    settings: SinkSettings,
+    #[command(flatten)]
+    one: One,
+    #[command(flatten)]
+    target: TargetFlags,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Named {
+    /// The sink's name
+    name: String,
+    #[command(flatten)]
+    one: One,
+}
+
+pub(crate) fn run(command: SinkCommand, flags: &ConfigurationArgs) -> Result<(), Failure> {
+    let loaded = match command {
+        SinkCommand::Run(_) => flags.load()?,
+        _ => flags.load_with_context()?,
+    };
+    let config = &loaded.config;
+    match command {
+        SinkCommand::Add(args) => {
+            let (settings, one) = args.split();
+            let name = settings.name.clone();
+            one.show(one.edit(Edit::AddSink(settings), config)?.sink(&name))
+        }
+        SinkCommand::Change(args) => {
+            let (settings, one) = args.split();
+            let name = settings.name.clone();
+            one.change(Edit::ChangeSink(settings), |survey| survey.sink(&name), "", config)
+        }
+        SinkCommand::List(all) => {
+            all.list(&all.survey("", config)?.sinks, HEADER, row);
+            Ok(())
+        }
+        SinkCommand::Show(Named { name, one }) => one.show(one.survey("", config)?.sink(&name)),
+        SinkCommand::Seek { named, place } => {
+            let (name, to) = (named.name.clone(), place.text());
+            named
+                .one
+                .show(named.one.edit(Edit::SeekSink { name, to }, config)?.sink(&named.name))
+        }
+        SinkCommand::Remove(Named { name, one }) => one.remove(&name, Edit::RemoveSink { name: name.clone() }, config),
+        SinkCommand::Test { sample, sink } => test(sample, sink, config),
+        SinkCommand::Run(args) => sink_run::run(&args, &loaded),
+    }
+}
+
+impl SinkArgs {
+    fn split(mut self) -> (SinkSettings, One) {
+        self.settings.target = self.target.0;
+        (self.settings, self.one)
+    }
+}
+
+/// It fails if the target cannot be used or the sample would be a dead letter.
+fn test(sample: Sample, args: SinkArgs, config: &Config) -> Result<(), Failure> {
+    let (sink, One { domain, json }) = args.split();
+    let trial: SinkTrial = call(&Call::Test { domain, sink, sample }, config)?;
+    match (json, &trial.topic, &trial.skipped) {
+        (true, ..) => say(json!(trial)),
+        (_, None, _) => say("the stream has no record for a sample: give one with --topic and --payload"),
+        (_, _, Some(filter)) => say(printable(&format!(
+            "the sample would be skipped: it does not meet {filter}"
+        ))),
+        _ if trial.rejected.is_some() => {}
+        _ => {
+            let cells = trial
+                .row
+                .iter()
+                .map(|cell| vec![printable(&cell.column), printable(&cell.value)]);
+            say(cluster::table("column value", cells));
+            if let Some(text) = &trial.text {
+                say("\nthe target would get:");
+                text.lines().map(printable).for_each(say);
+            }
+        }
+    }
+    let rejected = trial
+        .rejected
+        .map(|reason| format!("the sample would be a dead letter: {reason}"));
+    let problem = trial
+        .problem
+        .map(|problem| format!("the target cannot be used: {problem}"));
+    match Vec::from_iter(rejected.into_iter().chain(problem)).join("; ") {
+        sentence if sentence.is_empty() => Ok(()),
+        sentence => Err(Failure::refused(printable(&sentence))),
+    }
+}
+
+pub(super) fn row(sink: &SinkState) -> Row {
+    let names = [
+        &sink.domain,
+        &sink.settings.name,
+        &sink.settings.stream,
+        sink.settings.url(),
+    ]
+    .map(str::to_owned);
+    let state = sink
+        .problem
+        .as_deref()
+        .unwrap_or_else(|| if sink.runner.is_some() { "running" } else { "starting" });
+    [&names[..], &progress(&sink.progress), &[state.to_owned()]].concat()
+}

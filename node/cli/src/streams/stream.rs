@@ -1,0 +1,137 @@
+//! `heronry stream add|list|show|change|remove`.
+
+use bytesize::ByteSize;
+use clap::Subcommand;
+use heronry_node_admin::streams::{Edit, StreamSettings, StreamState};
+use heronry_node_config::Config;
+use serde_json::json;
+
+use super::{
+    All, One, Row, consumer,
+    reading::{self, ReadArgs},
+    sink, table, text,
+};
+use crate::{Failure, domain::confirm, policy::counted, say};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum StreamCommand {
+    /// Record the publishes to some topics from now on
+    #[command(mut_arg("topics", |topics| topics.required(true)))]
+    Add {
+        #[command(flatten)]
+        settings: StreamSettings,
+        #[command(flatten)]
+        one: One,
+    },
+    /// Print the streams with their sizes, one a line
+    List(All),
+    /// Print a stream with its consumers and sinks
+    Show {
+        /// The stream's name
+        name: String,
+        #[command(flatten)]
+        one: One,
+    },
+    /// Change a stream's settings; the others stay, and so do its records
+    ///
+    /// --topics replaces all its filters.
+    Change {
+        #[command(flatten)]
+        settings: StreamSettings,
+        #[command(flatten)]
+        one: One,
+    },
+    /// Delete a stream with its records and consumers
+    Remove {
+        /// The stream's name
+        name: String,
+        /// Do not ask for confirmation if it has records
+        #[arg(long, short = 'y', visible_alias = "force")]
+        yes: bool,
+        #[command(flatten)]
+        one: One,
+    },
+    /// Print records in the order of time, by default from the beginning, and where to go on
+    Read(ReadArgs),
+    /// Print records as they arrive, by default from now on
+    Tail(ReadArgs),
+}
+
+pub(crate) fn run(command: StreamCommand, config: &Config) -> Result<(), Failure> {
+    match command {
+        StreamCommand::Add { settings, one } => {
+            let name = settings.name.clone();
+            one.show(one.edit(Edit::AddStream(settings), config)?.stream(&name))
+        }
+        StreamCommand::Change { settings, one } => {
+            let name = settings.name.clone();
+            one.change(
+                Edit::ChangeStream(settings),
+                |survey| survey.stream(&name),
+                &name,
+                config,
+            )
+        }
+        StreamCommand::List(all) => {
+            let header = "stream records size max-age max-bytes when-full topics";
+            all.list(&all.survey("", config)?.streams, header, row);
+            Ok(())
+        }
+        StreamCommand::Show { name, one } => show(&name, &one, config),
+        StreamCommand::Remove { name, yes, one } => {
+            if !yes
+                && let Ok(stream) = one.survey(&name, config)?.stream(&name)
+                && (stream.records > 0 || !stream.complete)
+            {
+                confirm(
+                    &name,
+                    &format!("this deletes {name} with {}", counted(stream.records, "record")),
+                )?;
+            }
+            one.remove(&name, Edit::RemoveStream { name: name.clone() }, config)
+        }
+        StreamCommand::Read(args) => reading::run(args, false, config),
+        StreamCommand::Tail(args) => reading::run(args, true, config),
+    }
+}
+
+fn show(name: &str, one: &One, config: &Config) -> Result<(), Failure> {
+    let survey = one.survey(name, config)?;
+    let readers = [
+        (
+            consumer::HEADER,
+            Vec::from_iter(survey.consumers.iter().map(consumer::row)),
+        ),
+        (sink::HEADER, Vec::from_iter(survey.sinks.iter().map(sink::row))),
+    ];
+    one.show(survey.stream(name))?;
+    for (header, rows) in readers.into_iter().filter(|(_, rows)| !one.json && !rows.is_empty()) {
+        say(format_args!("\n{}", table(header, rows)));
+    }
+    Ok(())
+}
+
+fn row(stream: &StreamState) -> Row {
+    let settings = json!(stream.settings);
+    let [name, age, bytes, when_full, topics] =
+        ["name", "max_age", "max_bytes", "when_full", "topics"].map(|key| text(&settings[key]));
+    let when_full = if stream.refusing {
+        "refuses now".to_owned()
+    } else {
+        when_full
+    };
+    let (records, size) = (
+        stream.records.to_string(),
+        ByteSize(stream.bytes).display().iec().to_string(),
+    );
+    vec![
+        stream.domain.clone(),
+        name,
+        records,
+        size,
+        age,
+        bytes,
+        when_full,
+        topics,
+    ]
+}

@@ -1,0 +1,212 @@
+//! `heronry thing add`, `tag`, `import` and `claim`.
+
+use std::{io::Read as _, path::PathBuf};
+
+use clap::Args;
+use heronry_node_admin::{
+    account_file::Blanks,
+    things::{
+        AddedThing, Call, Claim, FILE_BYTES_MAX, NewThing, TagValue, ThingImport, ThingImportProgress, ThingName,
+        tag_map,
+    },
+};
+use heronry_node_config::Config;
+use heronry_proto::browse::ThingFile;
+use heronry_xmpp::secret::SecretText;
+use serde_json::json;
+
+use super::{call, label, parsed};
+use crate::{Failure, client, import::open, note, printable, progress, say, user::password_in};
+
+#[derive(Debug, Args)]
+pub(crate) struct AddArgs {
+    /// The thing's account, which is made if there is none
+    address: String,
+    /// The tags that claim it. '#NAME=1.2' is a number; V, LAT, LON and ALT always are [default: a random KEY]
+    #[arg(value_name = "NAME=VALUE")]
+    tags: Vec<String>,
+    /// The password of a new account; others on this machine can see it in the list of processes
+    #[arg(long, value_name = "P", conflicts_with = "password_file")]
+    password: Option<SecretText>,
+    /// A file whose first line is that password; without both, a new account logs in with a certificate or a token
+    #[arg(long, value_name = "F")]
+    password_file: Option<PathBuf>,
+    /// The profile of an MQTT device that cannot be changed, such as tasmota; things.profiles lists them
+    #[arg(long, value_name = "NAME")]
+    profile: Option<String>,
+    /// Its name in the topics of that profile [default: that of its account]
+    #[arg(long, value_name = "N", requires = "profile")]
+    name: Option<String>,
+    /// Claim it for this account at once
+    #[arg(long, value_name = "JID")]
+    owner: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TagArgs {
+    /// The thing's account
+    address: String,
+    /// The tags that change; NAME= deletes one
+    #[arg(value_name = "NAME=VALUE", required = true)]
+    tags: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ImportArgs {
+    /// CSV with a header: jid, a column for each tag, and password, profile and profile_name if wanted; - is standard input
+    file: PathBuf,
+    /// Only have the broker check the file
+    #[arg(long)]
+    check: bool,
+    /// The code page of a file that is neither UTF-8 nor UTF-16, for example windows-1250
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<String>,
+    /// Whether blanks around a password that is not in quotes belong to it [default: such lines are refused]
+    #[arg(long, value_enum)]
+    blanks: Option<Blanks>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ClaimArgs {
+    /// The code of the label, such as 'iotdisco:KEY=7f3a9c1e55d2;SN=1042', or all tags as NAME=VALUE
+    #[arg(value_name = "CODE", required = true)]
+    code: Vec<String>,
+    /// The account that gets the thing
+    #[arg(long, visible_alias = "as", value_name = "JID")]
+    owner: String,
+    /// Let the searches of all clients find it
+    #[arg(long)]
+    public: bool,
+    /// The thing's domain [default: that which the label names, or the owner's]
+    #[arg(long)]
+    domain: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn add(args: AddArgs, config: &Config) -> Result<(), Failure> {
+    let given = args.password.map(|password| password.expose().to_owned());
+    let password = args.password_file.as_deref().map(password_in).transpose()?.or(given);
+    let has_password = password.is_some();
+    let thing = NewThing {
+        address: args.address,
+        tags: tag_map(&label::tags(&args.tags)?),
+        password,
+        profile: args.profile,
+        name: args.name,
+        owner: args.owner,
+    };
+    let added: AddedThing = call(&Call::Add(thing), config)?;
+    let address = &added.address;
+    match (added.account_created, has_password) {
+        (false, true) => note(format!("{address} keeps its password: see `heronry user passwd`")),
+        (true, false) => note(format!("{address} has no password: see `heronry user passwd`")),
+        _ => {}
+    }
+    match (&added.owner, &added.label) {
+        _ if args.json => say(json!(added)),
+        (Some(owner), None) => say(format!("{address} belongs to {owner}, and keeps its tags")),
+        (Some(owner), Some(_)) => say(format!("{address} is registered, and belongs to {owner}")),
+        (None, Some(label)) => say(format!("{address} is registered; this code claims it:\n{label}")),
+        (None, None) => say(format!("{address} is registered already, and keeps its tags")),
+    }
+    Ok(())
+}
+
+pub(super) fn tag(TagArgs { address, tags }: &TagArgs, config: &Config) -> Result<(), Failure> {
+    let (deleted, set): (Vec<_>, Vec<_>) = tags
+        .iter()
+        .cloned()
+        .partition(|tag| tag.split_once('=').is_some_and(|(_, value)| value.is_empty()));
+    let mut change = tag_map(&label::tags(&set)?);
+    change.extend(
+        deleted
+            .iter()
+            .map(|tag| (tag.trim_matches(['#', '=']).to_owned(), TagValue::Text(String::new()))),
+    );
+    call::<()>(&Call::Tag(address.clone(), change), config)?;
+    say(printable(&format!("{address} has these tags now")));
+    Ok(())
+}
+
+pub(super) fn claim(args: ClaimArgs, config: &Config) -> Result<(), Failure> {
+    let (label, tags) = match &args.code[..] {
+        [code] if code.trim_start().to_lowercase().starts_with("iotdisco") => (Some(code.clone()), None),
+        tags => (None, Some(tag_map(&label::tags(tags)?))),
+    };
+    let claim = Claim {
+        owner: args.owner.clone(),
+        label,
+        tags,
+        public: args.public,
+        domain: args.domain,
+    };
+    let thing: ThingName = call(&Call::Claim(claim), config)?;
+    match args.json {
+        true => say(json!(thing)),
+        false => say(printable(&format!("{thing} belongs to {}", args.owner))),
+    }
+    Ok(())
+}
+
+pub(super) fn import(args: ImportArgs, config: &Config) -> Result<(), Failure> {
+    let (name, mut file) = (args.file.display(), Vec::new());
+    let read = open(&args.file).and_then(|(reader, _)| reader.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut file));
+    read.map_err(|error| Failure::usage(format!("{name} cannot be imported: {error}")))?;
+    let how = ThingImport {
+        check: args.check,
+        encoding: args.encoding,
+        blanks: args.blanks,
+    };
+    let request = ThingFile {
+        file: file.into(),
+        how: json!(how).to_string(),
+    };
+    let bar = progress::bar(Some(1));
+    let sums = client::ask_for_long(config, async |admin| {
+        let mut replies = admin.thing_import(request).await?.into_inner();
+        let mut sums = ThingImportProgress::default();
+        while let Some(reply) = replies.message().await? {
+            sums = parsed(&reply)?;
+            bar.set_length(sums.things);
+            bar.set_position(sums.registered + sums.kept);
+            for refusal in &sums.refusals {
+                bar.suspend(|| say(printable(&format!("line {}: {}", refusal.line, refusal.reason))));
+            }
+        }
+        Ok(sums)
+    });
+    bar.finish_and_clear();
+    report(&sums?, args.check)
+}
+
+fn report(sums: &ThingImportProgress, is_check: bool) -> Result<(), Failure> {
+    let (registered, kept, refused) = (sums.registered, sums.kept, sums.refused);
+    if let Some(line) = sums.guessed_encoding_at {
+        note(format!(
+            "line {line} is not UTF-8 and is read as Windows-1252; --encoding names another code page"
+        ));
+    }
+    if refused > 0 && !sums.has_begun {
+        let sentence = format!("{refused} lines cannot be used; nothing was imported");
+        return Err(Failure::refused(sentence));
+    }
+    let tags = printable(&sums.tags.join(", "));
+    say(format!("{} things with the tags {tags}", sums.things));
+    if !is_check {
+        let created = sums.accounts_created;
+        say(format!(
+            "{registered} registered, {kept} claimed already, {created} accounts created"
+        ));
+    }
+    match refused {
+        0 => Ok(()),
+        _ => Err(Failure::refused(format!(
+            "{refused} lines were refused; the others are there"
+        ))),
+    }
+}

@@ -1,0 +1,159 @@
+//! `heronry thing`, and what its commands share.
+
+mod adding;
+mod label;
+mod lists;
+pub(super) mod rollouts;
+mod rules;
+mod values;
+
+use clap::{Args, Subcommand};
+use heronry_node_admin::things::{Acting, Call, Change};
+use heronry_node_config::Config;
+use heronry_proto::browse::ThingJson;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tonic::Status;
+
+pub(super) use self::values::print_readings;
+use super::{
+    Failure,
+    client::{self, Client},
+    cluster, printable, say,
+};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ThingCommand {
+    /// Register a thing and print its label, for example: heronry thing add lamp SN=1042 KEY=7f3a9c1e55d2
+    Add(adding::AddArgs),
+    /// Register the things of a CSV file with a header such as jid,SN,KEY
+    Import(adding::ImportArgs),
+    /// Change tags of a thing, for example: heronry thing tag lamp V=2
+    Tag(adding::TagArgs),
+    /// Print the things of the registry, whether they are public or not, or those of one owner
+    List(lists::ListArgs),
+    /// Print the public things whose tags meet conditions, as clients find them
+    Search(lists::SearchArgs),
+    /// Print a thing's owner, its tags, and the values and the desired state of its twin
+    Show(values::ShowArgs),
+    /// Give a thing to an account, by the code of its label or by its tags
+    Claim(adding::ClaimArgs),
+    /// Ask a thing for its values; its twin answers while it sleeps
+    Read(values::ReadArgs),
+    /// Control a thing, or change its desired state, for example: heronry thing set lamp On=true
+    Set(values::SetArgs),
+    /// Set a rule of a thing's owner, for example: heronry thing rule lamp allow read romeo@localhost
+    Rule(rules::RuleArgs),
+    /// Print the rules and open questions of a thing, or delete them
+    Rules(rules::RulesArgs),
+    /// Print the requests to an owner's things that no rule decides
+    Questions(rules::QuestionsArgs),
+    /// Take a thing out of the searches of clients
+    Hide(ActingArgs),
+    /// Take a thing from its owner, with its tags, rules and twin
+    Disown(ActingArgs),
+    /// Remove a thing from the registry without asking it; its account stays
+    Remove(ThingArgs),
+    /// Print the QR code that claims a thing, for example: heronry thing qr SN=1042 MAN=example.org KEY=7f3a9c1e55d2
+    Qr(label::QrArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ThingArgs {
+    /// The thing's account
+    address: String,
+    /// A node behind a concentrator
+    #[arg(long, default_value = "", hide_default_value = true)]
+    node: String,
+    /// That node's data source
+    #[arg(long, default_value = "", hide_default_value = true)]
+    source: String,
+    /// That node's partition
+    #[arg(long, default_value = "", hide_default_value = true)]
+    partition: String,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ActingArgs {
+    #[command(flatten)]
+    thing: ThingArgs,
+    /// Act for this account, with its rights [default: the thing's owner]
+    #[arg(long = "as", visible_alias = "owner", value_name = "JID")]
+    account: Option<String>,
+}
+
+pub(super) fn run(command: ThingCommand, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    match command {
+        ThingCommand::Add(args) => adding::add(args, &config()?),
+        ThingCommand::Import(args) => adding::import(args, &config()?),
+        ThingCommand::Tag(args) => adding::tag(&args, &config()?),
+        ThingCommand::List(args) => lists::list(args, &config()?),
+        ThingCommand::Search(args) => lists::search(&args, &config()?),
+        ThingCommand::Show(args) => values::show(args, &config()?),
+        ThingCommand::Claim(args) => adding::claim(args, &config()?),
+        ThingCommand::Read(args) => values::read(args, &config()?),
+        ThingCommand::Set(args) => values::set(args, &config()?),
+        ThingCommand::Rule(args) => rules::set(args, &config()?),
+        ThingCommand::Rules(args) => rules::show(args, &config()?),
+        ThingCommand::Questions(args) => rules::questions(&args, &config()?),
+        ThingCommand::Hide(args) => change(args.into(), Change::Hide, &config()?),
+        ThingCommand::Disown(args) => change(args.into(), Change::Disown, &config()?),
+        ThingCommand::Remove(args) => change(args.into(), Change::Remove, &config()?),
+        ThingCommand::Qr(args) => label::qr(&args),
+    }
+}
+
+impl From<ThingArgs> for Acting {
+    fn from(args: ThingArgs) -> Self {
+        Self {
+            address: args.address,
+            node: args.node,
+            source: args.source,
+            partition: args.partition,
+            account: String::new(),
+        }
+    }
+}
+
+impl From<ActingArgs> for Acting {
+    fn from(args: ActingArgs) -> Self {
+        Self {
+            account: args.account.unwrap_or_default(),
+            ..args.thing.into()
+        }
+    }
+}
+
+fn change(thing: Acting, change: Change, config: &Config) -> Result<(), Failure> {
+    let state = match change {
+        Change::ClearRules => "has no rules",
+        Change::Hide => "is not found by searches",
+        Change::Disown => "has no owner",
+        Change::Remove => "is not in the registry",
+    };
+    let done = printable(&format!("{} {state} any more", thing.address));
+    call::<()>(&Call::Change(thing, change), config)?;
+    say(done);
+    Ok(())
+}
+
+/// The answer to a call, which may wait for a thing.
+fn call<T: DeserializeOwned>(call: &Call, config: &Config) -> Result<T, Failure> {
+    client::ask_for_long(config, async |admin| answer(admin, call).await)
+}
+
+async fn answer<T: DeserializeOwned>(admin: &mut Client, call: &Call) -> Result<T, Status> {
+    let json = json!(call).to_string();
+    parsed(admin.thing_call(ThingJson { json }).await?.get_ref())
+}
+
+fn parsed<T: DeserializeOwned>(reply: &ThingJson) -> Result<T, Status> {
+    let unusable = |error| Status::unknown(format!("the broker's answer is of another version: {error}"));
+    serde_json::from_str(&reply.json).map_err(unusable)
+}
+
+/// A table of what devices and owners have written.
+pub(super) fn table<const N: usize>(header: &str, rows: impl IntoIterator<Item = [String; N]>) -> String {
+    let cells = |row: [String; N]| row.iter().map(|cell| printable(cell)).collect();
+    cluster::table(header, rows.into_iter().map(cells))
+}

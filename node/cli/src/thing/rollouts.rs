@@ -1,0 +1,314 @@
+//! `heronry rollout`.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::{ArgGroup, Args, Subcommand};
+use heronry_broker::rollouts::DeviceState;
+use heronry_node_admin::things::{
+    Call,
+    rollouts::{JobState, Jobs, NewRollout, Pace, Package, Rollout, RolloutCall, RolloutName, Steering},
+};
+use heronry_node_config::{Config, text_file};
+use heronry_xmpp::xep::iot::json as forms;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+use tonic::Status;
+
+use super::{answer, call, table};
+use crate::{Failure, client, printable, progress, say};
+
+/// How often `wait` asks.
+const ASK_AGAIN: Duration = Duration::from_millis(500);
+
+/// Bytes of a file with a document, which may be laid out generously.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RolloutCommand {
+    /// Send a job to things, for example: heronry rollout add lamps-2 MODEL=lamp 'V<2' --package lamp-2.bin --url URL
+    Add(Box<AddArgs>),
+    /// Print the rollouts of a domain
+    List(Output),
+    /// Print a rollout and its progress
+    Show(Named),
+    /// Wait until a rollout is no longer running; the exit code is 12 unless it has finished
+    Wait(Named),
+    /// Print the things of a rollout, each with its state
+    Things(ThingsArgs),
+    /// Send no further jobs until it is resumed
+    Pause(Named),
+    /// Go on with a rollout that is paused, or has stopped itself
+    Resume(Named),
+    /// Send no further jobs at all
+    Cancel(Named),
+    /// Delete a rollout with the states of its things
+    Remove(Named),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Output {
+    /// The domain of the things [default: the first]
+    #[arg(long, default_value = "", hide_default_value = true)]
+    domain: String,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Named {
+    /// The rollout
+    name: String,
+    #[command(flatten)]
+    output: Output,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ThingsArgs {
+    #[command(flatten)]
+    rollout: Named,
+    /// Only those in this state
+    #[arg(long)]
+    state: Option<JobState>,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("job").required(true))]
+pub(crate) struct AddArgs {
+    #[command(flatten)]
+    rollout: Named,
+    /// Conditions that the tags of a thing all meet, such as MODEL=lamp, 'SN=10*' or 'V<2'
+    #[arg(value_name = "CONDITION", required_unless_present = "all")]
+    target: Vec<String>,
+    /// Every thing of the domain
+    #[arg(long, conflicts_with = "target")]
+    all: bool,
+    /// The software that things install; without --url, one that an administrator has announced
+    #[arg(long, value_name = "NAME", group = "job")]
+    package: Option<String>,
+    /// Where things get the package
+    #[arg(long, conflicts_with_all = ["document", "file"])]
+    url: Option<String>,
+    /// What things check the package with
+    #[arg(long, value_name = "TEXT", requires = "url")]
+    signature: Option<String>,
+    /// The size of the package
+    #[arg(long, value_name = "N", requires = "url")]
+    bytes: Option<u64>,
+    /// Any other job, as a JSON object
+    #[arg(long, value_name = "JSON", group = "job")]
+    document: Option<String>,
+    /// A file with such a document
+    #[arg(long, group = "job")]
+    file: Option<PathBuf>,
+    /// Things a minute at first
+    #[arg(long, value_name = "N", default_value_t = Pace::DEFAULT.rate)]
+    rate: u32,
+    /// Double the rate with every so many successes
+    #[arg(long, value_name = "N")]
+    double_after: Option<u32>,
+    /// Where the doubling ends [default: 30000]
+    #[arg(long, value_name = "N", requires = "double_after")]
+    rate_max: Option<u32>,
+    /// The most things that have the job and have not finished it
+    #[arg(long, value_name = "N")]
+    at_once: Option<u32>,
+    /// How long a thing has from when it is sent the job [default: 1h]
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    timeout: Option<Duration>,
+    /// Stop when this percentage of the results are failures and time-outs
+    #[arg(long, value_name = "PERCENT", default_value_t = Pace::DEFAULT.stop_at_percent, value_parser = percentage)]
+    stop_at: u32,
+    /// The results that it needs for that judgement
+    #[arg(long, value_name = "N", default_value_t = Pace::DEFAULT.stop_after)]
+    stop_after: u32,
+    /// Only find the things, until `heronry rollout resume`
+    #[arg(long)]
+    paused: bool,
+}
+
+pub(crate) fn run(command: RolloutCommand, config: &Config) -> Result<(), Failure> {
+    let (named, asked) = match command {
+        RolloutCommand::List(output) => return list(output, config),
+        RolloutCommand::Wait(named) => return wait(&named, config),
+        RolloutCommand::Things(args) => return things(&args, config),
+        RolloutCommand::Add(args) => {
+            let new = Box::new(args.new_rollout()?);
+            (args.rollout, RolloutCall::Add(new))
+        }
+        RolloutCommand::Show(named) => (named, RolloutCall::Show),
+        RolloutCommand::Pause(named) => (named, RolloutCall::Steer(Steering::Pause)),
+        RolloutCommand::Resume(named) => (named, RolloutCall::Steer(Steering::Resume)),
+        RolloutCommand::Cancel(named) => (named, RolloutCall::Steer(Steering::Cancel)),
+        RolloutCommand::Remove(named) => (named, RolloutCall::Steer(Steering::Remove)),
+    };
+    match named.ask::<Option<Rollout>>(asked, config)? {
+        rollout if named.output.json => say(json!(rollout)),
+        Some(rollout) => say(described(&rollout)),
+        None => say(printable(&format!("{} is removed", named.name))),
+    }
+    Ok(())
+}
+
+impl Named {
+    fn call(&self, asked: RolloutCall) -> Call {
+        let (domain, name) = (self.output.domain.clone(), self.name.clone());
+        Call::Rollout(RolloutName { domain, name }, asked)
+    }
+
+    fn ask<T: DeserializeOwned>(&self, asked: RolloutCall, config: &Config) -> Result<T, Failure> {
+        call(&self.call(asked), config)
+    }
+}
+
+impl AddArgs {
+    fn new_rollout(&self) -> Result<NewRollout, Failure> {
+        let package = self.package.clone().map(|file_name| Package {
+            file_name,
+            url: self.url.clone().unwrap_or_default(),
+            signature: self.signature.clone().unwrap_or_default(),
+            bytes: self.bytes.unwrap_or_default(),
+        });
+        let seconds = |time: Duration| u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
+        Ok(NewRollout {
+            name: self.rollout.name.clone(),
+            target: self.target.clone(),
+            package,
+            document: self.document()?,
+            pace: Pace {
+                rate: self.rate,
+                double_after: self.double_after,
+                rate_max: self.rate_max,
+                at_once: self.at_once,
+                timeout: self.timeout.map_or(Pace::DEFAULT.timeout, seconds),
+                stop_at_percent: self.stop_at,
+                stop_after: self.stop_after,
+            },
+            paused: self.paused,
+        })
+    }
+
+    fn document(&self) -> Result<Option<Map<String, Value>>, Failure> {
+        let read = |file: &PathBuf| {
+            let text = text_file::read(file, FILE_BYTES_MAX);
+            text.map_err(|error| Failure::usage(format!("{} cannot be read: {error}", file.display())))
+        };
+        let text = self
+            .file
+            .as_ref()
+            .map(read)
+            .transpose()?
+            .or_else(|| self.document.clone());
+        let document = text.map(|text| forms::object(text.as_bytes())).transpose();
+        document.map_err(|error| Failure::usage(error.text.as_deref().unwrap_or_default()))
+    }
+}
+
+fn list(output: Output, config: &Config) -> Result<(), Failure> {
+    let all = Named {
+        name: String::new(),
+        output,
+    };
+    let rollouts: Vec<Rollout> = all.ask(RolloutCall::List, config)?;
+    let row = |it: &Rollout| [it.name.clone(), it.state.clone(), target(it), counts(it)];
+    match all.output.json {
+        true => say(json!(rollouts)),
+        false => say(table("rollout state target things", rollouts.iter().map(row))),
+    }
+    Ok(())
+}
+
+fn wait(named: &Named, config: &Config) -> Result<(), Failure> {
+    let bar = progress::bar(Some(0)).with_message(named.name.clone());
+    let rollout = client::ask_for_long(config, async |admin| {
+        loop {
+            let rollout: Rollout = answer(admin, &named.call(RolloutCall::Show)).await?;
+            if rollout.state != "running" {
+                return Ok::<_, Status>(rollout);
+            }
+            let open = DeviceState::NAMES[..DeviceState::Succeeded as usize].iter();
+            bar.set_length(rollout.things);
+            bar.set_position(rollout.things - open.filter_map(|state| rollout.jobs.get(*state)).sum::<u64>());
+            tokio::time::sleep(ASK_AGAIN).await;
+        }
+    });
+    bar.finish_and_clear();
+    let rollout = rollout?;
+    match named.output.json {
+        true => say(json!(rollout)),
+        false => say(described(&rollout)),
+    }
+    match rollout.state.as_str() {
+        "finished" => Ok(()),
+        state => Err(Failure::refused(format!("{} is {state}", rollout.name))),
+    }
+}
+
+fn things(ThingsArgs { rollout, state }: &ThingsArgs, config: &Config) -> Result<(), Failure> {
+    let jobs = client::ask_for_long(config, async |admin| {
+        let (mut all, mut next) = (Vec::new(), Some(Vec::new()));
+        while let Some(from) = next {
+            let page: Jobs = answer(admin, &rollout.call(RolloutCall::Jobs(*state, from))).await?;
+            all.extend(page.0);
+            next = page.1;
+        }
+        Ok(all)
+    })?;
+    if rollout.output.json {
+        say(json!(jobs));
+        return Ok(());
+    }
+    let rows = jobs.into_iter().map(|job| {
+        let since = json!(job.since).as_str().unwrap_or_default().to_owned();
+        [job.address, job.state, since, job.detail]
+    });
+    say(table("thing state since detail", rows));
+    Ok(())
+}
+
+fn described(rollout: &Rollout) -> String {
+    let (Rollout { name, state, rate, .. }, pace) = (rollout, rollout.pace);
+    let advice = match state.as_str() {
+        "stopped" => format!(": too many things have failed; `heronry rollout resume {name}` goes on"),
+        _ => String::new(),
+    };
+    let timeout = humantime::format_duration(Duration::from_secs(pace.timeout.into()));
+    let lines = [
+        format!("{name} is {state}{advice}"),
+        format!("target: {}", target(rollout)),
+        format!("things: {}", counts(rollout)),
+        format!("rate: {rate} a minute; each thing has {timeout}"),
+        format!(
+            "stops: at {} % failures among {} results or more",
+            pace.stop_at_percent, pace.stop_after
+        ),
+        format!("document: {}", json!(rollout.document)),
+    ];
+    lines.map(|line| printable(&line)).join("\n")
+}
+
+fn target(rollout: &Rollout) -> String {
+    match rollout.target.is_empty() {
+        true => "every thing".to_owned(),
+        false => rollout.target.join(" "),
+    }
+}
+
+/// Such as `3 queued (2 asleep), 5 succeeded`.
+fn counts(rollout: &Rollout) -> String {
+    let count = |state: &str| match *rollout.jobs.get(state).filter(|count| **count > 0)? {
+        count if state == "queued" && rollout.asleep > 0 => Some(format!("{count} queued ({} asleep)", rollout.asleep)),
+        count => Some(format!("{count} {state}")),
+    };
+    let mut counts = Vec::from_iter(DeviceState::NAMES.into_iter().filter_map(count));
+    counts.extend(rollout.searching.then(|| "still searching".to_owned()));
+    match counts.is_empty() {
+        true => "none".to_owned(),
+        false => counts.join(", "),
+    }
+}
+
+fn percentage(text: &str) -> Result<u32, String> {
+    let number = text.trim_end_matches(['%', ' ']).parse();
+    number.map_err(|_| "write a whole percentage, such as 10".to_owned())
+}

@@ -1,0 +1,135 @@
+//! `heronry thing rule`, `rules` and `questions`.
+
+use clap::{Args, ValueEnum};
+use heronry_node_admin::things::{Acting, Call, Change, NewThingRule, Question, ThingAction, ThingRules};
+use heronry_node_config::Config;
+use serde_json::json;
+
+use super::{ActingArgs, call, change, lists, table};
+use crate::{Failure, printable, say};
+
+#[derive(Debug, Args)]
+pub(crate) struct RuleArgs {
+    #[command(flatten)]
+    thing: ActingArgs,
+    /// Whether they may
+    verdict: Verdict,
+    /// What the rule is about
+    action: ThingAction,
+    /// An account, a domain, or '*' for all callers
+    who: String,
+    /// Allow only this field or parameter; may be repeated
+    #[arg(long = "field", value_name = "NAME")]
+    fields: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Verdict {
+    Allow,
+    Deny,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RulesArgs {
+    #[command(flatten)]
+    thing: ActingArgs,
+    /// Delete all of them
+    #[arg(long, conflicts_with = "json")]
+    clear: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct QuestionsArgs {
+    /// The account whose things were asked
+    #[arg(long, visible_alias = "as", value_name = "JID")]
+    owner: String,
+    /// The domain of the things [default: the owner's]
+    #[arg(long, default_value = "", hide_default_value = true)]
+    domain: String,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn set(args: RuleArgs, config: &Config) -> Result<(), Failure> {
+    let (thing, allow) = (Acting::from(args.thing), args.verdict == Verdict::Allow);
+    let (may, action) = (if allow { "may" } else { "may not" }, args.action.name());
+    let only = if args.fields.is_empty() { "" } else { ", but only " };
+    let done = format!(
+        "{} {may} {action} {}{only}{}",
+        args.who,
+        thing.address,
+        args.fields.join(", ")
+    );
+    let rule = NewThingRule {
+        action: args.action,
+        who: args.who,
+        allow,
+        fields: args.fields,
+    };
+    call::<()>(&Call::Rule(thing, rule), config)?;
+    say(printable(&done));
+    Ok(())
+}
+
+pub(super) fn show(args: RulesArgs, config: &Config) -> Result<(), Failure> {
+    if args.clear {
+        return change(args.thing.into(), Change::ClearRules, config);
+    }
+    let found: ThingRules = call(&Call::Rules(args.thing.into()), config)?;
+    if args.json {
+        say(json!(found));
+        return Ok(());
+    }
+    let rows = found.rules.into_iter().map(|rule| {
+        let verdict = if rule.allow { "allow" } else { "deny" };
+        let fields = fields(&rule.fields) + if rule.limits_types { " (some types)" } else { "" };
+        let node = rule.node.unwrap_or_else(|| "-".to_owned());
+        [
+            verdict.to_owned(),
+            rule.action.name().to_owned(),
+            rule.who,
+            fields,
+            node,
+        ]
+    });
+    say(table("rule action who fields node", rows));
+    if !found.questions.is_empty() {
+        say(format!("\nopen questions:\n{}", question_table(found.questions)));
+    }
+    Ok(())
+}
+
+pub(super) fn questions(args: &QuestionsArgs, config: &Config) -> Result<(), Failure> {
+    let page = |page| Call::Questions(page, args.owner.clone());
+    let mut questions: Vec<Question> = lists::whole(&args.domain, page, config)?;
+    questions.sort_by_cached_key(|question| (question.thing.to_string(), question.who.clone()));
+    match args.json {
+        true => say(json!(questions)),
+        false => say(question_table(questions)),
+    }
+    Ok(())
+}
+
+fn question_table(questions: Vec<Question>) -> String {
+    let row = |it: Question| {
+        [
+            it.thing.to_string(),
+            it.action.name().to_owned(),
+            it.who,
+            fields(&it.fields),
+        ]
+    };
+    table("thing action who fields", questions.into_iter().map(row))
+}
+
+fn fields(names: &[String]) -> String {
+    if names.is_empty() {
+        "all".to_owned()
+    } else {
+        names.join(",")
+    }
+}

@@ -1,0 +1,384 @@
+//! `heronry user add|set|show|list|delete|disable|enable|passwd|tokens|revoke|import|export`.
+
+use std::{
+    io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _},
+    path::PathBuf,
+};
+
+use clap::{Args, Subcommand};
+use heronry_node_admin::account_file::mechanism;
+use heronry_node_config::{Config, Loaded, text_file};
+use heronry_proto::admin::{
+    IdentityChange, ListedUser, UserAddRequest, UserDeleteRequest, UserDisableRequest, UserListRequest,
+    UserPasswdRequest, UserRevokeRequest, UserTokensRequest, user_add_request, user_passwd_request,
+};
+use heronry_xmpp::secret::SecretText;
+use serde_json::json;
+
+use super::{
+    Failure,
+    client::{self, Client},
+    export::{self, ExportArgs},
+    failure,
+    identity::{self, IdentityArgs, SetArgs, ShowArgs},
+    import::{self, ImportArgs},
+    operate::utc,
+    say,
+};
+
+/// The longest file with a password. What is after its first line is not looked at.
+const PASSWORD_FILE_BYTES_MAX: u64 = 64 << 10;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum UserCommand {
+    /// Create an account
+    Add(AddArgs),
+    /// Change the roles and attributes of accounts; their sessions go on with the new ones
+    #[command(alias = "update", alias = "modify")]
+    Set(SetArgs),
+    /// Print an account with its name, roles and attributes
+    Show(ShowArgs),
+    /// Print accounts, one a line
+    List(ListArgs),
+    /// Remove accounts and all that is their own, and end their sessions
+    Delete {
+        /// The accounts, for example juliet@localhost
+        #[arg(required = true, value_name = "JID")]
+        jids: Vec<String>,
+    },
+    /// End the sessions of accounts and let nobody log in to them; what they have stays
+    Disable {
+        /// The accounts, for example juliet@localhost
+        #[arg(required = true, value_name = "JID")]
+        jids: Vec<String>,
+    },
+    /// Let people log in again to accounts that were disabled
+    Enable {
+        /// The accounts, for example juliet@localhost
+        #[arg(required = true, value_name = "JID")]
+        jids: Vec<String>,
+    },
+    /// Change the password of an account, and end its sessions
+    Passwd(NewPassword),
+    /// Print the tokens with which clients of an account log in without its password, one a line: client, channel binding, until when
+    Tokens(TokensArgs),
+    /// Make tokens of accounts void: their clients need the password again. Sessions go on
+    Revoke {
+        /// The accounts, for example juliet@localhost
+        #[arg(required = true, value_name = "JID")]
+        jids: Vec<String>,
+        /// Only those of this client, as `heronry user tokens` names it
+        #[arg(long)]
+        client: Option<String>,
+    },
+    /// Create many accounts from a file
+    Import(ImportArgs),
+    /// Write accounts with their keys (never passwords) to a file that import reads
+    Export(ExportArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct AddArgs {
+    #[command(flatten)]
+    account: NewPassword,
+    /// The account gets no password: it logs in with a certificate or a token
+    #[arg(long, conflicts_with_all = ["password", "password_file"])]
+    no_password: bool,
+    #[command(flatten)]
+    identity: IdentityArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ListArgs {
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// Print a JSON array of objects: jid, name, created (UTC), mechanisms, old_hash, roles, attributes
+    #[arg(long)]
+    json: bool,
+    /// Print the name, roles and attributes of each too, separated by tabs
+    #[arg(long, conflicts_with_all = ["json", "count"])]
+    long: bool,
+    /// Print only how many there are
+    #[arg(long)]
+    count: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct TokensArgs {
+    /// The account, for example juliet@localhost
+    jid: String,
+    /// Print a JSON array of objects: client, binding (null: none), expires (UTC), used
+    #[arg(long)]
+    json: bool,
+}
+
+/// Which accounts are meant; without any of it, all.
+#[derive(Debug, Args)]
+pub(super) struct FilterArgs {
+    /// Only accounts of this domain
+    #[arg(long)]
+    domain: Option<String>,
+    /// Only accounts whose address begins so
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Only accounts with this role
+    #[arg(long, value_name = "R")]
+    role: Option<String>,
+    /// Only accounts that still have a hash of mosquitto, because they have not logged in yet
+    #[arg(long)]
+    old_hash: bool,
+}
+
+impl FilterArgs {
+    pub(super) fn request(self) -> UserListRequest {
+        UserListRequest {
+            domain: self.domain.unwrap_or_default(),
+            prefix: self.prefix.unwrap_or_default(),
+            role: self.role.unwrap_or_default(),
+            old_hash: self.old_hash,
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct NewPassword {
+    /// The account, for example juliet@localhost; juliet is enough when the broker serves one domain
+    jid: String,
+    /// The password; others on this machine can see it in the list of processes
+    #[arg(long, value_name = "P", conflicts_with = "password_file")]
+    password: Option<SecretText>,
+    /// A file whose first line is the password; without it and without --password, it is asked for or read from standard input
+    #[arg(long, value_name = "F")]
+    password_file: Option<PathBuf>,
+}
+
+pub(super) fn run(command: UserCommand, loaded: &Loaded) -> Result<(), Failure> {
+    let config = &loaded.config;
+    match command {
+        UserCommand::Add(AddArgs {
+            account,
+            no_password,
+            identity,
+        }) => {
+            let password = (!no_password).then(|| account.password()).transpose()?;
+            let credentials = password.map(user_add_request::Credentials::Password);
+            let jid = account.jid;
+            let request = UserAddRequest {
+                jid: jid.clone(),
+                identity: Some(identity.change()).filter(|change| no_password || *change != IdentityChange::default()),
+                credentials,
+            };
+            let added = client::call(config, Client::user_add, request)?;
+            let jid = if jid.contains('@') { jid } else { added.jid };
+            say(format_args!("{jid} added"));
+        }
+        UserCommand::Passwd(account) => {
+            let credentials = Some(user_passwd_request::Credentials::Password(account.password()?));
+            let jid = account.jid;
+            let request = UserPasswdRequest {
+                jid: jid.clone(),
+                credentials,
+            };
+            client::call(config, Client::user_passwd, request)?;
+            say(format_args!("{jid} has a new password"));
+        }
+        UserCommand::Set(args) => identity::set(args, config)?,
+        UserCommand::Show(args) => identity::show(args, config)?,
+        UserCommand::Import(args) => import::run(&args, config)?,
+        UserCommand::Export(args) => export::run(args, config)?,
+        UserCommand::Delete { jids } => each(jids, "deleted", |jid| {
+            let request = UserDeleteRequest { jid };
+            client::call(config, Client::user_delete, request).map(drop)
+        })?,
+        UserCommand::Disable { jids } => each(jids, "disabled", |jid| disable(jid, true, config))?,
+        UserCommand::Enable { jids } => each(jids, "enabled", |jid| disable(jid, false, config))?,
+        UserCommand::Tokens(args) => tokens(args, config)?,
+        UserCommand::Revoke { jids, client } => revoke(jids, client.as_deref().unwrap_or_default(), config)?,
+        UserCommand::List(args) => list(args, config)?,
+    }
+    Ok(())
+}
+
+/// All of them are tried; the first failure is the command's.
+pub(super) fn each(jids: Vec<String>, done: &str, act: impl Fn(String) -> Result<(), Failure>) -> Result<(), Failure> {
+    let mut failed = None;
+    for jid in jids {
+        match act(jid.clone()) {
+            Ok(()) => say(format_args!("{jid} {done}")),
+            Err(failure) if failure.code == failure::REFUSED && failed.is_none() => failed = Some(failure),
+            Err(failure) if failure.code == failure::REFUSED => {
+                failure.report();
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    failed.map_or(Ok(()), Err)
+}
+
+fn disable(jid: String, disabled: bool, config: &Config) -> Result<(), Failure> {
+    let request = UserDisableRequest { jid, disabled };
+    client::call(config, Client::user_disable, request).map(drop)
+}
+
+fn tokens(args: TokensArgs, config: &Config) -> Result<(), Failure> {
+    let request = UserTokensRequest { jid: args.jid };
+    let tokens = client::call(config, Client::user_tokens, request)?.tokens;
+    if args.json {
+        let shown = tokens.iter().map(|token| {
+            json!({
+                "client": token.client,
+                "binding": Some(&token.binding).filter(|binding| !binding.is_empty()),
+                "expires": utc(token.expires),
+                "used": token.used,
+            })
+        });
+        say(serde_json::Value::from_iter(shown));
+        return Ok(());
+    }
+    for token in &tokens {
+        let binding = match &token.binding[..] {
+            "" => "unbound",
+            binding => binding,
+        };
+        say(format_args!("{} {binding} {}", token.client, utc(token.expires)));
+    }
+    Ok(())
+}
+
+fn revoke(jids: Vec<String>, client: &str, config: &Config) -> Result<(), Failure> {
+    for jid in jids {
+        let request = UserRevokeRequest {
+            jid: jid.clone(),
+            client: client.to_owned(),
+        };
+        let reply = client::call(config, Client::user_revoke, request)?;
+        say(format_args!("{jid}: {} revoked", reply.tokens.len()));
+    }
+    Ok(())
+}
+
+fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
+    let ListArgs {
+        filter,
+        json,
+        long,
+        count,
+    } = args;
+    let request = filter.request();
+    if count {
+        let users = client::ask_for_long(config, async |admin| admin.user_count(request).await)?;
+        let users = users.into_inner().users;
+        say(if json {
+            json!({ "accounts": users }).to_string()
+        } else {
+            users.to_string()
+        });
+        return Ok(());
+    }
+    // Lines are written as they come, and together: a million of them are not kept, and not flushed one by one.
+    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut lines = 0_u64;
+    client::ask_for_long(config, async |admin| {
+        let mut pages = admin.user_list(request).await?.into_inner();
+        while let Some(page) = pages.message().await? {
+            for user in page.users {
+                let written = match json {
+                    true => write!(out, "{}{}", if lines == 0 { "[\n  " } else { ",\n  " }, as_json(&user)),
+                    false if long => writeln!(out, "{}", identity::line(&user)),
+                    false => writeln!(out, "{}", user.jid),
+                };
+                // A reader that has gone away wants no more.
+                if written.is_err() {
+                    return Ok(());
+                }
+                lines += 1;
+            }
+        }
+        Ok(())
+    })?;
+    if json {
+        let _ = writeln!(out, "{}", if lines == 0 { "[]" } else { "\n]" });
+    }
+    let _ = out.flush();
+    Ok(())
+}
+
+pub(super) fn as_json(user: &ListedUser) -> serde_json::Value {
+    json!({
+        "jid": user.jid,
+        "created": utc(user.created),
+        "mechanisms": user.hashes().map(mechanism).collect::<Vec<_>>(),
+        "name": user.name,
+        "old_hash": user.has_old_hash,
+        "roles": user.roles,
+        "attributes": user.attributes,
+    })
+}
+
+impl NewPassword {
+    fn password(&self) -> Result<String, Failure> {
+        if let Some(password) = &self.password {
+            return Ok(password.expose().to_owned());
+        }
+        let refused = |what: &dyn std::fmt::Display, error: io::Error| {
+            Failure::usage(format!("the password cannot be read from {what}: {error}"))
+        };
+        if let Some(file) = &self.password_file {
+            return password_in(file);
+        }
+        if io::stdin().is_terminal() {
+            let ask =
+                |prompt: &str| rpassword::prompt_password(prompt).map_err(|error| refused(&"the terminal", error));
+            let password = ask(&format!("New password of {}: ", self.jid))?;
+            if password != ask("The same again: ")? {
+                return Err(Failure::usage("the two passwords differ; nothing was changed"));
+            }
+            return Ok(password);
+        }
+        password_of_input()
+    }
+}
+
+/// The password in the first line of standard input.
+pub(super) fn password_of_input() -> Result<String, Failure> {
+    let mut line = Vec::new();
+    let read = io::stdin()
+        .lock()
+        .take(PASSWORD_FILE_BYTES_MAX)
+        .read_until(b'\n', &mut line);
+    let text = read.and_then(|_| text_file::decode(&line[..], PASSWORD_FILE_BYTES_MAX));
+    let password = text.map(|text| first_line(&text).to_owned());
+    password.map_err(|error| Failure::usage(format!("the password cannot be read from standard input: {error}")))
+}
+
+/// The password that a file has.
+pub(super) fn password_in(file: &std::path::Path) -> Result<String, Failure> {
+    let name = file.display();
+    let refused = |problem: &str| Failure::usage(format!("the password cannot be read from {name}: {problem}"));
+    let text = text_file::read(file, PASSWORD_FILE_BYTES_MAX).map_err(|error| refused(&error.to_string()))?;
+    let password = first_line(&text);
+    if password.is_empty() {
+        return Err(refused("its first line is empty"));
+    }
+    if password.trim() != password {
+        super::note(format!(
+            "the first line of {name} begins or ends with a blank, which is part of the password"
+        ));
+    }
+    Ok(password.to_owned())
+}
+
+/// A password is the first line as it is, blanks included.
+fn first_line(text: &str) -> &str {
+    text.split(['\r', '\n']).next().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_password_is_the_first_line_with_its_spaces() {
+        for (text, password) in [("a b \n", "a b "), ("a\r\nsecond\n", "a"), ("a", "a"), ("", "")] {
+            assert_eq!(super::first_line(text), password);
+        }
+    }
+}

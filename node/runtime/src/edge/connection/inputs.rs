@@ -1,0 +1,285 @@
+//! Connection inputs. What a connection is told: by its shard, by others in this process, by the clock.
+
+use std::{net::IpAddr, time::Duration};
+
+use heronry_broker::{
+    devices::Cause,
+    edge::{Connection, Patience},
+    link::{Origin, ToEdge},
+};
+use heronry_node_config::Begins;
+use heronry_xmpp::stream::StreamError;
+
+use super::{Established, Negotiation, Scratch, Task};
+use crate::edge::{
+    mailbox::{Taken, ToConnection},
+    metrics,
+    registry::{ShardLeadership, SlotLeadership},
+    socket::Socket,
+    tick::{TICK, Tick},
+};
+
+/// How long a device may go on talking at most when the process ends.
+const LAST_WORDS: Duration = Duration::from_secs(2);
+
+impl Task {
+    pub(super) fn messages(&mut self, taken: Taken, scratch: &mut Scratch) {
+        if taken.accepted > 0 {
+            self.step(scratch, |connection, io| connection.accepted(taken.accepted, io));
+        }
+        for message in taken.messages {
+            self.message(message, scratch);
+        }
+    }
+
+    fn message(&mut self, message: ToConnection, scratch: &mut Scratch) {
+        match message {
+            ToConnection::Shard(message) => {
+                if let ToEdge::Deliver { delivery, .. } = &message {
+                    self.edge.stanzas.written(delivery.stanza.kind);
+                    scratch.counts.stanza_sent(delivery.stanza.kind);
+                    if let (Some(began), Origin::Frame { session, frame }) = (scratch.began, delivery.origin)
+                        && let Some(trace) = self.edge.registry.traces().of(session, frame)
+                    {
+                        scratch.delivering.push((trace, began));
+                    }
+                }
+                if let (ToEdge::Registered { result: Err(_), .. }, Some(negotiation)) = (&message, &self.negotiation) {
+                    negotiation.stranger.has_not_registered();
+                }
+                self.watch(&message);
+                self.step(scratch, |connection, io| connection.from_shard(message, io));
+                self.is_established(scratch.elapsed);
+            }
+            ToConnection::Lead(attaching) => {
+                let known = ShardLeadership {
+                    term: attaching.term(),
+                    ..ShardLeadership::default()
+                };
+                // The connection may have gone on to another shard since.
+                if let Some(told) = self.leadership.get().filter(|it| attaching.slots().contains(&it.slot)) {
+                    let shard = attaching.shard();
+                    self.leadership.set(Some(SlotLeadership { shard, known, ..told }));
+                }
+                attaching.add(self.connection.attach(attaching.slots()));
+            }
+            ToConnection::Leading(shard, term) => {
+                let Some(told) = self.leadership.get() else { return };
+                let now = self.edge.registry.leadership_of(told.slot);
+                // A later term says so itself.
+                if (now.shard, now.known.term) == (shard, term) && now.known.leads && now != told {
+                    self.leadership.set(Some(now));
+                    let slots = now.slot..now.slot + 1;
+                    self.step(scratch, |connection, io| connection.leading(&slots, io));
+                }
+            }
+            ToConnection::Resigned(shard, term) => {
+                if let Some(told) = self.leadership.get_mut()
+                    && (told.shard, told.known.term) == (shard, term)
+                {
+                    told.known.leads = false;
+                }
+            }
+            ToConnection::Orphaned(time) => self.step(scratch, |connection, io| connection.orphaned(time, io)),
+            ToConnection::HasRoom => self.held = false,
+            ToConnection::HasTurn => self.is_paced = false,
+            ToConnection::Password(done) => {
+                self.step(scratch, |connection, io| connection.password_done(done, io));
+            }
+            ToConnection::Verified(verdict) => self.step(scratch, |connection, io| connection.verified(verdict, io)),
+            ToConnection::NotVerified(why) => self.explain_login(Cause::NotVerified, &why),
+            ToConnection::End(error) => {
+                self.step(scratch, |connection, io| connection.shut_down(error, io));
+                // The process ends soon, and the session has to be committed before.
+                let deadline = Tick::not_before(scratch.elapsed + LAST_WORDS);
+                self.closing = self.closing.map(|closing| closing.min(deadline));
+            }
+            ToConnection::Banned => {
+                let banned = |peer| self.edge.admission.bans.have(peer);
+                if self.closing.is_none() && self.client_address().is_some_and(banned) {
+                    metrics::banned();
+                    let error = StreamError::policy_violation().with_text("this address is banned");
+                    self.step(scratch, |connection, io| connection.fail(error, io));
+                }
+            }
+            ToConnection::Describe(answer) => {
+                if let Some(address) = self.client_address() {
+                    // The operator may have gone.
+                    let _ = answer.send(heronry_proto::administer::Connection {
+                        address: address.to_canonical().to_string(),
+                        protocol: self.begins.protocol().to_owned(),
+                        transport: self.socket.transport().to_owned(),
+                        tls: match self.begins {
+                            Begins::Gateway => None,
+                            Begins::Http { tls, .. } => Some(tls),
+                            _ => Some(self.socket.tls_version().is_some()),
+                        },
+                    });
+                }
+            }
+            ToConnection::GoTo(directions) => {
+                if self.closing.is_none() && !self.socket.is_gone() {
+                    let error = directions.error(self.begins);
+                    metrics::handed_over(error.condition.name());
+                    self.step(scratch, |connection, io| connection.shut_down(error, io));
+                }
+            }
+        }
+    }
+
+    /// The address that bans are about: behind a load balancer it is not the socket's.
+    pub(super) fn client_address(&self) -> Option<IpAddr> {
+        let admitted = self
+            .negotiation
+            .as_ref()
+            .map(|negotiation| negotiation.stranger.address());
+        let proxied = self
+            .established
+            .as_ref()
+            .and_then(|established| established.proxied.as_deref().copied());
+        self.socket.peer().map(|peer| admitted.or(proxied).unwrap_or(peer))
+    }
+
+    /// Ends the stream when the certificate that has let the device in would not do so now.
+    fn look_at_certificate(&mut self, scratch: &mut Scratch) {
+        let next = self.next_look_at_certificate(scratch.elapsed);
+        let Some(established) = &mut self.established else {
+            return;
+        };
+        if established.certificate_due > Tick::at(scratch.elapsed) {
+            return;
+        }
+        established.certificate_due = next;
+        let chain = established
+            .relayed
+            .as_ref()
+            .map_or_else(|| self.socket.client_chain(), |it| &it.relayed[..]);
+        if !self.socket.is_gone() && !self.edge.tls.current().accepts(chain) {
+            // RFC 6120 §13.7.2.3
+            let error = StreamError::reset().with_text("your certificate has expired or is revoked");
+            self.step(scratch, |connection, io| connection.shut_down(error, io));
+        }
+    }
+
+    /// At least twice in the time that a device may be silent; earlier where few are connected: one of them at each
+    /// tick costs nothing.
+    fn next_look_at_certificate(&self, now: Duration) -> Tick {
+        let ping_after = self.edge.config.limits.ping_after;
+        if ping_after.is_zero() {
+            return Tick::NEVER;
+        }
+        let connections = u32::try_from(self.edge.registry.connections()).unwrap_or(u32::MAX);
+        let one_at_a_tick = TICK.saturating_mul(connections);
+        Tick::not_before(now + one_at_a_tick.min(ping_after / 2))
+    }
+
+    /// Whether a session that came too soon after others of its account still has to wait.
+    fn still_comes_too_soon(&mut self, elapsed: Duration) -> bool {
+        let Some(established) = self
+            .established
+            .as_mut()
+            .filter(|established| established.comes_too_soon)
+        else {
+            return false;
+        };
+        established.comes_too_soon = self.edge.traffic.comes_back_too_soon(&established.allowance, elapsed);
+        established.comes_too_soon
+    }
+
+    /// Ends the negotiation when there is a session.
+    pub(super) fn is_established(&mut self, elapsed: Duration) {
+        if !self.connection.is_bound() {
+            return;
+        }
+        if let Some(mut negotiation) = self.negotiation.take() {
+            metrics::established(elapsed.saturating_sub(negotiation.since));
+            self.join_domain(elapsed);
+            if let Some(tcp) = self.socket.tcp().filter(|_| self.connection.needs_tcp_keepalive()) {
+                tcp.keep_alive();
+            }
+            if let Socket::Bosh(bosh) = &self.socket {
+                bosh.logged_in();
+            }
+            let address = negotiation.stranger.address();
+            let is_gateway = self.edge.gateways.get().is_some() && self.socket.peer() != Some(address);
+            let proxied = (is_gateway || !self.edge.proxies().is_empty()).then(|| Box::new(address));
+            let is_anonymous = self.connection.is_anonymous();
+            let certified = negotiation.certified;
+            let certificate_due = if certified {
+                self.next_look_at_certificate(elapsed)
+            } else {
+                Tick::NEVER
+            };
+            if is_anonymous || certified || proxied.is_some() || self.edge.traffic.is_bounded() {
+                let account = self.connection.account().unwrap_or_default();
+                let allowance = self.edge.traffic.allowance(account, negotiation.stranger.block());
+                let comes_too_soon = self.edge.traffic.comes_back_too_soon(&allowance, elapsed);
+                if comes_too_soon {
+                    metrics::delayed("account");
+                    self.waits = true;
+                }
+                self.established = Some(Box::new(Established {
+                    allowance,
+                    comes_too_soon,
+                    relayed: negotiation.certificate.take_if(|it| !it.relayed.is_empty()),
+                    _anonymous: is_anonymous.then(|| Box::new(negotiation.stranger)),
+                    certificate_due,
+                    proxied,
+                }));
+            }
+        }
+    }
+
+    /// When [`Self::tick`] has something to do next.
+    pub(super) fn deadline(&self) -> Tick {
+        if self.waits || self.is_paced || self.choked > 0 {
+            return Tick::PAST;
+        }
+        let certificate = self
+            .established
+            .as_ref()
+            .map_or(Tick::NEVER, |established| established.certificate_due);
+        let negotiation = self.negotiation.as_ref().filter(|_| self.closing.is_none());
+        let late = negotiation.map(|negotiation| negotiation.since + self.negotiation_timeout());
+        let closing = self.closing.filter(|_| !self.socket.is_gone());
+        let deadlines = [self.connection.deadline(), late];
+        let first = deadlines.into_iter().flatten().min();
+        first
+            .map(Tick::not_before)
+            .into_iter()
+            .chain(closing)
+            .fold(certificate, Tick::min)
+    }
+
+    fn negotiation_timeout(&self) -> Duration {
+        Patience::staggered(self.edge.limits.negotiation_timeout, self.mailbox.conn())
+    }
+
+    pub(super) fn tick(&mut self, scratch: &mut Scratch) {
+        self.due = Tick::NEVER;
+        if self.connection.is_mqtt() && (self.waits || self.held) {
+            // Its pings are not read now.
+            self.connection.record_activity(scratch.elapsed);
+        }
+        let is_paced = self.is_paced;
+        self.step(scratch, |connection, io| connection.held_back(is_paced, io));
+        self.waits = self.still_comes_too_soon(scratch.elapsed);
+        self.choked = self.choked.saturating_sub(1);
+        self.step(scratch, Connection::tick);
+        self.look_at_certificate(scratch);
+        let timeout = self.negotiation_timeout();
+        let late = |negotiation: &mut Box<Negotiation>| scratch.elapsed.saturating_sub(negotiation.since) >= timeout;
+        if self.closing.is_none() && self.negotiation.take_if(late).is_some() {
+            metrics::timed_out("all");
+            self.step(scratch, |connection, io| {
+                connection.fail(StreamError::connection_timeout(), io);
+            });
+        }
+        if self
+            .closing
+            .is_some_and(|deadline| Tick::at(scratch.elapsed) >= deadline)
+        {
+            self.gone(scratch);
+        }
+    }
+}

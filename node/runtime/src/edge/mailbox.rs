@@ -1,0 +1,201 @@
+//! Connection mailbox: where others leave messages for one connection. An idle connection's port holds nothing.
+
+use std::net::IpAddr;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+use std::time::Duration;
+
+use heronry_broker::link::{Conn, ShardId, Term, ToEdge};
+use heronry_proto::administer::Connection;
+use heronry_xmpp::{sasl::PasswordDone, stream::StreamError};
+use tokio::sync::oneshot;
+
+use super::{attaching::Attaching, bans::Beginning, leaving::Directions};
+
+/// One connection, as the rest of the process knows it.
+#[derive(Debug)]
+pub struct ConnectionMailbox {
+    conn: Conn,
+    /// How the address begins from which it comes: there are many ports.
+    begins: Beginning,
+    mail: Mutex<Mail>,
+}
+
+#[derive(Debug, Default)]
+struct Mail {
+    waker: Option<Waker>,
+    /// Somebody is about to wake the connection, or has.
+    woken: bool,
+    messages: Vec<ToConnection>,
+    /// Frames up to here are accepted; 0: nothing new.
+    accepted: u64,
+    /// The connection waits to hear what is accepted; otherwise it hears of it when it wakes for something else.
+    wants_accepted: bool,
+    /// The time has come that the connection waits for.
+    tick: bool,
+    /// The slot that the connection has to do with.
+    slot: Option<u16>,
+}
+
+/// A message for a connection.
+#[derive(Debug)]
+pub enum ToConnection {
+    /// Its shard says something, in the newest term.
+    Shard(ToEdge),
+    /// Its shard begins a new term: attach.
+    Lead(Arc<Attaching>),
+    /// Its shard's new term has caught up.
+    Leading(ShardId, Term),
+    /// That term of its shard takes nothing more.
+    Resigned(ShardId, Term),
+    /// Nobody has led its shard for so long, which is too long.
+    Orphaned(Duration),
+    /// There is room in its shard's inbox again.
+    HasRoom,
+    /// The message rate of its domain lets it read again.
+    HasTurn,
+    /// The work on a password is done.
+    Password(PasswordDone),
+    /// An outside login is verified, or is not.
+    Verified(heronry_broker::edge::Verdict),
+    /// Why the next verdict is a refusal, for the record of incidents.
+    NotVerified(Box<str>),
+    /// The node goes away.
+    End(StreamError),
+    /// Its address may have been banned.
+    Banned,
+    /// An operator asks where it comes from.
+    Describe(oneshot::Sender<Connection>),
+    /// The edge is being drained.
+    GoTo(Directions),
+}
+
+/// What was in a port.
+#[derive(Debug, Default)]
+pub(super) struct Taken {
+    pub(super) messages: Vec<ToConnection>,
+    /// Frames up to here are accepted; 0: nothing new.
+    pub(super) accepted: u64,
+    pub(super) tick: bool,
+}
+
+impl ConnectionMailbox {
+    pub(super) fn new(conn: Conn, peer: IpAddr) -> Self {
+        Self {
+            conn,
+            begins: Beginning::of(peer),
+            mail: Mutex::default(),
+        }
+    }
+
+    pub(super) fn conn(&self) -> Conn {
+        self.conn
+    }
+
+    /// How the address begins from which the connection comes.
+    pub(super) fn begins(&self) -> Beginning {
+        self.begins
+    }
+
+    /// Leaves a message.
+    pub fn send(&self, message: ToConnection) {
+        if self.put(message) {
+            self.wake();
+        }
+    }
+
+    /// Leaves a message; says whether [`Self::wake`] is to be called.
+    pub(super) fn put(&self, message: ToConnection) -> bool {
+        let mut mail = self.mail();
+        mail.messages.push(message);
+        mail.is_to_wake()
+    }
+
+    /// Leaves a message if the connection has to do with one of these slots.
+    pub(super) fn send_if_in(&self, slots: &Range<u16>, message: impl FnOnce() -> ToConnection) {
+        let mut mail = self.mail();
+        if !mail.slot.is_some_and(|slot| slots.contains(&slot)) {
+            return;
+        }
+        mail.messages.push(message());
+        if mail.is_to_wake() {
+            drop(mail);
+            self.wake();
+        }
+    }
+
+    /// As [`Self::send_if_in`], for a message that can wait until the connection wakes for something else.
+    pub(super) fn leave_if_in(&self, slots: &Range<u16>, message: ToConnection) {
+        let mut mail = self.mail();
+        if mail.slot.is_some_and(|slot| slots.contains(&slot)) {
+            mail.messages.push(message);
+        }
+    }
+
+    /// Frames up to here are accepted; says whether [`Self::wake`] is to be called.
+    pub(super) fn accepted(&self, up_to: u64) -> bool {
+        let mut mail = self.mail();
+        mail.accepted = mail.accepted.max(up_to);
+        mail.wants_accepted && mail.is_to_wake()
+    }
+
+    /// The time has come that the connection waits for.
+    pub(super) fn tick(&self) {
+        let mut mail = self.mail();
+        mail.tick = true;
+        if mail.is_to_wake() {
+            drop(mail);
+            self.wake();
+        }
+    }
+
+    /// Wakes the connection.
+    pub fn wake(&self) {
+        let waker = self.mail().waker.clone();
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+    }
+
+    /// Takes everything. The next message wakes `waker`.
+    pub(super) fn take(&self, waker: &Waker) -> Taken {
+        let mut mail = self.mail();
+        match &mut mail.waker {
+            Some(known) if known.will_wake(waker) => {}
+            known => *known = Some(waker.clone()),
+        }
+        mail.woken = false;
+        mail.wants_accepted = false;
+        Taken {
+            messages: std::mem::take(&mut mail.messages),
+            accepted: std::mem::take(&mut mail.accepted),
+            tick: std::mem::take(&mut mail.tick),
+        }
+    }
+
+    /// What is accepted is to be told at once; says whether there is something already.
+    pub(super) fn wants_accepted(&self) -> bool {
+        let mut mail = self.mail();
+        mail.wants_accepted = true;
+        mail.accepted > 0
+    }
+
+    /// From now on the connection has to do with `slot`. `read` sees its shard's standing, and no change of it is
+    /// missed.
+    pub(super) fn has_to_do_with<R>(&self, slot: u16, read: impl FnOnce() -> R) -> R {
+        let mut mail = self.mail();
+        mail.slot = Some(slot);
+        read()
+    }
+
+    fn mail(&self) -> MutexGuard<'_, Mail> {
+        self.mail.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Mail {
+    fn is_to_wake(&mut self) -> bool {
+        !std::mem::replace(&mut self.woken, true)
+    }
+}

@@ -1,0 +1,228 @@
+//! Domains across the cluster: a change goes to all shards, and every node keeps the names of the added ones.
+//!
+//! The shards have the rows. The map only has a mark that differs after each change, so a node that has missed one, or
+//! has just started, reads the rows again (`docs/decisions/0037-tenants.md`).
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::{join_all, try_join_all};
+use heronry_broker::{
+    domains::{DomainAnswer, DomainChange, DomainRow, DomainState, DomainStep},
+    levels,
+    link::NodeId,
+    policy::FIRST_SHARD,
+    shard::{self, Administer, Administered},
+};
+use heronry_cluster::{
+    map::{Command, DOMAINS},
+    member::Member,
+};
+use heronry_node_clock::SystemRandom;
+use heronry_node_control::{BrokerError, ShardOfMap, Target, by_one_map, patiently};
+use heronry_node_runtime::wire::administer::{Answer, Ask};
+use heronry_xmpp::{hex, jid::BareJid, random::Random as _, stream::AddedDomains};
+use tokio::sync::{Mutex, watch};
+
+use super::accounts::{Accounts, refused};
+
+/// How long a node may take to read the domains when another asks it to.
+const READ_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How long a node waits before it tries to read the domains again.
+const AGAIN: Duration = Duration::from_millis(250);
+
+/// What a node knows of the added domains.
+pub(super) struct Directory {
+    /// Those whose clients are taken.
+    pub(super) served: AddedDomains,
+    /// The same with their services, for other servers.
+    pub(super) federated: AddedDomains,
+    /// The settings of shards, which say what services a domain has.
+    config: Arc<shard::Config>,
+    /// Held during a reading, so that an earlier one never replaces a later one.
+    reading: Mutex<()>,
+    /// Whether the node has caught up with the map since it started.
+    pub(super) is_known: watch::Sender<bool>,
+}
+
+impl Directory {
+    pub(super) fn new(served: AddedDomains, config: Arc<shard::Config>) -> Self {
+        Self {
+            served,
+            federated: AddedDomains::default(),
+            config,
+            reading: Mutex::default(),
+            is_known: watch::Sender::new(false),
+        }
+    }
+
+    fn replace(&self, mut rows: Vec<DomainRow>) {
+        rows.retain(|row| row.state() == DomainState::Added);
+        let names = rows.iter().filter_map(|row| BareJid::new(None, &row.name).ok());
+        self.served.replace(names);
+        let mut config = shard::Config::clone(&self.config);
+        config.tenants.replace_all(rows);
+        self.federated.replace(config.local_domains());
+    }
+}
+
+/// Keeps the node's directory up to date until the node ends. A cluster that has never changed a domain asks nothing.
+pub(super) fn follow(member: &Member, accounts: &Arc<Accounts>) {
+    let (mut maps, accounts) = (member.map(), Arc::downgrade(accounts));
+    tokio::spawn(async move {
+        let mut known = None;
+        loop {
+            let map = maps.borrow_and_update().clone();
+            if let Some(map) = map {
+                let (accounts, mark) = (accounts.upgrade()?, map.settings.get(DOMAINS).cloned());
+                if mark != known
+                    && let Err(error) = accounts.read_domains().await
+                {
+                    tracing::debug!(%error, "the cluster's domains cannot be read");
+                    drop(accounts);
+                    tokio::time::sleep(AGAIN).await;
+                    continue;
+                }
+                known = mark;
+                accounts.directory.is_known.send_replace(true);
+            }
+            if maps.changed().await.is_err() {
+                return Some(());
+            }
+        }
+    });
+}
+
+impl Accounts {
+    /// The domains that are added or have settings, in the order of their names.
+    pub(super) async fn domain_rows(&self) -> Result<Vec<DomainRow>, BrokerError> {
+        let (mut rows, mut after) = (Vec::new(), String::new());
+        while !self.is_below(levels::TENANTS) {
+            let page = self
+                .ask_about_domains(FIRST_SHARD.into(), DomainStep::List(after))
+                .await?;
+            after = page.rows.last().map(|row| row.name.clone()).unwrap_or_default();
+            rows.extend(page.rows.into_iter().filter(|row| !row.is_blank()));
+            if !page.has_more {
+                break;
+            }
+        }
+        Ok(rows)
+    }
+
+    /// Makes a change in all shards and, if it adds or removes a domain or sets its message rate, at all nodes that are
+    /// alive.
+    pub(super) async fn change_domain(&self, change: DomainChange) -> Result<DomainRow, BrokerError> {
+        let concerns_nodes = change.state.is_some() || change.quotas.messages_per_second.is_some();
+        let row = self.spread_domain(change).await?;
+        if concerns_nodes {
+            self.announce_domains().await?;
+        }
+        Ok(row)
+    }
+
+    /// Adds the domains of a backup before its first row: shards place and index rows by the domains that they serve.
+    pub(super) async fn add_restored_domains(&self, names: &[String]) -> Result<(), BrokerError> {
+        for name in names.iter().filter(|name| !self.domains.contains(name)) {
+            self.spread_domain(DomainChange::to(name, DomainState::Added)).await?;
+        }
+        match names.is_empty() {
+            true => Ok(()),
+            false => self.announce_domains().await,
+        }
+    }
+
+    /// Has all edges learn the message rates that a restore has brought.
+    pub(super) async fn announce_restored_rates(&self) -> Result<(), BrokerError> {
+        let rows = patiently(|| self.domain_rows()).await?;
+        match rows.iter().any(|row| row.quotas.messages_per_second.is_some()) {
+            true => self.announce_domains().await,
+            false => Ok(()),
+        }
+    }
+
+    /// The names of the added domains, for a backup.
+    pub(super) async fn added_domains(&self) -> Result<Vec<String>, BrokerError> {
+        let map = self.member()?.map().borrow().clone();
+        if !map.is_some_and(|map| map.settings.contains_key(DOMAINS)) {
+            return Ok(Vec::new());
+        }
+        let rows = patiently(|| self.domain_rows()).await?.into_iter();
+        let added = rows.filter(|row| row.state() != DomainState::NotAdded);
+        Ok(added.map(|row| row.name).collect())
+    }
+
+    /// Brings this node's directory up to date.
+    pub(super) async fn read_domains(&self) -> Result<(), BrokerError> {
+        let _turn = self.directory.reading.lock().await;
+        // A node that has the mark before the level would take the domains for none.
+        self.require_level(levels::TENANTS, "a domain", FIRST_SHARD)?;
+        let rows = self.domain_rows().await?;
+        self.router.registry().ledger().set_domains(&self.domains, &rows);
+        self.directory.replace(rows);
+        Ok(())
+    }
+
+    /// Has the first shard decide on a change, and gives the row to the others.
+    async fn spread_domain(&self, change: DomainChange) -> Result<DomainRow, BrokerError> {
+        let ask = |shard: Target, step: DomainStep| patiently(move || self.ask_about_domains(shard, step.clone()));
+        let row = ask(FIRST_SHARD.into(), DomainStep::Change(change)).await?.rows.pop();
+        let row = row.ok_or_else(|| refused(FIRST_SHARD, Answer::Silent))?;
+        let put = |all: Vec<ShardOfMap>| {
+            let others = all.into_iter().filter(|shard| shard.shard() != FIRST_SHARD);
+            join_all(others.map(|shard| ask(shard.into(), DomainStep::Put(row.clone()))))
+        };
+        let answers = by_one_map(|| self.map(), put).await;
+        answers.into_iter().try_for_each(|answer| answer.map(drop))?;
+        Ok(row)
+    }
+
+    /// Changes the map's mark, and waits until the nodes that are alive have read the domains.
+    async fn announce_domains(&self) -> Result<(), BrokerError> {
+        let (member, mut mark) = (self.member()?, [0; 8]);
+        SystemRandom.fill(&mut mark);
+        let command = Command::SetSetting {
+            name: DOMAINS.to_owned(),
+            value: Some(hex::encode(&mark)),
+        };
+        let (member, command) = (&member, &command);
+        let map = patiently(move || async move {
+            let map = member.command(command).await;
+            map.map_err(|error| BrokerError::Unavailable(error.to_string()))
+        });
+        let map = map.await?;
+        let present = map.members().filter(|(_, it)| it.state.is_present());
+        let others: Vec<_> = present.map(|(node, _)| node).collect();
+        let tell = |node| patiently(move || self.have_domains_read(member, node));
+        try_join_all(others.into_iter().map(tell)).await.map(drop)
+    }
+
+    async fn have_domains_read(&self, member: &Member, node: heronry_cluster::NodeId) -> Result<(), BrokerError> {
+        if node == member.id().node {
+            return self.read_domains().await;
+        }
+        if !member.is_alive(node) {
+            return Ok(());
+        }
+        let answer = self
+            .ask(NodeId(node.0), FIRST_SHARD, Ask::Domains.encode(), READ_TIMEOUT)
+            .await;
+        match answer {
+            Ok(Answer::Administered(Administered::Done)) => Ok(()),
+            _ => Err(BrokerError::Unavailable(format!(
+                "node {node} has not read the domains yet"
+            ))),
+        }
+    }
+
+    async fn ask_about_domains(&self, shard: Target, step: DomainStep) -> Result<DomainAnswer, BrokerError> {
+        match self.administer(shard, Administer::Domain(step.into())).await? {
+            Administered::Domains(DomainAnswer {
+                refusal: Some(sentence),
+                ..
+            }) => Err(BrokerError::Refused(sentence)),
+            Administered::Domains(answer) => Ok(answer),
+            other => Err(refused(shard.shard(&self.map())?, Answer::Administered(other))),
+        }
+    }
+}

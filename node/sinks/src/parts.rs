@@ -1,0 +1,264 @@
+//! The parts of a sink's stream: reading them ahead of the target, and moving the sink's position in them.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures::future::try_join_all;
+use heronry_broker::link::streams::{self, Commit, Read, Request, SinkDefinition, What};
+use heronry_mqtt::Properties;
+use heronry_sinks::{Position, Problem, Record, RecordId, Rejected, Settings};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+    time::{Instant, sleep, sleep_until},
+};
+
+use super::{Shards, metrics};
+
+/// Pages that are read ahead, besides one for each part. Full: the parts are not read.
+const PAGES_AHEAD: usize = 4;
+
+/// Milliseconds for which a shard holds a read while its part has no record.
+const WAIT: u32 = 20_000;
+
+/// The least time between two reads of a part that has no backlog. A busy shard then answers with larger pages.
+const PACE: Duration = Duration::from_millis(100);
+
+/// For how long a shard that does not answer is asked again before that is the sink's problem.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+const TRY_AGAIN: Duration = Duration::from_millis(200);
+
+/// Dead letters in one commit.
+const REJECTED_MAX: usize = 64;
+
+/// Bytes of a sentence about a record or a sink. A target's own words are in it.
+const SENTENCE_BYTES_MAX: usize = 512;
+
+/// The parts of one sink.
+#[derive(Clone)]
+pub(super) struct Parts {
+    pub(super) shards: Arc<dyn Shards>,
+    pub(super) domain: Arc<str>,
+    pub(super) definition: Arc<SinkDefinition>,
+}
+
+/// The next records of a part that pass the filter.
+pub(super) struct Page {
+    pub(super) part: u32,
+    pub(super) records: Vec<Record>,
+    /// Those for which the filter cannot be decided.
+    pub(super) rejected: Vec<Rejected>,
+    /// The time of the last record that was looked at.
+    pub(super) through: u64,
+}
+
+/// The pages of all parts, those of each in order. The reading ends when this is dropped.
+pub(super) struct Pages {
+    pub(super) next: mpsc::Receiver<Result<Page, Problem>>,
+    _readers: JoinSet<()>,
+}
+
+/// For each part, the time up to which its pages are among the [`Pages`]. It is `u64::MAX` once a read has reached the
+/// end, since all that precedes a successor was committed before the reading began.
+type Passed = BTreeMap<u32, watch::Sender<u64>>;
+
+impl Parts {
+    /// The sink's position in the cluster.
+    pub(super) async fn position(&self) -> Result<Position, Problem> {
+        let positions = (0..self.definition.stream.parts).map(|part| self.position_in(part));
+        Ok(try_join_all(positions.collect::<Vec<_>>()).await?.into_iter().collect())
+    }
+
+    /// Reads all parts from a position on. A part that a split has added follows the older records of its ancestors.
+    pub(super) fn read(&self, position: &Position, settings: &Arc<Settings>) -> Pages {
+        let ((pages, next), mut readers) = (mpsc::channel(PAGES_AHEAD), JoinSet::new());
+        let passed: Arc<Passed> = Arc::new(
+            position
+                .iter()
+                .map(|(part, at)| (*part, watch::Sender::new(*at)))
+                .collect(),
+        );
+        for (&part, &after) in position {
+            let (parts, settings, pages, passed) = (self.clone(), Arc::clone(settings), pages.clone(), passed.clone());
+            readers.spawn(async move {
+                if let Err(problem) = parts.read_part(part, after, &settings, (&pages, &passed)).await {
+                    let _ = pages.send(Err(problem)).await;
+                }
+            });
+        }
+        Pages {
+            next,
+            _readers: readers,
+        }
+    }
+
+    /// Moves the position in some parts, and makes dead letters of the rejected records that it passes. With
+    /// `ancestors_first` no crash repeats an ancestor's records without the later ones of its successors.
+    pub(super) async fn commit(
+        &self,
+        through: &Position,
+        rejected: Vec<Rejected>,
+        ancestors_first: bool,
+    ) -> Result<(), Problem> {
+        let mut by_part = BTreeMap::<u32, BTreeMap<u64, String>>::new();
+        for Rejected { id, reason } in rejected {
+            by_part.entry(id.part).or_default().insert(id.at, one_line(&reason));
+        }
+        let mut waves = BTreeMap::<usize, Vec<_>>::new();
+        for (&part, &through) in through {
+            let wave = usize::from(ancestors_first) * self.definition.stream.ancestors(part).count();
+            let commit = self.commit_part(part, through, by_part.remove(&part).unwrap_or_default());
+            waves.entry(wave).or_default().push(commit);
+        }
+        for commits in waves.into_values() {
+            try_join_all(commits).await?;
+        }
+        Ok(())
+    }
+
+    async fn position_in(&self, part: u32) -> Result<(u32, u64), Problem> {
+        // Figures do not say whether the shard has heard of the last seek. A commit is refused until it has.
+        self.commit_part(part, 0, BTreeMap::new()).await?;
+        let SinkDefinition { sink, stream, .. } = &*self.definition;
+        let figures = self.ask(part, What::Figures(stream.name.clone())).await?.figures;
+        let mut consumers = figures
+            .into_iter()
+            .filter(|it| it.part == part)
+            .flat_map(|it| it.consumers);
+        let own = consumers.find(|consumer| consumer.name == sink.name);
+        let own = own.ok_or_else(|| Problem(format!("part {part} of the stream does not know the sink yet")))?;
+        Ok((part, own.position))
+    }
+
+    async fn read_part(
+        &self,
+        part: u32,
+        mut after: u64,
+        settings: &Settings,
+        (pages, passed): (&mpsc::Sender<Result<Page, Problem>>, &Passed),
+    ) -> Result<(), Problem> {
+        let mut ancestors = Vec::from_iter(self.definition.stream.ancestors(part));
+        let mut has_ended = false;
+        loop {
+            let read = Read {
+                stream: self.definition.stream.name.clone(),
+                part,
+                after,
+                wait: if has_ended { WAIT } else { 0 },
+                topics: self.definition.consumer.topics.clone(),
+                ..Read::default()
+            };
+            let page = self.ask(part, What::Read(read)).await?.page.unwrap_or_default();
+            let (next, through, count) = (Instant::now() + PACE, page.through, page.records.len());
+            if let Some(first) = page.records.first() {
+                for ancestor in std::mem::take(&mut ancestors)
+                    .iter()
+                    .filter_map(|part| passed.get(part))
+                {
+                    // The sender outlives this task.
+                    let _ = ancestor.subscribe().wait_for(|passed| *passed >= first.at).await;
+                }
+            }
+            if through > after {
+                let mut records: Vec<_> = page.records.into_iter().map(record).collect();
+                let mut rejected = Vec::new();
+                records.retain(|record| match settings.unmet(record) {
+                    Ok(unmet) => unmet.is_none(),
+                    Err(reason) => {
+                        rejected.push(Rejected { id: record.id, reason });
+                        false
+                    }
+                });
+                metrics::records("skipped", count - records.len() - rejected.len());
+                if pages
+                    .send(Ok(Page {
+                        part,
+                        records,
+                        rejected,
+                        through,
+                    }))
+                    .await
+                    .is_err()
+                {
+                    return Ok(());
+                }
+                after = through;
+            }
+            has_ended |= !page.has_more;
+            if let Some(own) = passed.get(&part) {
+                own.send_replace(if has_ended { u64::MAX } else { after });
+            }
+            if !page.has_more {
+                sleep_until(next).await;
+            }
+        }
+    }
+
+    async fn commit_part(&self, part: u32, through: u64, rejected: BTreeMap<u64, String>) -> Result<(), Problem> {
+        let consumer = &self.definition.consumer;
+        let mut left = rejected.into_iter();
+        loop {
+            let rejected = left.by_ref().take(REJECTED_MAX);
+            let rejected: Vec<_> = rejected.map(|(at, reason)| streams::Rejected { at, reason }).collect();
+            let is_last = left.len() == 0;
+            let commit = Commit {
+                consumer: consumer.into(),
+                id: consumer.id,
+                part,
+                through: rejected.last().filter(|_| !is_last).map_or(through, |last| last.at),
+                rejected,
+            };
+            self.ask(part, What::Commit(commit)).await?;
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Asks the shard of a part, through a failover. A refusal is a problem at once.
+    pub(super) async fn ask(&self, part: u32, what: What) -> Result<streams::Answer, Problem> {
+        let (domain, mut failed_at) = (self.domain.to_string(), None);
+        let request = Request {
+            domain,
+            what: Some(what),
+        };
+        // The lease of an older first shard has no era, and the node then takes the remainder.
+        let shard = self.definition.stream.shard_of(part, u16::MAX);
+        loop {
+            match self.shards.ask(shard.0.into(), request.clone()).await {
+                Ok(streams::Answer {
+                    refusal: Some(refusal), ..
+                }) => return Err(Problem(refusal.sentence)),
+                Err(_) if failed_at.get_or_insert_with(Instant::now).elapsed() < PATIENCE => sleep(TRY_AGAIN).await,
+                result => return result,
+            }
+        }
+    }
+}
+
+/// A record as targets see it.
+pub fn record(record: streams::Record) -> Record {
+    let streams::Record {
+        at,
+        part,
+        publisher,
+        message,
+        ..
+    } = record;
+    Record {
+        id: RecordId { at, part },
+        topic: message.topic,
+        publisher,
+        payload: message.payload,
+        properties: Properties::new(message.properties).unwrap_or_default(),
+        qos: message.qos.min(2) as u8,
+        retain: message.retain,
+        expiry: message.expiry,
+    }
+}
+
+/// The beginning of a sentence, without control characters.
+pub(super) fn one_line(sentence: &str) -> String {
+    let beginning = &sentence[..sentence.floor_char_boundary(SENTENCE_BYTES_MAX)];
+    beginning.replace(char::is_control, " ")
+}

@@ -1,0 +1,389 @@
+//! The pump of one sink: it gives the target batch after batch, and moves the position as far as that has confirmed.
+
+use std::{
+    collections::BTreeSet,
+    future::pending,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use futures::future::BoxFuture;
+use heronry_broker::link::streams::{Note, What};
+use heronry_mqtt::Publish;
+use heronry_sinks::{Access, Batch, Cluster, Context, Position, Problem, Rejected, Settings, Target, Written};
+use heronry_xmpp::backoff::Backoff;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until, timeout_at},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    metrics,
+    parts::{Page, Pages, Parts, one_line},
+    publishing,
+};
+
+/// The records and the bytes after which a batch takes no further page.
+const BATCH_MAX: (usize, usize) = (32_768, 8 << 20);
+
+/// How long a batch waits for the pages of other parts.
+const LINGER: Duration = Duration::from_millis(20);
+
+/// The delays between attempts.
+const DELAYS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
+
+/// A target that is open and has had nothing to write for so long has no problem any more.
+const CALM: Duration = Duration::from_secs(1);
+
+/// Why a sink waits, and since when, in microseconds since the Unix epoch.
+pub(super) type Trouble = Option<(String, u64)>;
+
+/// One sink, under one definition.
+pub(super) struct Pump {
+    pub(super) parts: Parts,
+    pub(super) runner: u64,
+    pub(super) access: Access,
+    pub(super) trouble: watch::Sender<Trouble>,
+    /// Ends it once the batch that is under way has been committed.
+    pub(super) stop: CancellationToken,
+}
+
+/// What the cluster has been told during one connection.
+struct Progress {
+    committed: Position,
+    /// The rejections that no position has passed yet.
+    rejected: Vec<Rejected>,
+    /// The parts whose position has moved.
+    begun: BTreeSet<u32>,
+}
+
+/// The cluster as the target of one sink sees it.
+struct Home {
+    parts: Parts,
+    runner: u64,
+}
+
+impl Pump {
+    /// Runs until it is stopped. After a problem it waits, and begins again at the last confirmed position.
+    pub(super) async fn run(self) {
+        let mut delays = Backoff::new(DELAYS.0, DELAYS.1);
+        while let Err(problem) = self.attempt().await {
+            if self.trouble.borrow().is_none() {
+                delays = Backoff::new(DELAYS.0, DELAYS.1);
+            }
+            self.report(Some(one_line(&problem.0)));
+            if self
+                .stop
+                .run_until_cancelled(sleep(delays.next_delay()))
+                .await
+                .is_none()
+            {
+                return;
+            }
+        }
+    }
+
+    async fn attempt(&self) -> Result<(), Problem> {
+        let Some(opened) = self.stop.run_until_cancelled(self.open()).await else {
+            return Ok(());
+        };
+        let (target, committed, settings) = opened?;
+        self.feed(target, committed, settings).await
+    }
+
+    /// Gives an open target the records after the position that it has, or else after the cluster's.
+    async fn feed(
+        &self,
+        mut target: Box<dyn Target>,
+        committed: Position,
+        settings: Arc<Settings>,
+    ) -> Result<(), Problem> {
+        let mut batch = Batch {
+            through: committed.clone(),
+            ..Batch::default()
+        };
+        let mut progress = Progress {
+            committed,
+            rejected: Vec::new(),
+            begun: BTreeSet::new(),
+        };
+        if let Some(resumed) = target.resumed() {
+            let start = &self.parts.definition.consumer.start.position;
+            for (part, at) in &mut batch.through {
+                // A target that lacks a part has none of its records, even if it is restored from before a split.
+                *at = resumed
+                    .through
+                    .get(part)
+                    .copied()
+                    .unwrap_or_else(|| start.of_part(*part));
+            }
+            self.confirm(&mut progress, resumed).await?;
+        }
+        let mut pages = self.parts.read(&batch.through, &settings);
+        loop {
+            let (due, has_trouble) = (target.due(), self.trouble.borrow().is_some());
+            // All of these are cancel safe.
+            tokio::select! {
+                biased;
+                () = self.stop.cancelled() => return Ok(()),
+                problem = target.broken() => return Err(problem),
+                Some(page) = pages.next.recv() => gather(&mut batch, page?, &mut pages).await?,
+                () = until(due) => {}
+                () = sleep(CALM), if has_trouble && due.is_none() => {
+                    self.report(None);
+                    continue;
+                }
+            }
+            let began = Instant::now();
+            let written = target.write(&batch).await?;
+            metrics::written(batch.records.len(), written.rejected.len(), began.elapsed());
+            metrics::records("rejected", batch.rejected.len());
+            batch.records = Vec::new();
+            progress.rejected.append(&mut batch.rejected);
+            let is_all_confirmed = written.through == batch.through;
+            self.confirm(&mut progress, written).await?;
+            if is_all_confirmed {
+                self.report(None);
+            }
+        }
+    }
+
+    async fn open(&self) -> Result<(Box<dyn Target>, Position, Arc<Settings>), Problem> {
+        let definition = &self.parts.definition;
+        let settings = serde_json::from_str::<Settings>(&definition.sink.settings);
+        let settings =
+            settings.map_err(|_| Problem("its settings are of a newer version than its runner".to_owned()))?;
+        let (parts, runner) = (self.parts.clone(), self.runner);
+        let home = Home { parts, runner };
+        let (note, position) = (home.note(None).await?, self.parts.position().await?);
+        let target = heronry_sinks::open(Context {
+            domain: self.parts.domain.to_string(),
+            sink: definition.sink.name.clone(),
+            stream: definition.stream.name.clone(),
+            stream_id: definition.stream.id,
+            generation: definition.consumer.id,
+            version: definition.sink.version,
+            settings: settings.clone(),
+            access: self.access.clone(),
+            position: position.clone(),
+            note,
+            cluster: Arc::new(home),
+        });
+        Ok((target.await?, position, Arc::new(settings)))
+    }
+
+    /// Tells the cluster what the target has confirmed. Its position there never moves back.
+    async fn confirm(&self, progress: &mut Progress, written: Written) -> Result<(), Problem> {
+        let Written { mut through, rejected } = written;
+        progress.rejected.extend(rejected);
+        let passed = progress
+            .rejected
+            .extract_if(.., |rejected| rejected.id.is_behind(&through));
+        let passed = passed.collect();
+        through.retain(|part, at| progress.committed.get(part).is_some_and(|committed| *committed < *at));
+        let begun = progress.begun.len();
+        progress.begun.extend(through.keys());
+        self.parts
+            .commit(&through, passed, progress.begun.len() > begun)
+            .await?;
+        progress.committed.extend(through);
+        Ok(())
+    }
+
+    /// Notes a problem or its end. The log has a line only when the sentence changes.
+    fn report(&self, problem: Option<String>) {
+        let (domain, sink) = (&*self.parts.domain, &self.parts.definition.sink.name);
+        let former = self.trouble.borrow().clone();
+        match (&problem, &former) {
+            (Some(problem), former) => {
+                metrics::failed();
+                if former.as_ref().is_none_or(|(sentence, _)| sentence != problem) {
+                    tracing::warn!(domain, sink, problem, "a sink waits");
+                }
+            }
+            (None, Some(_)) => tracing::info!(domain, sink, "a sink works again"),
+            (None, None) => return,
+        }
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since = former.map_or(now.as_micros() as u64, |(_, since)| since);
+        self.trouble.send_replace(problem.map(|problem| (problem, since)));
+    }
+}
+
+impl Home {
+    async fn note(&self, text: Option<String>) -> Result<String, Problem> {
+        let (sink, runner) = (self.parts.definition.sink.name.clone(), self.runner);
+        Ok(self.parts.ask(0, What::Note(Note { sink, runner, text })).await?.note)
+    }
+}
+
+impl Cluster for Home {
+    fn save_note(&self, note: String) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(async move { self.note(Some(note)).await.map(drop) })
+    }
+
+    fn publish(&self, messages: Vec<Publish>) -> BoxFuture<'_, Result<Vec<Result<(), String>>, Problem>> {
+        Box::pin(async move {
+            let messages = messages.into_iter().map(publishing::message).collect();
+            let (domain, sink) = (self.parts.domain.to_string(), self.parts.definition.sink.name.clone());
+            let refusals = self.parts.shards.publish(domain, sink, messages).await?;
+            metrics::bridged(&refusals);
+            let result = |refusal: String| if refusal.is_empty() { Ok(()) } else { Err(refusal) };
+            Ok(refusals.into_iter().map(result).collect())
+        })
+    }
+}
+
+/// Fills a batch with a page and those that follow soon.
+async fn gather(batch: &mut Batch, mut page: Page, pages: &mut Pages) -> Result<(), Problem> {
+    let (deadline, mut bytes) = (Instant::now() + LINGER, 0);
+    loop {
+        for record in &page.records {
+            bytes += record.topic.len() + record.payload.len() + record.properties.bytes().len();
+        }
+        batch.through.insert(page.part, page.through);
+        batch.records.append(&mut page.records);
+        batch.rejected.append(&mut page.rejected);
+        if batch.records.len() + batch.rejected.len() >= BATCH_MAX.0 || bytes >= BATCH_MAX.1 {
+            break;
+        }
+        let Ok(Some(next)) = timeout_at(deadline, pages.next.recv()).await else {
+            break;
+        };
+        page = next?;
+    }
+    batch.records.sort_by_key(|record| record.id);
+    Ok(())
+}
+
+async fn until(due: Option<Instant>) {
+    match due {
+        Some(due) => sleep_until(due).await,
+        None => pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use heronry_broker::link::{
+        mqtt::Message,
+        streams::{self, Answer, Era, Request, SinkDefinition, Stream},
+    };
+    use tokio::sync::mpsc;
+
+    use super::*;
+    use crate::Shards;
+    use heronry_node_config::Config;
+
+    /// The times in each part of a stream that was made in one shard. Part 3 descends from 1, and all from 0.
+    const TIMES: [&[u64]; 4] = [&[1, 2, 3, 20], &[4, 5, 6], &[], &[7, 8]];
+
+    /// Shards that answer with one record a page, the lower ones more slowly. They note the parts that are committed.
+    #[derive(Default)]
+    struct Split(Mutex<Vec<u32>>);
+
+    impl Shards for Split {
+        fn ask(&self, shard: u32, request: Request) -> BoxFuture<'_, Result<Answer, Problem>> {
+            Box::pin(async move {
+                sleep(Duration::from_millis(4 - u64::from(shard))).await;
+                let Some(What::Read(read)) = request.what else {
+                    self.0.lock().unwrap().push(shard);
+                    return Ok(Answer::default());
+                };
+                let mut later = TIMES[shard as usize].iter().filter(|at| **at > read.after);
+                let next = later.next().map(|&at| streams::Record {
+                    at,
+                    part: read.part,
+                    ..streams::Record::default()
+                });
+                if next.is_none() && read.wait > 0 {
+                    return pending().await;
+                }
+                let page = streams::Page {
+                    through: next.as_ref().map_or(read.after, |record| record.at),
+                    records: Vec::from_iter(next),
+                    has_more: later.next().is_some(),
+                    parts: 4,
+                };
+                Ok(Answer {
+                    page: Some(page),
+                    ..Answer::default()
+                })
+            })
+        }
+
+        fn publish(&self, _: String, _: String, _: Vec<Message>) -> BoxFuture<'_, Result<Vec<String>, Problem>> {
+            unreachable!("the target is no bridge")
+        }
+    }
+
+    /// A target that may hold a position, and passes the times of its records on.
+    struct Database(Option<Position>, mpsc::UnboundedSender<u64>);
+
+    impl Target for Database {
+        fn resumed(&mut self) -> Option<Written> {
+            let (through, rejected) = (self.0.take()?, Vec::new());
+            Some(Written { through, rejected })
+        }
+
+        fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
+            batch
+                .records
+                .iter()
+                .for_each(|record| self.1.send(record.id.at).unwrap());
+            let (through, rejected) = (batch.through.clone(), Vec::new());
+            Box::pin(async { Ok(Written { through, rejected }) })
+        }
+    }
+
+    /// The times that the target gets, and the parts that are committed, each in their order.
+    async fn pumped(of_cluster: [u64; 4], of_target: Option<Position>) -> (Vec<u64>, Vec<u32>) {
+        let (shards, (written, mut got)) = (Arc::new(Split::default()), mpsc::unbounded_channel());
+        let stream = Stream {
+            parts: 4,
+            eras: vec![Era { parts: 1, shards: 1 }],
+            ..Stream::default()
+        };
+        let pump = Pump {
+            parts: Parts {
+                shards: shards.clone(),
+                domain: "example.org".into(),
+                definition: Arc::new(SinkDefinition {
+                    stream,
+                    ..SinkDefinition::default()
+                }),
+            },
+            runner: 1,
+            access: crate::access(&Config::default(), false),
+            trouble: watch::Sender::new(None),
+            stop: CancellationToken::new(),
+        };
+        let target = Box::new(Database(of_target, written));
+        let feeding = pump.feed(target, (0..).zip(of_cluster).collect(), Arc::default());
+        // The clock is paused, so this ends when nothing else can happen.
+        assert!(tokio::time::timeout(Duration::from_secs(60), feeding).await.is_err());
+        let commits = shards.0.lock().unwrap().clone();
+        (std::iter::from_fn(|| got.try_recv().ok()).collect(), commits)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_parts_of_a_split_are_written_and_committed_after_their_ancestors() {
+        let (mut got, commits) = pumped([0; 4], None).await;
+        assert_eq!(got.len(), 9, "{got:?}");
+        // That record is later than the split.
+        got.retain(|at| *at != 20);
+        assert_eq!(got, [1, 2, 3, 4, 5, 6, 7, 8]);
+        let first = |part| commits.iter().position(|other| *other == part).unwrap();
+        assert!(first(0) < first(1) && first(1) < first(3), "{commits:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_database_that_is_restored_from_before_a_split_gets_all_of_the_new_parts() {
+        let (mut got, _) = pumped([20, 6, 0, 8], Some(Position::from([(0, 2)]))).await;
+        got.sort_unstable();
+        assert_eq!(got, [3, 4, 5, 6, 7, 8, 20]);
+    }
+}

@@ -1,0 +1,190 @@
+//! The runner of a process: it renews its leases at the first shard, and has a pump for each.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use heronry_broker::link::streams::{LEASE, Lease, Renewal, SinkDefinition, SinkState, What};
+use heronry_node_config::Config;
+use heronry_sinks::{Access, Problem};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until, timeout, timeout_at},
+};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+
+use super::{
+    Shards, metrics,
+    parts::Parts,
+    pump::{Pump, Trouble},
+};
+
+/// The time between two renewals, and so how soon a change or a free sink is noticed.
+const RENEW_EVERY: Duration = Duration::from_millis(500);
+
+/// How long a pump that is to stop may take to finish its batch.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a runner that leaves waits for the first shard. Without its answer the leases run out.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs the sinks that the first shard gives it.
+pub struct Runner {
+    id: u64,
+    name: String,
+    shards: Arc<dyn Shards>,
+    access: Access,
+    /// By domain and name.
+    running: BTreeMap<(String, String), Running>,
+    /// When its leases end.
+    expires: Instant,
+    /// Why the last renewal has failed, or that there has been none.
+    contact: watch::Sender<Result<(), Problem>>,
+}
+
+/// A pump, which ends at once when this is dropped.
+struct Running {
+    revision: u64,
+    trouble: watch::Receiver<Trouble>,
+    stop: CancellationToken,
+    task: AbortOnDropHandle<()>,
+}
+
+impl Runner {
+    /// A runner that operators know by this name.
+    pub fn new(name: String, shards: Arc<dyn Shards>, config: &Config) -> Self {
+        Self {
+            id: rand::random::<u64>().max(1),
+            name,
+            shards,
+            access: super::access(config, false),
+            running: BTreeMap::new(),
+            expires: Instant::now(),
+            contact: watch::Sender::new(Err(Problem("the broker has not answered yet".to_owned()))),
+        }
+    }
+
+    /// Whether the first shard has answered its last renewal.
+    pub fn contact(&self) -> watch::Receiver<Result<(), Problem>> {
+        self.contact.subscribe()
+    }
+
+    /// Runs until `stop`, and then hands its sinks over. While it has none and `is_wanted` is false, it does nothing.
+    pub async fn run(mut self, mut is_wanted: watch::Receiver<bool>, stop: CancellationToken) {
+        let work = async {
+            while !self.running.is_empty() || is_wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
+                let next = Instant::now() + RENEW_EVERY;
+                self.renew().await;
+                metrics::running(self.running.len());
+                sleep_until(next).await;
+            }
+        };
+        stop.run_until_cancelled(work).await;
+        join_all(std::mem::take(&mut self.running).into_values().map(Running::finish)).await;
+        metrics::running(0);
+        let _ = timeout(LEAVE_TIMEOUT, self.shards.request("", 0, self.renewal(true))).await;
+    }
+
+    async fn renew(&mut self) {
+        // A pump ends by itself only by a panic. It is not named, so its definition comes again.
+        self.running.retain(|_, running| !running.task.is_finished());
+        let asked = Instant::now();
+        let deadline = if self.running.is_empty() {
+            asked + LEASE
+        } else {
+            self.expires
+        };
+        let answer = timeout_at(deadline, self.shards.request("", 0, self.renewal(false))).await;
+        let answer = answer.unwrap_or_else(|_| Err(Problem("the first shard does not answer".to_owned())));
+        self.contact
+            .send_modify(|contact| *contact = answer.as_ref().map(drop).map_err(Problem::clone));
+        match answer {
+            Ok(answer) => {
+                self.expires = asked + LEASE;
+                self.adopt(answer.leases);
+            }
+            Err(problem) if !self.running.is_empty() && Instant::now() + RENEW_EVERY >= self.expires => {
+                tracing::warn!(%problem, "sinks stop here, because their leases cannot be renewed");
+                self.running.clear();
+            }
+            Err(_) => {}
+        }
+    }
+
+    fn renewal(&self, is_leaving: bool) -> What {
+        let states = self.running.iter().map(|((domain, name), running)| {
+            let (problem, since) = running.trouble.borrow().clone().unwrap_or_default();
+            SinkState {
+                domain: domain.clone(),
+                name: name.clone(),
+                revision: running.revision,
+                runner: String::new(),
+                problem,
+                since,
+            }
+        });
+        What::Renew(Renewal {
+            runner: self.id,
+            name: self.name.clone(),
+            running: states.collect(),
+            is_leaving,
+        })
+    }
+
+    /// Runs these sinks, and no others.
+    fn adopt(&mut self, leases: Vec<Lease>) {
+        let mut former = std::mem::take(&mut self.running);
+        for lease in leases {
+            let key = (lease.domain, lease.name);
+            let running = match (lease.definition, former.remove(&key)) {
+                (Some(definition), former) => Some(self.start(&key.0, lease.revision, definition, former)),
+                (None, running) => running,
+            };
+            self.running.extend(running.map(|running| (key, running)));
+        }
+        for (domain, sink) in former.keys() {
+            tracing::info!(
+                domain,
+                sink,
+                "a sink stops here: it is removed, or another runner has it"
+            );
+        }
+    }
+
+    fn start(&self, domain: &str, revision: u64, definition: SinkDefinition, former: Option<Running>) -> Running {
+        tracing::info!(domain, sink = definition.sink.name, "a sink starts here");
+        let ((reports, trouble), stop) = (watch::channel(None), CancellationToken::new());
+        let pump = Pump {
+            access: Access {
+                is_trusted: definition.sink.is_trusted,
+                ..self.access.clone()
+            },
+            parts: Parts {
+                shards: Arc::clone(&self.shards),
+                domain: domain.into(),
+                definition: Arc::new(definition),
+            },
+            runner: self.id,
+            trouble: reports,
+            stop: stop.clone(),
+        };
+        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+            if let Some(former) = former {
+                former.finish().await;
+            }
+            pump.run().await;
+        }));
+        Running {
+            revision,
+            trouble,
+            stop,
+            task,
+        }
+    }
+}
+
+impl Running {
+    async fn finish(self) {
+        self.stop.cancel();
+        let _ = timeout(FINISH_TIMEOUT, self.task).await;
+    }
+}
