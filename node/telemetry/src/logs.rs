@@ -33,10 +33,27 @@ const QUIET: [(&str, &str); 4] = [
     ("rustls", "error"),
 ];
 
+/// A directive for a module of `heronry_node`, such as `heronry_node::edge=debug`, with the crate that has the module.
+/// `heronry_node` alone needs no change, because a target is matched by its beginning.
+fn with_crate(directive: &str) -> String {
+    let Some(path) = directive.trim_start().strip_prefix("heronry_node::") else {
+        return directive.to_owned();
+    };
+    let (module, rest) = path.split_at(path.find([':', '[', '=']).unwrap_or(path.len()));
+    match module {
+        "" | "admin" | "cli" | "config" | "login" | "sinks" | "telemetry" | "tls" => format!("heronry_node_{path}"),
+        "node" => format!("heronry_node_server{rest}"),
+        "account_file" | "backup" | "key_file" | "policy_file" => format!("heronry_node_admin::{path}"),
+        "data" | "text_file" => format!("heronry_node_config::{path}"),
+        _ => format!("heronry_node_runtime::{path}"),
+    }
+}
+
 /// The filter with what holds whatever it says, and what holds unless it says otherwise.
 fn complete(filter: &str) -> Result<EnvFilter, StartError> {
     let unreadable = |error| StartError::Failed(format!("the log filter `{filter}` cannot be read: {error}"));
-    let mut complete = EnvFilter::try_new(filter).map_err(unreadable)?;
+    let directives = Vec::from_iter(filter.split(',').map(with_crate)).join(",");
+    let mut complete = EnvFilter::try_new(directives).map_err(unreadable)?;
     let names = |library: &str| filter.split(',').any(|directive| directive.starts_with(library));
     let quiet = QUIET.iter().filter(|(library, _)| !names(library));
     let quiet = quiet.map(|(library, level)| format!("{library}={level}"));
@@ -151,6 +168,30 @@ impl<S: Subscriber> Layer<S> for Count {
 mod tests {
     use super::*;
     use heronry_node_config::Config;
+
+    #[test]
+    fn a_filter_finds_a_module_by_its_path_in_heronry_node() {
+        let enabled = |filter: &str| {
+            let subscriber = tracing_subscriber::registry().with(complete(filter).unwrap());
+            tracing::subscriber::with_default(subscriber, || {
+                [
+                    tracing::enabled!(Level::DEBUG),
+                    tracing::enabled!(target: "heronry_node_runtime::edge::listener", Level::DEBUG),
+                    tracing::enabled!(target: "heronry_node_server::split", Level::DEBUG),
+                ]
+            })
+        };
+        assert_eq!(enabled("warn,heronry_node=debug"), [true; 3]);
+        assert_eq!(
+            enabled("warn,heronry_node::telemetry::logs=debug"),
+            [true, false, false]
+        );
+        assert_eq!(enabled("warn,heronry_node::edge=debug"), [false, true, false]);
+        assert_eq!(
+            enabled("heronry_node=debug,heronry_node::node::split=off"),
+            [true, true, false]
+        );
+    }
 
     #[test]
     fn a_library_that_talks_much_is_heard_when_it_is_named() {
