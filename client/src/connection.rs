@@ -6,6 +6,7 @@
 use std::{fmt, io};
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures_core::future::BoxFuture;
 use heronry_xmpp::{
     jid::FullJid,
     sasl::{ChannelBindings, ClientKeys, Mechanism},
@@ -245,44 +246,47 @@ struct Negotiated {
 }
 
 /// Negotiates with the first server that takes us. When none does, the error is one that may pass, if there was one.
-async fn negotiate(
-    options: &Options,
+#[inline(never)]
+fn negotiate<'a>(
+    options: &'a Options,
     wanted: Wanted,
-    preferred: Option<&(HostPort, Encryption)>,
-) -> Result<Negotiated, ConnectError> {
-    let mut plan = Plan::new(options, preferred);
-    let mut failure: Option<ConnectError> = None;
-    while let Some(candidate) = timeout(options.connect_timeout, plan.next())
-        .await
-        .unwrap_or(Some(Err(ConnectError::Timeout)))
-    {
-        let error = match candidate {
-            Err(error) => error,
-            Ok(candidate) => {
-                let attempt = negotiate_at(options, wanted.clone(), candidate);
-                let attempt = timeout(options.connect_timeout, attempt).await;
-                match attempt.unwrap_or(Err(ConnectError::Timeout)) {
-                    Ok(negotiated) => return Ok(negotiated),
-                    Err(error) => {
-                        debug!(address = %candidate.address, %error, "not connected");
-                        if let Some(place) = error.other_host()
-                            && plan.redirect(place, candidate.encryption)
-                        {
-                            continue;
+    preferred: Option<&'a (HostPort, Encryption)>,
+) -> BoxFuture<'a, Result<Negotiated, ConnectError>> {
+    Box::pin(async move {
+        let mut plan = Plan::new(options, preferred);
+        let mut failure: Option<ConnectError> = None;
+        while let Some(candidate) = timeout(options.connect_timeout, plan.next())
+            .await
+            .unwrap_or(Some(Err(ConnectError::Timeout)))
+        {
+            let error = match candidate {
+                Err(error) => error,
+                Ok(candidate) => {
+                    let attempt = negotiate_at(options, wanted.clone(), candidate);
+                    let attempt = timeout(options.connect_timeout, attempt).await;
+                    match attempt.unwrap_or(Err(ConnectError::Timeout)) {
+                        Ok(negotiated) => return Ok(negotiated),
+                        Err(error) => {
+                            debug!(address = %candidate.address, %error, "not connected");
+                            if let Some(place) = error.other_host()
+                                && plan.redirect(place, candidate.encryption)
+                            {
+                                continue;
+                            }
+                            error
                         }
-                        error
                     }
                 }
+            };
+            if !error.is_of_this_server() {
+                return Err(error);
             }
-        };
-        if !error.is_of_this_server() {
-            return Err(error);
+            if failure.as_ref().is_none_or(|earlier| !says_more(earlier, &error)) {
+                failure = Some(error);
+            }
         }
-        if failure.as_ref().is_none_or(|earlier| !says_more(earlier, &error)) {
-            failure = Some(error);
-        }
-    }
-    Err(failure.unwrap_or_else(|| ConnectError::Unreachable(io::ErrorKind::NotFound.into())))
+        Err(failure.unwrap_or_else(|| ConnectError::Unreachable(io::ErrorKind::NotFound.into())))
+    })
 }
 
 /// Whether `earlier` tells more than `later` about when a session may be had: in so many seconds, soon, or not at all.

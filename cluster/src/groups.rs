@@ -10,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{
+    future::BoxFuture,
     future::{join_all, try_join_all},
     stream::BoxStream,
 };
@@ -118,69 +119,72 @@ impl Groups {
     ///
     /// # Errors
     /// When the store cannot be read or written, or holds what a group cannot start from.
-    pub async fn open(
+    #[inline(never)]
+    pub fn open(
         store: Arc<dyn Store>,
         options: Options,
         me: PeerId,
         wire: Arc<dyn Wire>,
-    ) -> Result<Self, StartError> {
-        let present = store.present()?;
-        let runtime = match options.threads {
-            0 => None,
-            threads => Some(
-                Builder::new_multi_thread()
-                    .worker_threads(threads)
-                    .thread_name("raft")
-                    .enable_all()
-                    .build()?,
-            ),
-        };
-        let handle = runtime
-            .as_ref()
-            .map_or_else(Handle::current, |runtime| runtime.handle().clone());
-        let liveness = Liveness::new(me, options.lease, options.lease_margin);
-        let peers = Arc::new(Peers {
-            beats: Beats::new(options.ping_interval),
-            commits: Default::default(),
-            cuts: Arc::default(),
-            wire,
-            liveness,
-        });
-        let shared = Arc::new(Shared {
-            store,
-            options,
-            peers: Arc::clone(&peers),
-            groups: RwLock::default(),
-            changing: tokio::sync::Mutex::default(),
-            changes: watch::Sender::new(0),
-            closed: Notify::new(),
-            pinged: watch::Sender::default(),
-            store_answered: Mutex::new(Instant::now()),
-            handle: handle.clone(),
-        });
-        // Before any group runs, so that no cut overwrites one that has yet to start.
-        present.iter().for_each(|shard| shared.peers.cuts.claim(*shard));
-        let (stalling, stalled) = watch::channel(false);
-        let tasks = vec![
-            handle.spawn(watch_store(Arc::clone(&shared), stalling)),
-            handle.spawn(watch_groups(Arc::clone(&shared))),
-            handle.spawn(successors::start(Arc::clone(&shared))),
-            handle.spawn(pings::run(
-                peers,
-                shared.pinged.subscribe(),
-                shared.options.lease,
-                Handle::current(),
-            )),
-        ];
-        let groups = Self {
-            shared,
-            stalled,
-            tasks,
-            runtime,
-        };
-        let opening = present.into_iter().map(|shard| groups.create(shard, false));
-        try_join_all(opening).await?;
-        Ok(groups)
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let present = store.present()?;
+            let runtime = match options.threads {
+                0 => None,
+                threads => Some(
+                    Builder::new_multi_thread()
+                        .worker_threads(threads)
+                        .thread_name("raft")
+                        .enable_all()
+                        .build()?,
+                ),
+            };
+            let handle = runtime
+                .as_ref()
+                .map_or_else(Handle::current, |runtime| runtime.handle().clone());
+            let liveness = Liveness::new(me, options.lease, options.lease_margin);
+            let peers = Arc::new(Peers {
+                beats: Beats::new(options.ping_interval),
+                commits: Default::default(),
+                cuts: Arc::default(),
+                wire,
+                liveness,
+            });
+            let shared = Arc::new(Shared {
+                store,
+                options,
+                peers: Arc::clone(&peers),
+                groups: RwLock::default(),
+                changing: tokio::sync::Mutex::default(),
+                changes: watch::Sender::new(0),
+                closed: Notify::new(),
+                pinged: watch::Sender::default(),
+                store_answered: Mutex::new(Instant::now()),
+                handle: handle.clone(),
+            });
+            // Before any group runs, so that no cut overwrites one that has yet to start.
+            present.iter().for_each(|shard| shared.peers.cuts.claim(*shard));
+            let (stalling, stalled) = watch::channel(false);
+            let tasks = vec![
+                handle.spawn(watch_store(Arc::clone(&shared), stalling)),
+                handle.spawn(watch_groups(Arc::clone(&shared))),
+                handle.spawn(successors::start(Arc::clone(&shared))),
+                handle.spawn(pings::run(
+                    peers,
+                    shared.pinged.subscribe(),
+                    shared.options.lease,
+                    Handle::current(),
+                )),
+            ];
+            let groups = Self {
+                shared,
+                stalled,
+                tasks,
+                runtime,
+            };
+            let opening = present.into_iter().map(|shard| groups.create(shard, false));
+            try_join_all(opening).await?;
+            Ok(groups)
+        })
     }
 
     /// What those who answer other nodes need.

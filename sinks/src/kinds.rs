@@ -75,21 +75,27 @@ pub enum Trial {
 ///
 /// # Errors
 /// A sentence that says what to change.
-pub async fn check(settings: &Settings, access: &Access) -> Result<(), String> {
-    let hosts = checked(settings, access)?.1;
-    for host in hosts.iter().filter(|_| !access.is_trusted) {
-        access.addresses(host, 0).await.map_err(|problem| problem.0)?;
-    }
-    Ok(())
+#[inline(never)]
+pub fn check<'a>(settings: &'a Settings, access: &'a Access) -> BoxFuture<'a, Result<(), String>> {
+    Box::pin(async move {
+        let hosts = checked(settings, access)?.1;
+        for host in hosts.iter().filter(|_| !access.is_trusted) {
+            access.addresses(host, 0).await.map_err(|problem| problem.0)?;
+        }
+        Ok(())
+    })
 }
 
 /// Connects to the target of a sink.
 ///
 /// # Errors
 /// The settings are wrong, or the target cannot be used at present.
-pub async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
-    let (kind, _) = checked(&context.settings, &context.access).map_err(Problem)?;
-    (kind.open)(context).await
+#[inline(never)]
+pub fn open(context: Context) -> BoxFuture<'static, Result<Box<dyn Target>, Problem>> {
+    Box::pin(async move {
+        let (kind, _) = checked(&context.settings, &context.access).map_err(Problem)?;
+        (kind.open)(context).await
+    })
 }
 
 /// Connects to the target and writes nothing. It returns the settings with what the target decides, such as the types
@@ -97,9 +103,12 @@ pub async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
 ///
 /// # Errors
 /// As [`open`].
-pub async fn probe(context: Context) -> Result<Settings, Problem> {
-    let (kind, _) = checked(&context.settings, &context.access).map_err(Problem)?;
-    (kind.probe)(context).await
+#[inline(never)]
+pub fn probe(context: Context) -> BoxFuture<'static, Result<Settings, Problem>> {
+    Box::pin(async move {
+        let (kind, _) = checked(&context.settings, &context.access).map_err(Problem)?;
+        (kind.probe)(context).await
+    })
 }
 
 /// What a sink with these checked settings would do with a record.

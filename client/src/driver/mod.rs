@@ -11,6 +11,7 @@ mod reconnecting;
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use bytes::{Buf, BytesMut};
+use futures_core::future::BoxFuture;
 use heronry_xmpp::{
     jid::Jid,
     stanza::{IqType, Kind, Parsed, Stanza},
@@ -159,32 +160,35 @@ impl Driver {
     }
 
     /// Runs until the client is closed. A serverless client can begin without a connection.
-    pub(crate) async fn run(mut self, mut connection: Option<Connection>) {
-        if connection.is_none() {
-            let reason = Disconnect::Lost(io::ErrorKind::NotConnected);
-            connection = self.reconnected(reason, self.shared.options.tls.by_default()).await;
-        }
-        if let Some(connection) = connection {
-            self.run_until_closed(connection).await;
-        }
-        self.shared.standby.set_away(false);
-        // The courier first: who hears of the end by another way asks it.
-        if let Some(courier) = self.shared.courier.get() {
-            courier.close();
-        }
-        if let Some(roster) = self.shared.roster.get() {
-            roster.close();
-        }
-        if let Some(presence) = self.shared.presence.get() {
-            presence.close();
-        }
-        if let Some(readers) = self.shared.readers.get() {
-            readers.close();
-        }
-        if let Some(visits) = self.shared.visits.get() {
-            visits.close();
-        }
-        self.shared.application.close();
+    #[inline(never)]
+    pub(crate) fn run(mut self, mut connection: Option<Connection>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if connection.is_none() {
+                let reason = Disconnect::Lost(io::ErrorKind::NotConnected);
+                connection = self.reconnected(reason, self.shared.options.tls.by_default()).await;
+            }
+            if let Some(connection) = connection {
+                self.run_until_closed(connection).await;
+            }
+            self.shared.standby.set_away(false);
+            // The courier first: who hears of the end by another way asks it.
+            if let Some(courier) = self.shared.courier.get() {
+                courier.close();
+            }
+            if let Some(roster) = self.shared.roster.get() {
+                roster.close();
+            }
+            if let Some(presence) = self.shared.presence.get() {
+                presence.close();
+            }
+            if let Some(readers) = self.shared.readers.get() {
+                readers.close();
+            }
+            if let Some(visits) = self.shared.visits.get() {
+                visits.close();
+            }
+            self.shared.application.close();
+        })
     }
 
     async fn run_until_closed(&mut self, connection: Connection) {

@@ -34,6 +34,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use heronry_proto::log as proto;
 use heronry_storage::{Batch, NodeId, ShardId, ShardRows, Store, Successor, Timestamp, Write};
 use openraft::{Raft, SnapshotPolicy, vote::RaftLeaderIdExt};
@@ -175,68 +176,72 @@ impl Group {
     /// Starts the group of one shard from what the store has. When that is nothing it is founded, with this node as the
     /// only voter, or, when `found` is false, waits for a leader to write to it. Must be called on the runtime that is
     /// to run it.
-    pub(crate) async fn start(
+    #[inline(never)]
+    pub(crate) fn start(
         shard: ShardId,
         store: Arc<dyn Store>,
         options: Options,
         peers: Arc<Peers>,
         found: bool,
-    ) -> Result<Self, StartError> {
-        let node = store.node_id();
-        let failed = |reason: &dyn std::fmt::Display| match store.log_state(shard) {
-            // Raft has only seen the failure of its store, which knows better.
-            Err(error) => StartError::Store(error),
-            Ok(_) => StartError::Group {
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let node = store.node_id();
+            let failed = |reason: &dyn std::fmt::Display| match store.log_state(shard) {
+                // Raft has only seen the failure of its store, which knows better.
+                Err(error) => StartError::Store(error),
+                Ok(_) => StartError::Group {
+                    shard,
+                    reason: reason.to_string(),
+                },
+            };
+            peers.cuts.claim(shard);
+            let state = Arc::new(State {
+                cuts: Arc::clone(&peers.cuts),
+                ..State::default()
+            });
+            let log = Log::open(shard, Arc::clone(&store), &options)?;
+            let (machine, progress) = Machine::open(shard, Arc::clone(&store), log.clone(), Arc::clone(&state))?;
+            lock(&state.election).not_before = state.lineage.head_start(log.last());
+            let config = Arc::new(config(shard).map_err(|error| failed(&error))?);
+            let network = Network {
                 shard,
-                reason: reason.to_string(),
-            },
-        };
-        peers.cuts.claim(shard);
-        let state = Arc::new(State {
-            cuts: Arc::clone(&peers.cuts),
-            ..State::default()
-        });
-        let log = Log::open(shard, Arc::clone(&store), &options)?;
-        let (machine, progress) = Machine::open(shard, Arc::clone(&store), log.clone(), Arc::clone(&state))?;
-        lock(&state.election).not_before = state.lineage.head_start(log.last());
-        let config = Arc::new(config(shard).map_err(|error| failed(&error))?);
-        let network = Network {
-            shard,
-            store: Arc::clone(&store),
-            peers: Arc::clone(&peers),
-            state: Arc::clone(&state),
-        };
-        let raft = Raft::new(node.0, config, network, log.clone(), machine)
-            .await
-            .map_err(|error| failed(&error))?;
-        if found && !raft.is_initialized().await.map_err(|error| failed(&error))? {
-            raft.initialize(BTreeSet::from([node.0]))
+                store: Arc::clone(&store),
+                peers: Arc::clone(&peers),
+                state: Arc::clone(&state),
+            };
+            let raft = Raft::new(node.0, config, network, log.clone(), machine)
                 .await
                 .map_err(|error| failed(&error))?;
-        }
-        let me = peers.liveness.me();
-        let leadership = Role::start(shard, me, raft.clone(), Arc::clone(&state), progress);
-        // A voter that is alone has nobody to wait for; the election gives it a new term.
-        let voters = raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect::<Vec<_>>());
-        if voters.await.map_err(|error| failed(&error))? == [node.0] {
-            raft.trigger().elect(false).await.map_err(|error| failed(&error))?;
-        }
-        let rows = store.rows(shard);
-        let in_flight = Arc::new(InFlight::new(options.in_flight_bytes_max));
-        Ok(Self(Arc::new(Inner {
-            shard,
-            node,
-            raft,
-            store,
-            rows,
-            leadership,
-            state,
-            in_flight,
-            options,
-            log,
-            peers,
-            chain: Mutex::default(),
-        })))
+            if found && !raft.is_initialized().await.map_err(|error| failed(&error))? {
+                raft.initialize(BTreeSet::from([node.0]))
+                    .await
+                    .map_err(|error| failed(&error))?;
+            }
+            let me = peers.liveness.me();
+            let leadership = Role::start(shard, me, raft.clone(), Arc::clone(&state), progress);
+            // A voter that is alone has nobody to wait for; the election gives it a new term.
+            let voters =
+                raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect::<Vec<_>>());
+            if voters.await.map_err(|error| failed(&error))? == [node.0] {
+                raft.trigger().elect(false).await.map_err(|error| failed(&error))?;
+            }
+            let rows = store.rows(shard);
+            let in_flight = Arc::new(InFlight::new(options.in_flight_bytes_max));
+            Ok(Self(Arc::new(Inner {
+                shard,
+                node,
+                raft,
+                store,
+                rows,
+                leadership,
+                state,
+                in_flight,
+                options,
+                log,
+                peers,
+                chain: Mutex::default(),
+            })))
+        })
     }
 
     /// The shard.

@@ -91,6 +91,12 @@ impl Handshakes {
 pub(super) fn open<N: Net>(inner: &Arc<Inner>, listener: N::Listener) {
     let (shaken, incoming) = mpsc::channel(SHAKEN);
     inner.spawn(take::<N>(Arc::clone(inner), listener, shaken));
+    serve(inner, incoming);
+}
+
+/// The part of [`open`] that is not generic, so that the server of HTTP/2 is compiled in this crate.
+#[inline(never)]
+fn serve(inner: &Arc<Inner>, incoming: mpsc::Receiver<io::Result<Guarded>>) {
     let serving = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)

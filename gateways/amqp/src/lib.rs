@@ -16,6 +16,7 @@ mod source;
 
 use std::net::SocketAddr;
 
+use futures::future::BoxFuture;
 use heronry_gateway::{Gateway, StartError, units};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -44,23 +45,26 @@ impl Config {
 ///
 /// # Errors
 /// An address cannot be bound, or there is no certificate for `listen_tls`.
-pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError> {
-    for address in config.listen.iter().filter(|address| !address.ip().is_loopback()) {
-        tracing::warn!(
-            "gateway.amqp.listen takes passwords and tokens in clear at {address}: use TLS outside trusted networks"
-        );
-    }
-    let (plain, secure) = (gateway.clone(), gateway.clone());
-    gateway.accept("gateway.amqp.listen", &config.listen, move |socket, peer| {
-        connection::serve(plain.clone(), Box::new(socket), peer.ip().to_canonical(), None)
-    })?;
-    if !config.listen_tls.is_empty() {
-        gateway
-            .tls(&[])
-            .map_err(|error| StartError::Config(format!("gateway.amqp.listen_tls: {error}")))?;
-    }
-    gateway.accept("gateway.amqp.listen_tls", &config.listen_tls, move |socket, peer| {
-        serve_tls(secure.clone(), socket, peer)
+#[inline(never)]
+pub fn start<'a>(config: &'a Config, gateway: &'a Gateway) -> BoxFuture<'a, Result<(), StartError>> {
+    Box::pin(async move {
+        for address in config.listen.iter().filter(|address| !address.ip().is_loopback()) {
+            tracing::warn!(
+                "gateway.amqp.listen takes passwords and tokens in clear at {address}: use TLS outside trusted networks"
+            );
+        }
+        let (plain, secure) = (gateway.clone(), gateway.clone());
+        gateway.accept("gateway.amqp.listen", &config.listen, move |socket, peer| {
+            connection::serve(plain.clone(), Box::new(socket), peer.ip().to_canonical(), None)
+        })?;
+        if !config.listen_tls.is_empty() {
+            gateway
+                .tls(&[])
+                .map_err(|error| StartError::Config(format!("gateway.amqp.listen_tls: {error}")))?;
+        }
+        gateway.accept("gateway.amqp.listen_tls", &config.listen_tls, move |socket, peer| {
+            serve_tls(secure.clone(), socket, peer)
+        })
     })
 }
 

@@ -18,6 +18,7 @@ mod transport;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use futures::future::BoxFuture;
 use heronry_gateway::{Gateway, StartError};
 
 pub use config::{Config, Lwm2m};
@@ -33,13 +34,16 @@ struct Server {
 ///
 /// # Errors
 /// An address cannot be bound, or the configuration is invalid.
-pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError> {
-    let server = Arc::new(Server {
-        directory: lwm2m::Directory::new(&config.lwm2m, gateway)?,
-        config: config.clone(),
-        gateway: gateway.clone(),
-    });
-    transport::listen(&server).await
+#[inline(never)]
+pub fn start<'a>(config: &'a Config, gateway: &'a Gateway) -> BoxFuture<'a, Result<(), StartError>> {
+    Box::pin(async move {
+        let server = Arc::new(Server {
+            directory: lwm2m::Directory::new(&config.lwm2m, gateway)?,
+            config: config.clone(),
+            gateway: gateway.clone(),
+        });
+        transport::listen(&server).await
+    })
 }
 
 fn random<const N: usize>() -> [u8; N] {

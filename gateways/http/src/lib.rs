@@ -30,6 +30,7 @@ use axum::{
     response::Response,
     routing::{delete, get, post},
 };
+use futures::future::BoxFuture;
 use heronry_gateway::{ErrorKind, Gateway, Jobs, Protocol, StartError};
 
 pub use self::config::Config;
@@ -52,16 +53,19 @@ type Api = Arc<Shared>;
 ///
 /// # Errors
 /// An address cannot be bound, or `pages_url` is malformed.
-pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError> {
-    let router = router(Arc::new(Shared {
-        hosts: config.pages_url.as_deref().map(Hosts::parse).transpose()?,
-        keys: jwks::Cache::default(),
-        config: config.clone(),
-        gateway: gateway.clone(),
-        webhooks: gateway.jobs("webhook", webhooks::deliver),
-    }));
-    gateway.serve("gateway.http.listen", &config.listen, false, router.clone())?;
-    gateway.serve("gateway.http.listen_tls", &config.listen_tls, true, router)
+#[inline(never)]
+pub fn start<'a>(config: &'a Config, gateway: &'a Gateway) -> BoxFuture<'a, Result<(), StartError>> {
+    Box::pin(async move {
+        let router = router(Arc::new(Shared {
+            hosts: config.pages_url.as_deref().map(Hosts::parse).transpose()?,
+            keys: jwks::Cache::default(),
+            config: config.clone(),
+            gateway: gateway.clone(),
+            webhooks: gateway.jobs("webhook", webhooks::deliver),
+        }));
+        gateway.serve("gateway.http.listen", &config.listen, false, router.clone())?;
+        gateway.serve("gateway.http.listen_tls", &config.listen_tls, true, router)
+    })
 }
 
 fn router(api: Api) -> Router {

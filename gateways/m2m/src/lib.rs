@@ -17,6 +17,7 @@ mod tree;
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
+use futures::future::BoxFuture;
 use heronry_gateway::{Error, ErrorKind, Gateway, Jobs, StartError, xml};
 use heronry_xmpp::xml::Element;
 use tokio::sync::Semaphore;
@@ -48,23 +49,26 @@ impl Service {
 ///
 /// # Errors
 /// An address cannot be bound, or the configuration is invalid.
-pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError> {
-    config
-        .check()
-        .map_err(|(key, reason)| StartError::Config(format!("{key} {reason}")))?;
-    let service = Arc::new(Service {
-        config: config.clone(),
-        gateway: gateway.clone(),
-        jobs: OnceLock::new(),
-        announcements: Arc::new(Semaphore::new(tree::ANNOUNCEMENTS_MAX)),
-        bookmarks: tree::Bookmarks::default(),
-    });
-    let router = Router::new().fallback(http::handle).with_state(service.clone());
-    gateway.serve("gateway.onem2m.listen", &config.listen, false, router.clone())?;
-    gateway.serve("gateway.onem2m.listen_tls", &config.listen_tls, true, router)?;
-    service.jobs();
-    remote::start(&service);
-    Ok(())
+#[inline(never)]
+pub fn start<'a>(config: &'a Config, gateway: &'a Gateway) -> BoxFuture<'a, Result<(), StartError>> {
+    Box::pin(async move {
+        config
+            .check()
+            .map_err(|(key, reason)| StartError::Config(format!("{key} {reason}")))?;
+        let service = Arc::new(Service {
+            config: config.clone(),
+            gateway: gateway.clone(),
+            jobs: OnceLock::new(),
+            announcements: Arc::new(Semaphore::new(tree::ANNOUNCEMENTS_MAX)),
+            bookmarks: tree::Bookmarks::default(),
+        });
+        let router = Router::new().fallback(http::handle).with_state(service.clone());
+        gateway.serve("gateway.onem2m.listen", &config.listen, false, router.clone())?;
+        gateway.serve("gateway.onem2m.listen_tls", &config.listen_tls, true, router)?;
+        service.jobs();
+        remote::start(&service);
+        Ok(())
+    })
 }
 
 type Result<T, E = Error> = std::result::Result<T, E>;

@@ -19,6 +19,7 @@ mod time;
 mod topics;
 mod transport;
 
+use futures::future::BoxFuture;
 use heronry_gateway::{Gateway, StartError};
 
 pub use self::{
@@ -30,15 +31,18 @@ pub use self::{
 ///
 /// # Errors
 /// An address cannot be bound, or [`Config::check`] fails.
-pub async fn start(config: &Config, gateway: &Gateway) -> Result<(), StartError> {
-    let (component, stanzas) = config.component()?.map(|options| gateway.component(options)).unzip();
-    let node = node::Node::new(gateway, config, component.clone())?;
-    let router = transport::http::router(node.clone());
-    gateway.serve("gateway.omi.listen", &config.listen, false, router.clone())?;
-    gateway.serve("gateway.omi.listen_tls", &config.listen_tls, true, router)?;
-    if let Some((component, stanzas)) = component.zip(stanzas) {
-        gateway.spawn(transport::xmpp::serve(node.clone(), component, stanzas));
-    }
-    partner::start_mirrors(&node);
-    Ok(())
+#[inline(never)]
+pub fn start<'a>(config: &'a Config, gateway: &'a Gateway) -> BoxFuture<'a, Result<(), StartError>> {
+    Box::pin(async move {
+        let (component, stanzas) = config.component()?.map(|options| gateway.component(options)).unzip();
+        let node = node::Node::new(gateway, config, component.clone())?;
+        let router = transport::http::router(node.clone());
+        gateway.serve("gateway.omi.listen", &config.listen, false, router.clone())?;
+        gateway.serve("gateway.omi.listen_tls", &config.listen_tls, true, router)?;
+        if let Some((component, stanzas)) = component.zip(stanzas) {
+            gateway.spawn(transport::xmpp::serve(node.clone(), component, stanzas));
+        }
+        partner::start_mirrors(&node);
+        Ok(())
+    })
 }

@@ -41,7 +41,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::OptionFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use heronry_cluster::{GroupsHandle, Leadership, Store, map::METADATA, member::Member};
 use heronry_node_config::{Begins, Config, StartError};
 use heronry_node_runtime::{edge::Listeners, shard::Shards};
@@ -175,18 +175,21 @@ impl Node {
     ///
     /// # Errors
     /// As there.
-    pub async fn begin_in(directory: DataDirectory, mut config: Config) -> Result<Self, StartError> {
-        let (store, data) = (directory.0, config.data().to_owned());
-        let former = rebuild::FormerNode::of(&data);
-        if let Some(former) = &former {
-            former.lead_back(&mut config);
-        }
-        let started = start::start(config, Platform::real(Arc::clone(&store))).await;
-        let node = started.map_err(|error| damage(&*store, &data).unwrap_or(error))?;
-        if let Some(member) = node.member() {
-            tokio::spawn(rebuild::follow(member.downgrade(), data, former));
-        }
-        Ok(node)
+    #[inline(never)]
+    pub fn begin_in(directory: DataDirectory, mut config: Config) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let (store, data) = (directory.0, config.data().to_owned());
+            let former = rebuild::FormerNode::of(&data);
+            if let Some(former) = &former {
+                former.lead_back(&mut config);
+            }
+            let started = start::start(config, Platform::real(Arc::clone(&store))).await;
+            let node = started.map_err(|error| damage(&*store, &data).unwrap_or(error))?;
+            if let Some(member) = node.member() {
+                tokio::spawn(rebuild::follow(member.downgrade(), data, former));
+            }
+            Ok(node)
+        })
     }
 
     /// Where connections that begin in the clear are accepted; none before the node is [open](Self::open).
@@ -278,12 +281,15 @@ impl Node {
 
     /// Ends the node: no more connections, every stream ends with `system-shutdown`, sessions are committed, groups
     /// stop, the store is closed. A second call does nothing.
-    pub async fn shutdown(&self) {
-        let running = self.running().take();
-        if let Some(running) = running {
-            self.broker.stops();
-            running.stop().await;
-        }
+    #[inline(never)]
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let running = self.running().take();
+            if let Some(running) = running {
+                self.broker.stops();
+                running.stop().await;
+            }
+        })
     }
 
     fn running(&self) -> MutexGuard<'_, Option<Running>> {

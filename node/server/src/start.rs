@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use heronry_broker::link::{EdgeId, NodeId};
 use heronry_cluster::{RocksStore, Store, StoreError, blocking, transport::Net};
 use heronry_node_config::{Config, Role, StartError};
@@ -146,65 +147,68 @@ impl Node {
     /// # Errors
     /// When an address cannot be listened at; when the seeds belong to another cluster than the data directory; or, of
     /// a node that is a cluster by itself, when a shard gets no leader. Nothing has been stopped.
-    pub async fn open(&self) -> Result<(), StartError> {
-        let member = self.member().ok_or_else(stopped)?;
-        let mut map = member.map();
-        // It fails only when the node is stopped.
-        let configured = self.config.limits.group_options().shards;
-        let shards = match map.wait_for(Option::is_some).await {
-            Ok(map) => map.as_ref().map_or(0, |map| map.shards_founded()),
-            Err(_) => return Err(stopped()),
-        };
-        if shards != configured {
-            return Err(StartError::Failed(format!(
-                "the cluster was founded with {shards} shards, but {configured} are configured: set \
+    #[inline(never)]
+    pub fn open(&self) -> BoxFuture<'_, Result<(), StartError>> {
+        Box::pin(async move {
+            let member = self.member().ok_or_else(stopped)?;
+            let mut map = member.map();
+            // It fails only when the node is stopped.
+            let configured = self.config.limits.group_options().shards;
+            let shards = match map.wait_for(Option::is_some).await {
+                Ok(map) => map.as_ref().map_or(0, |map| map.shards_founded()),
+                Err(_) => return Err(stopped()),
+            };
+            if shards != configured {
+                return Err(StartError::Failed(format!(
+                    "the cluster was founded with {shards} shards, but {configured} are configured: set \
                  limits.group.shards to {shards}, also after `heronry cluster split`, which makes more"
-            )));
-        }
-        let is_member = !self.config.peer.seeds.is_empty();
-        if is_member && let Some(sentence) = member.is_elsewhere().await {
-            return Err(StartError::OtherCluster {
-                data: self.config.data().to_owned(),
-                sentence,
-            });
-        }
-        let led = async {
-            while !self.broker.all_led() {
-                tokio::time::sleep(LOOK_EVERY).await;
+                )));
             }
-        };
-        if is_member {
-            tokio::select! {
-                () = led => {}
-                () = self.some_led() => {}
+            let is_member = !self.config.peer.seeds.is_empty();
+            if is_member && let Some(sentence) = member.is_elsewhere().await {
+                return Err(StartError::OtherCluster {
+                    data: self.config.data().to_owned(),
+                    sentence,
+                });
             }
-        } else if tokio::time::timeout(LEAD_TIMEOUT, led).await.is_err() {
-            return Err(StartError::Failed("not every shard has got a leader".to_owned()));
-        }
-        self.open_sinks();
-        if !self.config.roles.contains(&Role::Edge) {
+            let led = async {
+                while !self.broker.all_led() {
+                    tokio::time::sleep(LOOK_EVERY).await;
+                }
+            };
+            if is_member {
+                tokio::select! {
+                    () = led => {}
+                    () = self.some_led() => {}
+                }
+            } else if tokio::time::timeout(LEAD_TIMEOUT, led).await.is_err() {
+                return Err(StartError::Failed("not every shard has got a leader".to_owned()));
+            }
+            self.open_sinks();
+            if !self.config.roles.contains(&Role::Edge) {
+                self.broker.opens();
+                return Ok(());
+            }
+            // Without it an edge would say something else of those who do not exist than others; but nobody waits for it
+            // for long.
+            let _ = tokio::time::timeout(AGREE_TIMEOUT, self.agreed.clone().wait_for(|agreed| *agreed)).await;
+            let mut has_domains = self.broker.accounts.directory.is_known.subscribe();
+            let _ = tokio::time::timeout(AGREE_TIMEOUT, has_domains.wait_for(|is_known| *is_known)).await;
+            let opening = {
+                let mut running = self.running();
+                let running = running.as_mut().ok_or_else(stopped)?;
+                let addresses = std::mem::take(&mut running.addresses);
+                running.edge_part.opening(addresses)?
+            };
+            let listeners = opening.await?;
+            let _ = self.listening.set(super::Listening::of(&listeners));
+            if let Some(running) = self.running().as_mut() {
+                running.listeners = listeners;
+            }
+            self.open_gateways().await?;
             self.broker.opens();
-            return Ok(());
-        }
-        // Without it an edge would say something else of those who do not exist than others; but nobody waits for it
-        // for long.
-        let _ = tokio::time::timeout(AGREE_TIMEOUT, self.agreed.clone().wait_for(|agreed| *agreed)).await;
-        let mut has_domains = self.broker.accounts.directory.is_known.subscribe();
-        let _ = tokio::time::timeout(AGREE_TIMEOUT, has_domains.wait_for(|is_known| *is_known)).await;
-        let opening = {
-            let mut running = self.running();
-            let running = running.as_mut().ok_or_else(stopped)?;
-            let addresses = std::mem::take(&mut running.addresses);
-            running.edge_part.opening(addresses)?
-        };
-        let listeners = opening.await?;
-        let _ = self.listening.set(super::Listening::of(&listeners));
-        if let Some(running) = self.running().as_mut() {
-            running.listeners = listeners;
-        }
-        self.open_gateways().await?;
-        self.broker.opens();
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Waits until some shards have had a leader for as long as others may take to get one.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use heronry_broker::link::streams::{LEASE, Lease, Renewal, SinkDefinition, SinkState, What};
 use heronry_node_config::Config;
 use heronry_sinks::{Access, Problem};
@@ -69,19 +69,22 @@ impl Runner {
     }
 
     /// Runs until `stop`, and then hands its sinks over. While it has none and `is_wanted` is false, it does nothing.
-    pub async fn run(mut self, mut is_wanted: watch::Receiver<bool>, stop: CancellationToken) {
-        let work = async {
-            while !self.running.is_empty() || is_wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
-                let next = Instant::now() + RENEW_EVERY;
-                self.renew().await;
-                metrics::running(self.running.len());
-                sleep_until(next).await;
-            }
-        };
-        stop.run_until_cancelled(work).await;
-        join_all(std::mem::take(&mut self.running).into_values().map(Running::finish)).await;
-        metrics::running(0);
-        let _ = timeout(LEAVE_TIMEOUT, self.shards.request("", 0, self.renewal(true))).await;
+    #[inline(never)]
+    pub fn run(mut self, mut is_wanted: watch::Receiver<bool>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let work = async {
+                while !self.running.is_empty() || is_wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
+                    let next = Instant::now() + RENEW_EVERY;
+                    self.renew().await;
+                    metrics::running(self.running.len());
+                    sleep_until(next).await;
+                }
+            };
+            stop.run_until_cancelled(work).await;
+            join_all(std::mem::take(&mut self.running).into_values().map(Running::finish)).await;
+            metrics::running(0);
+            let _ = timeout(LEAVE_TIMEOUT, self.shards.request("", 0, self.renewal(true))).await;
+        })
     }
 
     async fn renew(&mut self) {

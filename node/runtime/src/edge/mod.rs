@@ -35,6 +35,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use heronry_cluster::bans::{Change, Network};
 use heronry_node_clock::Clock;
 use heronry_node_config::Begins;
@@ -235,8 +236,11 @@ impl Edge {
     }
 
     /// Wakes connections that shards have mail for, for ever.
-    pub async fn carry(self: Arc<Self>) {
-        self.registry.carry().await;
+    #[inline(never)]
+    pub fn carry(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.registry.carry().await;
+        })
     }
 
     /// Lets connections read again that have waited for the message rate of their domain, for ever.
@@ -251,29 +255,32 @@ impl Edge {
     }
 
     /// Tells connections that the time has come that they wait for, for ever.
-    pub async fn ticks(self: Arc<Self>) {
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            // What is late is late for connections, too.
-            let tick = ticks.tick().await;
-            if let Some(workers) = self.workers.get() {
-                workers.caught_up().await;
-            }
-            let behind = tick.elapsed();
-            self.admission.is_behind(behind);
-            metrics::behind(behind);
-            self.registry
-                .tell_orphans(self.clock.elapsed(), self.config.limits.orphan_timeout);
-            let due = self.registry.connections.take_due(Tick::at(self.clock.elapsed()));
-            let part = due.len().div_ceil(TICK_PARTS as usize).max(TICK_PART_MIN);
-            for (number, part) in due.chunks(part).enumerate() {
-                if number > 0 {
-                    tokio::time::sleep(TICK_PAUSE).await;
+    #[inline(never)]
+    pub fn ticks(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut ticks = tokio::time::interval(TICK);
+            ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            loop {
+                // What is late is late for connections, too.
+                let tick = ticks.tick().await;
+                if let Some(workers) = self.workers.get() {
+                    workers.caught_up().await;
                 }
-                part.iter().for_each(|port| port.tick());
+                let behind = tick.elapsed();
+                self.admission.is_behind(behind);
+                metrics::behind(behind);
+                self.registry
+                    .tell_orphans(self.clock.elapsed(), self.config.limits.orphan_timeout);
+                let due = self.registry.connections.take_due(Tick::at(self.clock.elapsed()));
+                let part = due.len().div_ceil(TICK_PARTS as usize).max(TICK_PART_MIN);
+                for (number, part) in due.chunks(part).enumerate() {
+                    if number > 0 {
+                        tokio::time::sleep(TICK_PAUSE).await;
+                    }
+                    part.iter().for_each(|port| port.tick());
+                }
             }
-        }
+        })
     }
 
     /// Takes a connection of a network that is simulated.

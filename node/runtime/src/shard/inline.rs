@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use heronry_broker::link::ShardId;
 use heronry_node_clock::Clock;
 use heronry_rows::Timestamp;
@@ -64,27 +65,30 @@ pub(super) struct Pass {
 
 /// Evaluates the shards that connections offer, for ever. An edge runs one for each of its threads. A pass begins when
 /// the thread has read its ready sockets, so under load the writes to one socket are combined.
-pub async fn evaluate_inline(inboxes: Arc<Inboxes>, clock: Clock) {
-    let offers = inboxes.offers();
-    let (mut pass, mut shards) = (Pass::default(), Vec::new());
-    loop {
-        offers.added.notified().await;
-        std::mem::swap(&mut *offers.shards(), &mut shards);
-        (pass.now, pass.elapsed) = (clock.wall(), clock.elapsed());
-        pass.budget = (offers.are_for_links.load(Ordering::Relaxed)).then_some(LINK_MESSAGES_MAX);
-        for _ in 0..HOPS {
-            for inbox in shards.drain(..).filter_map(|shard| inboxes.of(shard)) {
-                evaluate(inbox, &mut pass);
+#[inline(never)]
+pub fn evaluate_inline(inboxes: Arc<Inboxes>, clock: Clock) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let offers = inboxes.offers();
+        let (mut pass, mut shards) = (Pass::default(), Vec::new());
+        loop {
+            offers.added.notified().await;
+            std::mem::swap(&mut *offers.shards(), &mut shards);
+            (pass.now, pass.elapsed) = (clock.wall(), clock.elapsed());
+            pass.budget = (offers.are_for_links.load(Ordering::Relaxed)).then_some(LINK_MESSAGES_MAX);
+            for _ in 0..HOPS {
+                for inbox in shards.drain(..).filter_map(|shard| inboxes.of(shard)) {
+                    evaluate(inbox, &mut pass);
+                }
+                std::mem::swap(&mut shards, &mut pass.next);
             }
-            std::mem::swap(&mut shards, &mut pass.next);
+            shards.drain(..).for_each(|shard| offers.add(shard));
+            pass.woken.drain(..).for_each(|mailbox| mailbox.wake());
+            if pass.budget.is_some() {
+                tell_now();
+            }
+            flush_now();
         }
-        shards.drain(..).for_each(|shard| offers.add(shard));
-        pass.woken.drain(..).for_each(|mailbox| mailbox.wake());
-        if pass.budget.is_some() {
-            tell_now();
-        }
-        flush_now();
-    }
+    })
 }
 
 fn evaluate(inbox: &Inbox, pass: &mut Pass) {

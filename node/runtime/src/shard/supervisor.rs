@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use heronry_broker::link::{ShardId, Term};
 use heronry_broker::shard::{Administer, Inspect};
 use heronry_cluster::{Group, Leadership, Round};
@@ -41,37 +42,40 @@ impl Shards {
     ///
     /// # Errors
     /// When an actor cannot be started.
-    pub async fn start(
+    #[inline(never)]
+    pub fn start(
         groups: Vec<Group>,
         config: Arc<heronry_broker::shard::Config>,
         router: Arc<Router>,
         statuses: Arc<Statuses>,
         clock: Clock,
         limits: ShardLimits,
-    ) -> Result<Self, SpawnErr> {
-        let inboxes = Arc::clone(router.inboxes());
-        let around = Surroundings {
-            config,
-            router,
-            statuses,
-            relief: Arc::default(),
-            clock,
-            limits,
-        };
-        let (supervisor, _) = Actor::spawn(None, Supervisor(around), groups).await?;
-        let ticked = Arc::clone(&inboxes);
-        let ticker = tokio::spawn(async move {
-            let mut ticks = tokio::time::interval(TICK);
-            ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-            loop {
-                ticks.tick().await;
-                ticked.iter().for_each(|(_, inbox)| inbox.tick());
-            }
-        });
-        Ok(Self {
-            supervisor,
-            ticker,
-            inboxes,
+    ) -> BoxFuture<'static, Result<Self, SpawnErr>> {
+        Box::pin(async move {
+            let inboxes = Arc::clone(router.inboxes());
+            let around = Surroundings {
+                config,
+                router,
+                statuses,
+                relief: Arc::default(),
+                clock,
+                limits,
+            };
+            let (supervisor, _) = Actor::spawn(None, Supervisor(around), groups).await?;
+            let ticked = Arc::clone(&inboxes);
+            let ticker = tokio::spawn(async move {
+                let mut ticks = tokio::time::interval(TICK);
+                ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+                loop {
+                    ticks.tick().await;
+                    ticked.iter().for_each(|(_, inbox)| inbox.tick());
+                }
+            });
+            Ok(Self {
+                supervisor,
+                ticker,
+                inboxes,
+            })
         })
     }
 

@@ -94,13 +94,16 @@ impl Uploads {
     }
 
     /// Deletes expired files, for ever. Every edge does; they need not agree.
-    pub async fn sweep(self: Arc<Self>) {
-        loop {
-            if let Err(error) = self.store.delete_expired(self.now()).await {
-                store_failed(error);
+    #[inline(never)]
+    pub fn sweep(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                if let Err(error) = self.store.delete_expired(self.now()).await {
+                    store_failed(error);
+                }
+                tokio::time::sleep(self.sweep_interval).await;
             }
-            tokio::time::sleep(self.sweep_interval).await;
-        }
+        })
     }
 
     /// Whether the account that was granted a ticket is neither disabled nor removed.

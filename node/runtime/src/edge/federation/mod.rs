@@ -18,6 +18,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use futures::future::BoxFuture;
 use heronry_broker::federation::stream::{Purpose, Settings};
 use heronry_broker::federation::{Failure, Pair, Policy, Report, Step, StreamEvent};
 use heronry_broker::link::{Conn, ShardId, Term, ToShard};
@@ -157,12 +158,15 @@ impl Federation {
     }
 
     /// Authenticates to a domain and sends nothing.
-    pub async fn test(self: Arc<Self>, pair: Pair) -> (Transcript, Result<(), Failure>) {
-        let mut transcript = Transcript::new();
-        let result = self.connect(&pair, Purpose::Test, &mut transcript).await;
-        transcript.extend(result.clone().err().map(|failure| (failure.step, failure.reason)));
-        transcript.dedup();
-        (transcript, result)
+    #[inline(never)]
+    pub fn test(self: Arc<Self>, pair: Pair) -> BoxFuture<'static, (Transcript, Result<(), Failure>)> {
+        Box::pin(async move {
+            let mut transcript = Transcript::new();
+            let result = self.connect(&pair, Purpose::Test, &mut transcript).await;
+            transcript.extend(result.clone().err().map(|failure| (failure.step, failure.reason)));
+            transcript.dedup();
+            (transcript, result)
+        })
     }
 
     fn settings(&self) -> Result<&Arc<Settings>, Failure> {
