@@ -2,6 +2,7 @@
 
 mod every_row;
 mod first;
+mod paths;
 
 use std::{
     path::{Path, PathBuf},
