@@ -52,12 +52,17 @@ expect() {
   echo "ok      $1"
 }
 
+enabled() { [ ! -L "$root/etc/systemd/system/multi-user.target.wants/heronry.service" ] || echo enabled; }
+
 dpkg_ -i /first.deb
+expect 'the service starts with the machine' "$(enabled)" enabled
 start
 within heronry user add juliet@localhost --password wherefore "${flags[@]}"
 stop
 echo '# mine' >>"$root/etc/heronry/heronry.toml"
+rm "$root/etc/systemd/system/multi-user.target.wants/heronry.service"
 dpkg_ -i /next.deb
+expect 'an upgrade does not enable a disabled service' "$(enabled)" ''
 start
 expect 'accounts are there after an upgrade' "$(within heronry user list "${flags[@]}")" juliet@localhost
 stop
