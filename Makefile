@@ -2,9 +2,10 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup build pgo package run cluster cluster-demo bikes bench million scale-out simulate control-plane fuzz instructions deny docs book clean
-.PHONY: console-at-scale pipeline test-long test-quick test-api test-upgrade test-kubernetes
-.PHONY: check lint clippy rustdoc test test-rust test-clients test-build test-built test-doc test-measuring test-operations test-operations-tools test-install
+.PHONY: help setup rocksdb build build-quick build-incremental pgo package run cluster cluster-demo bikes pipeline docs book clean
+.PHONY: bench million scale-out console-at-scale simulate control-plane fuzz instructions deny check lint clippy rustdoc
+.PHONY: test test-rust test-packages test-clients test-build test-built test-doc test-licences test-operations test-operations-tools test-quick
+.PHONY: verify test-long test-measuring test-semver test-api test-upgrade test-kubernetes test-install test-shipped test-first-run
 .NOTPARALLEL:
 MAKEFLAGS += --no-print-directory
 
@@ -14,7 +15,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 # RocksDB's C++ is compiled once per machine; every build links that archive.
 CARGO = rocksdb=$$(tools/rocksdb.sh) && ROCKSDB_LIB_DIR=$$rocksdb ROCKSDB_STATIC=1 cargo
 # RUSTFLAGS, even if empty, replaces the flag in .cargo/config.toml that only tests need.
-BUILD = export RUSTFLAGS="$${RUSTFLAGS:-}"; $(CARGO) build
+BUILD = export RUSTFLAGS="$${RUSTFLAGS:-}"; $(CARGO) build -p heronry-node -p heronry-loadtest
 
 help:
 	@echo 'make run      install what is missing, build, start the broker with --try (ARGS="--set tls.required=false" adds flags)'
@@ -23,6 +24,7 @@ help:
 	@echo 'make pipeline 2 000 devices write into PostgreSQL while a core, an edge, the sink and the database are killed; then count'
 	@echo 'make bikes    500 simulated e-bikes, their riders and a live map (ARGS="--bikes 50 --once" adds flags)'
 	@echo 'make build    leave target/release/heronry and target/release/heronry-loadtest'
+	@echo 'make build-incremental  optimized programs in target/incremental, soon again after a change: BIN=target/incremental measures them'
 	@echo 'make pgo      record the execution profile by which make build optimizes (make build PGO=no does without)'
 	@echo 'make bench    costs of a node and a cluster, beside mosquitto and RabbitMQ; 15 minutes (ARGS="--only cluster" for one table)'
 	@echo 'make million  a million devices report into a stream while a core is killed; with an HTML report (SESSIONS=50000 for fewer)'
@@ -33,12 +35,14 @@ help:
 	@echo 'make control-plane  map, placement and controller of 300 nodes with 1 024 shards, and what they cost'
 	@echo 'make fuzz     search for input that breaks something: TIME=60 seconds for each target, or TARGET=sasl'
 	@echo 'make test     formatting, lints, licences, and the tests'
-	@echo 'make test-long  200 simulations, and small runs of the measuring scripts and the pipeline'
+	@echo 'make verify   all that make test has no time for, with the release build; goes on where it was stopped (PARTS="deny test-api" for some)'
+	@echo 'make test-long  200 simulations, small runs of the measuring scripts and the pipeline, and the SDK beside its last release'
 	@echo 'make test-quick  the Rust tests that need no other process'
 	@echo 'make test-api  schemathesis compares the admin API with its description (ARGS="--max-examples 500" adds flags)'
 	@echo 'make test-upgrade  a cluster of the last release is upgraded under load (OLD=PATH names its program, else it is built)'
 	@echo 'make test-kubernetes  the chart at a real API server, scheduler and controller manager'
 	@echo 'make test-install  cargo install into a folder outside of the checkout, and try the result'
+	@echo 'make test-first-run  make run in a fresh Debian 12, and how long it takes'
 	@echo 'make check    formatting, lints and links only'
 	@echo 'make docs     write the pages that the program generates'
 	@echo 'make book     the manual as a web site with search, in target/book'
@@ -47,10 +51,18 @@ help:
 setup:
 	@tools/setup.sh $(setup_for)
 
+rocksdb:
+	@tools/rocksdb.sh >/dev/null
+
 build: setup
 	@pgo=$$(tools/pgo/flags.sh); RUSTFLAGS="$${RUSTFLAGS:-} $$pgo"; \
-	  export PGO_RUSTC_WRAPPER=$${RUSTC_WRAPPER:-} RUSTC_WRAPPER="$(CURDIR)/tools/pgo/rustc.sh"; $(BUILD) --release -p heronry-node -p heronry-loadtest
+	  export PGO_RUSTC_WRAPPER=$${RUSTC_WRAPPER:-} RUSTC_WRAPPER="$(CURDIR)/tools/pgo/rustc.sh"; $(BUILD) --release
 	@tools/link-binaries.sh release heronry heronry-loadtest
+
+# The profiles of Cargo.toml with these names.
+build-quick build-incremental: build-%: setup
+	@$(BUILD) --profile $*
+	@tools/link-binaries.sh $* heronry heronry-loadtest
 
 pgo: setup
 	@tools/pgo/record.sh
@@ -58,31 +70,24 @@ pgo: setup
 package: build
 	@tools/package.sh release
 
-# The profile `quick` (Cargo.toml) compiles with few optimizations.
-run: setup
-	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
-	@tools/link-binaries.sh quick heronry heronry-loadtest
+run: build-quick
 	@exec target/quick/heronry run --try $(ARGS)
 
-cluster: setup
-	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
-	@tools/link-binaries.sh quick heronry heronry-loadtest
-	@exec tools/cluster.sh target/quick/heronry
+# These try what `make run` builds, or the two programs in BIN=DIRECTORY.
+TRIED = $(or $(BIN),target/quick)
+cluster cluster-demo pipeline bikes test-api: $(if $(BIN),,build-quick)
 
-cluster-demo: setup
-	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
-	@tools/link-binaries.sh quick heronry heronry-loadtest
-	@exec tools/cluster-demo.sh target/quick
+cluster:
+	@exec tools/cluster.sh $(TRIED)/heronry
 
-pipeline: setup
-	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
-	@tools/link-binaries.sh quick heronry heronry-loadtest
-	@exec loadtest/compare/pipeline.py --bin target/quick $(ARGS)
+cluster-demo:
+	@exec tools/cluster-demo.sh $(TRIED)
 
-bikes: setup
-	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
-	@tools/link-binaries.sh quick heronry heronry-loadtest
-	@exec tools/bikes.sh target/quick $(ARGS)
+pipeline:
+	@exec loadtest/compare/pipeline.py --bin $(TRIED) $(ARGS)
+
+bikes:
+	@exec tools/bikes.sh $(TRIED) $(ARGS)
 
 # These measure what `make build` leaves, or the two programs in BIN=DIRECTORY.
 MEASURED = --bin $(or $(BIN),target/release) $(ARGS)
@@ -104,27 +109,27 @@ console-at-scale:
 # Whole nodes in virtual time: SEEDS=5000 FIRST=1 TROUBLES=Killed,Mute (all: everything).
 simulate: setup
 	@export HERON_SEEDS=$(or $(SEEDS),1000) HERON_FIRST=$(or $(FIRST),1) $(if $(TROUBLES),HERON_TROUBLES=$(TROUBLES)); \
-	  $(CARGO) test --quiet -p heronry-node --lib node::simulation::seeds -- --nocapture --test-threads $$(nproc)
+	  $(CARGO) test --quiet -p heronry-node-server --lib simulation::seeds -- --nocapture --test-threads $$(nproc)
 
 control-plane: setup
-	@$(CARGO) test --quiet -p heronry-cluster --lib controller::tests::large -- --ignored --nocapture
+	@$(CARGO) test --quiet --workspace --lib controller::tests::large -- --ignored --nocapture
 
 # Stable Rust; what is found is tried again by `make test`.
 fuzz: setup
-	@tools/fuzz.sh "$(or $(TIME),60)" "$(TARGET)"
+	@ROCKSDB_LIB_DIR=$$(tools/rocksdb.sh) ROCKSDB_STATIC=1 tools/fuzz.sh "$(or $(TIME),60)" "$(TARGET)"
 
-# Downloads and most tests leave the processors idle, so compilers run beside them.
-test: setup_for := tests
-test: setup
-	@tools/beside.sh '$(MAKE) test-clients test-operations-tools' '$(MAKE) lint test-build'
-	@tools/beside.sh 'chrt --idle 0 $(MAKE) clippy rustdoc test-doc' '$(MAKE) test-built test-operations'
-	@if command -v cargo-deny >/dev/null; then cargo deny --offline check bans licenses sources; else \
-	  echo 'heronry: cargo-deny is not installed, licences were not checked (make deny installs it)'; fi
+test:
+	@tools/test.sh
 
-# What `make test` has no time for.
+# What `make test` has no time for, the short parts first.
+PARTS = deny book test-shipped cluster-demo pipeline test-api test-kubernetes test-upgrade control-plane test-long test-install test-first-run
+verify: setup_for := tests
+verify: setup
+	@tools/verify.sh $(PARTS)
+
 test-long: setup_for := tests
 test-long: setup
-	@$(MAKE) test-clients test-build test-measuring
+	@$(MAKE) test-clients test-build test-measuring test-semver
 	@export HERON_SEEDS=200; $(CARGO) nextest run --binaries-metadata target/tests.json -E 'test(/simulation::seeds/)'
 
 check: setup_for := lints
@@ -150,21 +155,23 @@ test-quick: setup
 	@$(CARGO) nextest run --workspace --profile quick --test-threads $$(($$(nproc) + 1))
 
 # The same selection of packages as in test-rust, so that nothing is compiled again.
+test-upgrade: setup_for := tests
 test-upgrade: setup
 	@tools/nextest.sh
-	@HERON_OLD=$(if $(OLD),$$(realpath -e '$(OLD)'),$$(tools/released.sh)); export HERON_OLD; \
+	@HERON_OLD=$(if $(OLD),$$(realpath -e '$(OLD)'),$$(tools/released.sh)); export HERON_OLD $(if $(BIN),HERON_NEW=$(abspath $(BIN))/heronry); \
 	  $(CARGO) nextest run --workspace --no-capture -E 'package(heronry-node) & test(/^faults::rolling::/)'
 
-test-api: setup
-	@$(BUILD) --profile quick -p heronry-node -p heronry-loadtest
-	@tools/link-binaries.sh quick heronry
-	@tools/test-api.sh target/quick/heronry $(ARGS)
+test-api:
+	@tools/test-api.sh $(TRIED)/heronry $(ARGS)
 
 test-kubernetes: setup_for := lints
 test-kubernetes: setup
 	@tools/test-chart.sh cluster
 
 test-rust: test-clients test-build test-built test-doc
+
+test-packages:
+	@tools/setup.sh tests
 
 test-clients:
 	@tools/venv.sh >/dev/null
@@ -197,28 +204,45 @@ test-operations-tools:
 test-measuring:
 	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
 	@tools/link-binaries.sh debug heronry heronry-loadtest
-	@export BIN=target/debug PYTHONPATH=loadtest/compare; \
+	@export BIN=$(or $(BIN),target/debug) PYTHONPATH=loadtest/compare; \
 	  tools/beside.sh 'python3 -m unittest --quiet test_measuring.Runs' 'python3 -m unittest --quiet test_measuring.Scenarios test_measuring.Verdicts'
 
 # What runs the broker elsewhere: the chart and its pods, alerts, the Debian package, the image.
 test-operations:
 	@tools/link-binaries.sh debug heronry heronry-loadtest
 	@tools/pgo/test.sh
+	@tools/test-verify.sh
 	@tools/test-alerts.sh
 	@export HERONRY_BIN=$$PWD/target/debug/heronry; tools/test-chart.sh && tools/test-chart.sh lives && tools/test-image.sh
 	@tools/test-package.sh dev
+
+# The image and the package of the release build.
+test-shipped: setup_for := tests
+test-shipped: build
+	@HERONRY_BIN=$$PWD/target/release/heronry tools/test-image.sh
+	@tools/test-package.sh release
+
+test-first-run:
+	@tools/test-first-run.sh
+
+test-semver: setup
+	@tools/test-semver.sh
+
+test-licences:
+	@if command -v cargo-deny >/dev/null; then $(MAKE) deny; else \
+	  echo 'heronry: cargo-deny is not installed, licences were not checked (make deny installs it)'; fi
 
 # Not a part of `make test`: it compiles everything once more, as `make run` does.
 test-install: setup
 	@ROCKSDB_LIB_DIR=$$(tools/rocksdb.sh) ROCKSDB_STATIC=1 tools/test-install.sh
 
 deny:
-	@command -v cargo-deny >/dev/null || cargo install --locked cargo-deny
+	@command -v cargo-deny >/dev/null || CARGO_PROFILE_DEV_DEBUG=false cargo install --debug --locked cargo-deny
 	@cargo deny check bans licenses sources
 
 docs:
-	@export UPDATE_EXPECT=1; $(CARGO) test --quiet -p heronry-node --lib the_page_is_up_to_date
-	@export UPDATE_EXPECT=1; $(CARGO) test --quiet -p heronry-node --test it what_the_program_speaks
+	@export UPDATE_EXPECT=1; $(CARGO) test --quiet --workspace --lib the_page_is_up_to_date
+	@export UPDATE_EXPECT=1; $(CARGO) test --quiet --workspace --test it what_the_program_speaks
 	@tools/test-chart.sh update
 
 # The preprocessor in book.toml needs mdBook 0.5.
@@ -234,4 +258,4 @@ instructions:
 
 clean:
 	@cargo clean
-	@rm -f target/{release,quick}/heronry target/{release,quick}/heronry-loadtest
+	@rm -f target/{release,quick,incremental}/heronry{,-loadtest}

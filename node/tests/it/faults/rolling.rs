@@ -1,8 +1,8 @@
 //! Rolling upgrade: all nodes are restarted, one after another, with the next program, while XMPP and MQTT devices
 //! talk.
 //!
-//! `HERON_OLD` names the program of the last release, from which the nodes come to this one (`make test-upgrade`).
-//! Without it they go from this program to one that claims the next feature level.
+//! `HERON_OLD` names the program of the last release, from which the nodes come to this one (`make test-upgrade`),
+//! or to `HERON_NEW`. Without it they go from this program to one that claims the next feature level.
 
 use heronry_broker::levels::HIGHEST;
 
@@ -14,9 +14,10 @@ use crate::{
 /// What starts a node before and after its upgrade, as [`Place::through`](crate::process::Place::through) takes it.
 fn starters() -> [Vec<String>; 2] {
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-    match std::env::var("HERON_OLD") {
-        // The shell drops this program from the command line.
-        Ok(old) => [words(&["sh", "-c", r#"shift; exec "$0" "$@""#, &old]), Vec::new()],
+    // The shell drops this program from the command line.
+    let named = |variable| std::env::var(variable).map(|it| words(&["sh", "-c", r#"shift; exec "$0" "$@""#, &it]));
+    match named("HERON_OLD") {
+        Ok(old) => [old, named("HERON_NEW").unwrap_or_default()],
         // A build with debug assertions says of itself what this names.
         Err(_) => {
             let claim = format!("NEXT_HERONRY_FEATURE_LEVEL={}", HIGHEST + 1);
@@ -34,8 +35,8 @@ async fn every_node_is_upgraded_and_only_the_devices_of_an_edge_reconnect() {
     }
     let mut fleet = Fleet::start_at(places);
     let level = fleet.status()["feature_level"].as_u64().unwrap();
-    // The last release may be several levels behind.
-    let next = u64::from(HIGHEST).max(level + 1);
+    // The last release may be several levels behind, or none.
+    let next = u64::from(HIGHEST) + u64::from(old.is_empty());
     let upgrade = |fleet: &mut Fleet, node: usize| {
         fleet.end(node, "TERM").ok();
         fleet.nodes[node].place.through.clone_from(&new);
@@ -61,8 +62,10 @@ async fn every_node_is_upgraded_and_only_the_devices_of_an_edge_reconnect() {
     assert_eq!(load.seen().lost, 0, "no edge was restarted yet");
     // Cores that know more, and edges that do not.
     load.goes_on(20).await;
-    let held = fleet.nodes[0].place.run(&["cluster", "upgrade"]);
-    assert_eq!(held.code, Some(12), "{held:?}");
+    if next > level {
+        let held = fleet.nodes[0].place.run(&["cluster", "upgrade"]);
+        assert_eq!(held.code, Some(12), "{held:?}");
+    }
     for edge in CORES..CORES + EDGES {
         upgrade(&mut fleet, edge);
         load.catches_up().await;
@@ -72,7 +75,7 @@ async fn every_node_is_upgraded_and_only_the_devices_of_an_edge_reconnect() {
     assert_eq!(fleet.status()["feature_level"], level, "nobody has asked for more");
     let raised = fleet.run(&["cluster", "upgrade"]).stdout;
     let expected = format!("at feature level {level}, and is at {next} now\n");
-    assert!(raised.ends_with(&expected), "{raised}");
+    assert_eq!(raised.ends_with(&expected), next > level, "{raised}");
     until("it is known", || fleet.status()["feature_level"] == next);
     load.goes_on(10).await;
     flow.goes_on();
