@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Compiles RocksDB's C++ once per machine and prints the directory that holds librocksdb.a.
 #
-# Cargo would compile it again for every profile and target directory, so the archive is made outside all of them, keyed by the version of librocksdb-sys in Cargo.lock, and every build is pointed at it with
+# Cargo would compile it again for every profile and target directory, so the archive is made outside all of them, keyed by the version of librocksdb-sys in Cargo.lock and by rocksdb-c++, and every build is pointed at it with
 # ROCKSDB_LIB_DIR and ROCKSDB_STATIC=1 (see Makefile). HERONRY_CACHE moves the place. Progress goes to standard error.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 version=$(awk '/^name = "librocksdb-sys"$/ { getline; gsub(/"/, "", $3); print $3 }' Cargo.lock)
 [ -n "$version" ] || { echo "rocksdb.sh: librocksdb-sys is not in Cargo.lock" >&2; exit 1; }
 cache=${HERONRY_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/heronry}
-dir=$cache/rocksdb-$version
+dir=$cache/rocksdb-$version-$(sha256sum tools/rocksdb-c++ | cut -c 1-8)
 if [ -f "$dir/librocksdb.a" ]; then echo "$dir"; exit 0; fi
 
 mkdir -p "$dir/build/src"
@@ -18,7 +18,7 @@ flock 9
 if [ -f "$dir/librocksdb.a" ]; then echo "$dir"; exit 0; fi
 
 cat >&2 <<TXT
-heronry: compiling RocksDB ${version#*+} (C++). This happens once per machine and takes 4 to 10 minutes on two cores.
+heronry: compiling RocksDB ${version#*+} (C++). This happens once per machine and takes 3 to 7 minutes on two cores.
          The archive is kept in $dir
 TXT
 cat >"$dir/build/Cargo.toml" <<TOML
@@ -32,7 +32,7 @@ librocksdb-sys = { version = "=${version%%+*}", default-features = false, featur
 TOML
 echo 'fn main() {}' >"$dir/build/src/main.rs"
 
-# tools/rocksdb-c++ compiles 14 units instead of 343 files.
+# tools/rocksdb-c++ compiles 6 units instead of 343 files.
 export CXX=$PWD/tools/rocksdb-c++
 unset ROCKSDB_LIB_DIR ROCKSDB_STATIC CARGO_BUILD_TARGET RUSTFLAGS
 
@@ -47,7 +47,7 @@ while kill -0 "$builder" 2>/dev/null; do
   for _ in 1 2 3 4 5 6 7 8 9 10; do kill -0 "$builder" 2>/dev/null || break; sleep 3; done
   # Before cargo has fetched the sources there is no such directory: that is no reason to give up.
   units=$({ find "$dir/build/target" -path '*librocksdb-sys*' -name '*.unity.cc' 2>/dev/null || true; } | wc -l)
-  echo "heronry: RocksDB, unit $units of 14, $((($(date +%s) - started) / 60)) min" >&2
+  echo "heronry: RocksDB, unit $units of 6, $((($(date +%s) - started) / 60)) min" >&2
 done
 if ! wait "$builder"; then
   echo "heronry: RocksDB did not compile; the end of $dir/build.log:" >&2
