@@ -28,7 +28,7 @@ use heronry_proto::admin::{
     UserShowRequest, UserTokensReply, UserTokensRequest, WhyNotReply, WhyNotRequest, admin_server,
 };
 use heronry_proto::admin::{ApplyReply, ApplyRequest, SinkRelayReply, SinkRelayRequest, StreamJson, StreamReadReply};
-use heronry_proto::admin::{TrustReply, TrustRequest};
+use heronry_proto::admin::{OperateReply, OperateRequest, TrustReply, TrustRequest};
 use heronry_proto::browse;
 use heronry_proto::federation;
 use heronry_proto::keys::{KeyCommand, KeyList};
@@ -45,6 +45,13 @@ type Answer<T> = Result<Response<T>, Status>;
 
 #[async_trait]
 impl admin_server::Admin for AdminService {
+    type OperateStream = Replies<OperateReply>;
+
+    async fn operate(&self, request: Request<OperateRequest>) -> Answer<Self::OperateStream> {
+        let id = request.into_inner().operation;
+        Err(Status::unimplemented(format!("there is no operation {id:?}")))
+    }
+
     async fn status(&self, _: Request<StatusRequest>) -> Answer<StatusReply> {
         Ok(Response::new(self.node_status().await))
     }

@@ -9,7 +9,7 @@ use super::Cli;
 /// For each operation, or several that are needed together, the commands and the gRPC methods that it stands for.
 #[rustfmt::skip]
 const ROUTES: &[(&str, &[&str], &[&str])] = &[
-    ("show_status", &["status"], &["Status"]),
+    ("show_status", &["status"], &["Status", "Operate"]),
     ("show_overview show_status show_cluster", &["top"], &[]),
     ("add_account", &["user add"], &["UserAdd"]),
     ("list_accounts count_accounts", &["user list"], &["UserList", "UserCount"]),
