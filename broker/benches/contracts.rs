@@ -41,7 +41,7 @@ fn main() {
     let contracts = std::env::args()
         .find_map(|argument| argument.parse().ok())
         .unwrap_or(100_000);
-    let mut broker = Lone::new(|_, shard, _| {
+    let mut broker = Lone::unchecked(|_, shard, _| {
         shard.trust.enabled = true;
         shard.trust.approve = vec!["*".into()];
         shard.trust.secret.derive_from(b"a secret");

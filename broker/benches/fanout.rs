@@ -21,7 +21,7 @@ fn main() {
 
 /// A broker with so many devices that are subscribed to a node, and the node's owner.
 fn broker(subscribers: usize) -> (Lone, Conn) {
-    let mut broker = Lone::new(|_, _, _| {});
+    let mut broker = Lone::unchecked(|_, _, _| {});
     let password = Password::new("secret").expect("a password");
     let keys = ScramKeys::derive(ScramHash::Sha1, &password, b"salt", 4096).expect("keys");
     let mut device = |name: &str| {

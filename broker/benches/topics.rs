@@ -40,7 +40,7 @@ fn main() {
 }
 
 fn publishing(keys: &ScramKeys, steps: [usize; 3], measured: usize) {
-    let mut broker = Lone::new(|_, shard, _| shard.limits.pubsub.nodes_per_shard_max = u64::MAX);
+    let mut broker = Lone::unchecked(|_, shard, _| shard.limits.pubsub.nodes_per_shard_max = u64::MAX);
     let owner = device(&mut broker, "owner", keys);
     let publish = |broker: &mut Lone, node: usize| {
         let item = "<item id='now'><value xmlns='urn:example:sensor'>21.5</value></item>";
@@ -68,7 +68,7 @@ fn publishing(keys: &ScramKeys, steps: [usize; 3], measured: usize) {
 }
 
 fn subscribing(keys: &ScramKeys, steps: [usize; 2], measured: usize) {
-    let mut broker = Lone::new(|_, _, _| {});
+    let mut broker = Lone::unchecked(|_, _, _| {});
     let [owner, fickle] = ["owner", "fickle"].map(|name| device(&mut broker, name, keys));
     ask(&mut broker, owner, "<create node='news'/>");
     let mut subscribers = 0;

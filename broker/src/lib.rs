@@ -69,7 +69,7 @@ mod shard_map;
 pub mod sizes;
 pub mod split;
 pub mod tables;
-#[cfg(any(test, feature = "testkit"))]
+#[cfg(feature = "testkit")]
 pub mod testkit;
 
 pub use engine::component;

@@ -197,7 +197,7 @@ fn workload() {
 
 fn lone() -> Lone {
     // With SCRAM on offer a login would derive keys for each hash, which is slow under valgrind.
-    Lone::new(|responder, _, _| responder.mechanisms = vec![Mechanism::Plain])
+    Lone::unchecked(|responder, _, _| responder.mechanisms = vec![Mechanism::Plain])
 }
 
 /// Counts QoS 1 to a topic with a history, and then with `keep = 0`.

@@ -102,7 +102,7 @@ impl CarriedOver {
     }
 
     /// Adds a former leader's deliveries in flight to a session.
-    fn add(&mut self, UnderWay { session, deliveries }: UnderWay) {
+    pub(super) fn add(&mut self, UnderWay { session, deliveries }: UnderWay) {
         let under_way = self.under_way.entry(session).or_default();
         under_way.extend(deliveries);
         under_way.sort_by_key(|delivery| delivery.at);
@@ -261,54 +261,5 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.offer_stored(&mut transaction, &account);
         }
         self.finish(transaction, io);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::engine::Config;
-    use crate::link::{Addressee, NodeId, ShardId};
-    use crate::shard::Shard;
-    use crate::shard::tests::terms::step;
-    use heronry_rows::Timestamp;
-    use heronry_xmpp::stanza::{MessageType, Stanza};
-
-    /// docs/design.md §4.6: `Safe` from an earlier leader does not cover later deliveries.
-    #[test]
-    fn only_who_leads_later_lets_a_leader_forget_what_was_under_way() {
-        let mut shard = Shard::new(ShardId(0), Arc::new(Config::alone("example.org", 1)));
-        step(&mut shard, |shard, io| shard.lead(3, io).expect("readable"));
-        step(&mut shard, Shard::follow);
-        let delivery = Delivery {
-            seq: 1,
-            origin: Origin::None,
-            at: Timestamp(1),
-            stanza: Arc::new(Stanza::message(MessageType::Chat, [])),
-            to: Addressee::Named,
-        };
-        let session = SessionId {
-            term: 3,
-            counter: 1,
-            shard: 0,
-        };
-        shard.engine.carried_over.add(UnderWay {
-            session,
-            deliveries: vec![delivery],
-        });
-        let mut is_in = |term, message| {
-            let replica = EdgeId {
-                node: NodeId(term),
-                start: 1,
-            };
-            let term = Term { term, round: 0 };
-            step(&mut shard, |shard, io| shard.from_replica(replica, term, message, io)).len()
-        };
-        is_in(2, ToReplica::Safe);
-        assert_eq!(is_in(4, ToReplica::NewLeader), 1, "it is told");
-        is_in(4, ToReplica::Safe);
-        assert_eq!(is_in(5, ToReplica::NewLeader), 0, "nothing is left");
     }
 }

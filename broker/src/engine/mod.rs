@@ -82,6 +82,8 @@ mod peers;
 mod performing;
 mod pipeline;
 mod policies;
+#[cfg(feature = "testkit")]
+mod probes;
 pub(crate) mod readers;
 mod refusals;
 mod restore;
@@ -363,7 +365,7 @@ impl Engine {
     }
 
     /// The configuration, for tests that change it.
-    #[cfg(any(test, feature = "testkit"))]
+    #[cfg(feature = "testkit")]
     pub(crate) fn config_mut(&mut self) -> &mut Config {
         Arc::make_mut(&mut self.config)
     }

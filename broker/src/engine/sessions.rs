@@ -32,9 +32,9 @@ pub(crate) struct Sessions {
     remembering: VecDeque<(Duration, SessionId)>,
     /// The changes of their numbers in this step.
     pub(super) tally: crate::quotas::Tally,
-    /// The sessions that have been looked up since the test kit counted them.
-    #[cfg(test)]
-    pub(crate) touched: std::cell::RefCell<hashbrown::HashSet<SessionIndex>>,
+    /// The sessions that have been looked up in this step, if the test kit checks it.
+    #[cfg(feature = "testkit")]
+    pub(super) touched: Option<Box<super::probes::Touched>>,
 }
 
 /// The period of the expiry check of remembered deliveries.
@@ -96,14 +96,18 @@ impl Sessions {
     }
 
     pub(crate) fn get(&self, index: SessionIndex) -> Option<&Session> {
-        #[cfg(test)]
-        self.touched.borrow_mut().insert(index);
+        #[cfg(feature = "testkit")]
+        if let Some(touched) = &self.touched {
+            touched.note(index);
+        }
         self.slab.get(index.0 as usize)?.as_deref()
     }
 
     pub(crate) fn get_mut(&mut self, index: SessionIndex) -> Option<&mut Session> {
-        #[cfg(test)]
-        self.touched.get_mut().insert(index);
+        #[cfg(feature = "testkit")]
+        if let Some(touched) = &self.touched {
+            touched.note(index);
+        }
         self.slab.get_mut(index.0 as usize)?.as_deref_mut()
     }
 

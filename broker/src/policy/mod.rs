@@ -18,7 +18,7 @@ mod rules;
 mod subject;
 mod template;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod things;
 mod trial;
 mod trie;

@@ -8,41 +8,9 @@ use proptest::sample::{select, subsequence};
 use super::*;
 use crate::identity::Identity;
 use crate::link::mqtt::ANONYMOUS;
+use crate::testkit::written_rules;
 use Action::{Message, Publish, Retain, Subscribe};
 use Verdict::{Allowed, Denied, Ungoverned, Unmatched};
-
-/// A rule for each line, such as `allow publish,retain who=*,role:a topics=a/# except_who=bob`.
-pub(crate) fn written(text: &str) -> Vec<RuleRow> {
-    let party = |entry: &str| match (entry, entry.strip_prefix("role:"), entry.strip_prefix("*@")) {
-        ("*", ..) => PartyRow::new(PartyKind::Everybody, ""),
-        ("anonymous", ..) => PartyRow::new(PartyKind::Anonymous, ""),
-        _ if entry.starts_with("thing:") => PartyRow::new(PartyKind::Thing, &entry["thing:".len()..]),
-        (_, Some(role), _) => PartyRow::new(PartyKind::Role, role),
-        (_, _, Some(domain)) => PartyRow::new(PartyKind::Domain, domain),
-        _ => PartyRow::new(PartyKind::Account, entry),
-    };
-    let rule = |(line, text): (u32, &str)| {
-        let words = Vec::from_iter(text.split_whitespace());
-        let list = |key: &str| {
-            let value = words.iter().find_map(|word| word.strip_prefix(key)?.strip_prefix('='));
-            Vec::from_iter(value.unwrap_or_default().split(',').filter(|entry| !entry.is_empty()))
-        };
-        let actions = Action::ALL
-            .into_iter()
-            .filter(|action| words[1].contains(action.name()));
-        RuleRow {
-            line,
-            denies: words[0] == "deny",
-            actions: actions.map(i32::from).collect(),
-            who: list("who").into_iter().map(party).collect(),
-            except_who: list("except_who").into_iter().map(party).collect(),
-            topics: list("topics").into_iter().map(str::to_owned).collect(),
-            except_topics: list("except_topics").into_iter().map(str::to_owned).collect(),
-            to: list("to").into_iter().map(party).collect(),
-        }
-    };
-    (1..).zip(text.lines()).map(rule).collect()
-}
 
 fn config(entries: &[(&str, Option<u32>, Option<u64>)]) -> Config {
     let topics = entries.iter().map(|&(filter, keep, expire_after_seconds)| TopicsRow {
@@ -105,7 +73,7 @@ fn a_policy_holds_neither_in_other_domains_nor_for_nodes_of_accounts() {
 }
 
 fn indexed(text: &str) -> Rules {
-    Rules::new("example.org", &written(text)).unwrap()
+    Rules::new("example.org", &written_rules(text)).unwrap()
 }
 
 fn identity(name: &str, roles: &[&str], site: Option<&str>) -> Identity {
@@ -312,7 +280,7 @@ fn rules() -> impl Strategy<Value = Vec<RuleRow>> {
         let [topics, except_topics] = [topics, except_topics].map(|list| list.join(","));
         format!("{kind} subscribe who={who} except_who={except_who} topics={topics} except_topics={except_topics}")
     });
-    prop::collection::vec(line, 1..6).prop_map(|lines| written(&lines.join("\n")))
+    prop::collection::vec(line, 1..6).prop_map(|lines| written_rules(&lines.join("\n")))
 }
 
 /// All topics that rules can tell apart: they name at most two levels, and none names `z`.

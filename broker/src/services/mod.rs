@@ -1,7 +1,7 @@
 //! The services of a shard: the kinds of entities beside accounts.
 //!
 //! A service is a folder here that implements [`Service`], a `mod` line and a line in the list below. It may use the
-//! services that it names in that list; `broker/tests/walls.rs` refuses a cycle.
+//! services that it names in that list; `broker/tests/it/walls.rs` refuses a cycle.
 
 mod dispatch;
 

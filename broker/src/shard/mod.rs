@@ -24,9 +24,6 @@
 //!
 //! The private module `engine` describes the inside.
 
-#[cfg(test)]
-pub(crate) mod tests;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -298,8 +295,12 @@ impl Shard {
     }
 }
 
-#[cfg(test)]
+#[cfg(feature = "testkit")]
 impl Shard {
+    pub(crate) fn services(&self) -> &Services {
+        &self.services
+    }
+
     /// The identities of an account's sessions in this shard, those of XMPP first.
     pub(crate) fn identities_of(&self, account: &str) -> Vec<crate::identity::SessionIdentity> {
         let sessions = self.engine.sessions().of_account(account).iter();

@@ -8,26 +8,26 @@ use heronry_rows::Rows;
 
 /// The actors of one shard, and the orders that they have not had.
 #[derive(Debug, Default)]
-pub(crate) struct Actors {
+pub struct Actors {
     orders: VecDeque<Order>,
     nodes: BTreeMap<Activation, NodeActor>,
     sessions: BTreeMap<Activation, SessionActor>,
     /// So many of the next messages make their actors panic.
-    pub(crate) panics: usize,
+    pub panics: usize,
     /// So many of the next messages make their actors panic after the reply, as if while they read ahead.
-    pub(crate) late_panics: usize,
+    pub late_panics: usize,
     /// The actor that has done so. The shard hears of it before its next order is carried out.
     failed: Option<Activation>,
     /// The rows that all actors have read.
-    pub(crate) rows_read: usize,
+    pub rows_read: usize,
 }
 
 /// What became of a message: a reply, or `None` after a panic.
-pub(crate) struct Outcome(Activation, Option<Reply>);
+pub struct Outcome(Activation, Option<Reply>);
 
 impl Outcome {
     /// Takes the shard's step for it.
-    pub(crate) fn tell(self, shard: &mut Shard, io: &mut Io<'_>) {
+    pub fn tell(self, shard: &mut Shard, io: &mut Io<'_>) {
         match self.1 {
             Some(reply) => shard.from_actor(self.0, reply, io),
             None => shard.actor_failed(self.0, io),
@@ -37,7 +37,7 @@ impl Outcome {
 
 impl Actors {
     /// Takes an order of the shard.
-    pub(crate) fn push(&mut self, order: Order) {
+    pub fn push(&mut self, order: Order) {
         match order {
             Order::Passivate(activation) => self.stop(activation),
             order => self.orders.push_back(order),
@@ -50,7 +50,7 @@ impl Actors {
     }
 
     /// How many actors there are.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.nodes.len() + self.sessions.len()
     }
 
@@ -60,7 +60,7 @@ impl Actors {
     }
 
     /// Lets the actor with the oldest message work until it is idle.
-    pub(crate) fn run(&mut self, rows: &dyn Rows) -> Option<Outcome> {
+    pub fn run(&mut self, rows: &dyn Rows) -> Option<Outcome> {
         if let Some(activation) = self.failed.take() {
             self.stop(activation);
             return Some(Outcome(activation, None));

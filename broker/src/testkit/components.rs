@@ -10,10 +10,10 @@ use heronry_xmpp::sasl::UnknownUsers;
 use heronry_xmpp::stream::ResponderConfig;
 
 /// The secret of every component.
-pub(super) const SECRET: &str = "wherefore";
+pub const SECRET: &str = "wherefore";
 
 /// The component of a domain, whose first label says how it is configured.
-pub(super) fn named(domain: &BareJid) -> Component {
+pub fn named(domain: &BareJid) -> Component {
     let mut component = Component::new(
         domain.clone(),
         BareJid::new(None, DOMAIN).expect("a proper domain"),
@@ -49,7 +49,7 @@ pub(super) fn named(domain: &BareJid) -> Component {
 }
 
 /// The listener for these components.
-pub(super) fn listener(components: &[Component]) -> Arc<edge::Config> {
+pub fn listener(components: &[Component]) -> Arc<edge::Config> {
     let domain = BareJid::new(None, DOMAIN).expect("a proper domain");
     let mut responder = ResponderConfig::new(vec![domain], UnknownUsers::new(b"secret", &[4096]));
     let secrets = components

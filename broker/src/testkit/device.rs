@@ -49,19 +49,21 @@ pub enum Act {
 
 /// What a device has done and seen.
 #[derive(Debug, Default)]
-pub(super) struct Log {
+pub struct Log {
     /// Stanzas with an id that were sent, in order, in which of its sessions.
     pub(super) sent: Vec<Sent>,
     /// Messages that came, in order.
     pub(super) received: Vec<Received>,
     /// Ids for which an answer came: a result, or an error.
     pub(super) answered: Vec<(String, bool)>,
-    /// Sessions that were resumed, and those bound anew after one was lost.
-    pub(super) resumed: u32,
-    pub(super) rebound: u32,
-    /// Tokens it was given, and how often one let it in.
-    pub(super) tokens: u32,
-    pub(super) by_token: u32,
+    /// Sessions that were resumed.
+    pub resumed: u32,
+    /// Sessions that were bound anew after one was lost.
+    pub rebound: u32,
+    /// Tokens it was given.
+    pub tokens: u32,
+    /// How often a token let it in.
+    pub by_token: u32,
 }
 
 #[derive(Debug)]
@@ -89,17 +91,20 @@ enum Phase {
 }
 
 /// A device.
-pub(super) struct Device {
-    pub(super) account: BareJid,
+pub struct Device {
+    /// Its account, or the domain of a component.
+    pub account: BareJid,
     resource: String,
     phase: Phase,
     framer: Framer,
     /// Which socket it is on, from 1.
-    pub(super) socket: u32,
+    pub socket: u32,
     /// How often it has come to prefer another edge.
-    pub(super) roams: usize,
-    pub(super) script: VecDeque<Act>,
-    pub(super) log: Log,
+    pub roams: usize,
+    /// What it has yet to do.
+    pub script: VecDeque<Act>,
+    /// What it has done and seen.
+    pub log: Log,
     /// Which session it is in, from 1.
     session: u32,
     management: Option<Management>,
@@ -143,7 +148,7 @@ pub(super) enum Wish {
 }
 
 /// The keys of everybody's password, derived once.
-pub(super) fn keys() -> &'static ClientKeys {
+pub fn keys() -> &'static ClientKeys {
     static KEYS: OnceLock<ClientKeys> = OnceLock::new();
     KEYS.get_or_init(|| {
         ClientKeys::derive(ScramHash::Sha1, &password(), b"salt of everybody", 4096).expect("proper keys")
@@ -178,7 +183,7 @@ impl Device {
 
     /// A device that logs in by XEP-0388, with everything in one request. The server makes its resource, of the one in
     /// `jid`.
-    pub(super) fn at_once(jid: &str, script: Vec<Act>) -> Self {
+    pub fn at_once(jid: &str, script: Vec<Act>) -> Self {
         let mut device = Self::new(jid, true, script);
         let agent = device.full().as_str().to_owned();
         let bind = Bind {
@@ -207,7 +212,7 @@ impl Device {
     }
 
     /// A device that does as it is told.
-    pub(super) fn told(jid: &FullJid) -> Self {
+    pub fn told(jid: &FullJid) -> Self {
         Self {
             told: Some(ScriptedDevice::default()),
             ..Self::new(jid.as_str(), false, Vec::new())
@@ -229,12 +234,13 @@ impl Device {
         &self.resource
     }
 
-    pub(super) fn full(&self) -> FullJid {
+    /// Its address.
+    pub fn full(&self) -> FullJid {
         self.account.with_resource(&self.resource).expect("a proper resource")
     }
 
     /// It is told to connect.
-    pub(super) fn comes(&mut self, how: How) {
+    pub fn comes(&mut self, how: How) {
         self.manages = how != How::Unmanaged;
         if how != How::Resuming {
             self.management = None;
@@ -267,11 +273,13 @@ impl Device {
         }
     }
 
-    pub(super) fn heard(&mut self) -> &mut VecDeque<Element> {
+    /// What it has heard and nobody has taken.
+    pub fn heard(&mut self) -> &mut VecDeque<Element> {
         &mut self.told.get_or_insert_default().heard
     }
 
-    pub(super) fn note_shown(&self) -> bool {
+    /// Whether it has heard something that nobody has taken.
+    pub fn note_shown(&self) -> bool {
         self.told.as_ref().is_some_and(|told| !told.heard.is_empty())
     }
 
@@ -279,7 +287,8 @@ impl Device {
         matches!(self.phase, Phase::Offline)
     }
 
-    pub(super) fn is_online(&self) -> bool {
+    /// Whether it has a stream that is negotiated.
+    pub fn is_online(&self) -> bool {
         matches!(self.phase, Phase::Online(_))
     }
 

@@ -7,10 +7,11 @@ use heronry_rows::{Batch, Key, Rows, RowsError, Value};
 
 /// Committed rows.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Disk(BTreeMap<Key, Value>);
+pub struct Disk(BTreeMap<Key, Value>);
 
 impl Disk {
-    pub(crate) fn apply(&mut self, batch: &Batch) {
+    /// Applies the writes of a batch.
+    pub fn apply(&mut self, batch: &Batch) {
         for write in &batch.writes {
             write.clone().apply_to(&mut self.0);
         }
@@ -27,15 +28,17 @@ impl Disk {
     }
 
     /// The size of all keys and values.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.0.iter().map(|(key, value)| key.len() + value.len()).sum()
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = (&Key, &Value)> {
+    /// All rows, in the order of their keys.
+    pub fn rows(&self) -> impl Iterator<Item = (&Key, &Value)> {
         self.0.iter()
     }
 
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+    /// All keys, in order.
+    pub fn keys(&self) -> impl Iterator<Item = &Key> {
         self.0.keys()
     }
 }

@@ -42,12 +42,13 @@ pub struct Lone {
     to_edge: VecDeque<(Term, ToEdge)>,
     proposed: VecDeque<(BatchNo, Batch)>,
     /// The actors of the shard's entities.
-    pub(crate) actors: Actors,
+    pub actors: Actors,
     scan: Option<Box<Scan>>,
     jobs: VecDeque<(Conn, Box<PasswordJob>)>,
     logins: VecDeque<(Conn, Box<edge::Verify>)>,
     held: bool,
     reads_held: bool,
+    is_checked: bool,
     /// The TLS channel of whoever connects from now on.
     pub channel: Option<ChannelBindings>,
     /// Verifies outside logins, at this time of the wall clock.
@@ -104,6 +105,18 @@ struct Stranger {
 impl Lone {
     /// A broker that leads, with TLS not required; `configure` may change that and more.
     pub fn new(configure: impl FnOnce(&mut ResponderConfig, &mut Config, &mut edge::EdgeLimits)) -> Self {
+        Self::start(true, configure)
+    }
+
+    /// As [`Self::new`], without the [checks of each step](super::take_step): for measuring and fuzzing.
+    pub fn unchecked(configure: impl FnOnce(&mut ResponderConfig, &mut Config, &mut edge::EdgeLimits)) -> Self {
+        Self::start(false, configure)
+    }
+
+    fn start(
+        is_checked: bool,
+        configure: impl FnOnce(&mut ResponderConfig, &mut Config, &mut edge::EdgeLimits),
+    ) -> Self {
         let domain = BareJid::new(None, "example.org").expect("a proper domain");
         let mut responder = ResponderConfig::new(vec![domain], UnknownUsers::new(b"secret", &[4096]));
         responder.tls = TlsPolicy::Off;
@@ -142,6 +155,7 @@ impl Lone {
             verifier: |_, _| Err(Condition::NotAuthorized),
             held: false,
             reads_held: false,
+            is_checked,
             channel: None,
             passwords_full: false,
             counted: Vec::new(),
@@ -459,13 +473,13 @@ impl Lone {
             random: &mut self.seed,
             out: &mut out,
         };
-        let work = step::take(&mut self.shard, &mut io, |shard, io| {
+        let rows_read = step::take(&mut self.shard, &mut io, self.is_checked, |shard, io| {
             step(shard, io);
             if shard.has_shed() {
                 shard.consult(&mut self.relief, self.elapsed);
             }
         });
-        self.rows_read_max = self.rows_read_max.max(work.rows_read);
+        self.rows_read_max = self.rows_read_max.max(rows_read);
         for output in out {
             match output {
                 Output::Propose { no, batch } => self.proposed.push_back((no, batch)),

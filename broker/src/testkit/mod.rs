@@ -5,11 +5,10 @@
 //! thing of its script. Which step comes next is drawn from a seed, so a run can be repeated, and stopped anywhere for
 //! a [`Fault`]. [`World::verdict`] reads what the devices saw and says which promise was broken. [`conversation`]s are
 //! played in it, and on other stages, word by word. Each `step` of a shard is checked for the amount of its work.
-
-#![cfg_attr(
-    not(test),
-    allow(dead_code, reason = "what promises are read from is for this crate's own tests")
-)]
+//!
+//! The broker's own tests are in `broker/tests/it`, with the helpers that need nothing private. [`probe`] and [`rows`]
+//! show them what the crate's interface does not. A unit test must not build a shard: the code of the whole crate
+//! would be generated a second time.
 
 mod actors;
 mod components;
@@ -19,54 +18,24 @@ mod device;
 pub(crate) mod disk;
 mod lone;
 mod network;
+pub mod probe;
+pub mod rows;
+mod rules;
 mod staged;
 mod step;
 mod verdict;
 mod world;
 
-#[cfg(test)]
-mod admin_access_tests;
-#[cfg(test)]
-mod aggregator_tests;
-#[cfg(test)]
-mod archive_tests;
-#[cfg(test)]
-mod component_tests;
-#[cfg(test)]
-mod crowd_tests;
-#[cfg(test)]
-mod inbox_tests;
-#[cfg(test)]
-mod lost_sessions_tests;
-#[cfg(test)]
-mod mqtt;
-#[cfg(test)]
-mod notification_tests;
-#[cfg(test)]
-mod presence_tests;
-#[cfg(test)]
-mod repeat_tests;
-#[cfg(test)]
-mod restart_tests;
-#[cfg(test)]
-mod restored;
-#[cfg(test)]
-mod rights_tests;
-#[cfg(test)]
-mod room_tests;
-#[cfg(test)]
-mod split_tests;
-#[cfg(test)]
-mod streams;
-#[cfg(test)]
-mod tests;
-#[cfg(test)]
-mod things;
-
+pub use actors::{Actors, Outcome};
+pub use components::{SECRET as COMPONENT_SECRET, listener as component_listener, named as component_named};
 pub use counter::Counter;
-pub use device::Act;
+pub use device::{Act, Device, Log, keys as device_keys};
+pub use disk::Disk;
 pub use lone::Lone;
-pub use world::{Fault, Topology, World};
+pub use rules::written_rules;
+pub use step::{STEP_READ_MAX, STEP_WORK_MAX, take_step};
+pub use verdict::Leniency;
+pub use world::{Client, Fault, Stall, Topology, World};
 
 use heronry_xmpp::random::Random;
 

@@ -1,5 +1,6 @@
 //! The world as a stage for conversations.
 
+use std::borrow::BorrowMut;
 use std::time::Duration;
 
 use super::conversation::{Conversation, How, Stage};
@@ -27,20 +28,21 @@ impl World {
         Self::of(topology, seed, devices)
     }
 
-    pub(super) fn told(&self, who: &FullJid) -> usize {
+    /// The number of the device with this address.
+    pub fn told(&self, who: &FullJid) -> usize {
         let is = |device: &Device| device.account == who.bare() && device.resource() == who.resource();
         self.devices.iter().position(is).expect("a device of the conversation")
     }
 
     /// Has a device end its stream, and does not wait for that.
-    pub(super) fn hang_up(&mut self, who: &FullJid) {
+    pub fn hang_up(&mut self, who: &FullJid) {
         let device = self.told(who);
         self.grant(device, vec![Wish::Send(b"</stream:stream>".to_vec())]);
     }
 
     /// A device's power fails, and it will be back as another resource. Says as which. Where its edge does not notice,
     /// the socket stays.
-    pub(super) fn restart(&mut self, who: &FullJid, resource: &str, noticed: bool) -> FullJid {
+    pub fn restart(&mut self, who: &FullJid, resource: &str, noticed: bool) -> FullJid {
         let device = self.told(who);
         self.devices[device].restarts_as(resource);
         if noticed {
@@ -50,22 +52,28 @@ impl World {
     }
 
     /// Lets everything happen that is under way.
-    pub(super) fn calm(&mut self) {
+    pub fn calm(&mut self) {
         self.until(QUIET, |_| false);
     }
 
-    /// Lets things happen until `done`; gives up when nothing has happened for `patience` quarters of a second.
     pub(super) fn until(&mut self, patience: usize, done: impl Fn(&Self) -> bool) -> bool {
+        Self::run_until(self, patience, done)
+    }
+
+    /// Lets things happen in a world, or in a test's wrapper of one, until `done`; gives up when nothing has happened
+    /// for `patience` quarters of a second.
+    pub fn run_until<W: BorrowMut<Self>>(world: &mut W, patience: usize, done: impl Fn(&W) -> bool) -> bool {
         let mut waited = 0;
-        while !done(self) {
-            if self.step() {
+        while !done(world) {
+            let world: &mut Self = world.borrow_mut();
+            if world.step() {
                 continue;
             }
             if waited == patience {
                 return false;
             }
             waited += 1;
-            self.pass(Duration::from_millis(250));
+            world.pass(Duration::from_millis(250));
         }
         true
     }

@@ -1,34 +1,43 @@
 //! Steps of shards, and the rules that each must keep whatever test takes it: its work is bounded, and its errors say
 //! whom they are from.
 
-use crate::link::ToEdge;
+use crate::link::{Term, ToEdge};
 use crate::rows::Counted;
 use crate::shard::{Io, Output, Shard};
 
 /// Rows written, sessions touched and messages sent in one step, each.
-pub(super) const WORK_MAX: usize = 4096;
+pub const STEP_WORK_MAX: usize = 4096;
 
 /// Rows read in one step. The largest request that cannot be sliced, 500 changes of a room's lists (XEP-0045 §9.2),
 /// reads a dozen for each.
-const READ_MAX: usize = 8192;
+pub const STEP_READ_MAX: usize = 8192;
 
 /// What a step has done.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Work {
-    pub(super) rows_read: usize,
-    pub(super) rows_written: usize,
+struct Work {
+    rows_read: usize,
+    rows_written: usize,
     /// Sessions of XMPP that it has looked up; not those that it has only passed over.
     sessions: usize,
     /// For devices, edges and other shards.
     messages: usize,
 }
 
-/// Lets a shard take a step and flush. `io` has no outputs yet.
+/// Lets a shard take a step and flush, and returns the number of rows that it has read. `io` has no outputs yet.
 ///
 /// # Panics
-/// In the tests of this crate, when the step breaks a rule. Elsewhere the kit is part of what is measured, and only
-/// rows read are counted.
-pub(super) fn take(shard: &mut Shard, io: &mut Io<'_>, step: impl FnOnce(&mut Shard, &mut Io<'_>)) -> Work {
+/// When the step does too much, or sends an error from nobody.
+pub fn take_step(shard: &mut Shard, io: &mut Io<'_>, step: impl FnOnce(&mut Shard, &mut Io<'_>)) -> usize {
+    take(shard, io, true, step)
+}
+
+/// As [`take_step`]. Where the kit is part of what is measured, a step is not checked.
+pub(super) fn take(
+    shard: &mut Shard,
+    io: &mut Io<'_>,
+    is_checked: bool,
+    step: impl FnOnce(&mut Shard, &mut Io<'_>),
+) -> usize {
     let rows = Counted::new(io.rows);
     let mut counted = Io {
         rows: &rows,
@@ -37,23 +46,30 @@ pub(super) fn take(shard: &mut Shard, io: &mut Io<'_>, step: impl FnOnce(&mut Sh
         random: &mut *io.random,
         out: &mut *io.out,
     };
-    let term = shard.is_leading().then(|| shard.term());
+    let term = is_checked.then(|| begin_check(shard));
     step(shard, &mut counted);
     shard.flush(&mut counted);
+    if let Some(term) = term {
+        end_check(shard, term, rows.read(), io.out);
+    }
+    rows.read()
+}
+
+/// Returns the term in which the shard leads.
+fn begin_check(shard: &mut Shard) -> Option<Term> {
+    shard.engine.count_touched();
+    shard.is_leading().then(|| shard.term())
+}
+
+fn end_check(shard: &mut Shard, term: Option<Term>, rows_read: usize, outputs: &[Output]) {
     let mut work = Work {
-        rows_read: rows.read(),
+        rows_read,
+        sessions: shard.engine.take_touched(),
         ..Work::default()
     };
-    if cfg!(test) {
-        #[cfg(test)]
-        {
-            work.sessions = shard.engine.sessions().touched.take().len();
-        }
-        io.out.iter().for_each(|output| work.add(output));
-        work.check(term == Some(shard.term()));
-        io.out.iter().for_each(check_sender);
-    }
-    work
+    outputs.iter().for_each(|output| work.add(output));
+    work.check(term == Some(shard.term()));
+    outputs.iter().for_each(check_sender);
 }
 
 impl Work {
@@ -75,8 +91,8 @@ impl Work {
     /// A shard that begins a term serves nobody yet, and reads each of its sessions. What it writes and sends is
     /// bounded even then.
     fn check(self, is_serving: bool) {
-        let reads_little = self.rows_read <= READ_MAX && self.sessions <= WORK_MAX;
-        let causes_little = self.rows_written.max(self.messages) <= WORK_MAX;
+        let reads_little = self.rows_read <= STEP_READ_MAX && self.sessions <= STEP_WORK_MAX;
+        let causes_little = self.rows_written.max(self.messages) <= STEP_WORK_MAX;
         assert!(
             causes_little && (reads_little || !is_serving),
             "a step of a shard does too much, and has to be sliced: {self:?}"
@@ -95,32 +111,5 @@ fn check_sender(output: &Output) {
             !stanza.kind.is_error() || stanza.from.is_some(),
             "an error is from nobody: {stanza:?}"
         );
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::link::ShardId;
-    use crate::shard::Config;
-    use crate::testkit::{Seed, disk::Disk};
-
-    #[test]
-    #[should_panic(expected = "has to be sliced")]
-    fn a_step_that_reads_too_much_fails_its_test() {
-        let mut shard = Shard::new(ShardId(0), Arc::new(Config::alone("example.org", 1)));
-        let mut io = Io {
-            rows: &Disk::default(),
-            now: heronry_rows::Timestamp(1),
-            elapsed: std::time::Duration::ZERO,
-            random: &mut Seed::new(1),
-            out: &mut Vec::new(),
-        };
-        shard.lead(1, &mut io).unwrap();
-        take(&mut shard, &mut io, |_, io| {
-            (0..=READ_MAX).for_each(|_| drop(io.rows.row(b"key")));
-        });
     }
 }

@@ -10,17 +10,17 @@ use heronry_xmpp::jid::Jid;
 
 /// How strict the reading is.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Leniency {
+pub struct Leniency {
     /// A device's session and its edge may die together, so what was accepted for it may die with them, and a message
     /// may come a second time after the device had to bind anew (docs/design.md §4).
-    pub(super) sessions_die: bool,
+    pub sessions_die: bool,
     /// Two nodes may die at once, so what was accepted may die with them.
-    pub(super) two_may_die: bool,
+    pub two_may_die: bool,
 }
 
 impl World {
     /// The broken promises, a sentence each. To be asked when the world has settled.
-    pub(super) fn verdict(&self, leniency: Leniency) -> Vec<String> {
+    pub fn verdict(&self, leniency: Leniency) -> Vec<String> {
         let mut broken = Vec::new();
         for device in &self.devices {
             self.read_messages(device, leniency, &mut broken);

@@ -31,7 +31,7 @@ pub(crate) use info::SPECS;
 pub(crate) use listing::Listing;
 pub use profiles::Profile;
 pub use rollouts::requests::check_rollout;
-#[cfg(test)]
+#[cfg(feature = "testkit")]
 pub(crate) use row::is_row;
 
 pub(crate) use shard::profiles::{ProfilePublish, has_profile, thing_hears};

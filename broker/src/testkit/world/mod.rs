@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use self::edges::EdgeHost;
 pub use self::faults::Fault;
-#[cfg(test)]
-pub(super) use self::mqtt::Stall;
+pub use self::mqtt::{Client, Stall};
 use self::shards::Host;
 use self::split::Coordinator;
 use super::Seed;
@@ -70,28 +69,30 @@ pub struct World {
     /// With the map of the last split that is decided.
     shard_config: Config,
     coordinator: Coordinator,
-    pub(super) devices: Vec<Device>,
-    pub(super) clients: Vec<mqtt::Client>,
+    /// The devices of XMPP, by their numbers.
+    pub devices: Vec<Device>,
+    /// The clients of MQTT, by their numbers.
+    pub clients: Vec<mqtt::Client>,
     elapsed: Duration,
     lives: u64,
     dead: BTreeSet<EdgeId>,
     steps: usize,
     /// How many batches shards have proposed.
-    pub(super) batches: usize,
+    pub batches: usize,
     /// What came of operators' requests.
-    pub(super) administered: Vec<Administered>,
+    pub administered: Vec<Administered>,
     /// What shards have reported of devices.
-    pub(super) incidents: Vec<crate::devices::Incident>,
+    pub incidents: Vec<crate::devices::Incident>,
     /// The lines of the audit log.
-    pub(super) audited: Vec<crate::engine::Audit>,
+    pub audited: Vec<crate::engine::Audit>,
     /// The remote domains for which shards have asked for a stream, each with its shard. No stream comes.
-    pub(super) dials: Vec<(usize, BareJid)>,
+    pub dials: Vec<(usize, BareJid)>,
     /// What goes wrong after so many steps.
     to_come: Option<(usize, Fault)>,
     /// Nothing arrives at these parties, or from them.
     stalled: Vec<Party>,
     /// A shard that is never told that an edge has died.
-    pub(super) unaware_of_deaths: Option<usize>,
+    pub unaware_of_deaths: Option<usize>,
 }
 
 /// What the shards answer in the world: everything there is, and a counter.
@@ -104,11 +105,13 @@ impl World {
         Self::of(topology, seed, devices.into_iter().map(device).collect())
     }
 
-    pub(super) fn of(topology: Topology, seed: u64, devices: Vec<Device>) -> Self {
+    /// A world of three shards with these devices.
+    pub fn of(topology: Topology, seed: u64, devices: Vec<Device>) -> Self {
         Self::of_shards(topology, seed, devices, 3)
     }
 
-    pub(super) fn of_shards(topology: Topology, seed: u64, devices: Vec<Device>, shards: u16) -> Self {
+    /// A world of so many shards with these devices.
+    pub fn of_shards(topology: Topology, seed: u64, devices: Vec<Device>, shards: u16) -> Self {
         let features = FEATURES.get_or_init(|| {
             let counter: &'static dyn Feature = &Counter;
             std::iter::once(counter)
@@ -264,7 +267,7 @@ impl World {
     }
 
     /// What everybody is doing, for whoever looks into a failure.
-    pub(super) fn situation(&self) -> String {
+    pub fn situation(&self) -> String {
         let devices: Vec<String> = self
             .devices
             .iter()
@@ -294,7 +297,8 @@ impl World {
         true
     }
 
-    pub(super) fn pass(&mut self, time: Duration) {
+    /// Moves the clock on, and tells shards and connections the time.
+    pub fn pass(&mut self, time: Duration) {
         self.elapsed += time;
         self.coordinator.stir();
         for shard in 0..self.hosts.len() {
@@ -313,11 +317,12 @@ impl World {
     }
 
     /// Lets something go wrong after so many steps in all.
-    pub(super) fn expect_fault(&mut self, steps: usize, fault: Fault) {
+    pub fn expect_fault(&mut self, steps: usize, fault: Fault) {
         self.to_come = Some((steps, fault));
     }
 
-    pub(super) fn step(&mut self) -> bool {
+    /// Lets the next thing happen, and returns whether there was any.
+    pub fn step(&mut self) -> bool {
         if let Some((_, fault)) = self.to_come.take_if(|(steps, _)| *steps <= self.steps) {
             self.fault(fault);
         }
@@ -332,7 +337,7 @@ impl World {
     }
 
     /// Lets everything happen but that what this shard says reaches edges.
-    pub(super) fn run_with_stalled_links(&mut self, shard: usize) {
+    pub fn run_with_stalled_links(&mut self, shard: usize) {
         let is_stalled = |event: &Event| matches!(event, Event::Arrive((Party::Shard(from), Party::Edge(_))) if usize::from(from.0) == shard);
         while let Some(event) = self.events().into_iter().find(|event| !is_stalled(event)) {
             self.happen(event);
@@ -340,7 +345,7 @@ impl World {
     }
 
     /// Lets everything happen but that shards hear each other.
-    pub(super) fn run_with_stalled_peers(&mut self) {
+    pub fn run_with_stalled_peers(&mut self) {
         let is_stalled = |event: &Event| matches!(event, Event::Arrive((Party::Shard(_), Party::Shard(_))));
         while let Some(event) = self.events().into_iter().find(|event| !is_stalled(event)) {
             self.happen(event);
@@ -515,36 +520,37 @@ impl World {
     }
 
     /// The shard that an account belongs to.
-    pub(super) fn shard_of(&self, account: &BareJid) -> usize {
+    pub fn shard_of(&self, account: &BareJid) -> usize {
         usize::from(self.shard_config.shard_of(account.as_str()).0)
     }
 
     /// The disk of the shard that an account belongs to.
-    pub(super) fn disk_of(&self, account: &BareJid) -> &Disk {
+    pub fn disk_of(&self, account: &BareJid) -> &Disk {
         &self.hosts[self.shard_of(account)].disk
     }
 
     /// Which shard has which slots.
-    pub(super) fn map(&self) -> &ShardMap {
+    pub fn map(&self) -> &ShardMap {
         &self.shard_config.map
     }
 
     /// An operator wants this of a shard. What comes of it is in `administered` once it is committed.
-    pub(super) fn administer(&mut self, shard: usize, request: Administer) {
+    pub fn administer(&mut self, shard: usize, request: Administer) {
         self.with_shard(shard, |shard, io| shard.administer(0, request, io));
     }
 
-    #[cfg(test)]
-    pub(super) fn each_shard(&self) -> impl Iterator<Item = &crate::shard::Shard> {
+    /// The shards, in the order of their ids.
+    pub fn each_shard(&self) -> impl Iterator<Item = &crate::shard::Shard> {
         self.hosts.iter().map(|host| &host.shard)
     }
 
-    pub(super) fn disks(&self) -> impl Iterator<Item = &Disk> {
+    /// The applied rows of each shard.
+    pub fn disks(&self) -> impl Iterator<Item = &Disk> {
         self.hosts.iter().map(|host| &host.disk)
     }
 
     /// Sessions there are, attached and detached.
-    pub(super) fn sessions(&self) -> usize {
+    pub fn sessions(&self) -> usize {
         self.hosts
             .iter()
             .map(|host| host.shard.stats())

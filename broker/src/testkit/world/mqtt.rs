@@ -20,31 +20,38 @@ pub(super) const FIRST_CLIENT: usize = 1 << 16;
 
 /// A party whose messages wait, in both directions, until [`World::go_on`].
 #[derive(Clone, Copy)]
-pub(in crate::testkit) enum Stall {
+pub enum Stall {
+    /// The shard with this number.
     Shard(usize),
+    /// This edge.
     Edge(EdgeId),
+    /// The device with this number.
     Device(usize),
 }
 
+/// A client of MQTT.
 #[derive(Default)]
-pub(in crate::testkit) struct Client {
+pub struct Client {
     /// The localpart of its account; empty for a client without a certificate.
-    pub(in crate::testkit) user: String,
-    pub(in crate::testkit) connect: Connect,
-    pub(in crate::testkit) listener: mqtt::Listener,
+    pub user: String,
+    /// What it connects with.
+    pub connect: Connect,
+    /// Where it connects.
+    pub listener: mqtt::Listener,
     /// It does not acknowledge messages.
-    pub(in crate::testkit) is_stalled: bool,
+    pub is_stalled: bool,
     /// What its application has got.
-    pub(in crate::testkit) messages: Vec<Publish>,
+    pub messages: Vec<Publish>,
     /// The other packets.
-    pub(in crate::testkit) answers: Vec<Packet>,
+    pub answers: Vec<Packet>,
     /// Its PUBLISH and PUBREL packets that are not answered, with their identifiers.
-    pub(in crate::testkit) unanswered: Vec<(u16, Packet)>,
-    /// Where its socket is, and how many it has had.
-    pub(in crate::testkit) edge: Option<EdgeId>,
-    pub(in crate::testkit) sockets: u32,
+    pub unanswered: Vec<(u16, Packet)>,
+    /// Where its socket is.
+    pub edge: Option<EdgeId>,
+    /// How many sockets it has had.
+    pub sockets: u32,
     /// The identifiers of its messages with QoS 2 that wait for PUBREL.
-    pub(in crate::testkit) unreleased: BTreeSet<u16>,
+    pub unreleased: BTreeSet<u16>,
 }
 
 impl Client {
@@ -81,7 +88,7 @@ impl Client {
 
 impl World {
     /// A client opens a socket with the certificate of its account, and sends its CONNECT and what is unanswered.
-    pub(in crate::testkit) fn mqtt_connect(&mut self, number: usize) {
+    pub fn mqtt_connect(&mut self, number: usize) {
         self.network.has_one_inbox = self.shard_config.alone;
         let edges = self.edges.iter().flatten().count();
         let edge = self.edges.iter_mut().flatten().nth(number % edges).expect("an edge");
@@ -119,7 +126,8 @@ impl World {
         }
     }
 
-    pub(in crate::testkit) fn mqtt_send(&mut self, number: usize, packet: Packet) {
+    /// A client sends a packet, and does not wait.
+    pub fn mqtt_send(&mut self, number: usize, packet: Packet) {
         let (client, mut bytes) = (&mut self.clients[number], Vec::new());
         packet.encode(client.connect.version, &mut bytes);
         if let Packet::Publish(Publish { id: id @ 1.., .. }) | Packet::PubRel(Ack { id, .. }) = packet {
@@ -133,7 +141,7 @@ impl World {
     }
 
     /// A client's socket closes.
-    pub(in crate::testkit) fn mqtt_cut(&mut self, number: usize) {
+    pub fn mqtt_cut(&mut self, number: usize) {
         let client = &mut self.clients[number];
         if let Some(edge) = client.edge.take() {
             let parcel = Parcel::End(client.sockets);
@@ -159,7 +167,8 @@ impl World {
         }
     }
 
-    pub(in crate::testkit) fn stall(&mut self, party: Stall) {
+    /// Lets a party's messages wait until [`Self::go_on`].
+    pub fn stall(&mut self, party: Stall) {
         self.stalled.push(match party {
             Stall::Shard(shard) => Party::Shard(ShardId(shard as u16)),
             Stall::Edge(edge) => Party::Edge(edge),
@@ -168,35 +177,36 @@ impl World {
     }
 
     /// The rows that the actors of all shards have read.
-    pub(in crate::testkit) fn rows_read_by_actors(&self) -> usize {
+    pub fn rows_read_by_actors(&self) -> usize {
         self.hosts.iter().map(|host| host.actors.rows_read).sum()
     }
 
     /// Whether a batch that is not committed deletes a row of a table.
-    pub(in crate::testkit) fn is_deleting(&self, table: Table) -> bool {
+    pub fn is_deleting(&self, table: Table) -> bool {
         let batches = self.hosts.iter().flat_map(|host| &host.proposed);
         let mut writes = batches.flat_map(|(_, batch)| &batch.writes);
         writes.any(|write| matches!(write, Write::Delete(key) if Table::of_key(key) == Some(table)))
     }
 
     /// Ends all stalls.
-    pub(in crate::testkit) fn go_on(&mut self) {
+    pub fn go_on(&mut self) {
         self.stalled.clear();
     }
 
     /// Lets accounts change their passwords and remove themselves (XEP-0077). No device may have connected yet.
-    pub(in crate::testkit) fn allow_registration(&mut self) {
+    pub fn allow_registration(&mut self) {
         let responder = Arc::get_mut(&mut self.edge_config).and_then(|config| Arc::get_mut(&mut config.responder));
         responder.expect("no connection").registration = Some([ScramHash::Sha1].into());
         self.configure(|config| config.registration = true);
     }
 
-    pub(in crate::testkit) fn shard_config(&self) -> &crate::shard::Config {
+    /// The configuration that new leaders get.
+    pub fn shard_config(&self) -> &crate::shard::Config {
         &self.shard_config
     }
 
     /// Gives all shards a feature level. A lower one takes new leaders.
-    pub(in crate::testkit) fn set_level(&mut self, level: u32) {
+    pub fn set_level(&mut self, level: u32) {
         let is_lower = level < std::mem::replace(&mut self.shard_config.feature_level, level);
         for shard in 0..self.hosts.len() {
             self.hosts[shard].shard.set_feature_level(level);
@@ -213,7 +223,7 @@ impl World {
     }
 
     /// Changes the configuration of all shards, and of their next leaders.
-    pub(in crate::testkit) fn configure(&mut self, change: impl Fn(&mut crate::shard::Config)) {
+    pub fn configure(&mut self, change: impl Fn(&mut crate::shard::Config)) {
         change(&mut self.shard_config);
         for host in &mut self.hosts {
             change(host.shard.engine.config_mut());
@@ -221,7 +231,7 @@ impl World {
     }
 
     /// Has the edges take clients of an added domain.
-    pub(in crate::testkit) fn serve_at_edges(&self, domain: &str) {
+    pub fn serve_at_edges(&self, domain: &str) {
         let domain = heronry_xmpp::jid::BareJid::new(None, domain).expect("a proper domain");
         self.edge_config.responder.added_domains.replace([domain]);
     }

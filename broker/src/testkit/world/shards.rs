@@ -54,7 +54,7 @@ impl Host {
 
 impl World {
     /// Whether a shard waits for a scan.
-    pub(in crate::testkit) fn is_scanning(&self) -> bool {
+    pub fn is_scanning(&self) -> bool {
         self.hosts.iter().any(|host| host.scan.is_some())
     }
 
@@ -169,7 +169,7 @@ impl World {
             random: &mut self.seed,
             out: &mut out,
         };
-        step::take(shard, &mut io, step);
+        step::take_step(shard, &mut io, step);
         if shard.is_traced() {
             shard.trace_outputs(io.out, io.now, io.elapsed);
         }

@@ -219,9 +219,7 @@ impl World {
 
     /// Commits the cut of a shard: its successors get their rows, and may have a leader on its node.
     pub(super) fn apply_cut(&mut self, shard: usize, cut: &Cut) {
-        if cfg!(test) {
-            self.check_copies(shard, cut);
-        }
+        self.check_copies(shard, cut);
         let host = &mut self.hosts[shard];
         host.disk.apply(&cut.batch);
         host.clock = host.clock.max(cut.batch.at.0);
@@ -271,12 +269,9 @@ impl World {
         }
         assert_eq!(copies, expected, "the copies of shard {shard}");
     }
-}
 
-#[cfg(test)]
-impl World {
     /// Replaces all leaders by ones that queue stanzas for other servers.
-    pub(in crate::testkit) fn federate(&mut self) {
+    pub fn federate(&mut self) {
         self.shard_config.federation = true;
         let time = Duration::ZERO;
         self.fault(super::Fault::Quorum { time });
@@ -284,13 +279,13 @@ impl World {
     }
 
     /// The size of each batch that is not committed.
-    pub(in crate::testkit) fn proposed_bytes(&self) -> Vec<usize> {
+    pub fn proposed_bytes(&self) -> Vec<usize> {
         let batches = self.hosts.iter().flat_map(|host| &host.proposed);
         batches.map(|(_, batch)| batch.size()).collect()
     }
 
     /// Commits the oldest batch of a shard, which does not hear of it yet.
-    pub(in crate::testkit) fn commit_one(&mut self, shard: usize) {
+    pub fn commit_one(&mut self, shard: usize) {
         self.apply(shard);
     }
 }

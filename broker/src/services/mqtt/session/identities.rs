@@ -14,7 +14,7 @@ use heronry_rows::{Key, RowsError, Value};
 use heronry_xmpp::jid::BareJid;
 
 impl Sessions {
-    #[cfg(test)]
+    #[cfg(feature = "testkit")]
     pub(crate) fn identities_of(&self, account: &str) -> Vec<SessionIdentity> {
         self.of_account(account)
             .map(|(_, client)| client.identity.clone())

@@ -1,0 +1,16 @@
+//! Tests that drive whole shards. They are one program, which links the library: as unit tests they would have all of
+//! its code generated a second time.
+
+#![allow(clippy::unwrap_used, reason = "tests may fail loudly")]
+
+mod crowds;
+mod fuzz;
+mod mqtt;
+mod operations;
+mod sessions;
+mod shard;
+mod streams;
+mod things;
+mod walls;
+mod world;
+mod xmpp;

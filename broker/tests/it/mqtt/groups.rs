@@ -1,0 +1,132 @@
+//! Shared subscriptions whose members stall or leave.
+
+use std::collections::BTreeSet;
+
+use super::faults::{leader_fails, take_steps};
+use super::*;
+use heronry_broker::testkit::Seed;
+
+const JOBS: &str = "$share/g/jobs";
+
+fn jobs(world: &mut World, publisher: usize, numbers: std::ops::Range<u32>, qos: u8) {
+    numbers.for_each(|number| world.publish(publisher, message("jobs", &number.to_string(), qos)));
+}
+
+#[test]
+fn a_member_that_has_stalled_keeps_its_window_and_is_skipped_until_it_goes_on() {
+    let mut world = world();
+    let [good, bad] = ["bob/w", "cy/w"].map(|name| world.subscriber(name, JOBS, 1));
+    let publisher = world.client("ann/c");
+    world.clients[bad].is_stalled = true;
+    jobs(&mut world, publisher, 0..400, 1);
+    world.calm();
+    assert_eq!((world.got(good).len(), world.clients[bad].messages.len()), (336, 64));
+    jobs(&mut world, publisher, 400..410, 1);
+    assert_eq!(world.got(good).len(), 10);
+
+    for publish in std::mem::take(&mut world.clients[bad].messages) {
+        world.mqtt_send(bad, Packet::PubAck(heronry_mqtt::Ack::new(publish.id)));
+    }
+    world.calm();
+    jobs(&mut world, publisher, 410..420, 1);
+    assert_eq!([world.got(good).len(), world.got(bad).len()], [5, 5]);
+}
+
+#[test]
+fn what_a_departed_member_has_not_acknowledged_goes_to_another() {
+    for seed in 0..80 {
+        let (mut world, mut draw) = (world_of(Topology::Apart, seed), Seed::new(seed));
+        let (good, publisher) = (world.subscriber("bob/w", JOBS, 1), world.client("ann/c"));
+        let bad = world.client_with("cy/w", lasting([0, 1000][draw.below(2)]));
+        world.subscribe(bad, JOBS, options(1));
+        world.clients[bad].is_stalled = true;
+        for number in 0..20 {
+            world.send_publish(publisher, message("jobs", &number.to_string(), 1));
+            take_steps(&mut world, &mut draw, 12);
+        }
+        world.mqtt_cut(bad);
+        take_steps(&mut world, &mut draw, 40);
+        leader_fails(&mut world, &mut draw);
+        world.calm();
+        assert_eq!(BTreeSet::from_iter(world.got(good)).len(), 20, "seed {seed}");
+        assert_eq!(world.rows_in(Table::MqttQueue), 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn qos_2_stays_with_the_member_that_it_was_sent_to() {
+    let mut world = world();
+    let properties = [Property::SessionExpiry(99), Property::ReceiveMaximum(2)]
+        .into_iter()
+        .collect();
+    let (good, publisher) = (world.subscriber("bob/w", JOBS, 2), world.client("ann/c"));
+    let bad = world.client_with(
+        "cy/w",
+        Connect {
+            properties,
+            ..Connect::default()
+        },
+    );
+    world.subscribe(bad, JOBS, options(2));
+    world.clients[bad].is_stalled = true;
+    jobs(&mut world, publisher, 0..10, 2);
+    world.leave_silently(bad);
+    world.calm();
+    world.clients[bad].is_stalled = false;
+    world.reconnect(bad);
+    let (good, bad) = (world.got(good), world.got(bad));
+    assert_eq!(
+        (
+            good.len(),
+            bad.len(),
+            BTreeSet::from_iter(good.iter().chain(&bad)).len()
+        ),
+        (8, 2, 10)
+    );
+    assert_eq!(world.rows_in(Table::MqttQueue), 0);
+}
+
+#[test]
+fn a_lone_member_keeps_its_messages_in_order_until_another_comes() {
+    for has_company in [false, true] {
+        let mut world = world();
+        let (mut member, publisher) = (world.subscriber("bob/w", JOBS, 1), world.client("ann/c"));
+        world.subscribe(member, "own", options(1));
+        world.leave_silently(member);
+        world.publish(publisher, message("own", "x", 1));
+        jobs(&mut world, publisher, 0..3, 1);
+        world.calm();
+        let before = world.batches;
+        world.calm();
+        assert_eq!(world.batches, before);
+        let mut expected = vec!["own x", "jobs 0", "jobs 1", "jobs 2"];
+        if has_company {
+            let away = std::mem::replace(&mut member, world.subscriber("cy/w", JOBS, 1));
+            world.calm();
+            world.reconnect(away);
+            assert_eq!(world.got(away), [expected.remove(0)]);
+        } else {
+            world.reconnect(member);
+        }
+        assert_eq!(world.got(member), expected);
+    }
+}
+
+#[test]
+fn a_message_is_not_handed_to_a_member_that_may_not_read_it() {
+    let mut world = world();
+    world.configure(|config| config.topics_are_open = false);
+    let (reader, stranger) = (
+        world.subscriber("ann/w", "$share/g/+", 1),
+        world.subscriber("bob/w", "$share/g/+", 1),
+    );
+    let publisher = world.client("ann/c");
+    world.leave_silently(reader);
+    jobs(&mut world, publisher, 0..3, 1);
+    world.calm();
+    let before = world.batches;
+    world.calm();
+    assert_eq!(world.batches, before);
+    world.reconnect(reader);
+    assert_eq!((world.got(stranger).len(), world.got(reader).len()), (0, 3));
+}

@@ -1,0 +1,5 @@
+//! Operations on a cluster: access to the admin port, restores and splits.
+
+mod admin_access;
+pub(crate) mod restored;
+mod split;

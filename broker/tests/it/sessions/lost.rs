@@ -1,0 +1,181 @@
+//! What becomes of sessions when their edge, or everybody, is gone for a while.
+
+use std::time::Duration;
+
+use crate::world::World;
+use heronry_broker::testkit::conversation::{self, Conversation, How, Stage};
+use heronry_broker::testkit::{Act, Fault, Topology};
+use heronry_xmpp::jid::{FullJid, Jid};
+use heronry_xmpp::xml::{CLIENT, Element, Limits};
+
+const ROMEO: &str = "romeo@example.org/orchard";
+const JULIET: &str = "juliet@example.org/balcony";
+
+/// Longer than a device waits for its shard, and than an edge keeps a session that cannot be resumed.
+const OUTAGE: Duration = Duration::from_secs(75);
+
+fn message(to: &str) -> Act {
+    Act::Message {
+        to: Jid::parse(to).expect("a proper address"),
+    }
+}
+
+/// Two devices that have nothing to say.
+fn quiet(topology: Topology, seed: u64) -> World {
+    let devices = vec![(ROMEO, true, Vec::new()), (JULIET, true, Vec::new())];
+    let mut world = World::new(topology, seed, devices);
+    world.settle();
+    world
+}
+
+#[test]
+fn quiet_devices_do_not_notice_that_there_is_no_quorum() {
+    for topology in [Topology::Apart, Topology::Together] {
+        for seed in 0..4 {
+            let mut world = quiet(topology, seed);
+            world.fault(Fault::Quorum { time: OUTAGE });
+            world.settle();
+            for device in &mut world.devices {
+                assert_eq!(
+                    device.socket, 1,
+                    "{topology:?}, seed {seed}: {} has noticed",
+                    device.account
+                );
+            }
+            // They are where they were.
+            world.devices[0].script.push_back(message(JULIET));
+            world.devices[1].script.push_back(message(ROMEO));
+            world.settle();
+            let broken = world.verdict(heronry_broker::testkit::Leniency::default());
+            assert!(broken.is_empty(), "{topology:?}, seed {seed}: {broken:#?}");
+        }
+    }
+}
+
+/// It looks for another edge, which cannot serve it either, and goes on with its session as soon as somebody can.
+#[test]
+fn who_says_something_while_there_is_no_quorum_resumes_its_session() {
+    for topology in [Topology::Apart, Topology::Together] {
+        for seed in 0..4 {
+            let mut world = quiet(topology, seed);
+            world.fault(Fault::Quorum { time: OUTAGE });
+            world.devices[0].script.push_back(message(JULIET));
+            world.settle();
+            let log = &world.devices[0].log;
+            let what = format!("{topology:?}, seed {seed}");
+            assert_eq!((log.resumed, log.rebound), (1, 0), "{what}");
+            let broken = world.verdict(heronry_broker::testkit::Leniency::default());
+            assert!(broken.is_empty(), "{what}: {broken:#?}");
+        }
+    }
+}
+
+/// Whoever leads next asks the former leader, which knows as much of the sessions as the edge did.
+#[test]
+fn sessions_of_an_edge_that_dies_while_its_shards_change_leaders_go_on() {
+    edge_dies_at_a_hand_over(true);
+}
+
+/// A death is known some seconds later, when the next leader has ceased to wait for the edge.
+#[test]
+fn sessions_of_an_edge_whose_death_is_not_known_at_a_hand_over_go_on() {
+    edge_dies_at_a_hand_over(false);
+}
+
+fn edge_dies_at_a_hand_over(is_known: bool) {
+    for (shard, edge, seed) in
+        (0..3).flat_map(|shard| (0..2).flat_map(move |edge| (0..3).map(move |seed| (shard, edge, seed))))
+    {
+        let what = format!("shard {shard}, edge {edge}, seed {seed}");
+        let mut world = quiet(Topology::Apart, seed);
+        world.unaware_of_deaths = (!is_known).then_some(shard);
+        world.fault(Fault::Deposed {
+            shard,
+            keep_messages: true,
+            keep_batches: true,
+        });
+        world.fault(Fault::Node {
+            node: edge,
+            keep_messages: false,
+            keep_batches: false,
+        });
+        world.restart_edges();
+        world.settle();
+        for device in &world.devices {
+            assert_eq!(device.log.rebound, 0, "{what}: {} has begun anew", device.account);
+        }
+        world.devices[0].script.push_back(message(JULIET));
+        world.devices[1].script.push_back(message(ROMEO));
+        world.settle();
+        let broken = world.verdict(heronry_broker::testkit::Leniency::default());
+        assert!(broken.is_empty(), "{what}: {broken:#?}");
+    }
+}
+
+fn full(jid: &str) -> FullJid {
+    FullJid::parse(jid).expect("a proper address")
+}
+
+fn say(world: &mut World, who: &str, xml: &str) {
+    let element = Element::parse(xml, &Limits::trusted()).expect("an element");
+    world.say(&full(who), &element);
+}
+
+/// The texts that a device has heard.
+fn texts(heard: &[(FullJid, Element)], who: &str) -> Vec<String> {
+    let messages = heard
+        .iter()
+        .filter(|(by, element)| by.as_str() == who && element.name() == "message");
+    let texts = messages.filter_map(|(_, message)| Some(message.child("body", CLIENT)?.text()));
+    texts.collect()
+}
+
+fn all_die(world: &mut World) {
+    for node in 0..3 {
+        world.fault(Fault::Node {
+            node,
+            keep_messages: false,
+            keep_batches: true,
+        });
+    }
+    world.restart_edges();
+    // Devices notice.
+    world.quiet();
+}
+
+/// XEP-0198 §5 cannot be kept when everybody is gone who knew how many stanzas had been handled. What comes for the
+/// device until it is back is not lost for that, and those who see it hear nothing.
+#[test]
+fn who_could_not_resume_gets_the_messages_that_came_meanwhile() {
+    let text = "romeo and juliet see each other\n\
+                romeo/orchard connects managed\n\
+                juliet/balcony connects managed\n\
+                romeo/orchard > <presence/>\n\
+                juliet/balcony > <presence/>\n";
+    let conversation = Conversation::read(text).expect("a conversation");
+    for seed in 0..4 {
+        let mut world = World::stage(Topology::Alone, seed, &conversation);
+        let _ = conversation::play(&conversation, &mut world);
+        world.quiet();
+        all_die(&mut world);
+        world.connect(&full(JULIET), How::Resuming);
+        say(&mut world, JULIET, &format!("<presence xmlns='{CLIENT}'/>"));
+        for text in ["one", "two"] {
+            let message =
+                format!("<message xmlns='{CLIENT}' to='romeo@example.org' type='chat'><body>{text}</body></message>");
+            say(&mut world, JULIET, &message);
+        }
+        let heard = world.quiet();
+        let gone = heard.iter().any(|(who, element)| {
+            who.as_str() == JULIET
+                && element.name() == "presence"
+                && element.attr("from") == Some(ROMEO)
+                && element.attr("type") == Some("unavailable")
+        });
+        assert!(!gone, "seed {seed}: {heard:?}");
+        world.connect(&full(ROMEO), How::Resuming);
+        say(&mut world, ROMEO, &format!("<presence xmlns='{CLIENT}'/>"));
+        let heard = world.quiet();
+        assert_eq!(texts(&heard, ROMEO), ["one", "two"], "seed {seed}: {heard:?}");
+    }
+}

@@ -1,0 +1,6 @@
+//! Sessions of XMPP and their promises, while sockets, edges and leaders die.
+
+mod lost;
+pub(crate) mod promises;
+pub(crate) mod repeats;
+mod restarts;

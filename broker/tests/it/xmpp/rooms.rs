@@ -1,0 +1,177 @@
+//! Rooms under faults: all occupants hear every message once and in one order, which is the archive's, and nobody
+//! leaves.
+
+use std::collections::BTreeMap;
+
+use crate::world::World;
+use heronry_broker::testkit::conversation::{self, Conversation, Stage};
+use heronry_broker::testkit::{Fault, Seed, Topology};
+use heronry_xmpp::jid::FullJid;
+use heronry_xmpp::xep::{mam, muc, stanza_ids};
+use heronry_xmpp::xml::{CLIENT, Element, Limits, StreamPrefixes};
+
+const ROOM: &str = "hall@conference.example.org";
+const OCCUPANTS: usize = 5;
+const MESSAGES: usize = 20;
+
+pub(crate) fn device(number: usize) -> FullJid {
+    FullJid::parse(&format!("device{number}@example.org/desk")).unwrap()
+}
+
+pub(crate) fn say(world: &mut World, number: usize, xml: &str) {
+    let element = Element::parse_in(xml, &Limits::trusted(), &StreamPrefixes::client());
+    world.say(&device(number), &element.unwrap());
+}
+
+fn occupied_room(topology: Topology, seed: u64) -> World {
+    let text: String = (0..OCCUPANTS)
+        .map(|number| format!("device{number}/desk connects managed\n"))
+        .collect();
+    let conversation = Conversation::read(&text).unwrap();
+    let mut world = World::stage(topology, seed, &conversation);
+    conversation::play(&conversation, &mut world).unwrap();
+    for number in 0..OCCUPANTS {
+        say(
+            &mut world,
+            number,
+            &format!("<presence to='{ROOM}/{number}'><x xmlns='{}'/></presence>", muc::NS),
+        );
+        if number == 0 {
+            let unlock = format!(
+                "<query xmlns='{}'><x xmlns='jabber:x:data' type='submit'/></query>",
+                muc::NS_OWNER
+            );
+            say(
+                &mut world,
+                0,
+                &format!("<iq type='set' id='1' to='{ROOM}'>{unlock}</iq>"),
+            );
+        }
+        world.quiet();
+    }
+    world
+}
+
+/// A leader fails in one of its ways.
+pub(crate) fn fault(draw: &mut Seed) -> Fault {
+    let (shard, keep_messages, keep_batches) = (draw.below(3), draw.below(2) == 0, draw.below(2) == 0);
+    match draw.below(4) {
+        0 => Fault::Commit { shard },
+        1 => Fault::Deposed {
+            shard,
+            keep_messages,
+            keep_batches,
+        },
+        _ => Fault::Leader {
+            shard,
+            keep_messages,
+            keep_batches,
+        },
+    }
+}
+
+/// Has every audience served by an actor, in slices of one or two. Returns a panic of the next actor in some shard.
+pub(crate) fn use_actors(world: &mut World, draw: &mut Seed) -> Fault {
+    let rows = 1 + draw.below(2);
+    world.configure(|config| {
+        (
+            config.limits.pubsub.followers_at_once,
+            config.limits.pubsub.follower_rows,
+        ) = (0, rows);
+        config.limits.entities_active_max = 3 - rows;
+    });
+    let shard = draw.below(3);
+    Fault::Actors { shard, panics: 1 }
+}
+
+/// The ids of the messages in the room's archive.
+fn archived(world: &mut World) -> Vec<String> {
+    let mut ids: Vec<String> = Vec::new();
+    loop {
+        let after = ids.last().map(|id| format!("<after>{id}</after>")).unwrap_or_default();
+        let query = format!(
+            "<query xmlns='{}'><set xmlns='http://jabber.org/protocol/rsm'>{after}</set></query>",
+            mam::NS
+        );
+        say(world, 0, &format!("<iq type='set' id='2' to='{ROOM}'>{query}</iq>"));
+        let (known, heard) = (ids.len(), world.quiet());
+        ids.extend(
+            heard
+                .iter()
+                .filter_map(|(_, heard)| Some(heard.child("result", mam::NS)?.attr("id")?.to_owned())),
+        );
+        if ids.len() == known {
+            return ids;
+        }
+    }
+}
+
+fn talk_through_a_fault(seed: u64, body_bytes: usize, by_actors: bool) {
+    let mut draw = Seed::new(seed);
+    let mut world = occupied_room([Topology::Apart, Topology::Together][draw.below(2)], seed);
+    world.expect_fault(world.steps() + draw.below(400), fault(&mut draw));
+    let panic = by_actors.then(|| use_actors(&mut world, &mut draw));
+    let body = "x".repeat(body_bytes);
+    for number in 0..MESSAGES {
+        if let Some(panic) = panic.filter(|_| number == MESSAGES / 2) {
+            world.fault(panic);
+        }
+        let message = format!("<message type='groupchat' id='{number}' to='{ROOM}'><body>{body}</body></message>");
+        say(&mut world, number % OCCUPANTS, &message);
+        for _ in 0..draw.below(20) {
+            world.step();
+        }
+    }
+    let mut heard: BTreeMap<FullJid, Vec<String>> = BTreeMap::new();
+    for (occupant, stanza) in [world.quiet(), world.quiet()].concat() {
+        assert!(
+            stanza.child("body", CLIENT).is_some(),
+            "seed {seed}: {occupant} hears {stanza:?}"
+        );
+        let id = stanza.child("stanza-id", stanza_ids::NS).and_then(|id| id.attr("id"));
+        heard.entry(occupant).or_default().push(id.unwrap().to_owned());
+    }
+    let archived = archived(&mut world);
+    assert_eq!((archived.len(), heard.len()), (MESSAGES, OCCUPANTS), "seed {seed}");
+    for (occupant, ids) in heard {
+        let order: Vec<_> = ids
+            .iter()
+            .map(|id| archived.iter().position(|known| known == id).unwrap())
+            .collect();
+        assert_eq!(order, Vec::from_iter(0..MESSAGES), "seed {seed}: {occupant}");
+    }
+}
+
+#[test]
+fn occupants_hear_the_archives_order_whichever_leader_fails() {
+    (0..150).for_each(|seed| talk_through_a_fault(seed, 10, false));
+}
+
+#[test]
+fn order_holds_where_messages_wait_in_the_queues_of_sessions() {
+    (0..40).for_each(|seed| talk_through_a_fault(seed, 16 << 10, false));
+}
+
+#[test]
+fn order_holds_where_the_rooms_actors_cut_the_slices_and_panic() {
+    (0..100).for_each(|seed| talk_through_a_fault(seed, if seed % 5 == 0 { 16 << 10 } else { 10 }, true));
+}
+
+#[test]
+fn session_that_ends_during_a_failover_exits_once() {
+    for seed in 0..60 {
+        let mut draw = Seed::new(seed);
+        let mut world = occupied_room(Topology::Apart, seed);
+        world.expect_fault(world.steps() + draw.below(30), fault(&mut draw));
+        world.hang_up(&device(1));
+        let heard = [world.quiet(), world.quiet()].concat();
+        let exits = heard
+            .iter()
+            .filter(|(_, stanza)| stanza.attr("type") == Some("unavailable"));
+        assert_eq!(
+            (exits.count(), heard.len()),
+            (OCCUPANTS - 1, OCCUPANTS - 1),
+            "seed {seed}"
+        );
+    }
+}
