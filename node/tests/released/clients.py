@@ -1,4 +1,4 @@
-"""What record.py and use.py share: namespaces, the broker's settings, and XMPP, MQTT and HTTP clients."""
+"""What the scripts here share: namespaces, the broker's settings, and XMPP, MQTT and HTTP clients."""
 
 import base64
 import hashlib
@@ -11,8 +11,10 @@ import struct
 import subprocess
 import sys
 from collections import defaultdict
+from io import BytesIO
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, BinaryIO, Self
+from urllib.error import HTTPError
 from urllib.request import ProxyHandler, Request, build_opener
 from xml.etree.ElementTree import Element, XMLPullParser, tostring
 
@@ -24,14 +26,20 @@ from streams import Tcp  # noqa: E402
 
 __all__ = ["PASSWORD", "PATIENCE", "Bench", "Node", "run", "until"]
 
+ROOT = HERE.parents[2]
+LAST_RELEASE = (ROOT / "tools/released.txt").read_text().strip()
 HOST = "127.0.0.1"
-MQTT_PORT, API_PORT, COMPONENT_PORT, WEBHOOK_PORT = 1883, 8080, 5347, 8090
+MQTT_PORT, API_PORT, COMPONENT_PORT, WEBHOOK_PORT, SINK_PORT = 1883, 8080, 5347, 8090, 8091
 # `heronry config show` leaves them out.
 SECRETS = ["gateway.secret=a-secret-of-the-tests-only", "component.secrets=bots.localhost=wherefore"]
 PUBSUB, THINGS, ROOM = "pubsub.localhost", "things.localhost", "hall@conference.localhost"
 PROTOCOL = "http://jabber.org/protocol"
+# The domain with a policy; localhost has none.
+PLANT = "plant.example"
 
 Metrics = dict[str, set[str]]
+# What the clients were told during the recording, such as tokens.
+Notes = dict[str, str]
 
 
 def isolate() -> None:
@@ -47,6 +55,16 @@ def isolate() -> None:
 def silence_dns(bench: Bench) -> None:
     """A name server that never answers, so that stanzas for other servers wait."""
     bench.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind((HOST, 53))
+
+
+def file_of(commit: str, path: str) -> str:
+    return subprocess.check_output(["git", "show", f"{commit}:{path}"], cwd=HERE, text=True)
+
+
+def program(bench: Bench, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Runs the program without any setting."""
+    words = [bench.options.heronry, *arguments]
+    return subprocess.run(words, env=bench.environment, capture_output=True, text=True, timeout=PATIENCE, check=False)
 
 
 def form(fields: dict[str, Any]) -> str:
@@ -74,14 +92,22 @@ def text_of(element: Element) -> str:
 class Xmpp(Tcp):
     """A stream that keeps what has come until a check asks for it."""
 
-    def __init__(self, node: Node) -> None:
+    jid: str
+
+    def __init__(self, node: Node, domain: str = "localhost") -> None:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         # The broker's clock is not this program's.
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         plain = socket.create_connection(node.address("edge.c2s_tls"), PATIENCE)
         self.socket = node.bench.enter_context(tls.wrap_socket(plain))
         self.heard: list[str] = []
-        self.asked = 0
+        self.asked, self.domain = 0, domain
+
+    def open(self) -> None:
+        self.parser: XMLPullParser[Element] = XMLPullParser(["start", "end"])
+        self.depth = 0
+        namespaces = "xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams'"
+        self.send(f"<stream:stream {namespaces} to='{self.domain}' version='1.0'>")
 
     def available(self, user: str, payload: str = "") -> Self:
         self.log_in(user).send(f"<presence>{payload}</presence>")
@@ -196,17 +222,30 @@ def sized(data: bytes) -> bytes:
     return length + bytes([left]) + data
 
 
+def read_sized(source: BinaryIO) -> bytes:
+    length, shift = 0, 0
+    while (byte := source.read(1)[0]) > 127:
+        length, shift = length | (byte & 127) << shift, shift + 7
+    return source.read(length | byte << shift)
+
+
 class Mqtt:
     """An MQTT 5 client whose session lasts 30 days. It acknowledges only what it is told to, unlike libraries."""
 
     PUBLISH, PUBACK, PUBREC, PUBREL, PUBCOMP = 0x30, 0x40, 0x50, 0x62, 0x70
 
-    def __init__(self, bench: Bench, client: str, user: str = "juliet", will: str = "", delay: int = 0) -> None:
+    def __init__(
+        self, bench: Bench, client: str, user: str = "juliet", will: str = "", delay: int = 0, packet_bytes_max: int = 0
+    ) -> None:
         """`will` is the topic of a retained will, which waits `delay` seconds."""
         self.socket = bench.enter_context(socket.create_connection((HOST, MQTT_PORT), PATIENCE))
         self.input = self.socket.makefile("rb")
+        # What has come before a SUBACK (MQTT 5 §3.8.4).
+        self.early: list[tuple[int, bytes]] = []
         last = sized(struct.pack(">BI", 0x18, delay)) + string(will) + string("gone") if will else b""
-        head = string("MQTT") + bytes([5, 0xEC if will else 0xC0, 0, 0]) + sized(struct.pack(">BI", 0x11, 30 * 86400))
+        largest = struct.pack(">BI", 0x27, packet_bytes_max) if packet_bytes_max else b""
+        properties = sized(struct.pack(">BI", 0x11, 30 * 86400) + largest)
+        head = string("MQTT") + bytes([5, 0xEC if will else 0xC0, 0, 0]) + properties
         self.send(0x10, head + string(client) + last + string(user) + string(PASSWORD))
         answer = self.expect(0x20)
         assert answer[1] == 0, answer
@@ -215,18 +254,20 @@ class Mqtt:
     def send(self, first: int, body: bytes = b"") -> None:
         self.socket.sendall(bytes([first]) + sized(body))
 
+    def packet(self) -> tuple[int, bytes]:
+        return self.input.read(1)[0], read_sized(self.input)
+
     def expect(self, kind: int) -> bytes:
         """The rest of the next packet, which must be of this kind."""
-        (first,), length, shift = self.input.read(1), 0, 0
-        while (byte := self.input.read(1)[0]) > 127:
-            length, shift = length | (byte & 127) << shift, shift + 7
-        body = self.input.read(length | byte << shift)
+        first, body = self.early.pop(0) if self.early else self.packet()
         assert first >> 4 == kind >> 4, (hex(first), body[:200])
         return body
 
     def subscribe(self, topic: str, qos: int = 1) -> Self:
         self.send(0x82, b"\0\1\0" + string(topic) + bytes([qos]))
-        assert self.expect(0x90)[-1] == qos
+        while (packet := self.packet())[0] != 0x90:
+            self.early.append(packet)
+        assert packet[1][-1] == qos, (topic, packet)
         return self
 
     def offer(
@@ -242,10 +283,10 @@ class Mqtt:
 
     def message(self) -> tuple[str, str]:
         """Topic and payload of the next message, which has QoS 1 or 2; `identifier` and `properties` have the rest."""
-        body = self.expect(self.PUBLISH)
-        end = 2 + int.from_bytes(body[:2])
-        self.identifier, self.properties = body[end : end + 2], body[end + 3 : end + 3 + body[end + 2]]
-        return body[2:end].decode(), body[end + 3 + len(self.properties) :].decode()
+        body = BytesIO(self.expect(self.PUBLISH))
+        topic = body.read(int.from_bytes(body.read(2)))
+        self.identifier, self.properties = body.read(2), read_sized(body)
+        return topic.decode(), body.read().decode()
 
     def leave(self, with_will: bool = False) -> None:
         self.send(0xE0, b"\4" if with_will else b"")
@@ -255,11 +296,24 @@ class Mqtt:
 def api(method: str, path: str, body: Any = None, token: str = "") -> Any:
     """A request to the HTTP gateway, by juliet or with a token."""
     basic = base64.b64encode(f"juliet:{PASSWORD}".encode()).decode()
-    headers = {"Authorization": f"Bearer {token}" if token else f"Basic {basic}", "Content-Type": "application/json"}
-    data = None if body is None else json.dumps(body).encode()
-    request = Request(f"http://{HOST}:{API_PORT}/v1{path}", data, headers, method=method)
-    with build_opener(ProxyHandler({})).open(request, timeout=PATIENCE) as answer:
-        return json.loads(answer.read() or "null")
+    return fetch(method, f"http://{HOST}:{API_PORT}/v1{path}", body, f"Bearer {token}" if token else f"Basic {basic}")
+
+
+def admin(node: Node, method: str, path: str, body: Any = None, token: str | None = None) -> Any:
+    """A request to the admin API, by default with the token of the data directory."""
+    token = (node.data / "admin.token").read_text().strip() if token is None else token
+    url = f"http://{HOST}:{node.address('admin.listen')[1]}/api/v1{path}"
+    return fetch(method, url, body, token and f"Bearer {token}")
+
+
+def fetch(method: str, url: str, body: Any = None, authorization: str = "") -> Any:
+    headers = {"Content-Type": "application/json"} | ({"Authorization": authorization} if authorization else {})
+    request = Request(url, None if body is None else json.dumps(body).encode(), headers, method=method)
+    try:
+        with build_opener(ProxyHandler({})).open(request, timeout=PATIENCE) as answer:
+            return json.loads(answer.read() or "null")
+    except HTTPError as error:
+        raise AssertionError(method, url, error.read()) from error
 
 
 def has(text: str, *parts: str) -> str:
@@ -270,7 +324,7 @@ def has(text: str, *parts: str) -> str:
 
 def attribute(text: str, name: str) -> str:
     """The first of that name."""
-    return re.findall(f" {name}='(.*?)'", text)[0]
+    return str(re.findall(f" {name}='(.*?)'", text)[0])
 
 
 def metrics(node: Node) -> Metrics:
