@@ -2,6 +2,7 @@
 
 mod every_row;
 mod first;
+mod interfaces;
 mod paths;
 
 use std::{
@@ -9,8 +10,24 @@ use std::{
     process::Command,
 };
 
+use crate::{interop::python, process::ended};
+
 fn released(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(file)
+}
+
+/// A script of `node/tests/released`, for this program.
+fn script(file: &str) -> Command {
+    let mut command = Command::new(python());
+    command.arg("-B").arg(released(file));
+    command.args(["--heronry", env!("CARGO_BIN_EXE_heronry")]);
+    command
+}
+
+/// Runs one check of a script.
+fn check(script: &mut Command, name: &str) {
+    let output = script.args(["--only", name]).output();
+    assert_eq!(ended(output.unwrap()).ok().stdout, format!("ok check_{name}\n"));
 }
 
 /// Unpacks the archive of a data directory.
