@@ -21,7 +21,8 @@ from control_plane import PATIENCE, ControlPlane
 from network import isolate
 
 HERE = Path(__file__).parent
-RELEASED = (HERE.parent / "released.txt").read_text().strip()
+# The last release whose Services have the affinity ClientIP by default.
+RELEASED = "8403b22"
 GATEWAYS = "gateways.ports.http=80,gateways.pods.count=2"
 
 

@@ -2,10 +2,11 @@
 
 PROGRAM is the broker of the commit in tools/released.txt, which tools/released.sh builds; tools/venv.sh prints the
 interpreter for this script. The broker is killed at work, so that the rows of unfinished jobs are there, too. That is a
-matter of luck: record again until the test `the_data_directory_has_a_row_of_every_table` passes.
+matter of luck: record again, with `--only data`, until the test `the_data_directory_has_a_row_of_every_table` passes.
 """
 
 import base64
+import gzip
 import hashlib
 import json
 import re
@@ -14,17 +15,23 @@ import subprocess
 import tarfile
 import time
 
+from areas import devices, records, tenants, trust
 from clients import (
-    API_PORT, COMPONENT_PORT, HERE, HOST, MQTT_PORT, PASSWORD, PROTOCOL, PUBSUB, ROOM, SECRETS, THINGS, WEBHOOK_PORT,
-    Bench, Component, Metrics, Mqtt, Node, Xmpp,
-    api, attribute, command, declared, form, has, isolate, metrics, pubsub, run, silence_dns, until,
+    API_PORT, COMPONENT_PORT, HERE, HOST, LAST_RELEASE, MQTT_PORT, PASSWORD, PLANT, PROTOCOL, PUBSUB, ROOM, SECRETS,
+    THINGS, WEBHOOK_PORT,
+    Bench, Component, Metrics, Mqtt, Node, Notes, Xmpp,
+    api, attribute, command, declared, file_of, form, has, isolate, metrics, pubsub, run, silence_dns, until,
 )  # fmt: skip
+from compare import FILES
 
 SETTINGS = [
+    f"domains=localhost,{PLANT}",
     "auth.admins=admin@localhost",
     "registration.invitations=admins",
     "registration.signed=true",
     "things.generations=xep,nfi",
+    "things.profiles=home-assistant",
+    "trust.enabled=true",
     "federation.enabled=true",
     f"federation.listen={HOST}:5269",
     "limits.federation.queue_timeout=1h",
@@ -34,11 +41,12 @@ SETTINGS = [
     f"gateway.http.listen={HOST}:{API_PORT}",
     f"gateway.callbacks.allow={HOST}",
     "limits.upload.quota_files=1",
+    "limits.pubsub.topics_per_account_max=1000",
     "limits.rate.enabled=false",
     f"peer.listen={HOST}:5306",
 ]
-# Deleting a node takes many batches with it.
-SLOW = "limits.pubsub.leftover_rows=1"
+# With them, deleting a node and delivering a message take many batches.
+SLOW = ["limits.pubsub.leftover_rows=1", "limits.pubsub.follower_rows=3"]
 ACCOUNTS = "admin juliet romeo nurse tybalt paris mercutio benvolio lamp owner guest app sleeper friar rosaline"
 ITEM = "<item><v xmlns='urn:example'/></item>"
 AREA = "minLat='0' maxLat='9' minLon='0' maxLon='9'"
@@ -49,8 +57,8 @@ VERSION = base64.b64encode(hashlib.sha1(b"client/pc//<urn:example:mood+notify<")
 CAPABILITIES = f"<c xmlns='{PROTOCOL}/caps' hash='sha-1' node='urn:example:client' ver='{VERSION}'/>"
 # Its length, two octets, and its checksum.
 TEDS = base64.b64encode(bytes([0, 0, 0, 4, 1, 2, 0xFF, 0xF8])).decode()
-
-Notes = dict[str, str]
+# Each needs those before it.
+AREAS = [tenants, devices, trust, records]
 
 
 def tell_capabilities(client: Xmpp, sender: str = "") -> None:
@@ -254,7 +262,7 @@ def gateways(notes: Notes) -> None:
 
 
 def fill(bench: Bench) -> tuple[Node, Notes]:
-    """Starts a broker from a backup, and uses all that it stores."""
+    """Starts a broker from a backup, uses all that it stores, and splits its shards."""
     silence_dns(bench)
     first = Node(bench, 2)
     (bench.directory / "accounts.csv").write_text(
@@ -263,19 +271,36 @@ def fill(bench: Bench) -> tuple[Node, Notes]:
     first.start().ready().command("user", "import", f"{bench.directory}/accounts.csv")
     first.command("backup", f"{bench.directory}/backup")
     first.kill()
-    node, notes = Node(bench, 0, *SETTINGS, *SECRETS, SLOW).start().ready(), {}
+    node = Node(bench, 0, *SETTINGS, *SECRETS, *SLOW).start().ready()
     node.command("restore", f"{bench.directory}/backup")
     # RocksDB writes its log into table files when it opens.
     node.kill()
     node.start().ready()
     bots = Component(bench)
+    notes: Notes = {}
     accounts(node, notes)
     nodes(node, bots)
     rooms(node, bots)
     things(node, notes)
     mqtt(bench)
     gateways(notes)
+    for area in AREAS:
+        area.store(node, notes)
+    node.command("cluster", "split", "--shards=4")
+    records.store_after_split(node)
     return node, notes
+
+
+def about_to_be_disowned(node: Node, name: str) -> tuple[Xmpp, str]:
+    """A thing, and the consent that its owner waits for. The owner's answer then waits for all shards."""
+    node.command("user", "add", f"{name}@{PLANT}", f"--password={PASSWORD}")
+    thing, owner = Xmpp(node, PLANT).available(name), Xmpp(node, PLANT).available("ann")
+    registry, tags = f"things.{PLANT}", f"<str name='KEY' value='the-key-of-{name}'/>"
+    thing.set(registry, f"<register xmlns='urn:xmpp:iot:discovery'>{tags}</register>")
+    owner.set(registry, f"<mine xmlns='urn:xmpp:iot:discovery'>{tags}</mine>")
+    thing.send(f"<iq type='result' id='{attribute(thing.hear('<claimed'), 'id')}' to='{registry}'/>")
+    owner.send(owner.request("set", registry, f"<disown xmlns='urn:xmpp:iot:discovery' jid='{name}@{PLANT}'/>"))
+    return thing, f"<iq type='result' id='{attribute(thing.hear('<disowned'), 'id')}' to='{registry}'/>"
 
 
 def kill_at_work(node: Node) -> None:
@@ -289,17 +314,22 @@ def kill_at_work(node: Node) -> None:
     rosaline.set_all(PUBSUB, [pubsub(f"<create node='hers/{number}'/>") for number in range(500)])
     for number in range(SLEEPERS):
         Mqtt(bench, f"sleeper-{number}").subscribe("firmware").leave()
-    # Their accounts are in both shards.
+    # Their accounts are in several shards.
     for name in ("romeo", "app", "benvolio", "friar"):
         Xmpp(edge).available(name).subscribe("busy")
     publisher, ferry, sender = Xmpp(node).log_in("juliet"), Xmpp(node).log_in("guest"), Mqtt(bench, "firmware")
     leavers = [Xmpp(node).available(name) for name in ("romeo", "juliet") * 6]
+    for leaver in leavers:
+        leaver.send("".join(f"<presence to='{name}@localhost'/>" for name in ("app", "benvolio", "friar")))
+        leaver.settled()
+    dying = [Mqtt(bench, f"dying-{number}", "benvolio", will=f"last/{number}") for number in range(8)]
+    carts, app = [about_to_be_disowned(node, f"cart-{number}") for number in range(6)], Xmpp(node).available("app")
     juliet.enter("Jule")
     sender.publish("firmware", FIRMWARE)
     edge.process.send_signal(signal.SIGSTOP)
     juliet.set(PUBSUB, f"<pubsub xmlns='{PROTOCOL}/pubsub#owner'><delete node='doomed'/></pubsub>")
 
-    # All the rest begins at the same moment.
+    # These begin at the same moment.
     node.process.send_signal(signal.SIGSTOP)
     removal = command(f"{PROTOCOL}/admin#delete-user", {"accountjids": "rosaline@localhost"})
     admin.send(admin.request("set", "localhost", removal))
@@ -310,11 +340,19 @@ def kill_at_work(node: Node) -> None:
         publisher.send(publisher.request("set", PUBSUB, pubsub(f"<publish node='busy'>{ITEM}</publish>")))
     for number in range(4):
         sender.offer("firmware", FIRMWARE, identifier=number + 10)
-    note = "<query xmlns='jabber:iq:private'><busy xmlns='urn:example'/></query>"
-    for number, leaver in enumerate(leavers):
-        leaver.send("".join(leaver.request("set", "", note) for _ in range(number * 4)) + "</stream:stream>")
     node.process.send_signal(signal.SIGCONT)
     juliet.hear("<body>dance<")
+
+    # These take only a batch or two.
+    node.process.send_signal(signal.SIGSTOP)
+    for client in dying:
+        client.send(0xE0, b"\4")
+    for cart, consent in carts:
+        cart.send(consent)
+    for leaver in leavers:
+        leaver.send("</stream:stream>")
+    node.process.send_signal(signal.SIGCONT)
+    app.hear("type='unavailable'")
     node.kill()
 
 
@@ -322,13 +360,15 @@ def lines(found: Metrics) -> str:
     return "".join(f"{name} {' '.join(sorted(facts))}\n" for name, facts in sorted(found.items()))
 
 
-def file_of(commit: str, path: str) -> str:
-    return subprocess.check_output(["git", "show", f"{commit}:{path}"], cwd=HERE, text=True)
+def check_interfaces(bench: Bench) -> None:
+    folder = HERE / LAST_RELEASE
+    folder.mkdir(exist_ok=True)
+    for interface, name in FILES.items():
+        (folder / name).write_bytes(gzip.compress(interface.describe(bench).encode(), mtime=0))
 
 
-def check_record(bench: Bench) -> None:
-    commit = (HERE.parents[2] / "tools/released.txt").read_text().strip()
-    folder = HERE / commit
+def check_data(bench: Bench) -> None:
+    folder = HERE / LAST_RELEASE
     folder.mkdir(exist_ok=True)
     node, notes = fill(bench)
     served = metrics(node)
@@ -339,8 +379,8 @@ def check_record(bench: Bench) -> None:
     shown = Node(bench, 0, *SETTINGS, *SECRETS).command("config", "show").replace(str(node.data), "heronry-data")
     (folder / "heronry.toml").write_text("".join(f"{line}\n" for line in shown.splitlines() if line and line[0] != "#"))
     (folder / "metrics.txt").write_text(lines(served))
-    (folder / "metrics-declared.txt").write_text(lines(declared(file_of(commit, "docs/metrics.md"))))
-    source = file_of(commit, "broker/src/tables/mod.rs")
+    (folder / "metrics-declared.txt").write_text(lines(declared(file_of(LAST_RELEASE, "docs/metrics.md"))))
+    source = file_of(LAST_RELEASE, "broker/src/tables/mod.rs")
     tables = sorted((int(number), name) for name, number in re.findall(r"^    (\w+) = (\d+),$", source, re.MULTILINE))
     (folder / "tables.txt").write_text("".join(f"{number} {name}\n" for number, name in tables))
 

@@ -1,5 +1,6 @@
-"""use.py --heronry PROGRAM: checks that a broker serves what record.py has stored with the release 8403b22.
+"""use.py --heronry PROGRAM: checks that a broker serves what record.py has stored with a release.
 
+HERON_RELEASE names the folder of the release, if that is not the last one.
 The broker's clock is set by libfaketime, so that the calendar takes nothing away.
 """
 
@@ -7,19 +8,21 @@ import base64
 import glob
 import hmac
 import json
+import os
 import ssl
 import tarfile
 import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from clients import (
-    HERE, HOST, PASSWORD, PATIENCE, PROTOCOL, PUBSUB, ROOM, SECRETS, THINGS, WEBHOOK_PORT,
+    HERE, HOST, LAST_RELEASE, PASSWORD, PATIENCE, PROTOCOL, PUBSUB, ROOM, ROOT, SECRETS, THINGS, WEBHOOK_PORT,
     Bench, Component, Metrics, Mqtt, Node, Xmpp,
     api, attribute, declared, form, has, isolate, metrics, run, silence_dns, until,
 )  # fmt: skip
-from record import ACCOUNTS, FIRMWARE, SLEEPERS, TEDS, fill
+from record import ACCOUNTS, AREAS, FIRMWARE, SLEEPERS, TEDS, fill
 
-RELEASE = HERE / "8403b22"
+RELEASE = HERE / os.environ.get("HERON_RELEASE", LAST_RELEASE)
+STORED_AREAS = [] if RELEASE.name == "8403b22" else AREAS
 NOTES = json.loads((RELEASE / "notes.json").read_text())
 FERRIES = "<search xmlns='urn:nfi:iot:geo:1.0' minLat='0' maxLat='2' minLon='0' maxLon='3' maxCount='9'/>"
 
@@ -37,6 +40,8 @@ def start(bench: Bench, seconds_later: int) -> Node:
     node.data = bench.directory / "data"
     node.certificate = node.data / "tls/self-signed.pem"
     node.flags = [f"--data={node.data}", f"--config={RELEASE}/heronry.toml", *(f"--set={secret}" for secret in SECRETS)]
+    # A repeat may be due before the app server is back, and the next would take minutes.
+    node.flags += ["--set=limits.push.retry_after=1s", "--set=limits.push.attempts_max=10"]
     certificate = node.certificate.read_text()
     node.start().ready()
     assert seconds_later > 86400 or ssl.get_server_certificate(node.address("edge.c2s_tls")) in certificate
@@ -236,6 +241,9 @@ def check_clients_find_all_that_was_stored(bench: Bench) -> None:
     things(node)
     mqtt(bench)
     gateways(bench)
+    for area in STORED_AREAS:
+        area.find_lasting(node, NOTES)
+        area.find_soon(node, NOTES)
 
 
 def check_years_later_only_what_expires_is_gone(bench: Bench) -> None:
@@ -246,17 +254,23 @@ def check_years_later_only_what_expires_is_gone(bench: Bench) -> None:
     until(lambda: "<item " not in items(juliet, "fresh") and "ferry" not in juliet.get(THINGS, FERRIES))
     assert Mqtt(bench, "curious-too").subscribe("wills/late").message() == ("wills/late", "gone")
     assert not Mqtt(bench, "away").session_present
+    for area in STORED_AREAS:
+        area.find_lasting(node, NOTES)
+        area.find_years_later(node, NOTES)
 
 
 def missing(file: str, present: Metrics) -> Metrics:
-    """What a file of the release has, and `present` has not."""
-    released = {name: set(facts) for name, *facts in map(str.split, (RELEASE / file).read_text().splitlines())}
+    """What this file of any release has, and `present` has not."""
+    released: Metrics = {}
+    for path in HERE.glob(f"*/{file}"):
+        for name, *words in map(str.split, path.read_text().splitlines()):
+            released.setdefault(name, set()).update(words)
     return {name: facts - present[name] for name, facts in released.items() if facts - present[name]}
 
 
 def check_every_metric_is_there_with_its_labels(bench: Bench) -> None:
     # Some are served only by a cluster, or when something is wrong.
-    undeclared = missing("metrics-declared.txt", declared((HERE.parents[2] / "docs/metrics.md").read_text()))
+    undeclared = missing("metrics-declared.txt", declared((ROOT / "docs/metrics.md").read_text()))
     assert not undeclared, undeclared
     # The same use, for gauges and histograms come with their first value.
     node, _ = fill(bench)
