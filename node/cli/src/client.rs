@@ -1,11 +1,18 @@
 //! The command line's end of the Admin service.
 
-use std::{error::Error, io, sync::Arc, time::Duration};
+use std::{
+    error::Error,
+    io,
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Duration,
+};
 
 use heronry_node_admin::{Token, backup::file::CHUNK_BYTES_MAX};
 use heronry_node_config::Config;
 use heronry_node_tls::AdminPortTrust;
 use heronry_proto::admin::admin_client::AdminClient;
+use tokio::runtime::Runtime;
 use tonic::{
     Code, Request, Response, Status,
     metadata::{Ascii, MetadataValue},
@@ -25,6 +32,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLY_BYTES_MAX: usize = CHUNK_BYTES_MAX;
 
 pub(super) type Client = AdminClient<InterceptedService<Channel, ShowToken>>;
+
+/// A connection to the admin port, for gRPC and for the API.
+pub(super) struct Connection<'c> {
+    config: &'c Config,
+    channel: Channel,
+    token: ShowToken,
+    runtime: Runtime,
+}
 
 /// Shows the token with every request.
 #[derive(Clone)]
@@ -88,17 +103,40 @@ pub(super) fn ask_within<T, E: Into<Interruption>>(
     timeout: Option<Duration>,
     question: impl AsyncFnOnce(&mut Client) -> Result<T, E>,
 ) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::new(1, format!("no runtime: {error}")))?;
-    runtime.block_on(async {
-        let mut client = connect(config, timeout).await?;
-        question(&mut client).await.map_err(|error| match error.into() {
-            Interruption::Broker(status) => failed(config, &status),
+    let connection = Connection::open(config, timeout)?;
+    let (mut client, mut answer) = (grpc(connection.channel.clone(), connection.token.clone()), None);
+    connection.finish(pin!(async {
+        answer = Some(question(&mut client).await.map_err(E::into)?);
+        Ok(())
+    }))?;
+    Ok(answer.expect("work that has finished has left its answer"))
+}
+
+impl<'c> Connection<'c> {
+    /// Connects to the broker that the configuration describes, which has `timeout` for each answer.
+    pub(super) fn open(config: &'c Config, timeout: Option<Duration>) -> Result<Self, Failure> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|error| Failure::new(1, format!("no runtime: {error}")))?;
+        let endpoint = endpoint(config, &config.admin_address().to_string(), timeout)?;
+        let channel = runtime.block_on(endpoint.connect());
+        Ok(Self {
+            config,
+            channel: channel.map_err(|error| not_connected(config, &error))?,
+            // The token is read only now: without a broker it is not missed.
+            token: token(config)?,
+            runtime,
+        })
+    }
+
+    /// Runs work to its end. The runtime is compiled for each type of future, so it gets only this one.
+    fn finish(&self, work: Pin<&mut (dyn Future<Output = Result<(), Interruption>> + '_)>) -> Result<(), Failure> {
+        self.runtime.block_on(work).map_err(|error| match error {
+            Interruption::Broker(status) => failed(self.config, &status),
             Interruption::Local(failure) => failure,
         })
-    })
+    }
 }
 
 /// A client of the admin port at `HOST:PORT`, which connects when it is used, and again after a failure.
@@ -109,14 +147,7 @@ pub(super) fn lasting(config: &Config, address: &str) -> Result<Client, Failure>
     {
         return Err(Failure::usage(format!("`{address}` is no address: write HOST:PORT")));
     }
-    with_token(config, endpoint(config, address, None)?.connect_lazy())
-}
-
-async fn connect(config: &Config, timeout: Option<Duration>) -> Result<Client, Failure> {
-    let endpoint = endpoint(config, &config.admin_address().to_string(), timeout)?;
-    let channel = endpoint.connect().await;
-    // The token is read only now: without a broker it is not missed.
-    with_token(config, channel.map_err(|error| not_connected(config, &error))?)
+    Ok(grpc(endpoint(config, address, None)?.connect_lazy(), token(config)?))
 }
 
 fn endpoint(config: &Config, address: &str, timeout: Option<Duration>) -> Result<Endpoint, Failure> {
@@ -137,7 +168,7 @@ fn endpoint(config: &Config, address: &str, timeout: Option<Duration>) -> Result
     }
 }
 
-fn with_token(config: &Config, channel: Channel) -> Result<Client, Failure> {
+fn token(config: &Config) -> Result<ShowToken, Failure> {
     let token = Token::of_client(config.data()).map_err(|error| {
         let file = config.data().join(heronry_node_admin::token::FILE);
         let sentence = format!(
@@ -150,7 +181,11 @@ fn with_token(config: &Config, channel: Channel) -> Result<Client, Failure> {
         .authorization()
         .parse()
         .map_err(|_| Failure::new(failure::TOKEN, "the token is not printable ASCII"))?;
-    Ok(AdminClient::with_interceptor(channel, ShowToken(shown)).max_decoding_message_size(REPLY_BYTES_MAX))
+    Ok(ShowToken(shown))
+}
+
+fn grpc(channel: Channel, token: ShowToken) -> Client {
+    AdminClient::with_interceptor(channel, token).max_decoding_message_size(REPLY_BYTES_MAX)
 }
 
 fn with_tls(endpoint: Endpoint, config: &Config) -> Result<Endpoint, Failure> {

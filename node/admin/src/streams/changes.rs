@@ -14,7 +14,10 @@ use crate::{Role, domains::to_the_end, service::AdminService};
 /// What a caller wants changed. To add what exists with the same settings is no error.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "each variant is the command of that name, with its arguments")]
+#[expect(
+    missing_docs,
+    reason = "each variant is the command of that name, with its arguments"
+)]
 pub enum Edit {
     AddStream(StreamSettings),
     ChangeStream(StreamSettings),

@@ -105,6 +105,10 @@ impl Described<'_> {
     /// The fields of a struct are parameters in the `path` or the `query`.
     pub(super) fn parameters<T: JsonSchema>(&mut self, place: &str) {
         let fields = self.schemas.read.subschema_for::<T>().to_value();
+        self.add_parameters(&fields, place);
+    }
+
+    fn add_parameters(&mut self, fields: &Value, place: &str) {
         for (name, schema) in fields["properties"].as_object().into_iter().flatten() {
             let is_required = fields["required"]
                 .as_array()
@@ -122,10 +126,14 @@ impl Described<'_> {
     }
 
     pub(super) fn body<T: JsonSchema>(&mut self, media_type: &str) {
-        let mut schema = self.schemas.read.subschema_for::<T>().to_value();
+        let schema = self.schemas.read.subschema_for::<T>().to_value();
+        self.add_body(schema, &T::schema_name(), media_type);
+    }
+
+    fn add_body(&mut self, mut schema: Value, name: &str, media_type: &str) {
         let is_object = schema["type"] == "object";
         if is_object {
-            schema["title"] = T::schema_name().into();
+            schema["title"] = name.into();
         }
         let body = &mut self.operation["requestBody"];
         if !is_object || schema.get("required").is_some() {
@@ -140,6 +148,10 @@ impl Described<'_> {
 
     pub(super) fn answer<T: JsonSchema>(&mut self, status: StatusCode) {
         let schema = self.schemas.written.subschema_for::<T>();
+        self.add_answer(&schema.to_value(), status);
+    }
+
+    fn add_answer(&mut self, schema: &Value, status: StatusCode) {
         self.empty_answer(status)["content"] = json!({JSON: {"schema": schema}});
     }
 

@@ -9,7 +9,7 @@ use heronry_node_config::text_file;
 use heronry_node_telemetry::metrics::Recorded;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Deserializer, Value, de::StrRead};
 
 use super::{Problem, description::Described, fields::Fields};
 
@@ -71,6 +71,10 @@ pub(crate) struct Upload(pub(crate) Body);
 /// The head of the request, for its cookies or its peer.
 pub(crate) struct Head(pub(crate) Parts);
 
+/// Reads a value of some type, and keeps it.
+type ReadJson<'a> =
+    dyn FnMut(&mut Deserializer<StrRead<'_>>) -> Result<(), serde_path_to_error::Error<serde_json::Error>> + 'a;
+
 impl Incoming {
     /// Refuses a parameter that no input knows: a misspelt filter must not widen a request.
     pub(super) fn check_all_read(&self) -> Result<(), Problem> {
@@ -91,29 +95,35 @@ impl Incoming {
     }
 
     fn json<T: DeserializeOwned>(&self) -> Result<T, Problem> {
+        let mut value = None;
+        self.read_json(&mut |reader| {
+            value = Some(serde_path_to_error::deserialize(reader)?);
+            Ok(())
+        })?;
+        Ok(value.expect("a body that was read has left its value"))
+    }
+
+    /// The part of [`Self::json`] that is compiled once.
+    fn read_json(&self, read: &mut ReadJson<'_>) -> Result<(), Problem> {
         let text = self.text()?;
         let text = if self.body.is_empty() { "{}" } else { text.trim_start() };
         if !text.starts_with('{') {
             return Err(Problem::malformed("the body is not an object of JSON"));
         }
         let unusable = |error: &dyn std::fmt::Display| Problem::malformed(format!("the body cannot be used: {error}"));
-        let mut reader = serde_json::Deserializer::from_str(text);
-        let value: T = match serde_path_to_error::deserialize(&mut reader) {
-            Ok(value) => value,
-            Err(error) => return with_whole_numbers(text).ok_or_else(|| unusable(&error)),
+        let mut reader = Deserializer::from_str(text);
+        let Err(error) = read(&mut reader) else {
+            return reader.end().map_err(|error| unusable(&error));
         };
-        reader.end().map_err(|error| unusable(&error))?;
-        Ok(value)
+        let again = with_whole_numbers(text).and_then(|text| read(&mut Deserializer::from_str(&text)).ok());
+        again.ok_or_else(|| unusable(&error))
     }
 }
 
-/// Reads a body again, with numbers such as `5.0` as the integers that they are in JSON Schema.
-fn with_whole_numbers<T: DeserializeOwned>(text: &str) -> Option<T> {
+/// A body with numbers such as `5.0` as the integers that they are in JSON Schema; `None` if it has none.
+fn with_whole_numbers(text: &str) -> Option<String> {
     let mut value: Value = serde_json::from_str(text).ok()?;
-    if !make_whole(&mut value) {
-        return None;
-    }
-    serde_json::from_value(value).ok()
+    make_whole(&mut value).then(|| value.to_string())
 }
 
 /// Tells whether a number has been changed.

@@ -83,6 +83,21 @@ impl Operation {
         handler: H,
         summary: &'static str,
     ) -> Self {
+        let start: Start = Box::new(move |admin, request| handler.start(admin, request));
+        let mut operation = Self::of_any(route, id, role, summary, H::describe, start);
+        (operation.reads_stream, operation.writes_stream) = (H::READS_STREAM, H::WRITES_STREAM);
+        operation
+    }
+
+    /// The part of [`Self::new`] that is compiled once.
+    fn of_any(
+        route: &'static str,
+        id: &'static str,
+        role: Role,
+        summary: &'static str,
+        describe: fn(&mut Described<'_>),
+        start: Start,
+    ) -> Self {
         let (method, path) = route.split_once(' ').expect("a route is a method and a path");
         Self {
             method: method.parse().expect("a route begins with a method"),
@@ -93,10 +108,10 @@ impl Operation {
             role: Some(role),
             checks_domain: false,
             body_bytes_max: BODY_BYTES_MAX,
-            reads_stream: H::READS_STREAM,
-            writes_stream: H::WRITES_STREAM,
-            describe: H::describe,
-            start: Box::new(move |admin, request| handler.start(admin, request)),
+            reads_stream: false,
+            writes_stream: false,
+            describe,
+            start,
         }
     }
 

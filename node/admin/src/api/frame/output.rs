@@ -32,7 +32,11 @@ pub(crate) struct WithHeaders<O>(pub(crate) HeaderMap, pub(crate) O);
 pub(crate) struct Redirect(pub(crate) String);
 
 pub(super) fn json(status: StatusCode, value: &impl Serialize) -> Result<Response, Problem> {
-    let text = serde_json::to_string(value).map_err(|error| Problem::failed(error.to_string()))?;
+    written(status, serde_json::to_string(value))
+}
+
+fn written(status: StatusCode, text: serde_json::Result<String>) -> Result<Response, Problem> {
+    let text = text.map_err(|error| Problem::failed(error.to_string()))?;
     Ok((status, [(header::CONTENT_TYPE, JSON)], text + "\n").into_response())
 }
 

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, stream, stream::BoxStream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tonic::Status;
@@ -55,26 +55,8 @@ impl<T: Serialize + JsonSchema + Send + 'static> Output for Events<T> {
     }
 
     fn respond(self) -> Result<Response, Problem> {
-        let texts = stream::unfold(Some(self.0.ready_chunks(EVENTS_AT_ONCE)), |batches| async move {
-            let mut batches = batches?;
-            let items = match tokio::time::timeout(SILENCE_MAX, batches.next()).await {
-                Ok(Some(items)) => items,
-                Ok(None) => return Some(("event: end\ndata: {}\n\n".to_owned(), None)),
-                Err(_) => return Some((":\n\n".to_owned(), Some(batches))),
-            };
-            let mut text = String::new();
-            for item in items {
-                match item {
-                    Ok(item) => text.extend(["data: ", &serde_json::to_string(&item).unwrap_or_default(), "\n\n"]),
-                    Err(status) => return Some((text + &problem_event(&status.into()), None)),
-                }
-            }
-            Some((text, Some(batches)))
-        });
-        // Some proxies and browsers wait for the first byte of the body.
-        let texts = stream::iter([":\n\n".to_owned()]).chain(texts);
-        let headers = [("content-type", EVENTS), ("x-accel-buffering", "no")];
-        Ok((headers, Body::from_stream(texts.map(Ok::<_, Infallible>))).into_response())
+        let json = |item: T| serde_json::to_string(&item).unwrap_or_default();
+        Ok(events(self.0.map_ok(json).boxed()))
     }
 }
 
@@ -93,4 +75,28 @@ impl Output for Download {
         ];
         Ok((headers, Body::from_stream(self.chunks)).into_response())
     }
+}
+
+/// The answer with an event for each text of JSON.
+fn events(items: BoxStream<'static, Result<String, Status>>) -> Response {
+    let texts = stream::unfold(Some(items.ready_chunks(EVENTS_AT_ONCE)), |batches| async move {
+        let mut batches = batches?;
+        let items = match tokio::time::timeout(SILENCE_MAX, batches.next()).await {
+            Ok(Some(items)) => items,
+            Ok(None) => return Some(("event: end\ndata: {}\n\n".to_owned(), None)),
+            Err(_) => return Some((":\n\n".to_owned(), Some(batches))),
+        };
+        let mut text = String::new();
+        for item in items {
+            match item {
+                Ok(item) => text.extend(["data: ", &item, "\n\n"]),
+                Err(status) => return Some((text + &problem_event(&status.into()), None)),
+            }
+        }
+        Some((text, Some(batches)))
+    });
+    // Some proxies and browsers wait for the first byte of the body.
+    let texts = stream::iter([":\n\n".to_owned()]).chain(texts);
+    let headers = [("content-type", EVENTS), ("x-accel-buffering", "no")];
+    (headers, Body::from_stream(texts.map(Ok::<_, Infallible>))).into_response()
 }
