@@ -17,10 +17,16 @@ use heronry_node_control::Probed;
 use heronry_node_telemetry::metrics::Recorded;
 use tonic::Status;
 
-use super::{access, api, console, guard, metrics, service::AdminService, transport::Peer};
+use super::{api, console, grpc, guard, metrics, service::AdminService, transport::Peer};
 
 /// How long the answer to a change waits for its audit entry to be stored.
 const AUDIT_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The refusal of a request without TLS. Commands recognize it by its words, also from brokers of other versions.
+pub(super) const NEEDS_TLS: &str = "this port wants TLS: use https://";
+
+/// The same for the user of a command.
+pub(super) const COMMAND_NEEDS_TLS: &str = "the admin port wants TLS: add --set admin.tls=true";
 
 /// What the routes share.
 pub(super) struct Shared {
@@ -30,14 +36,15 @@ pub(super) struct Shared {
 }
 
 pub(super) fn router(shared: Arc<Shared>) -> Router {
+    let api = Arc::new(api::Api::new(Arc::clone(&shared)));
     Router::new()
         .route("/healthz", probe(healthz))
         .route("/readyz", probe(readyz))
         .route("/metrics", get(render_metrics))
         .fallback(no_such_path)
         .with_state(Arc::clone(&shared))
-        .merge(access::grpc(Arc::clone(&shared)))
-        .merge(api::router(Arc::clone(&shared)))
+        .merge(grpc::router(Arc::clone(&api)))
+        .merge(api::router(api))
         .merge(console::router())
         .layer(middleware::from_fn_with_state(Arc::clone(&shared), await_audit))
         .layer(middleware::from_fn_with_state(Arc::clone(&shared), require_tls))
@@ -130,8 +137,8 @@ async fn require_tls(State(shared): State<Arc<Shared>>, request: Request, next: 
     }
     metrics::refused("no_tls");
     match is_grpc(request.headers()) {
-        true => Status::failed_precondition("the admin port wants TLS: add --set admin.tls=true").into_http(),
-        false => api::Problem::from(Status::permission_denied("this port wants TLS: use https://")).into_response(),
+        true => Status::failed_precondition(COMMAND_NEEDS_TLS).into_http(),
+        false => api::Problem::from(Status::permission_denied(NEEDS_TLS)).into_response(),
     }
 }
 

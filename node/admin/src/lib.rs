@@ -12,7 +12,6 @@ pub mod apply;
 mod audit;
 pub mod backup;
 mod bans;
-mod browse_replies;
 mod browsing;
 mod caller;
 mod cluster;

@@ -6,7 +6,6 @@
 mod cookies;
 mod guesses;
 mod keys;
-mod methods;
 mod provider;
 mod secret;
 mod sessions;
@@ -26,12 +25,12 @@ use tokio::time::Instant;
 use tonic::Status;
 
 pub use self::sessions::LINK_LIFETIME;
+pub(super) use self::sessions::Session;
 use self::{
     guesses::Guesses,
     secret::{Kind, Secret},
     sessions::LocalSessions,
 };
-pub(super) use self::{methods::grpc, sessions::Session};
 use super::{Caller, Role, Token, http::Shared, metrics, service::AdminService};
 
 /// How long a request waits for the first shard: longer than a failover takes.
@@ -69,6 +68,16 @@ impl Shared {
     pub(super) async fn service_for(&self, head: &Parts) -> Result<AdminService, Status> {
         let session = self.service.session_of(head).await?;
         Ok(self.service.for_caller(session.caller))
+    }
+
+    /// As [`Self::service_for`], if the caller has the role for the whole cluster or, with `checks_domain`, for any domain.
+    pub(super) async fn admit(&self, head: &Parts, role: Role, checks_domain: bool) -> Result<AdminService, Status> {
+        let admin = self.service_for(head).await?;
+        match checks_domain {
+            true => admin.caller().require_role(role)?,
+            false => admin.caller().require(role, None)?,
+        }
+        Ok(admin)
     }
 }
 

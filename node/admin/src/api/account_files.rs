@@ -34,6 +34,7 @@ const REFUSALS_AT_ONCE: usize = 256;
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("POST /account-imports", "import_accounts", Operator, import, "Import accounts")
+            .grpc(&["UserImport"])
             .details(
                 "The body is a file as `heronry user import` reads it, such as one with the header `jid,password`, of \
                  128 MiB at most. Events tell the progress; the one with `done` has the sums. A line that is refused \
@@ -42,6 +43,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .body_bytes_max(FILE_BYTES_MAX)
             .checks_domain(),
         Operation::new("GET /account-export", "export_accounts", Administrator, export, "Export accounts")
+            .grpc(&["UserExport"])
             .details(
                 "The CSV has keys, never passwords. It is for an import: a spreadsheet would evaluate a name such as \
                  `=1+1`.",

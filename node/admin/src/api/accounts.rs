@@ -23,25 +23,34 @@ use crate::{
 pub(super) fn operations() -> Vec<Operation> {
     [
         Operation::new("GET /accounts", "list_accounts", Reader, list, "List accounts")
+            .grpc(&["UserList"])
             .details("They are in no particular order."),
-        Operation::new("POST /accounts", "add_account", Operator, add, "Create an account"),
+        Operation::new("POST /accounts", "add_account", Operator, add, "Create an account").grpc(&["UserAdd"]),
         Operation::new("GET /account-count", "count_accounts", Reader, count, "Count accounts")
+            .grpc(&["UserCount"])
             .details("This reads every account."),
-        Operation::new("GET /accounts/{account}", "show_account", Reader, show, "Show an account"),
+        Operation::new("GET /accounts/{account}", "show_account", Reader, show, "Show an account").grpc(&["UserShow"]),
         Operation::new("PATCH /accounts/{account}", "change_account", Operator, change, "Change roles and attributes")
+            .grpc(&["UserSet"])
             .details("What the body does not name stays. Sessions go on, and have the change with the answer."),
         Operation::new("DELETE /accounts/{account}", "delete_account", Operator, delete, "Delete an account")
+            .grpc(&["UserDelete"])
             .details("Its sessions end, and all that is its own is deleted."),
         Operation::new("PUT /accounts/{account}/password", "set_password", Operator, set_password, "Set a password")
+            .grpc(&["UserPasswd"])
             .details("The sessions of the account end."),
         Operation::new("POST /accounts/{account}/disable", "disable_account", Operator, disable, "Disable an account")
+            .grpc(&["UserDisable"])
             .details("Its sessions end, and it cannot log in. What it has stays."),
         Operation::new("POST /accounts/{account}/enable", "enable_account", Operator, enable, "Enable an account"),
         Operation::new("GET /accounts/{account}/tokens", "list_tokens", Reader, tokens, "List login tokens")
+            .grpc(&["UserTokens"])
             .details("Clients log in with them in place of the password (XEP-0484). Their secrets are not shown."),
         Operation::new("DELETE /accounts/{account}/tokens", "revoke_tokens", Operator, revoke, "Revoke login tokens")
+            .grpc(&["UserRevoke"])
             .details("Their clients need the password again. Sessions go on."),
         Operation::new("GET /accounts/{account}/messages", "count_messages", Reader, messages, "Count stored messages")
+            .grpc(&["UserMessages"])
             .details("The queues of MQTT sessions are in the details of `GET /sessions`."),
         Operation::new("DELETE /accounts/{account}/messages", "drop_messages", Operator, drop_all, "Drop stored messages")
             .details("The answer counts those that were dropped."),

@@ -12,8 +12,11 @@ use crate::{
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::new("GET /api-keys", "list_api_keys", Administrator, list, "List the keys").checks_domain(),
+        Operation::new("GET /api-keys", "list_api_keys", Administrator, list, "List the keys")
+            .grpc(&["ApiKeyList"])
+            .checks_domain(),
         Operation::new("POST /api-keys", "add_api_key", Administrator, add, "Make a key")
+            .grpc(&["ApiKeyAdd"])
             .details("The answer has its secret, which is not stored and cannot be shown again.")
             .checks_domain(),
         Operation::new(
@@ -23,6 +26,7 @@ pub(super) fn operations() -> Vec<Operation> {
             remove,
             "Remove a key",
         )
+        .grpc(&["ApiKeyRemove"])
         .details("With the answer it has ended at all nodes, and so have its sessions, links and streams.")
         .checks_domain(),
     ]

@@ -18,12 +18,14 @@ const BODY_BYTES_MAX: usize = 2 * FILE_BYTES_MAX + 2;
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("POST /apply", "apply_file", Administrator, apply, "Apply a file")
+            .grpc(&["Apply"])
             .details(
                 "Domains, policies, streams, consumers and sinks become what the file of `heronry apply` says. All is \
                  checked before the first change. After status 503 the request is to be repeated.",
             )
             .body_bytes_max(BODY_BYTES_MAX),
         Operation::new("POST /apply/diff", "diff_file", Reader, diff, "Compare a file")
+            .grpc(&["ApplyDiff"])
             .details("The answer is the one that applying the file would have, and nothing is changed.")
             .body_bytes_max(BODY_BYTES_MAX),
     ]

@@ -10,6 +10,7 @@ use crate::{Role::Reader, service::AdminService};
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /audit", "list_audit_entries", Reader, list, "List audit entries")
+            .grpc(&["AuditList"])
             .details("The latest is first. Entries expire after `admin.audit_retention`.")
             .checks_domain(),
     ]

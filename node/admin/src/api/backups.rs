@@ -46,11 +46,13 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::new("POST /backups", "make_backup", Administrator, make, "Download a backup").details(
             "The answer is a tar archive of the directory that `heronry backup` writes, and has keys of accounts. It \
              begins when the backup is whole, for which this node needs room in its data directory.",
-        ),
+        )
+        .grpc(&["Backup", "BackupSettle", "BackupShard"]),
         Operation::new("POST /restores", "restore_backup", Administrator, bring_back, "Restore a backup").details(
             "The body is such an archive. It is checked before anything is written, and only a new cluster takes it. \
              A repeat goes on where a restore has broken off.",
-        ),
+        )
+        .grpc(&["RestoreBegin", "RestoreRows", "RestoreAdvance"]),
     ]
 }
 

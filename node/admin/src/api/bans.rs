@@ -14,8 +14,10 @@ use crate::{
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::new("GET /bans", "list_bans", Reader, list, "List the banned networks"),
+        Operation::new("GET /bans", "list_bans", Reader, list, "List the banned networks")
+            .grpc(&["BanList", "BanExport"]),
         Operation::new("POST /bans", "add_bans", Operator, add, "Ban networks")
+            .grpc(&["BanChange", "BanChangeMany"])
             .details("Their connections end at all nodes. A network that is banned already gets the new end."),
         Operation::new("DELETE /bans", "lift_bans", Operator, lift, "End the bans of networks"),
     ]

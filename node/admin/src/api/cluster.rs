@@ -16,24 +16,34 @@ use crate::{
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /cluster", "show_cluster", Reader, show, "Show the cluster with its nodes and shards")
+            .grpc(&["ClusterStatus"])
             .details("Every member that can be reached is asked."),
         Operation::new("GET /cluster/check", "check_cluster", Reader, check, "Check whether a node may be lost"),
         Operation::new("POST /cluster/init", "init_cluster", Administrator, init, "Found a cluster at this node")
+            .grpc(&["ClusterInit"])
             .details("This is for a node that waits to be let into one. At a member it changes nothing."),
         Operation::new("PUT /cluster/nodes/{node}/drain", "drain_node", Administrator, drain, "Drain a node")
+            .grpc(&["ClusterDrain"])
             .details("It gives away its shards and devices. It has left when `GET /cluster` shows its state as `left`."),
-        Operation::new("DELETE /cluster/nodes/{node}/drain", "cancel_drain", Administrator, cancel_drain, "Cancel a drain"),
+        Operation::new("DELETE /cluster/nodes/{node}/drain", "cancel_drain", Administrator, cancel_drain, "Cancel a drain")
+            .grpc(&["ClusterCancelDrain"]),
         Operation::new("POST /cluster/nodes/{node}/evict", "evict_node", Administrator, evict, "Evict a dead node")
+            .grpc(&["ClusterEvict"])
             .details("It may never come back, and others get its replicas."),
         Operation::new("POST /cluster/rebalance", "rebalance_cluster", Administrator, rebalance, "Begin to rebalance")
+            .grpc(&["ClusterRebalance"])
             .details("Replicas are moved until every node has its share. `to_do` of `GET /cluster` tells what is left."),
         Operation::new("PUT /cluster/split", "split_shards", Administrator, split, "Begin to split the shards")
+            .grpc(&["ClusterSplit"])
             .details("Devices stay connected. There is no way back to fewer. `sharding` of `GET /cluster` tells how far it is."),
         Operation::new("DELETE /cluster/split", "cancel_split", Administrator, cancel_split, "Cancel a split")
+            .grpc(&["ClusterCancelSplit"])
             .details("This is refused once the split is decided."),
         Operation::new("POST /cluster/upgrade", "upgrade_cluster", Administrator, upgrade, "Raise the feature level")
+            .grpc(&["ClusterUpgrade"])
             .details("All members may then write what their new programs know. There is no way back."),
-        Operation::new("GET /cluster/settings", "list_settings", Reader, settings, "List the settings of the cluster"),
+        Operation::new("GET /cluster/settings", "list_settings", Reader, settings, "List the settings of the cluster")
+            .grpc(&["ClusterSettings"]),
         Operation::new("PUT /cluster/settings/{name}", "set_setting", Administrator, set, "Change a setting"),
         Operation::new("DELETE /cluster/settings/{name}", "reset_setting", Administrator, reset, "Give a setting its default"),
     ]

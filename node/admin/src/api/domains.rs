@@ -18,15 +18,18 @@ use crate::{
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /domains", "list_domains", Reader, list, "List domains")
+            .grpc(&["DomainList"])
             .details("The configured ones come first.")
             .checks_domain(),
         Operation::new("GET /domains/{domain}", "show_domain", Reader, show, "Show a domain").checks_domain(),
         Operation::new("PUT /domains/{domain}", "add_domain", Administrator, put, "Add a domain")
             .details("A domain that is served already is changed as by PATCH."),
         Operation::new("PATCH /domains/{domain}", "change_domain", Administrator, change, "Change a domain")
+            .grpc(&["DomainChange"])
             .details("What the body does not name stays. Quotas and isolation need rights for the whole cluster.")
             .checks_domain(),
         Operation::new("DELETE /domains/{domain}", "remove_domain", Administrator, remove, "Remove an added domain")
+            .grpc(&["DomainRemove"])
             .details("Its connections end, and its accounts, topics, rooms and policy are deleted."),
     ]
 }

@@ -14,8 +14,10 @@ use crate::{
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /federation", "list_federation", Reader, list, "List streams and queues for other servers")
+            .grpc(&["FederationStatus"])
             .checks_domain(),
         Operation::new("POST /federation/test", "test_federation", Administrator, test, "Test the way to another server")
+            .grpc(&["FederationTest"])
             .details("This node connects and authenticates to the domain, and sends no stanza."),
     ]
 }

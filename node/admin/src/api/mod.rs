@@ -37,7 +37,7 @@ pub use self::{devices::AsJson, records::StreamRecord, topics::Encoding};
 
 /// All operations by subject, each with its name and sentence in the description.
 #[rustfmt::skip]
-fn operations() -> Vec<Subject> {
+pub(crate) fn operations() -> Vec<Subject> {
     vec![
         Subject::new("overview", "Health and live figures of the cluster or of a domain.", overview::operations()),
         Subject::new("topics", "The tree of topics, their messages and subscribers.", topics::operations()),

@@ -24,15 +24,17 @@ use crate::{
 #[rustfmt::skip]
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::new("GET /status", "show_status", Reader, status, "Show how this node is"),
-        Operation::new("GET /configuration", "show_configuration", Reader, configuration, "Show this node's configuration"),
-        Operation::new("GET /log", "show_log_filter", Reader, log, "Show what this node logs"),
+        Operation::new("GET /status", "show_status", Reader, status, "Show how this node is").grpc(&["Status"]),
+        Operation::new("GET /configuration", "show_configuration", Reader, configuration, "Show this node's configuration")
+            .grpc(&["Configuration"]),
+        Operation::new("GET /log", "show_log_filter", Reader, log, "Show what this node logs").grpc(&["LogFilter"]),
         Operation::new("PUT /log", "set_log_filter", Administrator, set_log, "Change what this node logs")
             .details("The filter holds until the process ends."),
         Operation::new("POST /self-test", "run_self_test", Operator, self_test, "Test this node as a device would")
             .details("A temporary account logs in at the first address of `edge.c2s`, and sends itself a message."),
         Operation::new("GET /debug-bundle", "make_debug_bundle", Reader, bundle, "Collect facts for a report"),
-        Operation::new("POST /stop", "stop_node", Administrator, stop, "Stop this node, as SIGTERM does"),
+        Operation::new("POST /stop", "stop_node", Administrator, stop, "Stop this node, as SIGTERM does")
+            .grpc(&["Stop"]),
     ]
 }
 

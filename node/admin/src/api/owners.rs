@@ -25,6 +25,7 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::new("PATCH /things/{address}/tags", "tag_thing", Operator, tag, "Change the tags of a thing")
             .details("They are merged into its tags, and an empty text deletes one. Its label stays valid."),
         Operation::new("POST /thing-imports", "import_things", Operator, import, "Register a batch of things")
+            .grpc(&["ThingImport"])
             .details(
                 "The body is CSV of 48 MiB at most, with a header such as `jid,SN,KEY`. If a line cannot be used, \
                  nothing is imported. Events tell the progress; the one with `done` has the sums. The import ends when \
@@ -34,6 +35,7 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::new("POST /thing-claims", "claim_thing", Operator, claim, "Claim a thing for an account")
             .details("404 when no unclaimed thing has exactly these tags. Its owner may repeat a claim."),
         Operation::new("GET /thing-search", "search_things", Reader, search, "Search public things by their tags")
+            .grpc(&["ThingCall"])
             .details("This is the search that clients have. `GET /things` also finds those that are not public."),
         Operation::new("GET /owners/{owner}/things", "list_owned_things", Reader, owned, "List an owner's things"),
         Operation::new("GET /owners/{owner}/questions", "list_open_questions", Reader, questions, "List an owner's open questions"),

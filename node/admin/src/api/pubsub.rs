@@ -30,19 +30,23 @@ const PAYLOADS_BYTES_MAX: usize = 16 << 20;
 #[rustfmt::skip]
 pub(super) fn operations() -> Vec<Operation> {
     [
-        Operation::new("GET /pubsub/nodes", "list_pubsub_nodes", Reader, list, "List the nodes of a service"),
+        Operation::new("GET /pubsub/nodes", "list_pubsub_nodes", Reader, list, "List the nodes of a service")
+            .grpc(&["PubsubList"]),
         Operation::new("DELETE /pubsub/nodes", "delete_pubsub_node", Operator, delete, "Delete a node with its items")
             .details("Its subscribers are notified."),
-        Operation::new("GET /pubsub/configuration", "show_pubsub_node", Reader, show, "Show a node's configuration"),
+        Operation::new("GET /pubsub/configuration", "show_pubsub_node", Reader, show, "Show a node's configuration")
+            .grpc(&["PubsubQuery"]),
         Operation::new("GET /pubsub/affiliations", "list_affiliations", Reader, affiliations, "List a node's affiliations"),
         Operation::new("GET /pubsub/subscriptions", "list_subscriptions", Reader, subscriptions, "List XMPP subscriptions"),
         Operation::new("GET /pubsub/mqtt-subscribers", "list_mqtt_subscribers", Reader, subscribers, "List MQTT subscribers")
+            .grpc(&["PubsubSubscribers"])
             .details("These are the sessions whose filters match the node, which need not exist yet."),
         Operation::new("GET /pubsub/items", "list_items", Reader, items, "Read a node's newest items"),
         Operation::new("POST /pubsub/items", "publish_item", Operator, publish, "Publish an item")
             .details("The node is created if there is none. The body has exactly one of `text`, `base64`, `json` and `xml`.")
             .body_bytes_max(PAYLOADS_BYTES_MAX),
         Operation::new("POST /pubsub/retained-import", "import_retained", Operator, import, "Import retained values")
+            .grpc(&["RetainedImport"])
             .details("This is for the values of another broker. A topic keeps a value that a client has set here.")
             .body_bytes_max(PAYLOADS_BYTES_MAX),
     ]

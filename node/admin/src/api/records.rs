@@ -32,6 +32,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 pub(super) fn operations() -> Vec<Operation> {
     let all = [
         Operation::new("GET /streams/{stream}/records", "read_stream", Reader, read, "Read records")
+            .grpc(&["StreamRead"])
             .details("In the order of time, by default from the beginning. Pass `position` as `from` to go on."),
         Operation::new("GET /streams/{stream}/live", "tail_stream", Reader, tail, "Follow a stream")
             .details("By default from its end. None is skipped, also not in a failover. The first event has no records."),

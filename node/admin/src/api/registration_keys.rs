@@ -24,7 +24,8 @@ const INVITATION_LASTS: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 #[rustfmt::skip]
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::new("GET /registration-keys", "list_registration_keys", Reader, list, "List keys and invitations"),
+        Operation::new("GET /registration-keys", "list_registration_keys", Reader, list, "List keys and invitations")
+            .grpc(&["RegistrationKeys"]),
         Operation::new("POST /registration-keys", "add_registration_key", Administrator, add, "Make a key")
             .details("Devices sign their registration with it (XEP-0348). Only this answer has its secret."),
         Operation::new("POST /registration-key-imports", "import_registration_keys", Administrator, import, "Import keys")
@@ -34,6 +35,7 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::new("DELETE /registration-keys/{id}", "revoke_registration_key", Administrator, revoke, "Revoke a key")
             .details("This is final. It stays in the list as revoked. The accounts that it has registered stay."),
         Operation::new("POST /invitations", "invite", Administrator, invite, "Make an invitation")
+            .grpc(&["RegistrationKeys"])
             .details("Only this answer has its URI (XEP-0401).")
             .checks_domain(),
     ]

@@ -15,11 +15,14 @@ use crate::{
 pub(super) fn operations() -> Vec<Operation> {
     let all = [
         Operation::new("GET /rooms", "list_rooms", Reader, list, "List or search rooms")
+            .grpc(&["RoomList"])
             .details("Whether they are public or not, in no particular order."),
-        Operation::new("GET /rooms/{address}", "show_room", Reader, show, "Show a room"),
+        Operation::new("GET /rooms/{address}", "show_room", Reader, show, "Show a room").grpc(&["RoomShow"]),
         Operation::new("DELETE /rooms/{address}", "destroy_room", Operator, destroy, "Destroy a room")
+            .grpc(&["RoomDestroy"])
             .details("Its archive goes with it, and its occupants are told."),
         Operation::new("GET /rooms/{address}/occupants", "list_occupants", Reader, occupants, "List a room's occupants")
+            .grpc(&["RoomOccupants"])
             .details("Moderators come first."),
     ];
     all.map(Operation::checks_domain).into()

@@ -27,6 +27,7 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::new("DELETE /session", "log_out", Reader, log_out, "End the session at all nodes")
             .checks_domain(),
         Operation::new("POST /session/links", "add_console_link", Reader, add_link, "Make a link that logs in once")
+            .grpc(&["ConsoleLink"])
             .details("Its session has the rights of the token or key that asks for it.")
             .checks_domain(),
         Operation::new("GET /session/oidc", "begin_oidc_login", Reader, begin_oidc, "Go to the identity provider")

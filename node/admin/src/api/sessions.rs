@@ -16,10 +16,12 @@ use crate::{
 #[rustfmt::skip]
 pub(super) fn operations() -> Vec<Operation> {
     [
-        Operation::new("GET /sessions", "list_sessions", Reader, list, "List sessions"),
+        Operation::new("GET /sessions", "list_sessions", Reader, list, "List sessions").grpc(&["SessionList"]),
         Operation::new("DELETE /sessions", "end_sessions", Operator, end, "End a session, or all of an account")
+            .grpc(&["SessionEnd"])
             .details("An MQTT session ends with its subscriptions and its queue. Its device may log in again."),
         Operation::new("POST /messages", "send_message", Operator, send, "Send a message to an account")
+            .grpc(&["SendMessage"])
             .details("It comes from the account's domain, and is stored while the account has no session."),
     ]
     .map(Operation::checks_domain)

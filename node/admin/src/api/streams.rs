@@ -19,7 +19,7 @@ const SEEKING: &str = "Backwards or forwards. What it has done after that place 
 #[rustfmt::skip]
 pub(super) fn streams() -> Vec<Operation> {
     let all = [
-        Operation::new("GET /streams", "list_streams", Reader, list_streams, "List streams"),
+        Operation::new("GET /streams", "list_streams", Reader, list_streams, "List streams").grpc(&["StreamCall"]),
         Operation::new("POST /streams", "add_stream", Administrator, add_stream, "Add a stream").details(ADDING),
         Operation::new("GET /streams/{stream}", "show_stream", Reader, show_stream, "Show a stream"),
         Operation::new("PATCH /streams/{stream}", "change_stream", Administrator, change_stream, "Change a stream")

@@ -13,9 +13,11 @@ use crate::{Role::Reader, browsing::Wanted, service::AdminService, things::TagVa
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /things", "list_things", Reader, list, "List or search things")
+            .grpc(&["ThingList"])
             .details("Whether they are public or not, in no particular order.")
             .checks_domain(),
         Operation::new("GET /things/{address}", "show_thing", Reader, show, "Show a thing")
+            .grpc(&["ThingShow"])
             .details("A thing is an account, so the operations on accounts and devices apply to it.")
             .checks_domain(),
     ]

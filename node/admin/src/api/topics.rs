@@ -41,6 +41,7 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::new("DELETE /topics/messages", "clear_topic", Operator, clear, "Clear a topic")
             .details("Its history and its retained value go. MQTT subscribers are not told."),
         Operation::new("GET /topics/live", "watch_topics", Reader, watch, "Watch publishes as they happen")
+            .grpc(&["PubsubWatch"])
             .details("Those of all protocols, whether they are stored or not, with the first 16 KiB of each."),
     ];
     all.map(Operation::checks_domain).into()

@@ -19,6 +19,7 @@ use crate::{
 pub(super) fn operations() -> Vec<Operation> {
     let operations = [
         Operation::new("GET /trust/keys", "list_trust_keys", Reader, keys, "Show the provider's public keys")
+            .grpc(&["TrustCall"])
             .details("A JWK Set, the newest key first. Every route below `/trust` answers 409 while the provider is off."),
         Operation::new("POST /trust/keys", "rotate_trust_key", Administrator, rotate, "Have the provider sign with a new key")
             .details("The former keys stay known, and what they have signed holds."),

@@ -18,9 +18,12 @@ use crate::{
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("GET /devices", "search_devices", Reader, search, "Search for devices")
+            .grpc(&["DeviceSearch"])
             .details("A page takes about 0.2 s at most, so among many devices it may be empty and have a next one.")
             .checks_domain(),
-        Operation::new("GET /devices/details", "show_device", Reader, show, "Show a device").checks_domain(),
+        Operation::new("GET /devices/details", "show_device", Reader, show, "Show a device")
+            .grpc(&["DeviceShow"])
+            .checks_domain(),
         Operation::new(
             "GET /devices/why-not",
             "why_not",
@@ -28,6 +31,7 @@ pub(super) fn operations() -> Vec<Operation> {
             why_not,
             "Tell what keeps messages from a device",
         )
+        .grpc(&["WhyNot"])
         .details("The device need not exist. Nothing has to be traced beforehand.")
         .checks_domain(),
         Operation::new(
@@ -37,6 +41,7 @@ pub(super) fn operations() -> Vec<Operation> {
             trace,
             "Follow the messages of a device",
         )
+        .grpc(&["Trace"])
         .details("With the first event the trace has begun. The cluster runs eight traces at most.")
         .checks_domain(),
     ]

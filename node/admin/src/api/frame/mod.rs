@@ -8,11 +8,14 @@
 //! | [`Path`], [`Query`], [`Paging`], [`Head`] | [`Json`] and [`Page`] (200), [`Created`] (201), [`Accepted`] (202), `()` (204) |
 //! | one body: [`Json`], [`Text`], [`TextOr`], [`Csv`], [`Upload`] | [`Events`], [`Download`], [`WithHeaders`], [`Redirect`] |
 
+pub(super) mod answers;
 mod bodies;
 mod description;
 mod fields;
 mod input;
+mod operate;
 mod operation;
+pub(super) mod outgoing;
 mod output;
 mod page;
 mod problem;
@@ -28,7 +31,7 @@ pub(crate) use self::{
     output::{Accepted, Created, Redirect, WithHeaders},
     page::{Page, Paging, page_of},
     problem::Problem,
-    router::{PREFIX, router},
+    router::{Api, PREFIX, router},
     streams::{Download, Events},
     values::{NodeName, Object, Time, non_empty},
 };

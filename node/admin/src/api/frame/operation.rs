@@ -33,11 +33,15 @@ pub(crate) struct Operation {
     /// The least role of a caller; `None` when no credentials are needed.
     pub(crate) role: Option<Role>,
     pub(crate) checks_domain: bool,
+    /// The released gRPC methods that have its rights.
+    pub(crate) grpc: &'static [&'static str],
     pub(super) body_bytes_max: usize,
     /// Whether the handler reads the body while it arrives.
     pub(super) reads_stream: bool,
     /// Whether the answer is written while it is made.
     pub(super) writes_stream: bool,
+    /// Whether JSON says all of the answer.
+    pub(super) writes_json: bool,
     pub(super) describe: fn(&mut Described<'_>),
     pub(super) start: Start,
 }
@@ -54,6 +58,8 @@ pub(crate) trait Handler<Inputs>: Send + Sync + 'static {
     const READS_STREAM: bool;
     /// Whether its output is one.
     const WRITES_STREAM: bool;
+    /// Whether JSON says all of its output.
+    const WRITES_JSON: bool;
 
     fn describe(described: &mut Described<'_>);
 
@@ -86,6 +92,7 @@ impl Operation {
         let start: Start = Box::new(move |admin, request| handler.start(admin, request));
         let mut operation = Self::of_any(route, id, role, summary, H::describe, start);
         (operation.reads_stream, operation.writes_stream) = (H::READS_STREAM, H::WRITES_STREAM);
+        operation.writes_json = H::WRITES_JSON;
         operation
     }
 
@@ -107,9 +114,11 @@ impl Operation {
             details: "",
             role: Some(role),
             checks_domain: false,
+            grpc: &[],
             body_bytes_max: BODY_BYTES_MAX,
             reads_stream: false,
             writes_stream: false,
+            writes_json: false,
             describe,
             start,
         }
@@ -124,6 +133,12 @@ impl Operation {
     /// Admits callers of one domain too. The handler must keep them from seeing and changing anything of another.
     pub(crate) const fn checks_domain(mut self) -> Self {
         self.checks_domain = true;
+        self
+    }
+
+    /// Gives released gRPC methods its role. A new operation has none: gRPC reaches it by `Operate`.
+    pub(crate) const fn grpc(mut self, methods: &'static [&'static str]) -> Self {
+        self.grpc = methods;
         self
     }
 
@@ -156,6 +171,7 @@ macro_rules! handler_with {
         {
             const READS_STREAM: bool = false $(|| $Input::IS_STREAM)*;
             const WRITES_STREAM: bool = O::IS_STREAM;
+            const WRITES_JSON: bool = O::IS_JSON;
 
             fn describe(described: &mut Described<'_>) {
                 $($Input::describe(described);)*

@@ -13,6 +13,8 @@ use super::{Json, Problem, description::Described, input::JSON};
 pub(crate) trait Output: Send + 'static {
     /// Whether it is written while it is made.
     const IS_STREAM: bool = false;
+    /// Whether JSON says all of it, so that gRPC can carry it.
+    const IS_JSON: bool = true;
 
     fn describe(described: &mut Described<'_>);
 
@@ -70,6 +72,7 @@ impl Output for () {
 
 impl<O: Output> Output for WithHeaders<O> {
     const IS_STREAM: bool = O::IS_STREAM;
+    const IS_JSON: bool = false;
 
     fn describe(described: &mut Described<'_>) {
         O::describe(described);
@@ -83,6 +86,8 @@ impl<O: Output> Output for WithHeaders<O> {
 }
 
 impl Output for Redirect {
+    const IS_JSON: bool = false;
+
     fn describe(described: &mut Described<'_>) {
         described.empty_answer(StatusCode::SEE_OTHER);
     }

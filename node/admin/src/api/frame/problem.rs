@@ -89,6 +89,29 @@ impl From<Status> for Problem {
     }
 }
 
+impl From<Problem> for Status {
+    fn from(problem: Problem) -> Self {
+        Self::new(grpc_code(problem.code), problem.detail)
+    }
+}
+
+/// The code of gRPC for that of a problem.
+pub(super) fn grpc_code(code: &str) -> Code {
+    match code {
+        "malformed" | "invalid" | "too_large" | "unsupported_media_type" => Code::InvalidArgument,
+        "unauthenticated" => Code::Unauthenticated,
+        "forbidden" => Code::PermissionDenied,
+        "not_found" => Code::NotFound,
+        "method_not_allowed" => Code::Unimplemented,
+        "too_slow" => Code::DeadlineExceeded,
+        "exists" => Code::AlreadyExists,
+        "refused" => Code::FailedPrecondition,
+        "too_many" => Code::ResourceExhausted,
+        "unavailable" => Code::Unavailable,
+        _ => Code::Internal,
+    }
+}
+
 impl From<BrokerError> for Problem {
     fn from(error: BrokerError) -> Self {
         Status::from(error).into()

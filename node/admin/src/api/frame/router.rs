@@ -33,9 +33,10 @@ use crate::{Caller, Role, access::RECHECK_AFTER, api::operations, http::Shared, 
 /// What the paths of all operations begin with.
 pub(crate) const PREFIX: &str = "/api/v1";
 
-struct Api {
-    shared: Arc<Shared>,
-    subjects: Vec<Subject>,
+/// The table of operations at a port, with the bounds that its requests share.
+pub(crate) struct Api {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) subjects: Vec<Subject>,
     /// It is made when it is first asked for.
     description: OnceLock<Bytes>,
     bodies: Bodies,
@@ -45,22 +46,13 @@ struct Api {
 }
 
 /// The routes of all paths that begin with `/api`.
-pub(crate) fn router(shared: Arc<Shared>) -> Router {
-    let connections = usize::from(shared.service.config().limits.admin_connections_max);
-    let api = Api {
-        shared,
-        subjects: operations(),
-        description: OnceLock::new(),
-        bodies: Bodies::default(),
-        repeats: Repeats::default(),
-        streams: Arc::new(Semaphore::new((connections * 3 / 4).max(1))),
-    };
+pub(crate) fn router(api: Arc<Api>) -> Router {
     Router::new()
         .route("/api", any(serve))
         .route("/api/", any(serve))
         .route("/api/{*path}", any(serve))
         .route("/api/v1/openapi.json", any(describe))
-        .with_state(Arc::new(api))
+        .with_state(api)
 }
 
 /// The description has no secrets, and tools fetch it without credentials.
@@ -83,13 +75,7 @@ async fn serve(State(api): State<Arc<Api>>, request: Request) -> Response {
         method => method.clone(),
     };
     let mut response = match at_path.iter().find(|operation| operation.method == method) {
-        Some(operation) => {
-            let began = Instant::now();
-            let answer = api.answer(operation, request).await;
-            let response = answer.unwrap_or_else(Problem::into_response);
-            metrics::answered(operation.id, response.status(), began.elapsed());
-            response
-        }
+        Some(operation) => api.respond(operation, request).await,
         None if at_path.is_empty() => {
             Problem::not_found(format!("there is no such path; {PREFIX}/openapi.json lists all")).into_response()
         }
@@ -110,6 +96,27 @@ fn wrong_method(allowed: &[&Method]) -> Response {
 }
 
 impl Api {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        let connections = usize::from(shared.service.config().limits.admin_connections_max);
+        Self {
+            shared,
+            subjects: operations(),
+            description: OnceLock::new(),
+            bodies: Bodies::default(),
+            repeats: Repeats::default(),
+            streams: Arc::new(Semaphore::new((connections * 3 / 4).max(1))),
+        }
+    }
+
+    /// The answer of an operation, or its problem.
+    pub(super) async fn respond(&self, operation: &Operation, request: Request) -> Response {
+        let began = Instant::now();
+        let answer = self.answer(operation, request).await;
+        let response = answer.unwrap_or_else(Problem::into_response);
+        metrics::answered(operation.id, response.status(), began.elapsed());
+        response
+    }
+
     /// The operations of a path. A word in a pattern counts before a name in braces.
     fn operations_at(&self, path: &str) -> Vec<&Operation> {
         let path = path.strip_prefix(PREFIX).unwrap_or_default();
@@ -199,12 +206,7 @@ async fn admitted(
             domain: Some(String::new()),
         }));
     };
-    let admin = shared.service_for(head).await?;
-    match checks_domain {
-        true => admin.caller().require_role(role)?,
-        false => admin.caller().require(role, None)?,
-    }
-    Ok(admin)
+    Ok(shared.admit(head, role, checks_domain).await?)
 }
 
 /// Whether a path has the segments of a pattern.

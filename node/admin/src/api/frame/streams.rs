@@ -61,6 +61,7 @@ impl<T: Serialize + JsonSchema + Send + 'static> Output for Events<T> {
 }
 
 impl Output for Download {
+    const IS_JSON: bool = false;
     const IS_STREAM: bool = true;
 
     fn describe(described: &mut Described<'_>) {

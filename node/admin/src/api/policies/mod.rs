@@ -27,8 +27,10 @@ const WARNINGS_MAX: usize = 100;
 #[rustfmt::skip]
 pub(super) fn operations() -> Vec<Operation> {
     [
-        Operation::new("GET /domains/{domain}/policy", "show_policy", Reader, show, "Show the policy"),
+        Operation::new("GET /domains/{domain}/policy", "show_policy", Reader, show, "Show the policy")
+            .grpc(&["PolicyShow"]),
         Operation::new("PUT /domains/{domain}/policy", "apply_policy", Administrator, apply, "Replace the policy")
+            .grpc(&["PolicyApply"])
             .details("All shards have it with the answer. After status 503 the request is to be repeated.")
             .body_bytes_max(BODY_BYTES_MAX),
         Operation::new("DELETE /domains/{domain}/policy", "clear_policy", Administrator, clear, "Remove all settings")
@@ -37,8 +39,10 @@ pub(super) fn operations() -> Vec<Operation> {
             .details("The answer is the one that PUT would have, and nothing is changed.")
             .body_bytes_max(BODY_BYTES_MAX),
         Operation::new("POST /domains/{domain}/policy/explain", "explain_policy", Reader, explain, "Explain an attempt")
+            .grpc(&["PolicyExplain"])
             .details("The answer says whether the rules in force allow it, and which rule decides."),
         Operation::new("POST /domains/{domain}/policy/dry-run", "dry_run_policy", Administrator, dry_run, "Try a policy")
+            .grpc(&["PolicyDryRun"])
             .details(
                 "This counts for a while what the rules would refuse, and changes nothing. The first event comes when \
                  counting has begun. A domain has one dry run at a time, which ends when the caller hangs up.",

@@ -1,5 +1,12 @@
-//! The gRPC methods of the Admin service. Each unwraps its request and calls a function of [`AdminService`].
+//! The gRPC methods of the Admin service. `Operate` reaches the operations of the API. The others are released, and
+//! their wire form is frozen: each is an adapter that calls a function of [`AdminService`].
 
+mod admission;
+mod browsing;
+
+use std::sync::Arc;
+
+use axum::http::request::Parts;
 use futures::{StreamExt as _, TryStreamExt as _};
 use heronry_broker::shard::Listed;
 use heronry_cluster::bans::Until;
@@ -34,9 +41,11 @@ use heronry_proto::federation;
 use heronry_proto::keys::{KeyCommand, KeyList};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
+pub(super) use self::admission::router;
 use super::{
     accounts::listed,
-    bans, browse_replies, metrics,
+    api::Api,
+    bans, metrics,
     service::{AdminService, Replies},
 };
 
@@ -48,8 +57,8 @@ impl admin_server::Admin for AdminService {
     type OperateStream = Replies<OperateReply>;
 
     async fn operate(&self, request: Request<OperateRequest>) -> Answer<Self::OperateStream> {
-        let id = request.into_inner().operation;
-        Err(Status::unimplemented(format!("there is no operation {id:?}")))
+        let (api, head): (Arc<Api>, Parts) = (attached(&request)?, attached(&request)?);
+        api.operate(head, request.into_inner()).await.map(Response::new)
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Answer<StatusReply> {
@@ -243,24 +252,17 @@ impl admin_server::Admin for AdminService {
     type PubsubWatchStream = Replies<browse::WatchReply>;
 
     async fn pubsub_watch(&self, request: Request<browse::WatchRequest>) -> Answer<Self::PubsubWatchStream> {
-        browse_replies::watch(self, request.into_inner())
-            .await
-            .map(Response::new)
+        browsing::watch(self, request.into_inner()).await.map(Response::new)
     }
 
     type ThingListStream = Replies<browse::Things>;
 
     async fn thing_list(&self, request: Request<browse::SearchRequest>) -> Answer<Self::ThingListStream> {
-        Ok(Response::new(browse_replies::things(
-            self.clone(),
-            request.into_inner(),
-        )))
+        Ok(Response::new(browsing::things(self.clone(), request.into_inner())))
     }
 
     async fn thing_show(&self, request: Request<browse::ThingRequest>) -> Answer<browse::Thing> {
-        browse_replies::one_thing(self, request.into_inner())
-            .await
-            .map(Response::new)
+        browsing::one_thing(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn thing_call(&self, request: Request<browse::ThingJson>) -> Answer<browse::ThingJson> {
@@ -280,19 +282,19 @@ impl admin_server::Admin for AdminService {
     type RoomListStream = Replies<browse::Rooms>;
 
     async fn room_list(&self, request: Request<browse::SearchRequest>) -> Answer<Self::RoomListStream> {
-        Ok(Response::new(browse_replies::rooms(self.clone(), request.into_inner())))
+        Ok(Response::new(browsing::rooms(self.clone(), request.into_inner())))
     }
 
     async fn room_show(&self, request: Request<browse::RoomRequest>) -> Answer<browse::Room> {
         let room = self.room(&request.get_ref().address).await?;
-        Ok(Response::new(browse_replies::room(room)))
+        Ok(Response::new(browsing::room(room)))
     }
 
     type RoomOccupantsStream = Replies<browse::Occupants>;
 
     async fn room_occupants(&self, request: Request<browse::RoomRequest>) -> Answer<Self::RoomOccupantsStream> {
         let address = request.into_inner().address;
-        Ok(Response::new(browse_replies::occupants(self.clone(), address)))
+        Ok(Response::new(browsing::occupants(self.clone(), address)))
     }
 
     async fn room_destroy(&self, request: Request<browse::RoomRequest>) -> Answer<browse::Destroyed> {
@@ -338,9 +340,8 @@ impl admin_server::Admin for AdminService {
     }
 
     async fn console_link(&self, request: Request<ConsoleLinkRequest>) -> Answer<ConsoleLinkReply> {
-        let head = request.extensions().get::<axum::http::request::Parts>();
-        let head = head.ok_or_else(|| Status::internal("the request has lost its head"))?;
-        self.one_time_link(head).await.map(Response::new)
+        let head: Parts = attached(&request)?;
+        self.one_time_link(&head).await.map(Response::new)
     }
 
     async fn audit_list(&self, request: Request<AuditListRequest>) -> Answer<AuditListReply> {
@@ -493,4 +494,10 @@ impl admin_server::Admin for AdminService {
         self.rebalance_cluster().await?;
         Ok(Response::new(ClusterRebalanceReply {}))
     }
+}
+
+/// What [`admission`] has attached to a request.
+fn attached<T: Clone + Send + Sync + 'static, R>(request: &Request<R>) -> Result<T, Status> {
+    let found = request.extensions().get().cloned();
+    found.ok_or_else(|| Status::internal("the request has lost its head"))
 }

@@ -8,7 +8,7 @@ use heronry_proto::browse::{
 use heronry_xmpp::xep::iot::NodeRef;
 use tonic::Status;
 
-use super::{
+use crate::{
     Role,
     browsing::{Wanted, parts},
     service::{AdminService, Replies},
