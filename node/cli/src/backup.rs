@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Args;
-use heronry_node_admin::backup::{self, BackupError, left_out, manifest::Manifest};
+use heronry_node_admin::backup::{self, BackupError, Making, left_out, manifest::Manifest};
 use heronry_node_config::Config;
 
 use super::{
@@ -20,9 +20,8 @@ use super::{
 pub(super) struct BackupArgs {
     /// The directory to write, for its owner alone (mode 0700): a new one, or an empty one
     directory: PathBuf,
-    /// Do not wait for messages that are on their way between shards: they may be missing. For a cluster that is stuck
-    #[arg(long)]
-    no_wait: bool,
+    #[command(flatten)]
+    how: Making,
     /// Say what was written as JSON
     #[arg(long)]
     json: bool,
@@ -32,7 +31,7 @@ pub(super) fn run(args: &BackupArgs, config: &Config) -> Result<(), Failure> {
     let began = Instant::now();
     let bar = progress::bar(Some(0));
     let made = client::ask_within(config, None, async |admin| {
-        backup::write(admin, &args.directory, !args.no_wait, &bar).await
+        backup::write(admin, &args.directory, &args.how, &bar).await
     });
     bar.finish_and_clear();
     let (manifest, is_unsettled) = made?;

@@ -7,7 +7,7 @@ use std::{
 
 use clap::Args;
 use heronry_node_admin::backup::{
-    left_out,
+    RestoreOutcome, Restoring, left_out,
     manifest::Manifest,
     restore::{check, read_manifest, restore},
 };
@@ -19,9 +19,8 @@ use super::{Failure, backup::note_left_out, client, progress, say};
 pub(super) struct RestoreArgs {
     /// What `heronry backup` has written
     directory: PathBuf,
-    /// Only read the backup and check that it is whole; no broker is needed
-    #[arg(long)]
-    check: bool,
+    #[command(flatten)]
+    how: Restoring,
     /// Say what was restored as JSON
     #[arg(long)]
     json: bool,
@@ -35,8 +34,8 @@ pub(super) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
     let checked = check(&args.directory, &manifest, &bar);
     bar.finish_and_clear();
     checked?;
-    if args.check {
-        report(args, &manifest, "checked", began.elapsed());
+    if args.how.check {
+        report(args, &manifest, RestoreOutcome::Checked, began.elapsed());
         return Ok(());
     }
     let bar = progress::bar(Some(0));
@@ -44,12 +43,16 @@ pub(super) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
         restore(admin, &args.directory, &manifest, &bar).await
     });
     bar.finish_and_clear();
-    let what = if restored? { "restored" } else { "restored already" };
-    report(args, &manifest, what, began.elapsed());
+    report(args, &manifest, restored?, began.elapsed());
     Ok(())
 }
 
-fn report(args: &RestoreArgs, manifest: &Manifest, what: &str, took: Duration) {
+fn report(args: &RestoreArgs, manifest: &Manifest, outcome: RestoreOutcome, took: Duration) {
+    let what = match outcome {
+        RestoreOutcome::Checked => "checked",
+        RestoreOutcome::Restored => "restored",
+        RestoreOutcome::RestoredAlready => "restored already",
+    };
     let (bytes, rows, accounts) = manifest.sums();
     if args.json {
         return say(serde_json::json!({

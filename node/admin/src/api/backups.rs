@@ -16,7 +16,7 @@ use heronry_node_config::data;
 use heronry_proto::admin::{admin_client::AdminClient, admin_server::AdminServer};
 use indicatif::ProgressBar;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::{runtime::Handle, sync::mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -24,7 +24,7 @@ use tonic::Status;
 use super::{Download, Json, Operation, Problem, Query, Time, Upload, next_chunk};
 use crate::{
     Role::Administrator,
-    backup::{self, BackupError, file::CHUNK_BYTES_MAX, restore, tar},
+    backup::{self, BackupError, Making, RestoreOutcome, Restoring, file::CHUNK_BYTES_MAX, restore, tar},
     service::AdminService,
 };
 
@@ -56,21 +56,6 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
-#[derive(Deserialize, JsonSchema)]
-struct Making {
-    /// Whether messages on their way between shards are not waited for, and may be missing. This is for a cluster that
-    /// is stuck.
-    #[serde(default)]
-    no_wait: bool,
-}
-
-#[derive(Deserialize, JsonSchema)]
-struct Restoring {
-    /// Whether the archive is only checked.
-    #[serde(default)]
-    check: bool,
-}
-
 /// A backup that has been restored or checked.
 #[derive(Serialize, JsonSchema)]
 struct Restore {
@@ -84,14 +69,6 @@ struct Restore {
     rows: u64,
     /// What no backup has.
     left_out: Vec<&'static str>,
-}
-
-#[derive(Serialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-enum RestoreOutcome {
-    Checked,
-    Restored,
-    RestoredAlready,
 }
 
 /// The folder, for one request at a time. It is emptied before and after.
@@ -129,7 +106,7 @@ async fn make(admin: AdminService, Query(how): Query<Making>) -> Result<Download
         let (manifest, _) = Handle::current().block_on(async {
             // Dropping either leaves only files, which the folder removes.
             tokio::select! {
-                made = backup::write(&mut client, &folder.path, !how.no_wait, &bar) => made,
+                made = backup::write(&mut client, &folder.path, &how, &bar) => made,
                 full = folder.until_full() => Err(BackupError::Full(full.to_string())),
             }
         })?;
@@ -176,8 +153,7 @@ async fn bring_back(
         let restoring = restore::restore(&mut client, &folder.path, &manifest, &bar);
         let outcome = match how.check {
             true => RestoreOutcome::Checked,
-            false if Handle::current().block_on(restoring)? => RestoreOutcome::Restored,
-            false => RestoreOutcome::RestoredAlready,
+            false => Handle::current().block_on(restoring)?,
         };
         let (_, rows, accounts) = manifest.sums();
         Ok(Json(Restore {

@@ -6,6 +6,7 @@
 mod bans;
 pub mod file;
 pub mod manifest;
+mod options;
 pub mod restore;
 pub(crate) mod tar;
 mod writing;
@@ -20,7 +21,11 @@ use tonic::{
     codegen::{Body, StdError},
 };
 
-pub use self::{bans::each as each_ban, writing::write};
+pub use self::{
+    bans::each as each_ban,
+    options::{Making, RestoreOutcome, Restoring},
+    writing::write,
+};
 
 /// What belongs to the machines of a cluster, and is in no backup.
 const OF_MACHINES: [&str; 4] = [

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{
-    BackupError, Transport, bans, file,
+    BackupError, RestoreOutcome, Transport, bans, file,
     manifest::{MANIFEST, Manifest, Unreadable},
 };
 
@@ -95,7 +95,7 @@ pub async fn restore(
     directory: &Path,
     manifest: &Manifest,
     bar: &ProgressBar,
-) -> Result<bool, BackupError> {
+) -> Result<RestoreOutcome, BackupError> {
     bar.set_length(PASSES.len() as u64 * manifest.sums().0);
     let backup = manifest.id().to_be_bytes().to_vec();
     let begin = RestoreBeginRequest {
@@ -107,7 +107,7 @@ pub async fn restore(
     };
     let begun = phase(admin.restore_begin(begin).await?.into_inner().phase());
     if begun == Phase::Done {
-        return Ok(false);
+        return Ok(RestoreOutcome::RestoredAlready);
     }
     if let Some(bans) = &manifest.bans {
         // Before anybody can come in.
@@ -153,7 +153,7 @@ pub async fn restore(
             admin.restore_advance(advance).await?;
         }
     }
-    Ok(true)
+    Ok(RestoreOutcome::Restored)
 }
 
 /// Reads the rows of one pass on a thread of its own; what waits to be sent is bounded.

@@ -17,7 +17,7 @@ use indicatif::ProgressBar;
 use tonic::{Code, Status};
 
 use super::{
-    BackupError, Transport, bans,
+    BackupError, Making, Transport, bans,
     file::{self, ShardFile, Unread},
     manifest::{Bans, MANIFEST, Manifest, Shard, map_of},
     unwritable,
@@ -29,18 +29,18 @@ const UNAVAILABLE_MAX: Duration = Duration::from_secs(60);
 /// How long it waits before a shard is asked for again.
 const TRY_AGAIN: Duration = Duration::from_millis(500);
 
-/// Writes a backup, if `waits` after the messages between shards have come to rest. The flag with the manifest tells
+/// Writes a backup, by default after the messages between shards have come to rest. The flag with the manifest tells
 /// that the cluster is too old for that. `bar` counts shards.
 pub async fn write(
     admin: &mut AdminClient<impl Transport>,
     directory: &Path,
-    waits: bool,
+    how: &Making,
     bar: &ProgressBar,
 ) -> Result<(Manifest, bool), BackupError> {
     // Only a broker that answers makes a directory.
     let of = admin.backup(BackupRequest {}).await?.into_inner();
     prepare(directory)?;
-    let is_unsettled = waits && !settle(admin).await?;
+    let is_unsettled = !how.no_wait && !settle(admin).await?;
     bar.set_length(of.shards.into());
     let map = map_of(founded(&of), of.shards as usize);
     let mut shards: Vec<Shard> = Vec::new();

@@ -1,0 +1,35 @@
+//! Options and outcomes of backups. A field is both a parameter of the route and a flag of the command.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// How a backup is made.
+#[derive(Debug, Deserialize, JsonSchema, clap::Args)]
+pub struct Making {
+    /// Whether messages on their way between shards are not waited for, and may be missing. This is for a cluster that
+    /// is stuck.
+    #[serde(default)]
+    #[arg(
+        long,
+        help = "Do not wait for messages that are on their way between shards: they may be missing. For a cluster that is stuck"
+    )]
+    pub(super) no_wait: bool,
+}
+
+/// How a backup is restored.
+#[derive(Debug, Deserialize, JsonSchema, clap::Args)]
+pub struct Restoring {
+    /// Whether the archive is only checked.
+    #[serde(default)]
+    #[arg(long, help = "Only read the backup and check that it is whole; no broker is needed")]
+    pub check: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "comments would change the schema")]
+pub enum RestoreOutcome {
+    Checked,
+    Restored,
+    RestoredAlready,
+}
