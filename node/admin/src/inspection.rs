@@ -8,15 +8,11 @@ use heronry_broker::{
 use heronry_node_control::{BrokerError, SessionCursor, ShardOfMap, Target};
 use heronry_proto::admin::{
     MqttSubscription, MqttWill, PubsubSubscribersReply, PubsubSubscribersRequest, Session, SessionDetails,
-    SessionEndReply, SessionEndRequest,
 };
 use heronry_xmpp::jid::{self, BareJid, Jid};
 use tonic::{Code, Status};
 
 use super::service::{AdminService, Replies};
-
-/// Sessions that are ended at the same time, and so share commits.
-const ENDED_AT_ONCE: usize = 64;
 
 /// Sessions whose details are asked for at the same time.
 const DETAILED_AT_ONCE: usize = 16;
@@ -127,23 +123,6 @@ impl AdminService {
             self.caller().sees(session.full.domain()) && full.is_none_or(|full| session.full.as_str() == full.as_str())
         });
         Ok((sessions, next))
-    }
-
-    /// Ends a session, or all of an account.
-    pub(super) async fn end_sessions(&self, request: SessionEndRequest) -> Result<SessionEndReply, Status> {
-        let jid = self.address(&request.jid).await?;
-        self.audit("end-sessions", jid.as_str());
-        let sessions: Vec<_> = self.session_pages(Some(jid.clone())).try_concat().await?;
-        let ends = stream::iter(sessions).map(|session| {
-            let admin = self.clone();
-            async move { admin.broker().session_end(session.full).await }
-        });
-        let ends: Vec<bool> = ends.buffer_unordered(ENDED_AT_ONCE).try_collect().await?;
-        let ended: u32 = ends.into_iter().map(u32::from).sum();
-        match ended {
-            0 => Err(Status::not_found(format!("there is no session {jid}"))),
-            sessions => Ok(SessionEndReply { sessions }),
-        }
     }
 
     /// Sessions as the Admin service tells of them.

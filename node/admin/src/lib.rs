@@ -18,7 +18,7 @@ mod cluster;
 mod console;
 pub mod credentials;
 pub mod demo;
-mod devices;
+pub mod devices;
 mod domains;
 mod errands;
 mod grpc;
@@ -41,6 +41,7 @@ mod rules;
 pub mod self_test;
 mod server;
 mod service;
+pub mod sessions;
 mod settling;
 mod stanzas;
 pub mod streams;
@@ -51,9 +52,8 @@ mod transport;
 mod trust;
 
 pub use self::access::LINK_LIFETIME;
-pub use self::api::{AsJson, Encoding, StreamRecord};
+pub use self::api::{Call, Encoding, Events, NodeName, Page, Paging, StreamRecord, Time, answers, calls};
 pub use self::bans::BANS_AT_ONCE_MAX;
-pub use self::devices::sentence as incident_sentence;
 pub use self::metrics::METRICS;
 
 pub use heronry_node_config::admin_role::Role;

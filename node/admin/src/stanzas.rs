@@ -8,9 +8,7 @@ use heronry_broker::{
     shard::{Administer, Administered, OPERATOR_RESOURCE, ShardMap},
 };
 use heronry_node_control::{BrokerError, ShardOfMap, Target, by_one_map};
-use heronry_proto::admin::{
-    PubsubListReply, PubsubNode, PubsubQueryRequest, SendMessageRequest, TraceReply, TraceStep,
-};
+use heronry_proto::admin::{PubsubListReply, PubsubNode, PubsubQueryRequest, TraceReply, TraceStep};
 use heronry_xmpp::{
     jid::{self, BareJid, Jid},
     stanza::{ErrorType, IqType, MessageType, Stanza},
@@ -22,6 +20,7 @@ use tonic::Status;
 use super::{
     Role,
     service::{AdminService, Replies},
+    sessions::{NewMessage, SentMessage},
 };
 
 const NS_DISCO_ITEMS: &str = "http://jabber.org/protocol/disco#items";
@@ -34,7 +33,7 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 
 impl AdminService {
     /// Sends a chat message from the domain of its recipient, and gives its id.
-    pub(super) async fn send(&self, request: SendMessageRequest) -> Result<String, Status> {
+    pub(super) async fn send_message(&self, request: NewMessage) -> Result<SentMessage, Status> {
         let (account, resource) = self.split_resource(&request.to);
         let account = self.known_account(account).await?;
         let to = address(&format!("{account}{resource}"))?;
@@ -49,7 +48,7 @@ impl AdminService {
         self.audit("send-message", account.as_str());
         let shard = Target::Slot(jid::slot(account.as_str()));
         match self.ask_shard(shard, Administer::Send(Arc::new(message))).await? {
-            Administered::Done => Ok(id),
+            Administered::Done => Ok(SentMessage { id }),
             Administered::Full => Err(Status::failed_precondition(format!(
                 "{account} is offline and stores no more messages: see `heronry messages`"
             ))),

@@ -1,4 +1,4 @@
-//! `heronry pubsub watch`, `heronry thing list` and `heronry room`.
+//! `heronry pubsub watch` and `heronry room`.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use clap::{Args, Subcommand};
 use futures::TryStreamExt as _;
 use heronry_node_config::Config;
-use heronry_proto::browse::{Occupant, Publish, Room, RoomRequest, SearchRequest, Thing, WatchRequest};
+use heronry_proto::browse::{Occupant, Publish, Room, RoomRequest, SearchRequest, WatchRequest};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -41,7 +41,7 @@ pub(super) struct WatchArgs {
 pub(super) struct SearchArgs {
     /// Only those with this in their address, name or tags, in any case
     #[arg(default_value = "", hide_default_value = true)]
-    text: String,
+    pub(super) text: String,
     /// Only those of this domain
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(super) domain: String,
@@ -99,24 +99,6 @@ pub(super) fn watch(args: &WatchArgs, config: &Config) -> Result<(), Failure> {
         }
         Ok(())
     })
-}
-
-pub(super) fn list_things(args: &SearchArgs, config: &Config) -> Result<(), Failure> {
-    let mut things: Vec<Thing> = client::ask_for_long(config, async |admin| {
-        let pages = admin.thing_list(args.request()).await?.into_inner();
-        pages.map_ok(|page| page.things).try_concat().await
-    })?;
-    things.sort_by_cached_key(thing_name);
-    let row = |thing: &Thing| {
-        let tags = thing.tags.iter().map(|(name, value)| format!("{name}={value}"));
-        let (public, tags) = (if thing.public { "yes" } else { "no" }, Vec::from_iter(tags).join(" "));
-        cells([&thing_name(thing), or_dash(&thing.owner), public, &tags])
-    };
-    match args.json {
-        true => say(things.iter().map(thing_json).collect::<Value>()),
-        false => say(table("thing owner public tags", things.iter().map(row))),
-    }
-    Ok(())
 }
 
 pub(super) fn room(command: RoomCommand, config: &Config) -> Result<(), Failure> {
@@ -193,21 +175,6 @@ fn publish_line(publish: &Publish, json: bool) -> String {
     printable(&format!("{at}  {publisher}  {topic}  {mark}{payload}{rest}"))
 }
 
-/// The account, and the node if there is one.
-pub(super) fn thing_name(thing: &Thing) -> String {
-    let name = thing.name.clone().unwrap_or_default();
-    let parts = [name.address, name.node, name.source, name.partition];
-    parts.join(" ").trim_end().to_owned()
-}
-
-pub(super) fn thing_json(thing: &Thing) -> Value {
-    let name = thing.name.clone().unwrap_or_default();
-    json!({
-        "address": name.address, "node": name.node, "source": name.source, "partition": name.partition,
-        "owner": thing.owner, "public": thing.public, "tags": thing.tags,
-    })
-}
-
 fn room_json(room: &Room) -> Value {
     json!({
         "address": room.address, "name": room.name, "subject": room.subject, "occupants": room.occupants,
@@ -225,8 +192,4 @@ fn room_table(rooms: &[Room]) -> String {
 
 fn cells<const N: usize>(texts: [&str; N]) -> Vec<String> {
     texts.map(printable).into()
-}
-
-pub(super) const fn or_dash(text: &str) -> &str {
-    if text.is_empty() { "-" } else { text }
 }

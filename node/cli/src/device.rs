@@ -1,16 +1,16 @@
 //! `heronry device list|show` and `heronry why-not`: finding a device, and what keeps messages from it.
 
 use clap::{Args, Subcommand};
-use heronry_node_admin::{AsJson as _, incident_sentence};
-use heronry_node_config::Config;
-use heronry_proto::admin::{
-    DeviceSearchRequest, DeviceShowRequest, FoundDevice, PolicyExplainReply, WhyNotReply, WhyNotRequest,
+use heronry_node_admin::{
+    NodeName, calls,
+    devices::{DeviceName, DeviceSearch, FoundDevice, WhyNot, WhyNotQuestion, WhyNotRule},
 };
-use serde_json::Value;
+use heronry_node_config::Config;
+use serde_json::{Value, json};
 
 use super::{
     Failure,
-    client::{self, Client},
+    client::{self, ANSWER_TIMEOUT, Connection},
     note,
     operate::{in_lines, utc},
     printable, say, write_line,
@@ -66,7 +66,7 @@ pub(super) fn run(command: DeviceCommand, config: &Config) -> Result<(), Failure
     match command {
         DeviceCommand::List(args) => list(args, config),
         DeviceCommand::Show { device, json } => {
-            let device = client::call(config, Client::device_show, DeviceShowRequest { device })?.into_json();
+            let device = json!(client::operate(config, calls::show_device(&DeviceName { device }))?);
             match json {
                 true => say(device),
                 false => show(&device),
@@ -77,46 +77,43 @@ pub(super) fn run(command: DeviceCommand, config: &Config) -> Result<(), Failure
 }
 
 pub(super) fn why_not(args: WhyNotArgs, config: &Config) -> Result<(), Failure> {
-    let request = WhyNotRequest {
+    let request = WhyNotQuestion {
         device: args.device,
-        topic: args.topic.unwrap_or_default(),
-        remote_address: args.from.unwrap_or_default(),
+        topic: args.topic,
+        remote_address: args.from,
     };
-    let found = client::call(config, Client::why_not, request)?;
-    for node in &found.silent_nodes {
-        note(format_args!(
-            "node {node:016x} does not answer: its incidents are missing"
-        ));
+    let found = client::operate(config, calls::why_not(&request))?;
+    for NodeName(node) in &found.silent_nodes {
+        note(format_args!("node {node} does not answer: its incidents are missing"));
     }
     match args.json {
-        true => say(found.into_json()),
+        true => say(json!(found)),
         false => report(&found).iter().for_each(|line| say(printable(line))),
     }
     Ok(())
 }
 
 fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
-    let mut request = DeviceSearchRequest {
-        text: args.text.unwrap_or_default(),
-        domain: args.domain.unwrap_or_default(),
+    let mut request = DeviceSearch {
+        search: args.text,
+        domain: args.domain,
         online: (args.online || args.offline).then_some(args.online),
-        cursor: String::new(),
-        limit: 1000,
+        cursor: None,
+        limit: Some(1000),
     };
     let line = |device: FoundDevice| match args.json {
-        true => device.into_json().to_string(),
+        true => json!(device).to_string(),
         false => printable(&line(&device)),
     };
-    client::ask(config, async |admin| {
-        loop {
-            let page = admin.device_search(request.clone()).await?.into_inner();
-            let written = page.devices.into_iter().try_for_each(|device| write_line(line(device)));
-            if written.is_err() || page.next.is_empty() {
-                return Ok(());
-            }
-            request.cursor = page.next;
+    let connection = Connection::open(config, Some(ANSWER_TIMEOUT))?;
+    loop {
+        let page = connection.operate(calls::search_devices(&request))?;
+        let written = page.items.into_iter().try_for_each(|device| write_line(line(device)));
+        if written.is_err() || page.next.is_none() {
+            return Ok(());
         }
-    })
+        request.cursor = page.next;
+    }
 }
 
 fn line(device: &FoundDevice) -> String {
@@ -125,17 +122,9 @@ fn line(device: &FoundDevice) -> String {
         (false, true) => "disabled",
         (false, false) => "offline",
     };
-    let since = if device.since > 0 {
-        utc(device.since)
-    } else {
-        "never".to_owned()
-    };
-    let protocol = if device.protocol.is_empty() {
-        "-"
-    } else {
-        &device.protocol
-    };
-    format!("{}  {state}  {protocol}  {since}", device.address)
+    let since = device.since.map_or_else(|| "never".to_owned(), |time| utc(time.0));
+    let protocol = device.protocol.as_deref().unwrap_or("-");
+    format!("{}  {state}  {protocol}  {since}", device.device)
 }
 
 /// Prints a block of fields for the account, and one for each session.
@@ -153,52 +142,53 @@ fn show(device: &Value) {
 }
 
 /// The verdict, and below it what has led to it.
-fn report(found: &WhyNotReply) -> Vec<String> {
+fn report(found: &WhyNot) -> Vec<String> {
     let mut lines = vec![found.verdict.clone()];
     let mut section = |title: String, entries: Vec<String>| {
         lines.extend([String::new(), title]);
         lines.extend(entries.is_empty().then(|| "  none".to_owned()));
         lines.extend(entries.iter().map(|entry| format!("  {entry}")));
     };
-    let asked = found.device.as_ref().map_or("", |device| &device.address);
     let incidents = found.incidents.iter().map(|incident| {
-        let mut line = format!("{}  {}", utc(incident.last), incident_sentence(incident));
+        let mut clause = incident.text.strip_suffix('.').unwrap_or(&incident.text).to_owned();
+        if let Some(first) = clause.get_mut(..1) {
+            first.make_ascii_lowercase();
+        }
+        let mut line = format!("{}  {clause}", utc(incident.last.0));
         if incident.device.contains('@') {
-            line.extend((incident.device != asked).then(|| format!(", as {}", incident.device)));
-            line.extend((!incident.remote_address.is_empty()).then(|| format!(", from {}", incident.remote_address)));
+            line.extend((incident.device != found.device.device).then(|| format!(", as {}", incident.device)));
+            line.extend(incident.remote_address.as_ref().map(|ip| format!(", from {ip}")));
         }
         line
     });
     section("Incidents, the newest first:".to_owned(), incidents.collect());
-    if !found.topic.is_empty() {
-        let rules = [("read", &found.subscribe), ("publish", &found.publish)];
-        let rules = rules
-            .iter()
-            .filter_map(|(action, rule)| Some(decision(action, rule.as_ref()?)));
-        section(format!("Access to {}:", found.topic), rules.flatten().collect());
-        let subscribers = found.subscribers.iter().map(|it| {
+    if let Some(about) = &found.topic {
+        let mut rules = decision("read", &about.subscribe);
+        rules.extend(about.publish.iter().flat_map(|rule| decision("publish", rule)));
+        section(format!("Access to {}:", about.topic), rules);
+        let subscribers = about.subscribers.iter().map(|it| {
             let qos = it.qos.map_or_else(|| "XMPP".to_owned(), |qos| format!("QoS {qos}"));
             let state = if it.online == Some(false) { "  offline" } else { "" };
-            format!("{}  {}  {qos}{state}", it.address, it.filter)
+            format!("{}  {}  {qos}{state}", it.device, it.filter)
         });
-        let more = found.has_more_subscribers.then(|| "and more".to_owned());
+        let more = about.has_more_subscribers.then(|| "and more".to_owned());
         section("Subscribers:".to_owned(), subscribers.chain(more).collect());
     }
     lines
 }
 
 /// What rules say of an action, and the lines of the rule.
-fn decision(action: &str, rule: &PolicyExplainReply) -> Vec<String> {
+fn decision(action: &str, rule: &WhyNotRule) -> Vec<String> {
     let said = match (rule.allowed, rule.line) {
-        (true, 0) => "allowed, there are no rules".to_owned(),
-        (false, 0) => "denied, no rule allows it".to_owned(),
-        (true, line) => format!("allowed by the rule in line {line}"),
-        (false, line) => format!("denied by the rule in line {line}"),
+        (true, None) => "allowed, there are no rules".to_owned(),
+        (false, None) => "denied, no rule allows it".to_owned(),
+        (true, Some(line)) => format!("allowed by the rule in line {line}"),
+        (false, Some(line)) => format!("denied by the rule in line {line}"),
     };
-    let text = rule.rule.lines().map(|line| format!("  {line}"));
-    let of_owner = (!rule.owner_rule.is_empty()).then(|| format!("  thing: {}", rule.owner_rule));
+    let text = rule.rule.as_deref().unwrap_or_default().lines();
+    let of_owner = rule.owner_rule.as_ref().map(|clause| format!("  thing: {clause}"));
     std::iter::once(format!("{action}: {said}"))
-        .chain(text)
+        .chain(text.map(|line| format!("  {line}")))
         .chain(of_owner)
         .collect()
 }

@@ -4,10 +4,13 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
+use heronry_node_admin::{
+    calls,
+    sessions::{Ending, NewMessage},
+};
 use heronry_node_config::Config;
 use heronry_proto::admin::{
-    LogFilterRequest, SendMessageRequest, Session, SessionDetails, SessionEndRequest, SessionListRequest, StopRequest,
-    UserMessagesRequest,
+    LogFilterRequest, Session, SessionDetails, SessionListRequest, StopRequest, UserMessagesRequest,
 };
 use serde_json::{Value, json};
 
@@ -81,9 +84,9 @@ pub(super) fn session(command: SessionCommand, config: &Config) -> Result<(), Fa
         SessionCommand::List(args) => list(args, config),
         SessionCommand::Show { jid, json } => show(&jid, json, config),
         SessionCommand::End { jids } => jids.into_iter().try_for_each(|jid| {
-            let request = SessionEndRequest { jid: jid.clone() };
-            let ended = client::ask_for_long(config, async |admin| admin.session_end(request).await)?;
-            say(format_args!("{jid}: {} ended", ended.into_inner().sessions));
+            let request = Ending { jid: jid.clone() };
+            let ended = client::operate_for_long(config, calls::end_sessions(&request))?.ended;
+            say(format_args!("{jid}: {ended} ended"));
             Ok(())
         }),
     }
@@ -137,7 +140,8 @@ pub(super) fn in_lines(value: &Value) -> Vec<String> {
     }
 }
 
-/// The sessions at an address; all when that is empty.
+/// The sessions at an address; all when that is empty. gRPC streams each page of a shard whole, whereas the smaller
+/// pages of `list_sessions` would have it read three times.
 fn each_session(jid: String, details: bool, config: &Config, mut each: impl FnMut(Session)) -> Result<(), Failure> {
     client::ask_for_long(config, async |admin| {
         let request = SessionListRequest { jid, details };
@@ -244,8 +248,8 @@ pub(super) fn messages(args: MessagesArgs, config: &Config) -> Result<(), Failur
 }
 
 pub(super) fn send(SendArgs { jid, text }: SendArgs, config: &Config) -> Result<(), Failure> {
-    let request = SendMessageRequest { to: jid.clone(), text };
-    let reply = client::call(config, Client::send_message, request)?;
+    let request = NewMessage { to: jid.clone(), text };
+    let reply = client::operate(config, calls::send_message(&request))?;
     say(format_args!("message {} sent to {jid}", reply.id));
     Ok(())
 }

@@ -1,8 +1,9 @@
 //! The admin API: JSON at `/api/v1`, for everything that the command line can do.
 //!
 //! [`operations`] is the one table from which requests are routed and the OpenAPI description is made. A subject has a
-//! file with its operations, their types, and handlers that call [`AdminService`](super::service::AdminService) as gRPC
-//! does; `bans.rs` is the smallest. The doc comments of the types are their text in the description.
+//! file that [`declare`]s its operations, as `rollouts.rs` does. Their types are beside their functions of
+//! [`AdminService`](super::service::AdminService), and the doc comments of the types are their text in the description.
+//! Subjects whose commands use released gRPC methods have types and handlers of their own.
 
 mod account_files;
 mod accounts;
@@ -33,7 +34,16 @@ mod topics;
 mod trust;
 
 pub(super) use self::frame::*;
-pub use self::{devices::AsJson, records::StreamRecord, topics::Encoding};
+pub use self::{
+    frame::{Call, Events, NodeName, Page, Paging, Time, answers},
+    records::StreamRecord,
+    topics::Encoding,
+};
+
+/// A function for each operation that commands can call, by its id.
+pub mod calls {
+    pub use super::{devices::*, owners::*, rollouts::*, sessions::*, things::*};
+}
 
 /// All operations by subject, each with its name and sentence in the description.
 #[rustfmt::skip]

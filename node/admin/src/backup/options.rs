@@ -27,7 +27,7 @@ pub struct Restoring {
 
 #[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "comments would change the schema")]
+#[expect(missing_docs, reason = "comments on variants would change the schema")]
 pub enum RestoreOutcome {
     Checked,
     Restored,

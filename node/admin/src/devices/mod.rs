@@ -2,7 +2,10 @@
 //!
 //! Each function checks the caller's domain itself.
 
+mod details;
+mod explanation;
 mod search;
+mod trace;
 mod verdict;
 mod why_not;
 
@@ -13,18 +16,15 @@ use heronry_broker::{
     shard::{Administer, Administered, Findings, Inspect, SessionInfo},
 };
 use heronry_node_control::{ShardOfMap, Target};
-use heronry_proto::admin::{Device, DeviceAccount, Session, TopicSubscriber, TraceReply};
+use heronry_proto::admin::{self as proto, DeviceAccount, Session, TopicSubscriber};
 use heronry_xmpp::{
     jid::{self, BareJid, Jid},
     sasl::is_anonymous,
 };
 use tonic::Status;
 
-pub use self::verdict::sentence;
-use super::{
-    Role,
-    service::{AdminService, Replies},
-};
+pub use self::{details::*, explanation::*, search::*, trace::*};
+use super::{Role, Time, service::AdminService};
 
 /// Sessions of a fleet that are shown with their details.
 const SESSIONS_SHOWN: usize = 20;
@@ -34,17 +34,17 @@ const PAGES_MAX: usize = 64;
 
 impl AdminService {
     /// A device that has an account or a session.
-    pub(super) async fn show_device(&self, name: &str) -> Result<Device, Status> {
+    pub(super) async fn show_device(&self, name: DeviceName) -> Result<Device, Status> {
+        self.known_device(&name.device).await.map(Device::from)
+    }
+
+    /// All that is found of such a device. The verdict and gRPC need more of it than the API tells.
+    pub(super) async fn known_device(&self, name: &str) -> Result<proto::Device, Status> {
         let device = self.device_at(&self.find_device(name).await?).await?;
         if device.account.is_none() && device.sessions.is_empty() {
             return Err(Status::not_found(format!("there is no device {}", device.address)));
         }
         Ok(device)
-    }
-
-    /// The live trace of a device, which need not exist yet.
-    pub(super) async fn trace_device(&self, name: &str) -> Result<Replies<TraceReply>, Status> {
-        self.trace_steps(self.find_device(name).await?)
     }
 
     /// The sessions with a full JID: in the shard of its account or, of a fleet, in that of the JID.
@@ -114,7 +114,7 @@ impl AdminService {
     }
 
     /// All that is known of an address, which may be nothing.
-    async fn device_at(&self, address: &Jid) -> Result<Device, Status> {
+    async fn device_at(&self, address: &Jid) -> Result<proto::Device, Status> {
         let account = address.to_bare();
         let (details, (sessions, has_more_sessions), mut subscriptions) = tokio::try_join!(
             self.account_details(&account),
@@ -125,7 +125,7 @@ impl AdminService {
         if !address.is_bare() {
             subscriptions.retain(|it| !is_mqtt && [address.as_str(), account.as_str()].contains(&&*it.address));
         }
-        Ok(Device {
+        Ok(proto::Device {
             address: address.to_string(),
             account: details,
             sessions,
@@ -187,4 +187,13 @@ impl AdminService {
         subscriptions.sort_by(|one, other| one.filter.cmp(&other.filter));
         Ok(subscriptions)
     }
+}
+
+fn all<T, U: From<T>>(items: Vec<T>) -> Vec<U> {
+    items.into_iter().map(U::from).collect()
+}
+
+/// A time of protobuf, in which 0 means none.
+fn time(micros: u64) -> Option<Time> {
+    (micros > 0).then_some(Time(micros))
 }

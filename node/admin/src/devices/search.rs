@@ -15,18 +15,18 @@ use heronry_broker::{
 };
 use heronry_node_control::ShardOfMap;
 use heronry_node_runtime::incidents::split;
-use heronry_proto::{
-    admin::{DeviceSearchReply, DeviceSearchRequest, FoundDevice},
-    administer::IncidentQuery,
-};
+use heronry_proto::administer::IncidentQuery;
 use heronry_xmpp::{
     hex,
     jid::{self, Jid},
 };
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::{Role, service::AdminService};
+use super::time;
+use crate::{Role, Time, api::non_empty, service::AdminService};
 
 /// After this time a page begins no further slice.
 const PAGE_TIME: Duration = Duration::from_millis(200);
@@ -46,15 +46,62 @@ const PAGES_FOR_CLIENT: usize = 50;
 /// The bytes of a position before those of a row's name: a slot and a table.
 const NAMELESS_BYTES: usize = 3;
 
+/// Which devices are wanted, and which page of them.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct DeviceSearch {
+    /// A part of an account's name, an MQTT client identifier or an XMPP resource, in any letter case.
+    pub search: Option<String>,
+    /// Only devices of this domain.
+    pub domain: Option<String>,
+    /// Only devices with a connection, or only those without.
+    pub online: Option<bool>,
+    /// The `next` of the page before, whose other parameters were the same.
+    pub cursor: Option<String>,
+    /// The most items in the page; 50 without it.
+    #[schemars(range(min = 1, max = 1000))]
+    #[serde(default, deserialize_with = "limit")]
+    pub limit: Option<u32>,
+}
+
+/// A page of a search, in no particular order. It is no snapshot.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct FoundDevices {
+    /// The devices of this page.
+    pub items: Vec<FoundDevice>,
+    /// The `cursor` of the next page; null after the last.
+    pub next: Option<String>,
+    /// How much has been searched, from 0 to 1.
+    pub progress: f64,
+}
+
+/// A session, an account that has none, or a client of which only incidents are known.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct FoundDevice {
+    /// The `device` of the other operations.
+    pub device: String,
+    /// Its account.
+    pub account: String,
+    /// The MQTT client identifier or the XMPP resource; null for an account.
+    pub client: Option<String>,
+    /// `mqtt`, `xmpp` or `gateway`; null when that is not known.
+    pub protocol: Option<String>,
+    /// Whether it has a connection.
+    pub online: bool,
+    /// When it last connected, disconnected or tried to; null when it never has.
+    pub since: Option<Time>,
+    /// Whether it is an account without sessions that is disabled.
+    pub disabled: bool,
+}
+
 impl AdminService {
     /// One page of a search.
-    pub(crate) async fn search_devices(&self, request: DeviceSearchRequest) -> Result<DeviceSearchReply, Status> {
+    pub(crate) async fn search_devices(&self, request: DeviceSearch) -> Result<FoundDevices, Status> {
         let deadline = Instant::now() + PAGE_TIME;
         let mut search = self.checked_search(&request)?;
         let limit = search.limit as usize;
         let first = self.first_slot(&search);
         let mut devices = Vec::new();
-        if request.cursor.is_empty() {
+        if search.from.is_empty() {
             search.from = first.to_be_bytes().to_vec();
             devices = self.remembered_clients(&search).await?;
         }
@@ -72,11 +119,14 @@ impl AdminService {
             if is_over || is_late || devices.len() >= limit {
                 let slots = (Search::slot_of(&search.from).unwrap_or(first) + SHARD_SLOTS - first) % SHARD_SLOTS;
                 let (next, progress) = match is_over {
-                    true => (String::new(), 1.0),
-                    false => (hex::encode(&search.from), f64::from(slots) / f64::from(SHARD_SLOTS)),
+                    true => (None, 1.0),
+                    false => (
+                        Some(hex::encode(&search.from)),
+                        f64::from(slots) / f64::from(SHARD_SLOTS),
+                    ),
                 };
-                return Ok(DeviceSearchReply {
-                    devices,
+                return Ok(FoundDevices {
+                    items: devices,
                     next,
                     progress,
                 });
@@ -86,18 +136,21 @@ impl AdminService {
 
     /// The only client with exactly this identifier or resource.
     pub(super) async fn client_named(&self, client: &str) -> Result<Option<Jid>, Status> {
-        let mut request = DeviceSearchRequest {
-            text: client.to_owned(),
-            limit: LIMIT_MAX,
-            ..DeviceSearchRequest::default()
+        let mut request = DeviceSearch {
+            search: Some(client.to_owned()),
+            limit: Some(LIMIT_MAX),
+            ..DeviceSearch::default()
         };
         let mut found = Vec::new();
         for _ in 0..PAGES_FOR_CLIENT {
             let page = self.search_devices(request.clone()).await?;
-            let named = page.devices.into_iter().filter(|device| device.client == client);
-            found.extend(named.map(|device| device.address));
+            let named = page
+                .items
+                .into_iter()
+                .filter(|device| device.client.as_deref() == Some(client));
+            found.extend(named.map(|found| found.device));
             request.cursor = page.next;
-            if request.cursor.is_empty() || found.len() > 1 {
+            if request.cursor.is_none() || found.len() > 1 {
                 break;
             }
         }
@@ -109,30 +162,29 @@ impl AdminService {
         }
     }
 
-    fn checked_search(&self, request: &DeviceSearchRequest) -> Result<Search, Status> {
-        let domain = match request.domain.to_lowercase() {
+    fn checked_search(&self, request: &DeviceSearch) -> Result<Search, Status> {
+        let [text, domain, cursor] =
+            [&request.search, &request.domain, &request.cursor].map(|it| it.as_deref().unwrap_or_default());
+        let domain = match domain.to_lowercase() {
             named if named.is_empty() => self.caller().domain.clone(),
             named => Some(named),
         };
         self.caller().require(Role::Reader, domain.as_deref())?;
-        if request.text.len() > TEXT_BYTES_MAX {
+        if text.len() > TEXT_BYTES_MAX {
             return Err(Status::invalid_argument("no name is that long"));
         }
         let is_position = |from: &Vec<u8>| from.is_empty() || Search::slot_of(from).is_some_and(|it| it < SHARD_SLOTS);
-        let from = hex::decode(&request.cursor).filter(is_position).ok_or_else(|| {
+        let from = hex::decode(cursor).filter(is_position).ok_or_else(|| {
             Status::invalid_argument("the cursor is not one of this list: use the `next` of the page before")
         })?;
         let domain = domain.map(|domain| self.served_domain(&domain)).transpose()?;
         Ok(Search {
-            part: request.text.trim().to_owned(),
+            part: text.trim().to_owned(),
             domain: domain.unwrap_or_default(),
             is_online: request.online,
             from,
             until: 0,
-            limit: match request.limit {
-                0 => LIMIT_DEFAULT,
-                limit => limit.min(LIMIT_MAX),
-            },
+            limit: request.limit.map_or(LIMIT_DEFAULT, |limit| limit.min(LIMIT_MAX)),
         })
     }
 
@@ -192,11 +244,13 @@ impl AdminService {
             .zip(sessions)
             .filter(|(_, sessions)| sessions.is_empty());
         let clients = without_session.map(|(incident, _)| FoundDevice {
-            client: client_id(split(&incident.device).1).into_owned(),
-            address: incident.device,
-            protocol: incident.protocol,
-            since: incident.last,
-            ..FoundDevice::default()
+            client: non_empty(client_id(split(&incident.device).1).into_owned()),
+            account: split(&incident.device).0.to_owned(),
+            device: incident.device,
+            protocol: non_empty(incident.protocol),
+            online: false,
+            since: time(incident.last),
+            disabled: false,
         });
         Ok(clients.collect())
     }
@@ -210,13 +264,21 @@ fn described(found: devices::FoundDevice) -> FoundDevice {
         _ if resource.starts_with("gateway-") => ("gateway", resource.into()),
         _ => ("xmpp", resource.into()),
     };
-    let (protocol, client) = (protocol.to_owned(), client.into_owned());
     FoundDevice {
-        address: found.address,
-        client,
-        protocol,
+        client: non_empty(client.into_owned()),
+        protocol: non_empty(protocol.to_owned()),
+        account: split(&found.address).0.to_owned(),
+        device: found.address,
         online: found.is_online,
-        since: found.since,
+        since: time(found.since),
         disabled: found.is_disabled,
+    }
+}
+
+/// Reads a limit. One beyond its bounds is a mistake of form.
+fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
+    match Option::<u32>::deserialize(deserializer)? {
+        limit @ (None | Some(1..=LIMIT_MAX)) => Ok(limit),
+        Some(_) => Err(D::Error::custom(format!("it is from 1 to {LIMIT_MAX}"))),
     }
 }

@@ -54,7 +54,7 @@ pub(super) fn verdict(found: &WhyNotReply, now: u64) -> (Outcome, String) {
 }
 
 /// An incident as a clause, in which "it" is the device.
-pub fn sentence(incident: &Incident) -> String {
+pub(super) fn sentence(incident: &Incident) -> String {
     let (count, about) = (incident.count, &incident.topic);
     let about = if about.is_empty() {
         String::new()

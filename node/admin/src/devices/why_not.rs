@@ -14,7 +14,7 @@ use heronry_node_runtime::incidents::{ANSWER_MAX, split};
 use heronry_proto::{
     admin::{
         Device, Incident, PolicyExplainReply, PolicyExplainRequest, PubsubSubscribersRequest, TopicSubscriber,
-        WhyNotReply, WhyNotRequest, incident::Kind,
+        WhyNotReply, incident::Kind,
     },
     administer::IncidentQuery,
 };
@@ -26,7 +26,10 @@ use heronry_xmpp::{
 };
 use tonic::{Code, Status};
 
-use super::verdict::{is_of_device, verdict};
+use super::{
+    WhyNot, WhyNotQuestion,
+    verdict::{is_of_device, verdict},
+};
 use crate::{Role, service::AdminService};
 
 const NS_OWNER: &str = "http://jabber.org/protocol/pubsub#owner";
@@ -39,14 +42,19 @@ const ADDRESSES_MAX: usize = 8;
 
 impl AdminService {
     /// The state and the incidents of a device, what rules say and who subscribes if there is a topic, and the verdict.
-    pub(crate) async fn explain_device(&self, request: WhyNotRequest) -> Result<WhyNotReply, Status> {
-        let WhyNotRequest { topic, .. } = &request;
+    pub(crate) async fn why_not(&self, question: WhyNotQuestion) -> Result<WhyNot, Status> {
+        self.explain_device(question).await.map(WhyNot::from)
+    }
+
+    /// All that is found for that answer, of which gRPC tells more than the API.
+    pub(crate) async fn explain_device(&self, request: WhyNotQuestion) -> Result<WhyNotReply, Status> {
+        let topic = &request.topic.unwrap_or_default();
         if !topic.is_empty() && !topic::is_name(topic) {
             return Err(Status::invalid_argument(format!(
                 "{topic:?} is no topic: name one without wildcards"
             )));
         }
-        let remote = self.remote_address(&request.remote_address)?;
+        let remote = self.remote_address(&request.remote_address.unwrap_or_default())?;
         let address = self.find_device(&request.device).await?;
         let (device, mut recorded) = tokio::try_join!(self.device_at(&address), self.incidents_of(&address, remote))?;
         fit_to_account(&mut recorded.incidents, &device);

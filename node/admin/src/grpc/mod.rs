@@ -3,6 +3,8 @@
 
 mod admission;
 mod browsing;
+mod devices;
+mod things;
 
 use std::sync::Arc;
 
@@ -47,6 +49,7 @@ use super::{
     api::Api,
     bans, metrics,
     service::{AdminService, Replies},
+    sessions::{Ending, NewMessage},
 };
 
 /// The result of a call.
@@ -197,23 +200,29 @@ impl admin_server::Admin for AdminService {
     }
 
     async fn session_end(&self, request: Request<SessionEndRequest>) -> Answer<SessionEndReply> {
-        self.end_sessions(request.into_inner()).await.map(Response::new)
+        let jid = request.into_inner().jid;
+        let sessions = self.end_sessions(Ending { jid }).await?.ended;
+        Ok(Response::new(SessionEndReply { sessions }))
     }
 
     async fn device_search(&self, request: Request<DeviceSearchRequest>) -> Answer<DeviceSearchReply> {
-        self.search_devices(request.into_inner()).await.map(Response::new)
+        let page = self.search_devices(request.into_inner().into()).await?;
+        Ok(Response::new(page.into()))
     }
 
     async fn device_show(&self, request: Request<DeviceShowRequest>) -> Answer<Device> {
-        self.show_device(&request.get_ref().device).await.map(Response::new)
+        self.known_device(&request.get_ref().device).await.map(Response::new)
     }
 
     async fn why_not(&self, request: Request<WhyNotRequest>) -> Answer<WhyNotReply> {
-        self.explain_device(request.into_inner()).await.map(Response::new)
+        self.explain_device(request.into_inner().into())
+            .await
+            .map(Response::new)
     }
 
     async fn send_message(&self, request: Request<SendMessageRequest>) -> Answer<SendMessageReply> {
-        let id = self.send(request.into_inner()).await?;
+        let SendMessageRequest { to, text } = request.into_inner();
+        let id = self.send_message(NewMessage { to, text }).await?.id;
         Ok(Response::new(SendMessageReply { id }))
     }
 
@@ -266,7 +275,7 @@ impl admin_server::Admin for AdminService {
     }
 
     async fn thing_call(&self, request: Request<browse::ThingJson>) -> Answer<browse::ThingJson> {
-        self.answer_thing_call(request.into_inner()).await.map(Response::new)
+        things::call(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn trust_call(&self, request: Request<TrustRequest>) -> Answer<TrustReply> {
@@ -276,7 +285,7 @@ impl admin_server::Admin for AdminService {
     type ThingImportStream = Replies<browse::ThingJson>;
 
     async fn thing_import(&self, request: Request<browse::ThingFile>) -> Answer<Self::ThingImportStream> {
-        self.thing_import_replies(request.into_inner()).await.map(Response::new)
+        things::import(self, request.into_inner()).await.map(Response::new)
     }
 
     type RoomListStream = Replies<browse::Rooms>;

@@ -22,7 +22,7 @@ use tonic::{Code, Status};
 
 use super::{TagMap, checked_tags};
 use crate::{
-    Role, credentials,
+    credentials,
     errands::{refused, service_of},
     service::{AdminService, Credentials},
     stanzas::random,
@@ -63,6 +63,22 @@ pub struct AddedThing {
     pub owner: Option<String>,
 }
 
+/// The device that is meant, without its nodes.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ThingAddress {
+    /// The thing's account.
+    #[schemars(example = &"lamp@example.org")]
+    pub address: String,
+}
+
+/// Tags that change.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TagChange {
+    /// The new values by name; an empty text deletes a tag.
+    pub tags: TagMap,
+}
+
 /// A thing that the caller may register.
 pub(super) struct Registration {
     pub(super) account: BareJid,
@@ -84,7 +100,6 @@ pub(super) struct Registered {
 impl AdminService {
     /// Registers a thing, and has its owner claim it if it names one.
     pub(crate) async fn add_thing(&self, thing: NewThing) -> Result<AddedThing, Status> {
-        self.caller().require_role(Role::Operator)?;
         let mut tags = checked_tags(&thing.tags)?;
         if tags.get(Tags::KEY).is_none() && (thing.tags.is_empty() || thing.owner.is_some()) {
             let key = format!("{:016x}{:016x}", random()?, random()?);
@@ -137,9 +152,8 @@ impl AdminService {
     }
 
     /// Merges tags into those of a thing, claimed or not. Its label stays valid.
-    pub(crate) async fn tag_thing(&self, address: &str, tags: &TagMap) -> Result<(), Status> {
-        self.caller().require_role(Role::Operator)?;
-        let (thing, tags) = (self.known_account(address).await?, checked_tags(tags)?);
+    pub(crate) async fn tag_thing(&self, thing: ThingAddress, change: TagChange) -> Result<(), Status> {
+        let (thing, tags) = (self.known_account(&thing.address).await?, checked_tags(&change.tags)?);
         self.audit("tag-thing", thing.as_str());
         let update = Element::new("json", NS_HERONRY).with_attr("request", "update");
         let document = json!({"tags": forms::of_tags(&tags)}).to_string();

@@ -17,7 +17,6 @@ use tonic::{Code, Status};
 
 use super::adding::{Registered, Registration};
 use crate::{
-    Role,
     account_file::{self, Blanks, Reading, things::Things},
     service::{AdminService, Replies},
 };
@@ -83,24 +82,31 @@ pub struct RefusedThing {
 /// The number of a line, and its thing or what is wrong with it.
 type Line = (u64, Result<Registration, Status>);
 
+/// Tells a file that is too large, so that a command need not send it.
+///
+/// # Errors
+/// A sentence that says what helps.
+pub fn check_file_size(file: &[u8]) -> Result<(), String> {
+    match file.len() {
+        ..=FILE_BYTES_MAX => Ok(()),
+        _ => Err(format!("the file has more than {FILE_BYTES_MAX} bytes: split it")),
+    }
+}
+
 impl AdminService {
     /// Checks a file, and begins to import it if every line can be used. The import ends early when its progress is
     /// dropped.
     pub(crate) async fn import_things(
         &self,
-        file: Bytes,
         how: ThingImport,
+        file: Bytes,
     ) -> Result<Replies<ThingImportProgress>, Status> {
-        self.caller().require_role(Role::Operator)?;
         let encoding = how.encoding.as_deref().map(account_file::encoding).transpose();
         let reading = Reading {
             encoding: encoding.map_err(Status::invalid_argument)?,
             blanks: how.blanks,
         };
-        if file.len() > FILE_BYTES_MAX {
-            let sentence = format!("the file has more than {FILE_BYTES_MAX} bytes: split it");
-            return Err(Status::invalid_argument(sentence));
-        }
+        check_file_size(&file).map_err(Status::invalid_argument)?;
         let open = || Things::new(Cursor::new(file.clone()), reading).map_err(Status::invalid_argument);
         let (admin, things) = (self.clone(), open()?);
         let checked = tokio::task::spawn_blocking(move || admin.check_things(things)).await;

@@ -1,19 +1,17 @@
 //! Things in the Admin service: what an operator does for a thing's account or for an owner (`docs/managing-things.md`).
 //!
-//! Each act is an [errand](super::errands). Commands and the API share requests and answers, so a command travels as a
-//! [`Call`] in JSON, and each route calls the function that its call does.
+//! Each act is an errand (`errands.rs`).
 
 mod adding;
 mod import;
 mod owning;
+mod registry;
 pub mod rollouts;
 mod rules;
 mod values;
 
 use std::collections::BTreeMap;
 
-use futures::{StreamExt as _, TryStreamExt as _};
-use heronry_proto::browse::{ThingFile, ThingJson};
 use heronry_xmpp::{
     jid::BareJid,
     stanza::{Condition, IqType},
@@ -21,70 +19,51 @@ use heronry_xmpp::{
     xml::Element,
 };
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tonic::{Code, Status};
 
-pub use self::{
-    adding::{AddedThing, NewThing},
-    import::{FILE_BYTES_MAX, ThingImport, ThingImportProgress},
-    owning::{Change, Claim, FoundThing, Listed, Listing},
-    rules::{NewThingRule, Question, ThingAction, ThingRules},
-    values::{Desire, FieldNames, Readings, Setting, SettingOutcome, TwinState},
-};
+pub use self::{adding::*, import::*, owning::*, registry::*, rules::*, values::*};
 use super::{
-    Role,
     errands::{Outcome, refused, service_of},
-    service::{AdminService, Replies},
+    service::AdminService,
 };
 
-/// What a command asks.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Call {
-    /// It is answered with an [`AddedThing`].
-    Add(NewThing),
-    /// It is answered with a [`ThingName`].
-    Claim(Claim),
-    /// With conditions; it is answered with [`Listed`] things, as is the next.
-    Search(Listing, Vec<String>),
-    /// With the owner.
-    Owned(Listing, String),
-    /// With the owner; it is answered with [`Listed`] questions.
-    Questions(Listing, String),
-    /// It is answered with [`Readings`].
-    Read(Acting, FieldNames),
-    /// It is answered with a [`SettingOutcome`].
-    Set(Acting, Setting),
-    /// It is answered with a [`TwinState`], as is the next.
-    State(Acting),
-    /// Changes the desired state.
-    Desire(Acting, Desire),
-    /// It is answered with [`ThingRules`].
-    Rules(Acting),
-    /// It is answered with nothing, as are the next two.
-    Rule(Acting, NewThingRule),
-    /// Hides, disowns or removes a thing, or clears its rules.
-    Change(Acting, Change),
-    /// With the thing's account.
-    Tag(String, TagMap),
-    /// Concerns a rollout.
-    Rollout(rollouts::RolloutName, rollouts::RolloutCall),
+/// The thing that is meant.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ThingRef {
+    /// The thing's account.
+    #[schemars(example = &"lamp@example.org")]
+    pub address: String,
+    /// The id of a node behind a concentrator. Without it: the device itself.
+    #[serde(default)]
+    pub node: String,
+    /// That node's data source.
+    #[serde(default)]
+    pub source: String,
+    /// That node's partition.
+    #[serde(default)]
+    pub partition: String,
 }
 
 /// A thing, and the account for which the caller acts.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Acting {
     /// The thing's account.
+    #[schemars(example = &"lamp@example.org")]
     pub address: String,
-    /// The id of a node behind it; empty for the device itself.
+    /// The account for which the caller acts, and whose rights hold. Without it: the thing's present owner.
+    #[serde(default, rename = "as")]
+    pub account: String,
+    /// The id of a node behind a concentrator. Without it: the device itself.
+    #[serde(default)]
     pub node: String,
     /// That node's data source.
+    #[serde(default)]
     pub source: String,
     /// That node's partition.
+    #[serde(default)]
     pub partition: String,
-    /// Empty: the thing's present owner.
-    pub account: String,
 }
 
 /// A device, or a node behind one.
@@ -120,40 +99,8 @@ struct Act {
 }
 
 impl AdminService {
-    /// Answers a [`Call`].
-    pub(super) async fn answer_thing_call(&self, call: ThingJson) -> Result<ThingJson, Status> {
-        let answer = match parsed(&call.json)? {
-            Call::Add(thing) => json!(self.add_thing(thing).await?),
-            Call::Claim(claim) => json!(self.claim_thing(claim).await?),
-            Call::Search(listing, conditions) => json!(self.search_things(&listing, &conditions).await?),
-            Call::Owned(listing, owner) => json!(self.owned_things(&listing, &owner).await?),
-            Call::Questions(listing, owner) => json!(self.open_questions(&listing, &owner).await?),
-            Call::Read(thing, fields) => json!(self.read_thing(&thing, fields).await?),
-            Call::Set(thing, setting) => json!(self.set_thing(&thing, setting).await?),
-            Call::State(thing) => json!(self.twin_state(&thing).await?),
-            Call::Desire(thing, desire) => json!(self.desire_state(&thing, desire).await?),
-            Call::Rules(thing) => json!(self.thing_rules(&thing).await?),
-            Call::Rule(thing, rule) => json!(self.set_thing_rule(&thing, rule).await?),
-            Call::Change(thing, change) => json!(self.change_thing(&thing, change).await?),
-            Call::Tag(address, tags) => json!(self.tag_thing(&address, &tags).await?),
-            Call::Rollout(which, call) => self.answer_rollout_call(&which, call).await?,
-        };
-        let json = answer.to_string();
-        Ok(ThingJson { json })
-    }
-
-    /// The replies to the import of a file.
-    pub(super) async fn thing_import_replies(&self, request: ThingFile) -> Result<Replies<ThingJson>, Status> {
-        let steps = self.import_things(request.file, parsed(&request.how)?).await?;
-        let replies = steps.map_ok(|progress| ThingJson {
-            json: json!(progress).to_string(),
-        });
-        Ok(replies.boxed())
-    }
-
-    /// Checks that the caller has the role for the domains of both the thing and the account.
-    async fn act(&self, acting: &Acting, role: Role) -> Result<Act, Status> {
-        self.caller().require_role(role)?;
+    /// Checks that the caller sees the domains of both the thing and the account.
+    async fn act(&self, acting: &Acting) -> Result<Act, Status> {
         let thing = self.known_account(&acting.address).await?;
         let node = NodeRef {
             id: acting.node.clone(),
@@ -169,7 +116,7 @@ impl AdminService {
 
     /// As [`Self::act`], for an operator's act that the audit log gets.
     async fn audited_act(&self, acting: &Acting, act: &'static str, details: &str) -> Result<Act, Status> {
-        let checked = self.act(acting, Role::Operator).await?;
+        let checked = self.act(acting).await?;
         let Act { thing, node, account } = &checked;
         let words = [thing.as_str(), &node.id, "as", account.as_str(), details];
         let words: Vec<_> = words.into_iter().filter(|word| !word.is_empty()).collect();
@@ -227,13 +174,22 @@ impl AdminService {
     }
 }
 
-impl Acting {
-    /// The same thing, in its own name.
-    fn for_itself(&self) -> Self {
-        Self {
-            account: self.address.clone(),
-            ..self.clone()
+impl ThingRef {
+    /// The thing, for an account or, if that is empty, for its owner.
+    pub fn acting_as(self, account: String) -> Acting {
+        Acting {
+            address: self.address,
+            account,
+            node: self.node,
+            source: self.source,
+            partition: self.partition,
         }
+    }
+
+    /// The thing, in its own name.
+    fn for_itself(self) -> Acting {
+        let account = self.address.clone();
+        self.acting_as(account)
     }
 }
 
@@ -269,6 +225,15 @@ impl std::fmt::Display for ThingName {
     }
 }
 
+impl std::fmt::Display for TagValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Number(number) => number.fmt(f),
+            Self::Text(text) => text.fmt(f),
+        }
+    }
+}
+
 /// The name of a tag as people write it, and whether its value is a number: `#NAME`, `V`, `LAT`, `LON` and `ALT` have one.
 pub fn tag_name(written: &str) -> (&str, bool) {
     let is_number = |name: &&str| name.eq_ignore_ascii_case(written);
@@ -287,9 +252,4 @@ pub fn tag_map(tags: &Tags) -> TagMap {
 
 fn checked_tags(tags: &TagMap) -> Result<Tags, Status> {
     forms::tags(&json!(tags)).map_err(refused)
-}
-
-fn parsed<T: DeserializeOwned>(json: &str) -> Result<T, Status> {
-    let unknown = |error| Status::invalid_argument(format!("this broker's version lacks that request: {error}"));
-    serde_json::from_str(json).map_err(unknown)
 }

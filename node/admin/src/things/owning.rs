@@ -6,7 +6,7 @@ use heronry_xmpp::{
     xep::iot::{
         Interface, TagValue, Tags,
         registry::{Notice, Request},
-        search::{CURSOR, Comparison, Found, Page, Search, Test},
+        search::{self, CURSOR, Comparison, Found, Search, Test},
     },
     xml::Element,
 };
@@ -14,9 +14,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
-use super::{Acting, TagMap, ThingName, checked_tags, tag_map, tag_name};
+use super::{Acting, TagMap, ThingName, ThingRef, checked_tags, tag_map, tag_name};
 use crate::{
-    Role,
+    Page, Paging, Role,
     errands::{refused, service_of, unreadable},
     service::AdminService,
 };
@@ -39,24 +39,25 @@ pub struct Claim {
     pub domain: Option<String>,
 }
 
-/// Which page of which registry's list is meant.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Listing {
-    /// Empty: that of the owner, or else the caller's own or the first.
+/// Whose things are meant.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct OfOwner {
+    /// An account.
+    #[schemars(example = &"juliet@example.org")]
+    pub owner: String,
+    /// The domain of the things. Without it: the owner's.
+    #[serde(default)]
     pub domain: String,
-    /// [`Listed::next`] of the page before, or nothing.
-    pub cursor: String,
-    /// Without it, and at most: `limits.things.page_max`.
-    pub limit: Option<usize>,
 }
 
-/// A page of a list.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Listed<T> {
-    /// The items of this page.
-    pub items: Vec<T>,
-    /// The cursor of the next page, if there is one.
-    pub next: Option<String>,
+/// A search among public things.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TagSearch {
+    /// Conditions that all hold, such as `SN=1042`, `SN=10*`, `V>=2` or `#WATT<>0`.
+    pub condition: Vec<String>,
+    /// Without it: the caller's own domain, or the first.
+    pub domain: String,
 }
 
 /// A thing that has an owner.
@@ -71,24 +72,9 @@ pub struct FoundThing {
     pub tags: TagMap,
 }
 
-/// A change that needs nothing but the thing.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Change {
-    /// Its rules and questions are deleted.
-    ClearRules,
-    /// Searches do not find it any more.
-    Hide,
-    /// It loses its owner, tags, rules and twin.
-    Disown,
-    /// It leaves the registry.
-    Remove,
-}
-
 impl AdminService {
     /// Claims a thing for an account.
     pub(crate) async fn claim_thing(&self, claim: Claim) -> Result<ThingName, Status> {
-        self.caller().require_role(Role::Operator)?;
         let owner = self.known_account(&claim.owner).await?;
         let (tags, registry) = match (&claim.label, &claim.tags) {
             (Some(label), None) => Tags::from_uri(label).map_err(refused)?,
@@ -126,45 +112,41 @@ impl AdminService {
     }
 
     /// A page of the public things that meet all conditions, such as `SN=10*` and `V>=2`.
-    pub(crate) async fn search_things(
-        &self,
-        listing: &Listing,
-        conditions: &[String],
-    ) -> Result<Listed<FoundThing>, Status> {
-        let domain = self.domain_for(&listing.domain, Role::Reader)?;
+    pub(crate) async fn search_things(&self, wanted: TagSearch, paging: Paging) -> Result<Page<FoundThing>, Status> {
+        let domain = self.domain_for(&wanted.domain, Role::Reader)?;
         let from = BareJid::new(None, &domain).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let request = search(conditions)?.to_element(self.generation());
-        self.page_of_list(&from, listing, request, found_things).await
+        let request = search(&wanted.condition)?.to_element(self.generation());
+        self.page_of_list(&from, &domain, &paging, request, found_things).await
     }
 
     /// A page of an owner's things.
-    pub(crate) async fn owned_things(&self, listing: &Listing, owner: &str) -> Result<Listed<FoundThing>, Status> {
-        let owner = self.known_account(owner).await?;
+    pub(crate) async fn list_owned_things(&self, of: OfOwner, paging: Paging) -> Result<Page<FoundThing>, Status> {
+        let owner = self.known_account(&of.owner).await?;
         let request = self.generation().element(Interface::Rules, "getDevices");
-        self.page_of_list(&owner, listing, request, found_things).await
+        self.page_of_list(&owner, &of.domain, &paging, request, found_things)
+            .await
     }
 
-    /// Carries out a change for the thing's owner; a thing is removed in its own name.
-    pub(crate) async fn change_thing(&self, acting: &Acting, change: Change) -> Result<(), Status> {
-        let name = match change {
-            Change::ClearRules => "clear-thing-rules",
-            Change::Hide => "hide-thing",
-            Change::Disown => "disown-thing",
-            Change::Remove => "remove-thing",
-        };
-        let own = matches!(change, Change::Remove).then(|| acting.for_itself());
-        let act = self.audited_act(own.as_ref().unwrap_or(acting), name, "").await?;
-        let (thing, node, generation) = (act.thing.clone(), act.node.clone(), self.generation());
-        let request = match change {
-            Change::ClearRules => act.onto(generation.element(Interface::Rules, "deleteRules")),
-            Change::Hide => Request::Remove(thing, node).to_element(generation),
-            Change::Disown => Request::Disown(thing, node).to_element(generation),
-            Change::Remove => {
-                // The service does not say whether there was a record.
-                self.thing(thing.as_str(), node.clone()).await?;
-                Request::Unregister(node).to_element(generation)
-            }
-        };
+    /// Takes a thing out of searches.
+    pub(crate) async fn hide_thing(&self, acting: Acting) -> Result<(), Status> {
+        let act = self.audited_act(&acting, "hide-thing", "").await?;
+        let request = Request::Remove(act.thing.clone(), act.node.clone()).to_element(self.generation());
+        self.ask_as_owner(&act, IqType::Set, &request).await.map(drop)
+    }
+
+    /// Takes a thing from its owner, with its tags, rules and twin.
+    pub(crate) async fn disown_thing(&self, acting: Acting) -> Result<(), Status> {
+        let act = self.audited_act(&acting, "disown-thing", "").await?;
+        let request = Request::Disown(act.thing.clone(), act.node.clone()).to_element(self.generation());
+        self.ask_as_owner(&act, IqType::Set, &request).await.map(drop)
+    }
+
+    /// Removes a thing from the registry, in its own name.
+    pub(crate) async fn remove_thing(&self, thing: ThingRef) -> Result<(), Status> {
+        let act = self.audited_act(&thing.for_itself(), "remove-thing", "").await?;
+        // The service does not say whether there was a record.
+        self.thing(act.thing.as_str(), act.node.clone()).await?;
+        let request = Request::Unregister(act.node.clone()).to_element(self.generation());
         self.ask_as_owner(&act, IqType::Set, &request).await.map(drop)
     }
 
@@ -172,23 +154,22 @@ impl AdminService {
     pub(super) async fn page_of_list<T>(
         &self,
         from: &BareJid,
-        listing: &Listing,
+        domain: &str,
+        paging: &Paging,
         request: Element,
         items: fn(&Element) -> Result<Vec<T>, StanzaError>,
-    ) -> Result<Listed<T>, Status> {
-        let named = Some(listing.domain.as_str()).filter(|domain| !domain.is_empty());
+    ) -> Result<Page<T>, Status> {
+        let cursor: String = paging.position()?.unwrap_or_default();
+        let named = Some(domain).filter(|domain| !domain.is_empty());
         let service = service_of(&self.domain_for(named.unwrap_or_else(|| from.domain()), Role::Reader)?)?;
-        let page = Page {
+        let page = search::Page {
             offset: 0,
-            max_count: listing.limit,
+            max_count: Some(paging.limit),
         };
-        let request = page.onto(request).with_attr(CURSOR, &listing.cursor);
+        let request = page.onto(request).with_attr(CURSOR, &cursor);
         let outcome = self.run_errand(from, &service, IqType::Get, &request).await?;
         let page = outcome.result.map_err(refused)?.ok_or_else(unreadable)?;
-        Ok(Listed {
-            items: items(&page).map_err(|_| unreadable())?,
-            next: page.attr(CURSOR).map(str::to_owned),
-        })
+        Ok(Page::new(items(&page).map_err(|_| unreadable())?, page.attr(CURSOR)))
     }
 }
 

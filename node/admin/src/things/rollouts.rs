@@ -20,34 +20,36 @@ use tonic::Status;
 use super::owning::search;
 use crate::{
     Role,
-    api::Time,
+    api::{Page, Paging, Time},
     errands::{refused, service_of, unreadable},
     service::AdminService,
 };
 
-/// What `heronry rollout` asks about a rollout.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum RolloutCall {
-    /// It is answered with all [`Rollout`]s of the domain.
-    List,
-    /// It is answered with the [`Rollout`], as is the next.
-    Add(Box<NewRollout>),
-    /// It is answered with the [`Rollout`].
-    Show,
-    /// It is answered with the [`Rollout`], unless that is gone.
-    Steer(Steering),
-    /// With the place of a page; it is answered with [`Jobs`].
-    Jobs(Option<JobState>, Vec<u8>),
+/// The domain whose rollouts are meant.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct OfDomain {
+    /// Without it: the caller's own domain, or the first.
+    pub domain: String,
 }
 
 /// A rollout of a domain.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct RolloutName {
-    /// Empty: the caller's own, or the first.
-    pub domain: String,
-    /// The rollout's name.
+    /// The rollout.
+    #[schemars(example = &"lamps-2")]
     pub name: String,
+    /// Without it: the caller's own domain, or the first.
+    #[serde(default)]
+    pub domain: String,
+}
+
+/// Which things of a rollout are listed.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct JobQuery {
+    /// Only the things in this state.
+    pub state: Option<JobState>,
 }
 
 /// A new rollout. It has either `package` or `document`.
@@ -110,17 +112,6 @@ pub struct Pace {
     pub stop_after: u32,
 }
 
-/// An operator's change of a rollout's state.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "each variant is the command of that name")]
-pub enum Steering {
-    Pause,
-    Resume,
-    Cancel,
-    Remove,
-}
-
 /// A rollout with its progress.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Rollout {
@@ -177,12 +168,6 @@ pub struct Job {
     pub detail: String,
 }
 
-/// A page of jobs, and the place of the next.
-pub type Jobs = (Vec<Job>, Option<Vec<u8>>);
-
-/// The jobs in one answer to a command.
-const JOBS_PER_CALL: usize = 1000;
-
 impl Pace {
     /// Slow enough that a bad job is stopped within its first minutes.
     pub const DEFAULT: Self = Self {
@@ -203,30 +188,19 @@ impl Default for Pace {
 }
 
 impl AdminService {
-    /// Answers a [`RolloutCall`].
-    pub(super) async fn answer_rollout_call(&self, which: &RolloutName, call: RolloutCall) -> Result<Value, Status> {
-        Ok(match call {
-            RolloutCall::List => json!(self.rollouts(&which.domain).await?),
-            RolloutCall::Add(new) => json!(self.add_rollout(&which.domain, *new).await?),
-            RolloutCall::Show => json!(self.rollout(which).await?),
-            RolloutCall::Steer(steering) => json!(self.steer_rollout(which, steering).await?),
-            RolloutCall::Jobs(state, from) => json!(self.rollout_jobs(which, state, from, JOBS_PER_CALL).await?),
-        })
-    }
-
-    /// All rollouts of a domain, in the order of their names.
-    pub(crate) async fn rollouts(&self, domain: &str) -> Result<Vec<Rollout>, Status> {
+    /// The rollouts of a domain, in the order of their names.
+    pub(crate) async fn list_rollouts(&self, of: OfDomain, paging: Paging) -> Result<Page<Rollout>, Status> {
         let all = RolloutName {
-            domain: domain.to_owned(),
-            ..RolloutName::default()
+            name: String::new(),
+            domain: of.domain,
         };
         let found = self.ask_about_rollout(&all, None, What::List(())).await?;
-        Ok(found.rollouts.into_iter().map(Rollout::from).collect())
+        Ok(paging.cut(found.rollouts, |it| it.name.clone())?.map(Rollout::from))
     }
 
     /// Makes a rollout, which begins at once unless it is paused.
-    pub(crate) async fn add_rollout(&self, domain: &str, new: NewRollout) -> Result<Rollout, Status> {
-        let domain = self.domain_for(domain, Role::Operator)?;
+    pub(crate) async fn add_rollout(&self, of: OfDomain, new: NewRollout) -> Result<Rollout, Status> {
+        let domain = self.domain_for(&of.domain, Role::Reader)?;
         let query = search(&new.target)?.to_element(self.generation()).to_bytes();
         Element::parse(query.clone(), &Limits::default())
             .map_err(|error| Status::invalid_argument(format!("no tag meets such a condition: {error}")))?;
@@ -244,59 +218,74 @@ impl AdminService {
     }
 
     /// One rollout with its document.
-    pub(crate) async fn rollout(&self, which: &RolloutName) -> Result<Rollout, Status> {
-        only(self.ask_about_rollout(which, None, What::Show(())).await?).ok_or_else(unreadable)
+    pub(crate) async fn show_rollout(&self, which: RolloutName) -> Result<Rollout, Status> {
+        only(self.ask_about_rollout(&which, None, What::Show(())).await?).ok_or_else(unreadable)
     }
 
-    /// Changes the state of a rollout. `None`: it is gone.
-    pub(crate) async fn steer_rollout(
-        &self,
-        which: &RolloutName,
-        steering: Steering,
-    ) -> Result<Option<Rollout>, Status> {
-        let (act, state) = match steering {
-            Steering::Pause => ("pause-rollout", State::Paused),
-            Steering::Resume => ("resume-rollout", State::Running),
-            Steering::Cancel => ("cancel-rollout", State::Cancelled),
-            Steering::Remove => ("remove-rollout", State::Deleting),
-        };
-        Ok(only(
-            self.ask_about_rollout(which, Some(act), What::Become(state.into()))
-                .await?,
-        ))
+    /// Sends no further jobs until it is resumed.
+    pub(crate) async fn pause_rollout(&self, which: RolloutName) -> Result<Rollout, Status> {
+        let rollout = self.steer_rollout(&which, "pause-rollout", State::Paused).await?;
+        rollout.ok_or_else(unreadable)
+    }
+
+    /// Goes on with a rollout that is paused or stopped.
+    pub(crate) async fn resume_rollout(&self, which: RolloutName) -> Result<Rollout, Status> {
+        let rollout = self.steer_rollout(&which, "resume-rollout", State::Running).await?;
+        rollout.ok_or_else(unreadable)
+    }
+
+    /// Sends no further jobs at all.
+    pub(crate) async fn cancel_rollout(&self, which: RolloutName) -> Result<Rollout, Status> {
+        let rollout = self.steer_rollout(&which, "cancel-rollout", State::Cancelled).await?;
+        rollout.ok_or_else(unreadable)
+    }
+
+    /// Removes a rollout, and gives it if that takes a while.
+    pub(crate) async fn remove_rollout(&self, which: RolloutName) -> Result<Option<Rollout>, Status> {
+        self.steer_rollout(&which, "remove-rollout", State::Deleting).await
     }
 
     /// A page of a rollout's things, in the order of their states and of the times at which they got them.
-    pub(crate) async fn rollout_jobs(
+    pub(crate) async fn list_rollout_things(
         &self,
-        which: &RolloutName,
-        state: Option<JobState>,
-        from: Vec<u8>,
-        limit: usize,
-    ) -> Result<Jobs, Status> {
+        which: RolloutName,
+        JobQuery { state }: JobQuery,
+        paging: Paging,
+    ) -> Result<Page<Job>, Status> {
+        let from: Vec<u8> = paging.position()?.unwrap_or_default();
         let page = DevicePage {
             state: state.map(|state| DeviceState::ALL[state as usize].into()),
             from: from.into(),
-            limit: u32::try_from(limit).unwrap_or(u32::MAX),
+            limit: u32::try_from(paging.limit).unwrap_or(u32::MAX),
         };
-        let found = self.ask_about_rollout(which, None, What::Devices(page)).await?;
+        let found = self.ask_about_rollout(&which, None, What::Devices(page)).await?;
         let jobs = found.rollout_devices.into_iter().map(|device| Job {
             state: device.state().name().to_owned(),
             address: device.address,
             since: Time(device.since),
             detail: device.detail,
         });
-        Ok((jobs.collect(), found.next.map(Vec::from)))
+        Ok(Page::new(jobs.collect(), found.next.map(Vec::from)))
     }
 
-    /// A request with an `act` needs an operator, and is audited.
+    async fn steer_rollout(
+        &self,
+        which: &RolloutName,
+        act: &'static str,
+        to: State,
+    ) -> Result<Option<Rollout>, Status> {
+        let found = self.ask_about_rollout(which, Some(act), What::Become(to.into()));
+        found.await.map(only)
+    }
+
+    /// A request with an `act` is audited.
     async fn ask_about_rollout(
         &self,
         RolloutName { domain, name }: &RolloutName,
         act: Option<&'static str>,
         what: What,
     ) -> Result<Browsed, Status> {
-        let domain = self.domain_for(domain, act.map_or(Role::Reader, |_| Role::Operator))?;
+        let domain = self.domain_for(domain, Role::Reader)?;
         let shard = Target::Slot(jid::slot(service_of(&domain)?.as_str()));
         if let Some(act) = act {
             self.audit_in(&domain, act, name);

@@ -13,8 +13,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
-use super::{Acting, Listed, Listing, ThingName};
-use crate::{Role, errands::unreadable, service::AdminService};
+use super::{Acting, OfOwner, ThingName};
+use crate::{Page, Paging, errands::unreadable, service::AdminService};
 
 /// What a caller wants of a thing.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
@@ -87,8 +87,8 @@ pub struct Question {
 
 impl AdminService {
     /// The rules and the open questions of a thing.
-    pub(crate) async fn thing_rules(&self, acting: &Acting) -> Result<ThingRules, Status> {
-        let act = self.act(acting, Role::Reader).await?;
+    pub(crate) async fn show_thing_rules(&self, acting: Acting) -> Result<ThingRules, Status> {
+        let act = self.act(&acting).await?;
         let [rules, open] =
             ["getRules", "getQuestions"].map(|name| act.onto(self.generation().element(Interface::Rules, name)));
         let rules = self.ask_as_owner(&act, IqType::Get, &rules).await?;
@@ -102,7 +102,7 @@ impl AdminService {
     }
 
     /// Sets a rule. It holds when this returns.
-    pub(crate) async fn set_thing_rule(&self, acting: &Acting, new: NewThingRule) -> Result<(), Status> {
+    pub(crate) async fn set_thing_rule(&self, acting: Acting, new: NewThingRule) -> Result<(), Status> {
         if !new.allow && !new.fields.is_empty() {
             let sentence = "a rule that denies has no fields: allow those that are left";
             return Err(Status::invalid_argument(sentence));
@@ -110,7 +110,7 @@ impl AdminService {
         let scope = self.scope_of(new.who.trim())?;
         let verdict = if new.allow { "allow" } else { "deny" };
         let details = format!("{verdict} {} {}", new.action.name(), who(&scope));
-        let act = self.audited_act(acting, "set-thing-rule", &details).await?;
+        let act = self.audited_act(&acting, "set-thing-rule", &details).await?;
         let action = match new.action {
             ThingAction::Read => Action::Read,
             ThingAction::Control => Action::Control,
@@ -129,11 +129,18 @@ impl AdminService {
         self.ask_as_owner(&act, IqType::Set, &request).await.map(drop)
     }
 
+    /// Deletes the rules and the questions of a thing.
+    pub(crate) async fn clear_thing_rules(&self, acting: Acting) -> Result<(), Status> {
+        let act = self.audited_act(&acting, "clear-thing-rules", "").await?;
+        let request = act.onto(self.generation().element(Interface::Rules, "deleteRules"));
+        self.ask_as_owner(&act, IqType::Set, &request).await.map(drop)
+    }
+
     /// A page of the open questions about all things of an owner.
-    pub(crate) async fn open_questions(&self, listing: &Listing, owner: &str) -> Result<Listed<Question>, Status> {
-        let owner = self.known_account(owner).await?;
+    pub(crate) async fn list_open_questions(&self, of: OfOwner, paging: Paging) -> Result<Page<Question>, Status> {
+        let owner = self.known_account(&of.owner).await?;
         let request = self.generation().element(Interface::Rules, "getQuestions");
-        self.page_of_list(&owner, listing, request, questions).await
+        self.page_of_list(&owner, &of.domain, &paging, request, questions).await
     }
 
     /// Callers may be of any domain; a name alone is an account of this broker.

@@ -16,9 +16,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tonic::Status;
 
-use super::{Act, Acting};
+use super::{Act, Acting, ThingRef};
 use crate::{
-    Role,
     errands::{refused, unreadable},
     service::AdminService,
 };
@@ -105,8 +104,8 @@ pub struct TwinState {
 
 impl AdminService {
     /// Asks the thing for its momentary values; its twin answers while it sleeps.
-    pub(crate) async fn read_thing(&self, acting: &Acting, names: FieldNames) -> Result<Readings, Status> {
-        let act = self.audited_act(acting, "read-thing", "").await?;
+    pub(crate) async fn read_thing(&self, acting: Acting, names: FieldNames) -> Result<Readings, Status> {
+        let act = self.audited_act(&acting, "read-thing", "").await?;
         let selection = Selection {
             nodes: act.nodes(),
             names: names.fields,
@@ -134,10 +133,10 @@ impl AdminService {
     }
 
     /// Has the thing set parameters.
-    pub(crate) async fn set_thing(&self, acting: &Acting, new: Setting) -> Result<SettingOutcome, Status> {
+    pub(crate) async fn set_thing(&self, acting: Acting, new: Setting) -> Result<SettingOutcome, Status> {
         let parameters = forms::parameters(&new.values).map_err(refused)?.into_iter();
         let parameters = parameters.map(|(name, value)| (name.to_owned(), value)).collect();
-        let act = self.audited_act(acting, "set-thing", "").await?;
+        let act = self.audited_act(&acting, "set-thing", "").await?;
         let request = SetRequest {
             nodes: act.nodes(),
             parameters,
@@ -153,14 +152,14 @@ impl AdminService {
     }
 
     /// The whole state, as the thing itself sees it.
-    pub(crate) async fn twin_state(&self, acting: &Acting) -> Result<TwinState, Status> {
-        let act = self.act(&acting.for_itself(), Role::Reader).await?;
+    pub(crate) async fn show_twin_state(&self, thing: ThingRef) -> Result<TwinState, Status> {
+        let act = self.act(&thing.for_itself()).await?;
         self.state_for(&act).await
     }
 
     /// Changes the desired state, and gives the state afterwards.
-    pub(crate) async fn desire_state(&self, acting: &Acting, desire: Desire) -> Result<TwinState, Status> {
-        let act = self.audited_act(acting, "desire-state", "").await?;
+    pub(crate) async fn desire_twin_state(&self, acting: Acting, desire: Desire) -> Result<TwinState, Status> {
+        let act = self.audited_act(&acting, "desire-state", "").await?;
         let mut document = json!({"state": {"desired": desire.desired}});
         if let Some(version) = desire.version {
             document["version"] = version.into();

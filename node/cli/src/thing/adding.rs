@@ -5,18 +5,24 @@ use std::{io::Read as _, path::PathBuf};
 use clap::Args;
 use heronry_node_admin::{
     account_file::Blanks,
+    calls,
     things::{
-        AddedThing, Call, Claim, FILE_BYTES_MAX, NewThing, TagValue, ThingImport, ThingImportProgress, ThingName,
-        tag_map,
+        Claim, FILE_BYTES_MAX, NewThing, TagChange, TagValue, ThingAddress, ThingImport, ThingImportProgress,
+        check_file_size, tag_map,
     },
 };
 use heronry_node_config::Config;
-use heronry_proto::browse::ThingFile;
 use heronry_xmpp::secret::SecretText;
 use serde_json::json;
 
-use super::{call, label, parsed};
-use crate::{Failure, client, import::open, note, printable, progress, say, user::password_in};
+use super::label;
+use crate::{
+    Failure,
+    client::{self, Connection},
+    import::open,
+    note, printable, progress, say,
+    user::password_in,
+};
 
 #[derive(Debug, Args)]
 pub(crate) struct AddArgs {
@@ -100,7 +106,7 @@ pub(super) fn add(args: AddArgs, config: &Config) -> Result<(), Failure> {
         name: args.name,
         owner: args.owner,
     };
-    let added: AddedThing = call(&Call::Add(thing), config)?;
+    let added = client::operate_for_long(config, calls::add_thing(&thing))?;
     let address = &added.address;
     match (added.account_created, has_password) {
         (false, true) => note(format!("{address} keeps its password: see `heronry user passwd`")),
@@ -128,7 +134,10 @@ pub(super) fn tag(TagArgs { address, tags }: &TagArgs, config: &Config) -> Resul
             .iter()
             .map(|tag| (tag.trim_matches(['#', '=']).to_owned(), TagValue::Text(String::new()))),
     );
-    call::<()>(&Call::Tag(address.clone(), change), config)?;
+    let thing = ThingAddress {
+        address: address.clone(),
+    };
+    client::operate_for_long(config, calls::tag_thing(&thing, &TagChange { tags: change }))?;
     say(printable(&format!("{address} has these tags now")));
     Ok(())
 }
@@ -145,7 +154,7 @@ pub(super) fn claim(args: ClaimArgs, config: &Config) -> Result<(), Failure> {
         public: args.public,
         domain: args.domain,
     };
-    let thing: ThingName = call(&Call::Claim(claim), config)?;
+    let thing = client::operate_for_long(config, calls::claim_thing(&claim))?;
     match args.json {
         true => say(json!(thing)),
         false => say(printable(&format!("{thing} belongs to {}", args.owner))),
@@ -162,26 +171,20 @@ pub(super) fn import(args: ImportArgs, config: &Config) -> Result<(), Failure> {
         encoding: args.encoding,
         blanks: args.blanks,
     };
-    let request = ThingFile {
-        file: file.into(),
-        how: json!(how).to_string(),
-    };
-    let bar = progress::bar(Some(1));
-    let sums = client::ask_for_long(config, async |admin| {
-        let mut replies = admin.thing_import(request).await?.into_inner();
-        let mut sums = ThingImportProgress::default();
-        while let Some(reply) = replies.message().await? {
-            sums = parsed(&reply)?;
-            bar.set_length(sums.things);
-            bar.set_position(sums.registered + sums.kept);
-            for refusal in &sums.refusals {
-                bar.suspend(|| say(printable(&format!("line {}: {}", refusal.line, refusal.reason))));
-            }
+    let connection = Connection::open(config, None)?;
+    check_file_size(&file).map_err(Failure::refused)?;
+    let (bar, mut sums) = (progress::bar(Some(1)), ThingImportProgress::default());
+    let imported = connection.follow(calls::import_things(&how, &file.into()), |event| {
+        sums = event;
+        bar.set_length(sums.things);
+        bar.set_position(sums.registered + sums.kept);
+        for refusal in &sums.refusals {
+            bar.suspend(|| say(printable(&format!("line {}: {}", refusal.line, refusal.reason))));
         }
-        Ok(sums)
     });
     bar.finish_and_clear();
-    report(&sums?, args.check)
+    imported?;
+    report(&sums, args.check)
 }
 
 fn report(sums: &ThingImportProgress, is_check: bool) -> Result<(), Failure> {

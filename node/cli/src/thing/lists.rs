@@ -1,12 +1,14 @@
 //! `heronry thing list` and `search`.
 
 use clap::Args;
-use heronry_node_admin::things::{Call, FoundThing, Listed, Listing, TagValue};
+use heronry_node_admin::{
+    calls,
+    things::{FoundThing, OfOwner, TagMap, TagSearch, Thing, ThingSearch},
+};
 use heronry_node_config::Config;
-use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{answer, table};
+use super::table;
 use crate::{Failure, browse, client, say};
 
 #[derive(Debug, Args)]
@@ -33,39 +35,62 @@ pub(crate) struct SearchArgs {
 
 pub(super) fn list(ListArgs { search, owner }: ListArgs, config: &Config) -> Result<(), Failure> {
     let Some(owner) = owner else {
-        return browse::list_things(&search, config);
+        return list_all(search, config);
     };
-    let things = whole(&search.domain, |page| Call::Owned(page, owner.clone()), config)?;
+    let of = OfOwner {
+        owner,
+        domain: search.domain,
+    };
+    let things = client::list(config, |page| calls::list_owned_things(&of, page))?;
     print(things, search.json);
     Ok(())
 }
 
-pub(super) fn search(args: &SearchArgs, config: &Config) -> Result<(), Failure> {
-    let things = whole(&args.domain, |page| Call::Search(page, args.conditions.clone()), config)?;
+pub(super) fn search(args: SearchArgs, config: &Config) -> Result<(), Failure> {
+    let wanted = TagSearch {
+        condition: args.conditions,
+        domain: args.domain,
+    };
+    let things = client::list(config, |page| calls::search_things(&wanted, page))?;
     print(things, args.json);
     Ok(())
 }
 
-/// All pages of a list.
-pub(super) fn whole<T: DeserializeOwned>(
-    domain: &str,
-    call: impl Fn(Listing) -> Call,
-    config: &Config,
-) -> Result<Vec<T>, Failure> {
-    client::ask_for_long(config, async |admin| {
-        let (mut items, mut next) = (Vec::new(), Some(String::new()));
-        while let Some(cursor) = next {
-            let listing = Listing {
-                domain: domain.to_owned(),
-                cursor,
-                limit: None,
-            };
-            let page: Listed<T> = answer(admin, &call(listing)).await?;
-            items.extend(page.items);
-            next = page.next;
-        }
-        Ok(items)
+/// The account, and the node if there is one.
+pub(super) fn thing_name(thing: &Thing) -> String {
+    let node = [&thing.node, &thing.source, &thing.partition].map(|part| part.as_deref().unwrap_or_default());
+    format!("{} {}", thing.address, node.join(" ")).trim_end().to_owned()
+}
+
+/// Unlike the API's, it has texts for numbers and for null.
+pub(super) fn thing_json(thing: &Thing) -> Value {
+    let parts = [&thing.node, &thing.source, &thing.partition, &thing.owner];
+    let [node, source, partition, owner] = parts.map(|part| part.as_deref().unwrap_or_default());
+    let tags = Value::from_iter(thing.tags.iter().map(|(name, value)| (name, value.to_string())));
+    json!({
+        "address": thing.address, "node": node, "source": source, "partition": partition,
+        "owner": owner, "public": thing.public, "tags": tags,
     })
+}
+
+fn list_all(args: browse::SearchArgs, config: &Config) -> Result<(), Failure> {
+    let wanted = ThingSearch {
+        search: args.text,
+        positioned: false,
+        domain: args.domain,
+    };
+    let mut things = client::list(config, |page| calls::list_things(&wanted, page))?;
+    things.sort_by_cached_key(thing_name);
+    let row = |it: &Thing| {
+        let owner = it.owner.as_deref().unwrap_or("-");
+        let public = if it.public { "yes" } else { "no" };
+        [thing_name(it), owner.to_owned(), public.to_owned(), tags(&it.tags)]
+    };
+    match args.json {
+        true => say(things.iter().map(thing_json).collect::<Value>()),
+        false => say(table("thing owner public tags", things.iter().map(row))),
+    }
+    Ok(())
 }
 
 fn print(mut things: Vec<FoundThing>, json: bool) {
@@ -73,13 +98,10 @@ fn print(mut things: Vec<FoundThing>, json: bool) {
     if json {
         return say(json!(things));
     }
-    let row = |thing: FoundThing| {
-        let tags = thing.tags.iter().map(|(name, value)| match value {
-            TagValue::Number(number) => format!("{name}={number}"),
-            TagValue::Text(text) => format!("{name}={text}"),
-        });
-        let tags = Vec::from_iter(tags).join(" ");
-        [thing.name.to_string(), thing.owner.unwrap_or_default(), tags]
-    };
+    let row = |it: FoundThing| [it.name.to_string(), it.owner.unwrap_or_default(), tags(&it.tags)];
     say(table("thing owner tags", things.into_iter().map(row)));
+}
+
+fn tags(tags: &TagMap) -> String {
+    Vec::from_iter(tags.iter().map(|(name, value)| format!("{name}={value}"))).join(" ")
 }

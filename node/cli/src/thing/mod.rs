@@ -8,19 +8,14 @@ mod rules;
 mod values;
 
 use clap::{Args, Subcommand};
-use heronry_node_admin::things::{Acting, Call, Change};
+use heronry_node_admin::{
+    Call, calls,
+    things::{Acting, ThingRef},
+};
 use heronry_node_config::Config;
-use heronry_proto::browse::ThingJson;
-use serde::de::DeserializeOwned;
-use serde_json::json;
-use tonic::Status;
 
 pub(super) use self::values::print_readings;
-use super::{
-    Failure,
-    client::{self, Client},
-    cluster, printable, say,
-};
+use super::{Failure, client, cluster, printable, say};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ThingCommand {
@@ -88,68 +83,49 @@ pub(super) fn run(command: ThingCommand, config: impl FnOnce() -> Result<Config,
         ThingCommand::Import(args) => adding::import(args, &config()?),
         ThingCommand::Tag(args) => adding::tag(&args, &config()?),
         ThingCommand::List(args) => lists::list(args, &config()?),
-        ThingCommand::Search(args) => lists::search(&args, &config()?),
+        ThingCommand::Search(args) => lists::search(args, &config()?),
         ThingCommand::Show(args) => values::show(args, &config()?),
         ThingCommand::Claim(args) => adding::claim(args, &config()?),
         ThingCommand::Read(args) => values::read(args, &config()?),
         ThingCommand::Set(args) => values::set(args, &config()?),
         ThingCommand::Rule(args) => rules::set(args, &config()?),
         ThingCommand::Rules(args) => rules::show(args, &config()?),
-        ThingCommand::Questions(args) => rules::questions(&args, &config()?),
-        ThingCommand::Hide(args) => change(args.into(), Change::Hide, &config()?),
-        ThingCommand::Disown(args) => change(args.into(), Change::Disown, &config()?),
-        ThingCommand::Remove(args) => change(args.into(), Change::Remove, &config()?),
+        ThingCommand::Questions(args) => rules::questions(args, &config()?),
+        ThingCommand::Hide(args) => change(&args.into(), calls::hide_thing, "is not found by searches", &config()?),
+        ThingCommand::Disown(args) => change(&args.into(), calls::disown_thing, "has no owner", &config()?),
+        ThingCommand::Remove(args) => remove(&args.into(), &config()?),
         ThingCommand::Qr(args) => label::qr(&args),
     }
 }
 
-impl From<ThingArgs> for Acting {
+impl From<ThingArgs> for ThingRef {
     fn from(args: ThingArgs) -> Self {
         Self {
             address: args.address,
             node: args.node,
             source: args.source,
             partition: args.partition,
-            account: String::new(),
         }
     }
 }
 
 impl From<ActingArgs> for Acting {
     fn from(args: ActingArgs) -> Self {
-        Self {
-            account: args.account.unwrap_or_default(),
-            ..args.thing.into()
-        }
+        ThingRef::from(args.thing).acting_as(args.account.unwrap_or_default())
     }
 }
 
-fn change(thing: Acting, change: Change, config: &Config) -> Result<(), Failure> {
-    let state = match change {
-        Change::ClearRules => "has no rules",
-        Change::Hide => "is not found by searches",
-        Change::Disown => "has no owner",
-        Change::Remove => "is not in the registry",
-    };
-    let done = printable(&format!("{} {state} any more", thing.address));
-    call::<()>(&Call::Change(thing, change), config)?;
-    say(done);
+/// Makes a change that needs nothing but the thing, and says the state that it has then.
+fn change(thing: &Acting, call: fn(&Acting) -> Call<()>, state: &str, config: &Config) -> Result<(), Failure> {
+    client::operate_for_long(config, call(thing))?;
+    say(printable(&format!("{} {state} any more", thing.address)));
     Ok(())
 }
 
-/// The answer to a call, which may wait for a thing.
-fn call<T: DeserializeOwned>(call: &Call, config: &Config) -> Result<T, Failure> {
-    client::ask_for_long(config, async |admin| answer(admin, call).await)
-}
-
-async fn answer<T: DeserializeOwned>(admin: &mut Client, call: &Call) -> Result<T, Status> {
-    let json = json!(call).to_string();
-    parsed(admin.thing_call(ThingJson { json }).await?.get_ref())
-}
-
-fn parsed<T: DeserializeOwned>(reply: &ThingJson) -> Result<T, Status> {
-    let unusable = |error| Status::unknown(format!("the broker's answer is of another version: {error}"));
-    serde_json::from_str(&reply.json).map_err(unusable)
+fn remove(thing: &ThingRef, config: &Config) -> Result<(), Failure> {
+    client::operate_for_long(config, calls::remove_thing(thing))?;
+    say(printable(&format!("{} is not in the registry any more", thing.address)));
+    Ok(())
 }
 
 /// A table of what devices and owners have written.

@@ -4,18 +4,20 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{ArgGroup, Args, Subcommand};
 use heronry_broker::rollouts::DeviceState;
-use heronry_node_admin::things::{
-    Call,
-    rollouts::{JobState, Jobs, NewRollout, Pace, Package, Rollout, RolloutCall, RolloutName, Steering},
+use heronry_node_admin::{
+    calls,
+    things::rollouts::{JobQuery, JobState, NewRollout, OfDomain, Pace, Package, Rollout, RolloutName},
 };
 use heronry_node_config::{Config, text_file};
 use heronry_xmpp::xep::iot::json as forms;
-use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
-use tonic::Status;
 
-use super::{answer, call, table};
-use crate::{Failure, client, printable, progress, say};
+use super::table;
+use crate::{
+    Failure,
+    client::{self, Connection},
+    printable, progress, say,
+};
 
 /// How often `wait` asks.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
@@ -128,36 +130,44 @@ pub(crate) struct AddArgs {
 }
 
 pub(crate) fn run(command: RolloutCommand, config: &Config) -> Result<(), Failure> {
-    let (named, asked) = match command {
-        RolloutCommand::List(output) => return list(output, config),
+    let (call, named) = match command {
+        RolloutCommand::List(output) => return list(&output, config),
         RolloutCommand::Wait(named) => return wait(&named, config),
         RolloutCommand::Things(args) => return things(&args, config),
-        RolloutCommand::Add(args) => {
-            let new = Box::new(args.new_rollout()?);
-            (args.rollout, RolloutCall::Add(new))
-        }
-        RolloutCommand::Show(named) => (named, RolloutCall::Show),
-        RolloutCommand::Pause(named) => (named, RolloutCall::Steer(Steering::Pause)),
-        RolloutCommand::Resume(named) => (named, RolloutCall::Steer(Steering::Resume)),
-        RolloutCommand::Cancel(named) => (named, RolloutCall::Steer(Steering::Cancel)),
-        RolloutCommand::Remove(named) => (named, RolloutCall::Steer(Steering::Remove)),
+        RolloutCommand::Remove(named) => return remove(&named, config),
+        RolloutCommand::Add(args) => (
+            calls::add_rollout(&args.rollout.output.of(), &args.new_rollout()?),
+            args.rollout,
+        ),
+        RolloutCommand::Show(named) => (calls::show_rollout(&named.which()), named),
+        RolloutCommand::Pause(named) => (calls::pause_rollout(&named.which()), named),
+        RolloutCommand::Resume(named) => (calls::resume_rollout(&named.which()), named),
+        RolloutCommand::Cancel(named) => (calls::cancel_rollout(&named.which()), named),
     };
-    match named.ask::<Option<Rollout>>(asked, config)? {
-        rollout if named.output.json => say(json!(rollout)),
-        Some(rollout) => say(described(&rollout)),
-        None => say(printable(&format!("{} is removed", named.name))),
-    }
+    named.print(Some(&client::operate_for_long(config, call)?));
     Ok(())
 }
 
+impl Output {
+    fn of(&self) -> OfDomain {
+        OfDomain {
+            domain: self.domain.clone(),
+        }
+    }
+}
+
 impl Named {
-    fn call(&self, asked: RolloutCall) -> Call {
+    fn which(&self) -> RolloutName {
         let (domain, name) = (self.output.domain.clone(), self.name.clone());
-        Call::Rollout(RolloutName { domain, name }, asked)
+        RolloutName { domain, name }
     }
 
-    fn ask<T: DeserializeOwned>(&self, asked: RolloutCall, config: &Config) -> Result<T, Failure> {
-        call(&self.call(asked), config)
+    fn print(&self, rollout: Option<&Rollout>) {
+        match rollout {
+            rollout if self.output.json => say(json!(rollout)),
+            Some(rollout) => say(described(rollout)),
+            None => say(printable(&format!("{} is removed", self.name))),
+        }
     }
 }
 
@@ -204,14 +214,18 @@ impl AddArgs {
     }
 }
 
-fn list(output: Output, config: &Config) -> Result<(), Failure> {
-    let all = Named {
-        name: String::new(),
-        output,
-    };
-    let rollouts: Vec<Rollout> = all.ask(RolloutCall::List, config)?;
+fn remove(named: &Named, config: &Config) -> Result<(), Failure> {
+    let connection = Connection::open(config, None)?;
+    connection.operate(calls::remove_rollout(&named.which()))?;
+    // A large one is there for a while.
+    named.print(connection.operate(calls::show_rollout(&named.which())).ok().as_ref());
+    Ok(())
+}
+
+fn list(output: &Output, config: &Config) -> Result<(), Failure> {
+    let rollouts = client::list(config, |page| calls::list_rollouts(&output.of(), page))?;
     let row = |it: &Rollout| [it.name.clone(), it.state.clone(), target(it), counts(it)];
-    match all.output.json {
+    match output.json {
         true => say(json!(rollouts)),
         false => say(table("rollout state target things", rollouts.iter().map(row))),
     }
@@ -220,24 +234,21 @@ fn list(output: Output, config: &Config) -> Result<(), Failure> {
 
 fn wait(named: &Named, config: &Config) -> Result<(), Failure> {
     let bar = progress::bar(Some(0)).with_message(named.name.clone());
-    let rollout = client::ask_for_long(config, async |admin| {
+    let rollout = Connection::open(config, None).and_then(|connection| {
         loop {
-            let rollout: Rollout = answer(admin, &named.call(RolloutCall::Show)).await?;
+            let rollout = connection.operate(calls::show_rollout(&named.which()))?;
             if rollout.state != "running" {
-                return Ok::<_, Status>(rollout);
+                return Ok(rollout);
             }
             let open = DeviceState::NAMES[..DeviceState::Succeeded as usize].iter();
             bar.set_length(rollout.things);
             bar.set_position(rollout.things - open.filter_map(|state| rollout.jobs.get(*state)).sum::<u64>());
-            tokio::time::sleep(ASK_AGAIN).await;
+            std::thread::sleep(ASK_AGAIN);
         }
     });
     bar.finish_and_clear();
     let rollout = rollout?;
-    match named.output.json {
-        true => say(json!(rollout)),
-        false => say(described(&rollout)),
-    }
+    named.print(Some(&rollout));
     match rollout.state.as_str() {
         "finished" => Ok(()),
         state => Err(Failure::refused(format!("{} is {state}", rollout.name))),
@@ -245,15 +256,8 @@ fn wait(named: &Named, config: &Config) -> Result<(), Failure> {
 }
 
 fn things(ThingsArgs { rollout, state }: &ThingsArgs, config: &Config) -> Result<(), Failure> {
-    let jobs = client::ask_for_long(config, async |admin| {
-        let (mut all, mut next) = (Vec::new(), Some(Vec::new()));
-        while let Some(from) = next {
-            let page: Jobs = answer(admin, &rollout.call(RolloutCall::Jobs(*state, from))).await?;
-            all.extend(page.0);
-            next = page.1;
-        }
-        Ok(all)
-    })?;
+    let (which, only) = (rollout.which(), JobQuery { state: *state });
+    let jobs = client::list(config, |page| calls::list_rollout_things(&which, &only, page))?;
     if rollout.output.json {
         say(json!(jobs));
         return Ok(());

@@ -1,12 +1,15 @@
 //! `heronry thing rule`, `rules` and `questions`.
 
 use clap::{Args, ValueEnum};
-use heronry_node_admin::things::{Acting, Call, Change, NewThingRule, Question, ThingAction, ThingRules};
+use heronry_node_admin::{
+    calls,
+    things::{Acting, NewThingRule, OfOwner, Question, ThingAction},
+};
 use heronry_node_config::Config;
 use serde_json::json;
 
-use super::{ActingArgs, call, change, lists, table};
-use crate::{Failure, printable, say};
+use super::{ActingArgs, change, table};
+use crate::{Failure, client, printable, say};
 
 #[derive(Debug, Args)]
 pub(crate) struct RuleArgs {
@@ -70,16 +73,16 @@ pub(super) fn set(args: RuleArgs, config: &Config) -> Result<(), Failure> {
         allow,
         fields: args.fields,
     };
-    call::<()>(&Call::Rule(thing, rule), config)?;
+    client::operate_for_long(config, calls::set_thing_rule(&thing, &rule))?;
     say(printable(&done));
     Ok(())
 }
 
 pub(super) fn show(args: RulesArgs, config: &Config) -> Result<(), Failure> {
     if args.clear {
-        return change(args.thing.into(), Change::ClearRules, config);
+        return change(&args.thing.into(), calls::clear_thing_rules, "has no rules", config);
     }
-    let found: ThingRules = call(&Call::Rules(args.thing.into()), config)?;
+    let found = client::operate_for_long(config, calls::show_thing_rules(&args.thing.into()))?;
     if args.json {
         say(json!(found));
         return Ok(());
@@ -103,9 +106,12 @@ pub(super) fn show(args: RulesArgs, config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn questions(args: &QuestionsArgs, config: &Config) -> Result<(), Failure> {
-    let page = |page| Call::Questions(page, args.owner.clone());
-    let mut questions: Vec<Question> = lists::whole(&args.domain, page, config)?;
+pub(super) fn questions(args: QuestionsArgs, config: &Config) -> Result<(), Failure> {
+    let of = OfOwner {
+        owner: args.owner,
+        domain: args.domain,
+    };
+    let mut questions = client::list(config, |page| calls::list_open_questions(&of, page))?;
     questions.sort_by_cached_key(|question| (question.thing.to_string(), question.who.clone()));
     match args.json {
         true => say(json!(questions)),

@@ -1,19 +1,17 @@
 //! `heronry thing show`, `read` and `set`.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
-use heronry_node_admin::things::{Acting, Call, Desire, FieldNames, Readings, Setting, SettingOutcome, TwinState};
+use heronry_node_admin::{
+    calls,
+    things::{Acting, Desire, FieldNames, Readings, Setting, ThingDetails, ThingRef, TwinState},
+};
 use heronry_node_config::Config;
-use heronry_proto::browse::ThingRequest;
 use serde_json::{Map, Value, json};
 
-use super::{ActingArgs, ThingArgs, call, table};
-use crate::{
-    Failure, browse,
-    client::{self, Client},
-    note, printable, say,
-};
+use super::{ActingArgs, ThingArgs, lists, table};
+use crate::{Failure, client, note, printable, say};
 
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
@@ -58,31 +56,30 @@ pub(crate) struct SetArgs {
 }
 
 pub(super) fn show(args: ShowArgs, config: &Config) -> Result<(), Failure> {
-    let acting = Acting::from(args.thing);
-    let request = ThingRequest {
-        address: acting.address.clone(),
-        node: acting.node.clone(),
-        source: acting.source.clone(),
-        partition: acting.partition.clone(),
-    };
-    let thing = client::call(config, Client::thing_show, request)?;
+    let named = ThingRef::from(args.thing);
+    let ThingDetails { thing, twin, .. } = client::operate(config, calls::show_thing(&named))?;
+    let twin = BTreeMap::from_iter(twin.into_iter().map(|field| {
+        let value = format!("{} {}", field.value, field.unit.unwrap_or_default());
+        (field.name, value.trim_end().to_owned())
+    }));
     // A cluster below feature level 16 has none.
-    let state = call::<TwinState>(&Call::State(acting), config);
+    let state = client::operate_for_long(config, calls::show_twin_state(&named));
     let state = state.inspect_err(|failure| note(format!("no desired state: {}", failure.sentence)));
     if args.json {
-        let mut object = browse::thing_json(&thing);
-        (object["twin"], object["state"]) = (json!(thing.twin), json!(state.ok()));
+        let mut object = lists::thing_json(&thing);
+        (object["twin"], object["state"]) = (json!(twin), json!(state.ok()));
         say(object);
         return Ok(());
     }
-    say(printable(&browse::thing_name(&thing)));
+    say(printable(&lists::thing_name(&thing)));
     say(format!(
         "owner: {}\npublic: {}\n",
-        browse::or_dash(&thing.owner),
+        thing.owner.as_deref().unwrap_or("-"),
         thing.public
     ));
-    say(table("tag value", thing.tags.into_iter().map(<[String; 2]>::from)) + "\n");
-    say(table("field value", thing.twin.into_iter().map(<[String; 2]>::from)));
+    let tags = thing.tags.into_iter().map(|(name, value)| [name, value.to_string()]);
+    say(table("tag value", tags) + "\n");
+    say(table("field value", twin.into_iter().map(<[String; 2]>::from)));
     if let Ok(state) = state {
         say(format!("\n{}", desired_table(&state)));
     }
@@ -91,7 +88,8 @@ pub(super) fn show(args: ShowArgs, config: &Config) -> Result<(), Failure> {
 
 pub(super) fn read(args: ReadArgs, config: &Config) -> Result<(), Failure> {
     let names = FieldNames { fields: args.fields };
-    print_readings(&call(&Call::Read(args.thing.into(), names), config)?, args.json)
+    let readings = client::operate_for_long(config, calls::read_thing(&args.thing.into(), &names))?;
+    print_readings(&readings, args.json)
 }
 
 /// Prints the values, and fails if some could not be read.
@@ -115,7 +113,7 @@ pub(super) fn set(args: SetArgs, config: &Config) -> Result<(), Failure> {
     let (thing, values) = (Acting::from(args.thing), Map::from_iter(args.values));
     if args.desired {
         let (desired, version) = (values, args.twin_version);
-        let state: TwinState = call(&Call::Desire(thing, Desire { desired, version }), config)?;
+        let state = client::operate_for_long(config, calls::desire_twin_state(&thing, &Desire { desired, version }))?;
         match args.json {
             true => say(json!(state)),
             false => say(desired_table(&state)),
@@ -124,7 +122,7 @@ pub(super) fn set(args: SetArgs, config: &Config) -> Result<(), Failure> {
     }
     let names: Vec<String> = values.keys().cloned().collect();
     let wait = args.wait.map(|time| u32::try_from(time.as_secs()).unwrap_or(u32::MAX));
-    let outcome: SettingOutcome = call(&Call::Set(thing, Setting { values, wait }), config)?;
+    let outcome = client::operate_for_long(config, calls::set_thing(&thing, &Setting { values, wait }))?;
     match &outcome.waits_until {
         _ if args.json => say(json!(outcome)),
         Some(until) => say(format!("the request waits for the thing until {until}")),

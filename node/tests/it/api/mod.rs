@@ -1,6 +1,7 @@
 //! The admin API of a running broker, as curl sees it.
 
 mod frame;
+mod grpc;
 mod routes;
 mod streams;
 mod things;

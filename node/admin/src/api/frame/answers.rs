@@ -3,6 +3,7 @@
 use axum::{body::BodyDataStream, http::header, response::Response};
 use bytes::BytesMut;
 use futures::{StreamExt as _, stream, stream::BoxStream};
+use heronry_node_control::BrokerError;
 use serde_json::Value;
 use tonic::Status;
 
@@ -10,7 +11,7 @@ use super::{problem::grpc_code, streams::EVENTS};
 use crate::http::{COMMAND_NEEDS_TLS, NEEDS_TLS};
 
 /// The largest answer or event. A larger one is an error.
-const BYTES_MAX: usize = 256 << 20;
+const BYTES_MAX: usize = 64 << 20;
 
 /// A body, and what has arrived of it and is not used yet.
 struct Arriving {
@@ -90,6 +91,7 @@ fn problem(json: &str) -> Option<Status> {
     let problem: Value = serde_json::from_str(json).ok()?;
     Some(match problem["detail"].as_str()? {
         NEEDS_TLS => Status::failed_precondition(COMMAND_NEEDS_TLS),
+        detail if detail == BrokerError::Split.to_string() => BrokerError::Split.into(),
         detail => Status::new(grpc_code(problem["code"].as_str()?), detail),
     })
 }

@@ -19,6 +19,7 @@ const INTRODUCTION: &str = "Everything that the command `heronry` can do with a 
 
 /// The description of one operation, to which its inputs and its output add.
 pub(crate) struct Described<'a> {
+    path: &'static str,
     operation: Value,
     schemas: &'a mut Schemas,
 }
@@ -72,6 +73,7 @@ fn described(operation: &Operation, subject: &str, schemas: &mut Schemas) -> Val
         Some(role) => format!("It needs the role `{role}` for the whole cluster."),
     };
     let mut described = Described {
+        path: operation.path,
         operation: json!({
             "operationId": operation.id,
             "tags": [subject],
@@ -103,21 +105,22 @@ fn described(operation: &Operation, subject: &str, schemas: &mut Schemas) -> Val
 
 impl Described<'_> {
     /// The fields of a struct are parameters in the `path` or the `query`.
-    pub(super) fn parameters<T: JsonSchema>(&mut self, place: &str) {
+    pub(super) fn parameters<T: JsonSchema>(&mut self) {
         let fields = self.schemas.read.subschema_for::<T>().to_value();
-        self.add_parameters(&fields, place);
+        self.add_parameters(&fields);
     }
 
-    fn add_parameters(&mut self, fields: &Value, place: &str) {
+    fn add_parameters(&mut self, fields: &Value) {
         for (name, schema) in fields["properties"].as_object().into_iter().flatten() {
             let is_required = fields["required"]
                 .as_array()
                 .is_some_and(|all| all.contains(&json!(name)));
             let mut schema = without_null(schema.clone());
             let text = schema.as_object_mut().and_then(|schema| schema.remove("description"));
+            let is_in_path = self.path.contains(&format!("{{{name}}}"));
             self.parameter(json!({
                 "name": name,
-                "in": place,
+                "in": if is_in_path { "path" } else { "query" },
                 "description": text.unwrap_or_else(|| "".into()),
                 "required": is_required,
                 "schema": schema,

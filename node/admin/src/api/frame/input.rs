@@ -40,6 +40,10 @@ pub(crate) trait Input: Sized + Send + 'static {
     fn read(request: &mut Incoming) -> Result<Self, Problem>;
 }
 
+/// Parameters as one struct, without `#[serde(flatten)]`. Its fields that the path has in braces come from there, and the
+/// others from the query.
+pub(crate) struct Parameters<T>(pub(crate) T);
+
 /// The segments in braces of the path, as a struct with fields of their names.
 pub(crate) struct Path<T>(pub(crate) T);
 
@@ -149,9 +153,20 @@ fn unsupported(wanted: &str) -> Problem {
     Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_media_type", detail)
 }
 
+impl<T: DeserializeOwned + JsonSchema + Send + 'static> Input for Parameters<T> {
+    fn describe(described: &mut Described<'_>) {
+        described.parameters::<T>();
+    }
+
+    fn read(request: &mut Incoming) -> Result<Self, Problem> {
+        request.query.0.append(&mut request.path.0);
+        request.query.take().map(Self)
+    }
+}
+
 impl<T: DeserializeOwned + JsonSchema + Send + 'static> Input for Path<T> {
     fn describe(described: &mut Described<'_>) {
-        described.parameters::<T>("path");
+        described.parameters::<T>();
     }
 
     fn read(request: &mut Incoming) -> Result<Self, Problem> {
@@ -161,7 +176,7 @@ impl<T: DeserializeOwned + JsonSchema + Send + 'static> Input for Path<T> {
 
 impl<T: DeserializeOwned + JsonSchema + Send + 'static> Input for Query<T> {
     fn describe(described: &mut Described<'_>) {
-        described.parameters::<T>("query");
+        described.parameters::<T>();
     }
 
     fn read(request: &mut Incoming) -> Result<Self, Problem> {

@@ -1,21 +1,23 @@
 //! The frame of the admin API: what an operation is made of, and what happens around its handler.
 //!
 //! A handler is `async fn(AdminService, inputs…) -> Result<output, Problem>`, with up to three inputs. Its signature
-//! says how a request is read, and is the operation's description.
+//! says how a request is read, and is the operation's description. [`declare`] makes a handler of a function of the
+//! service.
 //!
 //! | inputs | outputs |
 //! |---|---|
-//! | [`Path`], [`Query`], [`Paging`], [`Head`] | [`Json`] and [`Page`] (200), [`Created`] (201), [`Accepted`] (202), `()` (204) |
+//! | [`Parameters`], [`Path`], [`Query`], [`Paging`], [`Head`] | [`Json`] and [`Page`] (200), [`Created`] (201), [`Accepted`] (202), `()` (204) |
 //! | one body: [`Json`], [`Text`], [`TextOr`], [`Csv`], [`Upload`] | [`Events`], [`Download`], [`WithHeaders`], [`Redirect`] |
 
-pub(super) mod answers;
+mod answers;
 mod bodies;
+mod declaration;
 mod description;
 mod fields;
 mod input;
 mod operate;
 mod operation;
-pub(super) mod outgoing;
+mod outgoing;
 mod output;
 mod page;
 mod problem;
@@ -24,14 +26,22 @@ mod router;
 mod streams;
 mod values;
 
+pub use self::{
+    answers::answers,
+    declaration::Call,
+    page::{Page, Paging},
+    streams::Events,
+    values::{NodeName, Time},
+};
 pub(crate) use self::{
     bodies::next_chunk,
-    input::{Csv, Head, Json, OpenQuery, Path, Query, Text, TextOr, Upload},
+    declaration::{Answer, Argument, declare},
+    input::{Csv, Head, Json, OpenQuery, Parameters, Path, Query, Text, TextOr, Upload},
     operation::{Operation, Subject},
     output::{Accepted, Created, Redirect, WithHeaders},
-    page::{Page, Paging, page_of},
+    page::page_of,
     problem::Problem,
     router::{Api, PREFIX, router},
-    streams::{Download, Events},
-    values::{NodeName, Object, Time, non_empty},
+    streams::Download,
+    values::{Object, non_empty},
 };

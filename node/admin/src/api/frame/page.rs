@@ -19,18 +19,18 @@ const LIMIT_MAX: usize = 1000;
 const FETCHES_MAX: usize = 256;
 
 /// A part of a list. Lists are no snapshots: what is made or removed meanwhile may be missed or listed.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "{T}Page")]
-pub(crate) struct Page<T> {
+pub struct Page<T> {
     /// At most `limit` items. A page may have fewer, or none, and still have a next one.
-    pub(crate) items: Vec<T>,
+    pub items: Vec<T>,
     /// The `cursor` of the next page; null after the last.
-    pub(crate) next: Option<String>,
+    pub next: Option<String>,
 }
 
 /// The input that says which page is wanted.
-#[derive(Debug, Deserialize, JsonSchema)]
-pub(crate) struct Paging {
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Paging {
     /// The `next` of the page before.
     cursor: Option<String>,
     /// The most items in the page.
@@ -43,10 +43,13 @@ const fn limit_default() -> usize {
     LIMIT_DEFAULT
 }
 
+fn cursor<P: Serialize>(position: P) -> String {
+    URL_SAFE_NO_PAD.encode(serde_json::to_vec(&position).unwrap_or_default())
+}
+
 impl<T> Page<T> {
     /// A page, and the position at which the next one begins.
     pub(crate) fn new<P: Serialize>(items: Vec<T>, next: Option<P>) -> Self {
-        let cursor = |position: P| URL_SAFE_NO_PAD.encode(serde_json::to_vec(&position).unwrap_or_default());
         Self {
             items,
             next: next.map(cursor),
@@ -63,6 +66,22 @@ impl<T> Page<T> {
 }
 
 impl Paging {
+    /// As many items as a page may have, from the `next` of the page before.
+    pub const fn largest(cursor: Option<String>) -> Self {
+        Self {
+            cursor,
+            limit: LIMIT_MAX,
+        }
+    }
+
+    /// For a released gRPC method, which has positions in place of cursors, and limits of its own.
+    pub(crate) fn at<P: Serialize>(position: P, limit: usize) -> Self {
+        Self {
+            cursor: Some(cursor(position)),
+            limit,
+        }
+    }
+
     /// The position that [`Page::new`] was given; `None` for the first page. A caller can forge it.
     pub(crate) fn position<P: DeserializeOwned>(&self) -> Result<Option<P>, Problem> {
         let Some(cursor) = self.cursor.as_ref().filter(|cursor| !cursor.is_empty()) else {
@@ -109,7 +128,7 @@ impl Paging {
 
 impl Input for Paging {
     fn describe(described: &mut Described<'_>) {
-        described.parameters::<Self>("query");
+        described.parameters::<Self>();
     }
 
     fn read(request: &mut Incoming) -> Result<Self, Problem> {

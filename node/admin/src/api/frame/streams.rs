@@ -26,7 +26,7 @@ const EVENTS_AT_ONCE: usize = 64;
 
 /// Server-sent events. Each item is an event without a name, whose data is JSON. The last event is named `end`, or
 /// `problem` with the first error as its data.
-pub(crate) struct Events<T>(BoxStream<'static, Result<T, Status>>);
+pub struct Events<T>(BoxStream<'static, Result<T, Status>>);
 
 /// A file to save. An error breaks the connection, so that no client takes a part for the whole.
 pub(crate) struct Download {

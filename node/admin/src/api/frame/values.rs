@@ -21,11 +21,11 @@ const SECONDS_MAX: u64 = 253_402_300_799;
 
 /// A moment in microseconds since the Unix epoch, written as RFC 3339 has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Time(pub(crate) u64);
+pub struct Time(pub u64);
 
 /// The id of a cluster node: 16 hexadecimal digits.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub(crate) struct NodeName(String);
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeName(pub String);
 
 /// A struct within a body. serde alone would also read it from an array, field by field.
 #[derive(Serialize, JsonSchema)]

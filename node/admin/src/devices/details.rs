@@ -6,16 +6,24 @@ use heronry_broker::mqtt::link::client_id;
 use heronry_node_runtime::incidents::split;
 use heronry_proto::admin as proto;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{all, time};
 use crate::api::{NodeName, Time};
 
+/// The device that is meant.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct DeviceName {
+    /// An account such as `fleet@example.org`, one of its clients such as `fleet@example.org/pump-7`, or a client
+    /// identifier alone, which is slower.
+    pub device: String,
+}
+
 /// An account, or one of its clients.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Device {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Device {
     /// Its address.
-    device: String,
+    pub device: String,
     /// Whether one of its sessions has a connection.
     online: bool,
     /// Null when there is none.
@@ -30,7 +38,7 @@ pub(super) struct Device {
     subscriptions: Vec<DeviceSubscription>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct DeviceAccount {
     /// Its address.
     account: String,
@@ -50,7 +58,7 @@ struct DeviceAccount {
     lost: BTreeMap<String, u64>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct DeviceSession {
     /// Its address.
     device: String,
@@ -89,14 +97,14 @@ struct DeviceSession {
     lost: BTreeMap<String, u64>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct DeviceFilter {
     filter: String,
     qos: u32,
 }
 
 /// A will, without its payload.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct DeviceWill {
     topic: String,
     qos: u32,
@@ -107,16 +115,16 @@ struct DeviceWill {
 }
 
 /// A subscription, in any protocol.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct DeviceSubscription {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct DeviceSubscription {
     /// The address that gets the messages.
-    device: String,
+    pub device: String,
     /// As an MQTT client wrote it, with wildcards and `$share/GROUP/`; otherwise the topic.
-    filter: String,
+    pub filter: String,
     /// Null unless it is of MQTT.
-    qos: Option<u32>,
+    pub qos: Option<u32>,
     /// Whether its MQTT session has a connection; null for others.
-    online: Option<bool>,
+    pub online: Option<bool>,
 }
 
 impl From<proto::Device> for Device {

@@ -1,35 +1,46 @@
-//! The answer to "why not?" as JSON.
+//! The question "why not?" and its answer as JSON.
 
 use heronry_proto::admin::{self as proto, incident::Kind, why_not_reply::Outcome};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{
     all,
     details::{Device, DeviceSubscription},
+    verdict::sentence,
 };
-use crate::{
-    api::{NodeName, Time, non_empty},
-    devices::sentence,
-};
+use crate::api::{NodeName, Time, non_empty};
+
+/// What "why not?" is asked about.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct WhyNotQuestion {
+    /// An account such as `fleet@example.org`, one of its clients such as `fleet@example.org/pump-7`, or a client
+    /// identifier alone, which is slower.
+    pub device: String,
+    /// A topic of the device's domain, without wildcards.
+    pub topic: Option<String>,
+    /// An IP address whose refused connections are added. It needs rights for the whole cluster.
+    pub remote_address: Option<String>,
+}
 
 /// All that can keep a message from a device.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct WhyNot {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct WhyNot {
     outcome: WhyNotOutcome,
     /// The first thing to mend, in one sentence.
-    verdict: String,
-    device: Device,
+    pub verdict: String,
+    /// The device that was asked about.
+    pub device: Device,
     /// The newest first. Each node keeps a few of each device in its memory.
-    incidents: Vec<Incident>,
+    pub incidents: Vec<Incident>,
     /// Nodes that have not answered, whose incidents are missing.
-    silent_nodes: Vec<NodeName>,
+    pub silent_nodes: Vec<NodeName>,
     /// Null when none was asked about.
-    topic: Option<WhyNotTopic>,
+    pub topic: Option<WhyNotTopic>,
 }
 
 /// The verdict, for programs.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum WhyNotOutcome {
     /// Nothing is in the way.
@@ -50,57 +61,62 @@ enum WhyNotOutcome {
     Shared,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct WhyNotTopic {
-    topic: String,
+/// The device's rights to a topic, and who is subscribed to it.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct WhyNotTopic {
+    /// The topic that was asked about.
+    pub topic: String,
     /// Whether the device may read it.
-    subscribe: WhyNotRule,
+    pub subscribe: WhyNotRule,
     /// Whether the device may write it; null for a topic of the broker's own.
-    publish: Option<WhyNotRule>,
+    pub publish: Option<WhyNotRule>,
     /// Fifty at most, those of the device first.
-    subscribers: Vec<DeviceSubscription>,
-    has_more_subscribers: bool,
+    pub subscribers: Vec<DeviceSubscription>,
+    /// Whether it has more subscribers than are listed.
+    pub has_more_subscribers: bool,
 }
 
 /// What the access rules in force say.
-#[derive(Serialize, JsonSchema)]
-struct WhyNotRule {
-    allowed: bool,
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct WhyNotRule {
+    /// Whether the rules allow it.
+    pub allowed: bool,
     /// The line of the deciding rule in the domain's policy; null when there are no rules, or none allows it.
-    line: Option<u32>,
+    pub line: Option<u32>,
     /// The first lines of that rule.
-    rule: Option<String>,
+    pub rule: Option<String>,
     /// What the owner of a thing has to do with it, as a clause; null when no rule with `thing:` was tried.
-    owner_rule: Option<String>,
+    pub owner_rule: Option<String>,
 }
 
 /// Something that has gone wrong for a device, once or several times.
-#[derive(Serialize, JsonSchema)]
-struct Incident {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Incident {
     /// The device or its account; the IP address of a connection that was refused before it named one.
-    device: String,
+    pub device: String,
     kind: IncidentKind,
     /// The cause for programs, such as `wrong-password`, `denied-publish`, `queue-full`, `taken-over` or `keep-alive`.
     cause: String,
     /// What has happened and why, in one sentence that includes the topic, the detail and the count.
-    text: String,
+    pub text: String,
     /// The topic or filter.
     topic: Option<String>,
     /// The limit, rule or error behind the cause.
     detail: Option<String>,
     /// The client's IP address of the last time, where an edge has seen it.
-    remote_address: Option<String>,
+    pub remote_address: Option<String>,
     /// `mqtt`, `xmpp` or `gateway`, where an edge has seen it.
     protocol: Option<String>,
     /// How often it has happened; of a loss, the number of messages.
     count: u64,
     first: Time,
-    last: Time,
+    /// When it last happened.
+    pub last: Time,
     /// The cluster node that has recorded it.
     node: NodeName,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum IncidentKind {
     /// A connection has got no session.

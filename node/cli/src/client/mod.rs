@@ -1,4 +1,6 @@
-//! The command line's end of the Admin service.
+//! The command line's end of the admin port: its connection, and calls of the released gRPC methods.
+
+mod operations;
 
 use std::{
     error::Error,
@@ -20,10 +22,11 @@ use tonic::{
     transport::{Channel, ClientTlsConfig, Endpoint},
 };
 
+pub(super) use self::operations::{list, operate, operate_for_long};
 use super::{Failure, failure};
 
 /// How long the broker may take to answer one request.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,86 @@
+//! Calls of the API's operations. They go by the routes, which brokers of earlier releases have too.
+
+use std::{future::poll_fn, pin::pin};
+
+use axum::{
+    body::Body,
+    extract::Request,
+    http::{HeaderValue, header},
+};
+use futures::TryStreamExt as _;
+use heronry_node_admin::{Call, Events, Page, Paging, answers};
+use heronry_node_config::Config;
+use serde::de::DeserializeOwned;
+use tonic::{Status, codegen::Service as _};
+
+use super::{ANSWER_TIMEOUT, Connection};
+use crate::Failure;
+
+/// The answer of an operation: `operate(config, calls::show_device(&name))`.
+pub(crate) fn operate<T: DeserializeOwned>(config: &Config, call: Call<T>) -> Result<T, Failure> {
+    Connection::open(config, Some(ANSWER_TIMEOUT))?.operate(call)
+}
+
+/// As [`operate`], when the answer may take as long as it takes.
+pub(crate) fn operate_for_long<T: DeserializeOwned>(config: &Config, call: Call<T>) -> Result<T, Failure> {
+    Connection::open(config, None)?.operate(call)
+}
+
+/// The items of all pages of a list.
+pub(crate) fn list<T: DeserializeOwned>(
+    config: &Config,
+    call: impl Fn(&Paging) -> Call<Page<T>>,
+) -> Result<Vec<T>, Failure> {
+    let connection = Connection::open(config, None)?;
+    let (mut items, mut cursor) = (Vec::new(), None);
+    loop {
+        let mut page = connection.operate(call(&Paging::largest(cursor)))?;
+        items.append(&mut page.items);
+        cursor = page.next;
+        if cursor.is_none() {
+            return Ok(items);
+        }
+    }
+}
+
+impl Connection<'_> {
+    /// The answer of an operation.
+    pub(crate) fn operate<T: DeserializeOwned>(&self, call: Call<T>) -> Result<T, Failure> {
+        let mut answer = None;
+        self.exchange(call.request, &mut |json| {
+            serde_json::from_str(json).map(|it| answer = Some(it))
+        })?;
+        answer.ok_or_else(|| Failure::new(1, "the broker's answer is empty"))
+    }
+
+    /// Hands over each event of an operation when it arrives, until the last.
+    pub(crate) fn follow<T: DeserializeOwned>(
+        &self,
+        call: Call<Events<T>>,
+        mut each: impl FnMut(T),
+    ) -> Result<(), Failure> {
+        self.exchange(call.request, &mut |json| serde_json::from_str(json).map(&mut each))
+    }
+
+    fn exchange(
+        &self,
+        request: Result<Request, Status>,
+        read: &mut dyn FnMut(&str) -> serde_json::Result<()>,
+    ) -> Result<(), Failure> {
+        let broken = |error: tonic::transport::Error| Status::from_error(error.into());
+        let unusable = |error| Status::unknown(format!("the broker's answer is of another version: {error}"));
+        let token = HeaderValue::from_bytes(self.token.0.as_bytes()).expect("metadata is the value of a header");
+        let work = async {
+            let (mut request, mut channel) = (request?.map(tonic::body::Body::new), self.channel.clone());
+            request.headers_mut().insert(header::AUTHORIZATION, token);
+            poll_fn(|context| channel.poll_ready(context)).await.map_err(broken)?;
+            let response = channel.call(request).await.map_err(broken)?;
+            let mut texts = answers(response.map(Body::new)).await?;
+            while let Some(json) = texts.try_next().await? {
+                read(&json).map_err(unusable)?;
+            }
+            Ok(())
+        };
+        self.finish(pin!(work))
+    }
+}
