@@ -5,15 +5,14 @@ cd "$(dirname "$0")/../.."
 say() { echo "heronry: $*" >&2; }
 
 # It must be of the compiler's own LLVM.
-profdata=$(rustc --print target-libdir)/../bin/llvm-profdata
-[ -x "$profdata" ] || rustup component add llvm-tools || { say "llvm-profdata of this Rust is needed: rustup calls it llvm-tools"; exit 1; }
+profdata=${LLVM_PROFDATA:-$(rustc --print target-libdir)/../bin/llvm-profdata}
+[ -x "$profdata" ] || rustup component add llvm-tools || { say "llvm-profdata of this Rust is needed: rustup calls it llvm-tools, and LLVM_PROFDATA names another"; exit 1; }
 
 ROCKSDB_LIB_DIR=$(tools/rocksdb.sh)
 built=$(realpath -m "${CARGO_TARGET_DIR:-target}")/pgo
 export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1 LLVM_PROFILE_FILE=/dev/null
 rm -f tools/pgo/crates.txt
-# The counters are placed before link-time optimization, which would only take time here.
-RUSTFLAGS=-Cprofile-generate RUSTC_WRAPPER=$PWD/tools/pgo/rustc.sh CARGO_PROFILE_RELEASE_LTO=off \
+RUSTFLAGS=-Cprofile-generate RUSTC_WRAPPER=$PWD/tools/pgo/rustc.sh \
   cargo build --release --locked --target-dir "$built" -p heronry-node -p heronry-loadtest
 
 work=$(mktemp -d)

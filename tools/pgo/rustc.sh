@@ -13,6 +13,8 @@ for argument; do
     argument=metadata=${recorded#* }
     [ -n "$recorded" ] || argument+=$crate
   fi
+  # Recording runs little of the crates that are optimized for size.
+  if [[ $argument = opt-level=s && " $*" = *' -Cprofile-generate'* ]]; then argument=opt-level=0; fi
   arguments+=("$argument")
 done
 exec ${PGO_RUSTC_WRAPPER:+"$PGO_RUSTC_WRAPPER"} "${arguments[@]}"
