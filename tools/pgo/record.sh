@@ -11,7 +11,6 @@ profdata=${LLVM_PROFDATA:-$(rustc --print target-libdir)/../bin/llvm-profdata}
 ROCKSDB_LIB_DIR=$(tools/rocksdb.sh)
 built=$(realpath -m "${CARGO_TARGET_DIR:-target}")/pgo
 export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1 LLVM_PROFILE_FILE=/dev/null
-rm -f tools/pgo/crates.txt
 RUSTFLAGS=-Cprofile-generate RUSTC_WRAPPER=$PWD/tools/pgo/rustc.sh \
   cargo build --release --locked --target-dir "$built" -p heronry-node -p heronry-loadtest
 

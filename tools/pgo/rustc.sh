@@ -9,12 +9,14 @@ for argument; do
     # Only other projects' crates can be there in two versions.
     [[ $crate = heronry* ]] || crate+=-$(sed -E 's/^((0\.)*[0-9]+).*/\1/' <<<"$CARGO_PKG_VERSION")
     crate+=${CARGO_BIN_NAME:+-$CARGO_BIN_NAME}
-    recorded=$(grep -s "^$crate " "${0%/*}/crates.txt")
-    argument=metadata=${recorded#* }
-    [ -n "$recorded" ] || argument+=$crate
+    argument=metadata=$crate
   fi
   # Recording runs little of the crates that are optimized for size.
   if [[ $argument = opt-level=s && " $*" = *' -Cprofile-generate'* ]]; then argument=opt-level=0; fi
   arguments+=("$argument")
 done
+# Counters keep functions that nobody calls, among them callers of what tools/rocksdb-c++ leaves out.
+if [[ ${CARGO_BIN_NAME:-} && " $*" = *' -Cprofile-generate'* ]]; then
+  arguments+=('-Clink-arg=-Wl,--unresolved-symbols=ignore-all,-z,lazy')
+fi
 exec ${PGO_RUSTC_WRAPPER:+"$PGO_RUSTC_WRAPPER"} "${arguments[@]}"

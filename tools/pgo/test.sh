@@ -42,7 +42,3 @@ symbol() {
 [[ $(symbol 0.3.1 a) = "$(symbol 0.3.2 b)" && $(symbol 0.3.1 a) != "$(symbol 0.4.1 a)" ]] ||
   { echo 'heronry: symbols do not follow the major version alone' >&2; exit 1; }
 echo 'ok      symbols outlive a change of dependencies'
-named=$(symbol 0.3.1 a)
-echo 'c-0.4 c-0.3' >tools/pgo/crates.txt
-[ "$(symbol 0.4.1 a)" = "$named" ] || { echo 'heronry: a recorded hash is not used' >&2; exit 1; }
-echo 'ok      a crate has the hash under which it was recorded'
