@@ -16,6 +16,9 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 CARGO = rocksdb=$$(tools/rocksdb.sh) && ROCKSDB_LIB_DIR=$$rocksdb ROCKSDB_STATIC=1 cargo
 # RUSTFLAGS, even if empty, replaces the flag in .cargo/config.toml that only tests need.
 BUILD = export RUSTFLAGS="$${RUSTFLAGS:-}"; $(CARGO) build -p heronry-node -p heronry-loadtest
+test-build test-quick control-plane docs: export RUSTC_WRAPPER ?= $(CURDIR)/tools/rustc-tests.sh
+# Many tests wait for a process or a timer.
+NEXTEST = $(CARGO) nextest run --test-threads $$(($$(nproc) + 1))
 
 help:
 	@echo 'make run      install what is missing, build, start the broker with --try (ARGS="--set tls.required=false" adds flags)'
@@ -152,7 +155,7 @@ rustdoc:
 # The profile `quick` of .config/nextest.toml selects them.
 test-quick: setup
 	@tools/nextest.sh
-	@$(CARGO) nextest run --workspace --profile quick --test-threads $$(($$(nproc) + 1))
+	@$(NEXTEST) --workspace --profile quick
 
 # The same selection of packages as in test-rust, so that nothing is compiled again.
 test-upgrade: setup_for := tests
@@ -191,7 +194,7 @@ test-build:
 
 # From the list, so that it does not wait for clippy's lock on the build directory.
 test-built:
-	@$(CARGO) nextest run --binaries-metadata target/tests.json
+	@$(NEXTEST) --binaries-metadata target/tests.json
 
 test-doc:
 	@$(CARGO) test --workspace --doc --quiet
