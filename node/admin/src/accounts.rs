@@ -1,19 +1,19 @@
 //! Accounts in the Admin service: requests about one account, and lists of them.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use heronry_broker::shard::{HeldToken, ImportedAccount, Inspect, Listed};
+use heronry_broker::shard::{HeldToken, ImportedAccount, Listed};
 use heronry_node_control::{Cursor, UserFilter, UserPage};
 use heronry_proto::admin::{
     ExportedUser, HeldToken as WireToken, ListedUser, ScramHash as WireHash, ScramKeySet, ScramKeys as WireKeys,
     UserAddReply, UserAddRequest, UserCountReply, UserDeleteReply, UserDeleteRequest, UserDisableReply,
-    UserDisableRequest, UserExportReply, UserListRequest, UserMessagesReply, UserMessagesRequest, UserPasswdReply,
-    UserPasswdRequest, UserRevokeRequest, UserTokensReply, UserTokensRequest, user_add_request, user_passwd_request,
+    UserDisableRequest, UserExportReply, UserListRequest, UserPasswdReply, UserPasswdRequest, UserRevokeRequest,
+    UserTokensReply, UserTokensRequest, user_add_request, user_passwd_request,
 };
 use heronry_xmpp::sasl::{OldHash, ScramHash};
 use tonic::Status;
 
 use super::{
-    Role, credentials, identities,
+    credentials, identities,
     service::{AdminService, Credentials, Replies},
 };
 
@@ -118,21 +118,6 @@ impl AdminService {
         self.audit("revoke-tokens", account.as_str());
         let tokens = self.broker().user_revoke(account, client).await?;
         Ok(told(&tokens))
-    }
-
-    /// Counts the messages that are stored for an account, or drops some thousand of them.
-    pub(super) async fn stored_messages(&self, request: UserMessagesRequest) -> Result<UserMessagesReply, Status> {
-        let UserMessagesRequest { jid, drop } = request;
-        let account = self.known_account(&jid).await?;
-        if drop {
-            self.caller().require_role(Role::Operator)?;
-            self.audit("drop-messages", account.as_str());
-        }
-        let (messages, bytes) = self.broker().user_messages(account.clone(), drop).await?;
-        let question = Inspect::Account(account.to_string());
-        let found = self.inspect_account(account.as_str(), question).await?;
-        let lost = found.unwrap_or_default().lost_by_account;
-        Ok(UserMessagesReply { messages, bytes, lost })
     }
 
     /// Accounts with their keys, as an import takes them.

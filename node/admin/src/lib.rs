@@ -44,6 +44,7 @@ mod service;
 pub mod sessions;
 mod settling;
 mod stanzas;
+pub mod stored_messages;
 pub mod streams;
 pub mod things;
 pub mod token;

@@ -38,61 +38,68 @@ pub struct Ending {
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Session {
     /// Its account, and behind a slash its resource or client identifier.
-    jid: String,
+    pub jid: String,
     /// `xmpp`, `mqtt`, `gateway`, or `domain` for another server or a component, which details tell apart.
-    protocol: String,
+    pub protocol: String,
     /// The cluster node that has its connection, or had it last.
-    node: NodeName,
+    pub node: NodeName,
     /// When it began, if that is known.
-    since: Option<Time>,
+    pub since: Option<Time>,
     /// When it lost its connection; null while it has one.
-    detached_since: Option<Time>,
+    pub detached_since: Option<Time>,
     /// Whether its device can go on with it after a break.
-    resumable: bool,
+    pub resumable: bool,
     /// The priority of its presence; null when it is not available.
-    priority: Option<i32>,
+    pub priority: Option<i32>,
     /// Stanzas that its device has not confirmed.
-    unconfirmed: u32,
+    pub unconfirmed: u32,
     /// What waits for it on disk.
-    queued_bytes: u64,
+    pub queued_bytes: u64,
     /// Null unless they were asked for.
-    details: Option<SessionDetails>,
+    pub details: Option<SessionDetails>,
 }
 
+/// What the shard and the edge of a session know of it.
 #[derive(Serialize, Deserialize, JsonSchema)]
-struct SessionDetails {
+pub struct SessionDetails {
     /// The client's IP address; null without a connection.
-    address: Option<String>,
+    pub address: Option<String>,
     /// `tcp`, `tls`, `websocket` or `bosh`.
-    transport: Option<String>,
+    pub transport: Option<String>,
     /// Messages in the queue of an MQTT session, with those in flight.
-    queued_messages: Option<u64>,
+    pub queued_messages: Option<u64>,
     /// How long an MQTT session outlives its connection.
-    expiry_seconds: Option<u32>,
+    pub expiry_seconds: Option<u32>,
     /// The subscriptions of an MQTT session.
-    filters: Vec<SessionFilter>,
-    will: Option<SessionWill>,
+    pub filters: Vec<SessionFilter>,
+    /// Null unless an MQTT session has one.
+    pub will: Option<SessionWill>,
     /// Acknowledged messages that the session has lost, by cause.
-    lost: BTreeMap<String, u64>,
+    pub lost: BTreeMap<String, u64>,
     /// Those of its account: stored messages, and those of sessions that are over.
-    lost_by_account: BTreeMap<String, u64>,
+    pub lost_by_account: BTreeMap<String, u64>,
 }
 
+/// A subscription of an MQTT session.
 #[derive(Serialize, Deserialize, JsonSchema)]
-struct SessionFilter {
+pub struct SessionFilter {
     filter: String,
     qos: u32,
 }
 
 /// The message that is published when an MQTT client is lost.
 #[derive(Serialize, Deserialize, JsonSchema)]
-struct SessionWill {
-    topic: String,
-    qos: u32,
-    retain: bool,
+pub struct SessionWill {
+    /// Where it is published.
+    pub topic: String,
+    /// 0, 1 or 2.
+    pub qos: u32,
+    /// Whether it becomes the topic's retained value.
+    pub retain: bool,
     /// The size of its payload.
-    bytes: u64,
-    delay_seconds: u32,
+    pub bytes: u64,
+    /// How long the client may be lost before it is published.
+    pub delay_seconds: u32,
 }
 
 /// Sessions that have been ended.

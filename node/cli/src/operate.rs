@@ -6,12 +6,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use clap::{Args, Subcommand};
 use heronry_node_admin::{
     calls,
-    sessions::{Ending, NewMessage},
+    sessions::{Ending, Listing, NewMessage, Session, SessionDetails},
+    stored_messages::{AccountName, StoredMessages},
 };
 use heronry_node_config::Config;
-use heronry_proto::admin::{
-    LogFilterRequest, Session, SessionDetails, SessionListRequest, StopRequest, UserMessagesRequest,
-};
+use heronry_proto::admin::{LogFilterRequest, StopRequest};
 use serde_json::{Value, json};
 
 use super::{
@@ -140,26 +139,19 @@ pub(super) fn in_lines(value: &Value) -> Vec<String> {
     }
 }
 
-/// The sessions at an address; all when that is empty. gRPC streams each page of a shard whole, whereas the smaller
-/// pages of `list_sessions` would have it read three times.
-fn each_session(jid: String, details: bool, config: &Config, mut each: impl FnMut(Session)) -> Result<(), Failure> {
-    client::ask_for_long(config, async |admin| {
-        let request = SessionListRequest { jid, details };
-        let mut pages = admin.session_list(request).await?.into_inner();
-        while let Some(page) = pages.message().await? {
-            page.sessions.into_iter().for_each(&mut each);
-        }
-        Ok(())
-    })
+/// The sessions at an address; all when that is empty.
+fn each_session(jid: String, details: bool, config: &Config, each: impl FnMut(Session)) -> Result<(), Failure> {
+    let jid = Some(jid).filter(|jid| !jid.is_empty());
+    let listing = Listing { jid, details };
+    client::each(config, |paging| calls::list_sessions(&listing, paging), each)
 }
 
 fn fields(session: &Session) -> [(&'static str, Value); 9] {
-    let since = (session.bound_at > 0).then(|| utc(u64::from(session.bound_at) * 1_000_000));
     [
         ("jid", json!(session.jid)),
-        ("node", json!(format!("{:016x}", session.node_id))),
-        ("since", json!(since)),
-        ("detached_since", json!(session.detached_since.map(utc))),
+        ("node", json!(session.node)),
+        ("since", json!(session.since)),
+        ("detached_since", json!(session.detached_since.map(|at| utc(at.0)))),
         ("resumable", json!(session.resumable)),
         ("priority", json!(session.priority)),
         ("unconfirmed", json!(session.unconfirmed)),
@@ -169,17 +161,15 @@ fn fields(session: &Session) -> [(&'static str, Value); 9] {
 }
 
 fn details(details: &SessionDetails) -> [(&'static str, Value); 8] {
-    let filters = details.subscriptions.iter();
-    let filters = filters.map(|one| json!({ "filter": one.filter, "qos": one.qos }));
     let will = details.will.as_ref().map(|will| {
-        json!({ "topic": will.topic, "qos": will.qos, "retain": will.retain, "bytes": will.bytes, "delay": will.delay })
+        json!({ "topic": will.topic, "qos": will.qos, "retain": will.retain, "bytes": will.bytes, "delay": will.delay_seconds })
     });
     [
         ("address", json!(details.address)),
         ("transport", json!(details.transport)),
         ("queued_messages", json!(details.queued_messages)),
-        ("expiry", json!(details.expiry)),
-        ("filters", filters.collect()),
+        ("expiry", json!(details.expiry_seconds)),
+        ("filters", json!(details.filters)),
         ("will", json!(will)),
         ("lost", json!(details.lost)),
         ("lost_by_account", json!(details.lost_by_account)),
@@ -200,12 +190,12 @@ fn line(session: &Session) -> String {
     let state = match session.detached_since {
         None => "connected".to_owned(),
         Some(at) => {
-            let gone = SystemTime::now().duration_since(time(at)).unwrap_or_default();
+            let gone = SystemTime::now().duration_since(time(at.0)).unwrap_or_default();
             let gone = humantime::format_duration(Duration::from_secs(gone.as_secs()));
             format!("without a connection for {gone}")
         }
     };
-    let node = format!("{:016x}", session.node_id);
+    let node = &session.node.0;
     format!(
         "{}  {state}  node {node}  {} unconfirmed",
         session.jid, session.unconfirmed
@@ -214,16 +204,10 @@ fn line(session: &Session) -> String {
 
 pub(super) fn messages(args: MessagesArgs, config: &Config) -> Result<(), Failure> {
     let MessagesArgs { jid, drop, json } = args;
-    let (mut messages, mut bytes) = (0, 0);
-    let lost = loop {
-        let request = UserMessagesRequest { jid: jid.clone(), drop };
-        let reply = client::call(config, Client::user_messages, request)?;
-        messages += reply.messages;
-        bytes += reply.bytes;
-        // Many are dropped in several steps.
-        if !drop || reply.messages == 0 {
-            break json!(reply.lost);
-        }
+    let named = AccountName { account: jid.clone() };
+    let StoredMessages { messages, bytes, lost } = match drop {
+        true => client::operate_for_long(config, calls::drop_messages(&named))?,
+        false => client::operate(config, calls::count_messages(&named))?,
     };
     let mut queued = 0;
     each_session(jid.clone(), true, config, |session| {
@@ -241,8 +225,11 @@ pub(super) fn messages(args: MessagesArgs, config: &Config) -> Result<(), Failur
             "{jid}: {queued} messages queued in MQTT sessions, which `heronry session end` drops"
         ));
     }
-    if lost != json!({}) {
-        note(format_args!("{jid} has lost messages: {}", in_lines(&lost).concat()));
+    if !lost.is_empty() {
+        note(format_args!(
+            "{jid} has lost messages: {}",
+            in_lines(&json!(lost)).concat()
+        ));
     }
     Ok(())
 }

@@ -1,12 +1,11 @@
-//! Routes for accounts, with their tokens and stored messages.
+//! Routes for accounts, with their tokens.
 
 use std::collections::BTreeMap;
 
 use heronry_node_control::Cursor;
 use heronry_proto::admin::{
     HeldToken, IdentityChange, ListedUser, UserAddRequest, UserDeleteRequest, UserDisableRequest, UserListRequest,
-    UserMessagesRequest, UserPasswdRequest, UserRevokeRequest, UserSetRequest, UserTokensRequest, user_add_request,
-    user_passwd_request,
+    UserPasswdRequest, UserRevokeRequest, UserSetRequest, UserTokensRequest, user_add_request, user_passwd_request,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,6 +16,7 @@ use crate::{
     account_file::mechanism,
     accounts::listed,
     service::AdminService,
+    stored_messages::AccountName,
 };
 
 #[rustfmt::skip]
@@ -49,20 +49,11 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::new("DELETE /accounts/{account}/tokens", "revoke_tokens", Operator, revoke, "Revoke login tokens")
             .grpc(&["UserRevoke"])
             .details("Their clients need the password again. Sessions go on."),
-        Operation::new("GET /accounts/{account}/messages", "count_messages", Reader, messages, "Count stored messages")
-            .grpc(&["UserMessages"])
-            .details("The queues of MQTT sessions are in the details of `GET /sessions`."),
-        Operation::new("DELETE /accounts/{account}/messages", "drop_messages", Operator, drop_all, "Drop stored messages")
-            .details("The answer counts those that were dropped."),
     ]
     .map(Operation::checks_domain)
-    .into()
-}
-
-#[derive(Deserialize, JsonSchema)]
-struct Named {
-    /// Its address, such as `meter-7@example.org`, percent-encoded. A name is enough where only one domain can be meant.
-    account: String,
+    .into_iter()
+    .chain(super::stored_messages::operations())
+    .collect()
 }
 
 /// Which accounts are meant.
@@ -177,15 +168,6 @@ struct RevokedTokens {
     revoked: usize,
 }
 
-/// Messages that wait for an account while it has no session.
-#[derive(Default, Serialize, JsonSchema)]
-struct StoredMessages {
-    messages: u64,
-    bytes: u64,
-    /// Acknowledged messages that the account has lost, by cause.
-    lost: BTreeMap<String, u64>,
-}
-
 impl Filter {
     /// Refuses a domain that is not served, which would look like one without accounts.
     fn check(&self, admin: &AdminService) -> Result<(), Problem> {
@@ -258,13 +240,13 @@ async fn add(admin: AdminService, Json(new): Json<NewAccount>) -> Result<Created
     Ok(Created(AddedAccount { jid }))
 }
 
-async fn show(admin: AdminService, Path(named): Path<Named>) -> Result<Json<Account>, Problem> {
+async fn show(admin: AdminService, Path(named): Path<AccountName>) -> Result<Json<Account>, Problem> {
     Ok(Json(listed(admin.listed_account(&named.account).await?).into()))
 }
 
 async fn change(
     admin: AdminService,
-    Path(named): Path<Named>,
+    Path(named): Path<AccountName>,
     Json(change): Json<AccountChange>,
 ) -> Result<Json<Account>, Problem> {
     let attributes = change.attributes.into_iter();
@@ -282,7 +264,7 @@ async fn change(
     show(admin, Path(named)).await
 }
 
-async fn delete(admin: AdminService, Path(named): Path<Named>) -> Result<(), Problem> {
+async fn delete(admin: AdminService, Path(named): Path<AccountName>) -> Result<(), Problem> {
     if admin.is_of_gateways(&admin.known_account(&named.account).await?) {
         return Err(Problem::invalid("the gateways need this account: it cannot be deleted"));
     }
@@ -292,7 +274,7 @@ async fn delete(admin: AdminService, Path(named): Path<Named>) -> Result<(), Pro
 
 async fn set_password(
     admin: AdminService,
-    Path(named): Path<Named>,
+    Path(named): Path<AccountName>,
     Json(new): Json<NewPassword>,
 ) -> Result<(), Problem> {
     let request = UserPasswdRequest {
@@ -303,19 +285,23 @@ async fn set_password(
     Ok(())
 }
 
-async fn disable(admin: AdminService, Path(named): Path<Named>) -> Result<(), Problem> {
+async fn disable(admin: AdminService, Path(named): Path<AccountName>) -> Result<(), Problem> {
     let (jid, disabled) = (named.account, true);
     admin.disable_account(UserDisableRequest { jid, disabled }).await?;
     Ok(())
 }
 
-async fn enable(admin: AdminService, Path(named): Path<Named>) -> Result<(), Problem> {
+async fn enable(admin: AdminService, Path(named): Path<AccountName>) -> Result<(), Problem> {
     let (jid, disabled) = (named.account, false);
     admin.disable_account(UserDisableRequest { jid, disabled }).await?;
     Ok(())
 }
 
-async fn tokens(admin: AdminService, Path(named): Path<Named>, paging: Paging) -> Result<Page<LoginToken>, Problem> {
+async fn tokens(
+    admin: AdminService,
+    Path(named): Path<AccountName>,
+    paging: Paging,
+) -> Result<Page<LoginToken>, Problem> {
     let held = admin.account_tokens(UserTokensRequest { jid: named.account }).await?;
     let page = paging.cut(held.tokens, |token: &HeldToken| {
         (token.client.clone(), token.expires, token.used)
@@ -330,7 +316,7 @@ async fn tokens(admin: AdminService, Path(named): Path<Named>, paging: Paging) -
 
 async fn revoke(
     admin: AdminService,
-    Path(named): Path<Named>,
+    Path(named): Path<AccountName>,
     Query(of): Query<OfClient>,
 ) -> Result<Json<RevokedTokens>, Problem> {
     let (jid, client) = (named.account, of.client.unwrap_or_default());
@@ -340,26 +326,4 @@ async fn revoke(
         .tokens
         .len();
     Ok(Json(RevokedTokens { revoked }))
-}
-
-async fn messages(admin: AdminService, Path(named): Path<Named>) -> Result<Json<StoredMessages>, Problem> {
-    let (jid, drop) = (named.account, false);
-    let stored = admin.stored_messages(UserMessagesRequest { jid, drop }).await?;
-    Ok(Json(StoredMessages {
-        messages: stored.messages,
-        bytes: stored.bytes,
-        lost: stored.lost,
-    }))
-}
-
-async fn drop_all(admin: AdminService, Path(named): Path<Named>) -> Result<Json<StoredMessages>, Problem> {
-    let mut all = StoredMessages::default();
-    loop {
-        let (jid, drop) = (named.account.clone(), true);
-        let some = admin.stored_messages(UserMessagesRequest { jid, drop }).await?;
-        (all.messages, all.bytes, all.lost) = (all.messages + some.messages, all.bytes + some.bytes, some.lost);
-        if some.messages == 0 {
-            return Ok(Json(all));
-        }
-    }
 }

@@ -28,6 +28,7 @@ mod rollouts;
 mod rooms;
 mod session;
 mod sessions;
+mod stored_messages;
 mod streams;
 mod things;
 mod topics;
@@ -42,7 +43,7 @@ pub use self::{
 
 /// A function for each operation that commands can call, by its id.
 pub mod calls {
-    pub use super::{devices::*, owners::*, rollouts::*, sessions::*, things::*};
+    pub use super::{devices::*, owners::*, rollouts::*, sessions::*, stored_messages::*, things::*};
 }
 
 /// All operations by subject, each with its name and sentence in the description.

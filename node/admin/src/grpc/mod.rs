@@ -50,6 +50,7 @@ use super::{
     bans, metrics,
     service::{AdminService, Replies},
     sessions::{Ending, NewMessage},
+    stored_messages::StoredMessages,
 };
 
 /// The result of a call.
@@ -177,7 +178,9 @@ impl admin_server::Admin for AdminService {
     }
 
     async fn user_messages(&self, request: Request<UserMessagesRequest>) -> Answer<UserMessagesReply> {
-        self.stored_messages(request.into_inner()).await.map(Response::new)
+        let UserMessagesRequest { jid, drop } = request.into_inner();
+        let StoredMessages { messages, bytes, lost } = self.stored_messages(&jid, drop).await?;
+        Ok(Response::new(UserMessagesReply { messages, bytes, lost }))
     }
 
     type SessionListStream = Replies<SessionListReply>;

@@ -31,14 +31,23 @@ pub(crate) fn list<T: DeserializeOwned>(
     config: &Config,
     call: impl Fn(&Paging) -> Call<Page<T>>,
 ) -> Result<Vec<T>, Failure> {
-    let connection = Connection::open(config, None)?;
-    let (mut items, mut cursor) = (Vec::new(), None);
+    let mut items = Vec::new();
+    each(config, call, |item| items.push(item)).map(|()| items)
+}
+
+/// Hands over the items of a list as its pages arrive.
+pub(crate) fn each<T: DeserializeOwned>(
+    config: &Config,
+    call: impl Fn(&Paging) -> Call<Page<T>>,
+    mut take: impl FnMut(T),
+) -> Result<(), Failure> {
+    let (connection, mut cursor) = (Connection::open(config, None)?, None);
     loop {
-        let mut page = connection.operate(call(&Paging::largest(cursor)))?;
-        items.append(&mut page.items);
+        let page = connection.operate(call(&Paging::largest(cursor)))?;
+        page.items.into_iter().for_each(&mut take);
         cursor = page.next;
         if cursor.is_none() {
-            return Ok(items);
+            return Ok(());
         }
     }
 }

@@ -3,8 +3,8 @@
 use futures::TryStreamExt as _;
 use heronry_proto::{
     admin::{
-        DeviceSearchRequest, DeviceShowRequest, OperateRequest, SendMessageRequest, SessionEndRequest, WhyNotRequest,
-        admin_client::AdminClient, why_not_reply::Outcome,
+        DeviceSearchRequest, DeviceShowRequest, OperateRequest, SendMessageRequest, SessionEndRequest,
+        SessionListRequest, UserMessagesRequest, WhyNotRequest, admin_client::AdminClient, why_not_reply::Outcome,
     },
     browse::{SearchRequest, ThingFile, ThingJson, ThingRequest},
 };
@@ -130,6 +130,22 @@ fn released_methods_answer_about_devices_and_things() {
     );
     let ended = grpc.call(Client::session_end, SessionEndRequest { jid: lamp() });
     assert_eq!(ended, Err(Code::NotFound));
+    let stored =
+        [false, true, false].map(|drop| grpc.call(Client::user_messages, UserMessagesRequest { jid: lamp(), drop }));
+    assert_eq!(stored.map(|reply| reply.unwrap().messages), [1, 1, 0]);
+}
+
+/// The sessions that the released method lists, with their transports.
+pub(super) fn sessions(api: &Api<'_>, jid: &str) -> Vec<(String, String)> {
+    let (grpc, jid, details) = (Grpc::of(api), jid.to_owned(), true);
+    let pages = grpc.all(
+        grpc.call(Client::session_list, SessionListRequest { jid, details })
+            .unwrap(),
+    );
+    let sessions = pages.into_iter().flat_map(|page| page.sessions);
+    let mut found = Vec::from_iter(sessions.map(|it| (it.jid, it.details.unwrap().transport.unwrap())));
+    found.sort();
+    found
 }
 
 #[test]

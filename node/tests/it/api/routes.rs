@@ -236,6 +236,9 @@ fn sessions_are_listed_in_pages_and_ended() {
         api.get("/sessions?details=true")["items"][0]["details"]["transport"],
         "tls"
     );
+    let over_tls = jids.map(|jid| (jid, "tls".to_owned()));
+    assert_eq!(super::grpc::sessions(&api, ""), over_tls);
+    assert_eq!(super::grpc::sessions(&api, &over_tls[0].0), over_tls[..1]);
     assert_eq!(api.ask("DELETE /sessions?jid=lamp").json(200)["ended"], 3);
 }
 
