@@ -11,12 +11,13 @@ use rustls::{
         danger::{ClientCertVerified, ClientCertVerifier},
     },
 };
-use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
-use x509_parser::{certificate::X509Certificate, prelude::FromDer as _, revocation_list::CertificateRevocationList};
+use rustls_pki_types::{CertificateDer, UnixTime};
+use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
 use super::{
     certificate::read_file,
     crypto_provider,
+    revocation::{Lists, Revoked},
     version1::{Version1, is_version1},
 };
 
@@ -34,6 +35,9 @@ pub(super) struct Verifier {
     webpki: Arc<dyn ClientCertVerifier>,
     /// With `tls.client_v1`.
     version1: Option<Arc<Version1>>,
+    revoked: Arc<Revoked>,
+    /// The lists revoke each authority of `tls.client_ca`.
+    is_all_revoked: bool,
     /// Whether a handshake fails without a certificate.
     pub(super) is_mandatory: bool,
 }
@@ -50,57 +54,49 @@ pub(super) fn clients(config: &config::Tls) -> Result<Clients, StartError> {
             verifier: Verifier {
                 webpki: WebPkiClientVerifier::no_client_auth(),
                 version1: None,
+                revoked: Arc::default(),
+                is_all_revoked: false,
                 is_mandatory: false,
             },
             lists_good_until: None,
         });
     };
-    let mut verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots(authorities, "clients")?), crypto_provider())
-            .allow_unauthenticated()
-            // Authorities that were revoked are not in the file any more.
-            .only_check_end_entity_revocation();
-    let (mut lists_good_until, mut all_lists) = (None, Vec::new());
+    let file = read_file(authorities, "certificate")?;
+    let all = file.certificates().map_err(StartError::Tls)?;
+    let lists = config
+        .client_crl
+        .as_deref()
+        .map(Lists::read)
+        .transpose()?
+        .unwrap_or_default();
+    let remaining = lists.revoked.remaining(all);
+    // webpki needs a root. An error would leave a running node with its former lists.
+    let roots = store(
+        if remaining.is_empty() { all } else { &remaining },
+        authorities,
+        "clients",
+    )?;
+    let mut verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto_provider())
+        .allow_unauthenticated()
+        .only_check_end_entity_revocation()
+        .with_crls(lists.current.clone());
     let refuses_expired_lists = config.client_crl_expired == ExpiredList::Refuse;
-    if let Some(file) = &config.client_crl {
-        let lists = read_file(file, "list of revoked certificates")?;
-        let lists = lists.revocation_lists().map_err(StartError::Tls)?;
-        let next_update = |list: &CertificateRevocationListDer<'_>| {
-            let (_, list) = CertificateRevocationList::from_der(list).ok()?;
-            list.next_update().map(|time| time.timestamp())
-        };
-        lists_good_until = lists.iter().filter_map(next_update).min();
-        let lacks_version = |list: &CertificateRevocationListDer<'_>| {
-            CertificateRevocationList::from_der(list).is_ok_and(|(_, list)| list.version().is_none())
-        };
-        if lists.iter().any(lacks_version) {
-            return Err(StartError::Tls(format!(
-                "{} has a list of version 1: make it again with `crlnumber` in OpenSSL's configuration",
-                file.display()
-            )));
-        }
-        all_lists = lists.to_vec();
-        verifier = verifier.with_crls(lists.to_vec());
-        if refuses_expired_lists {
-            verifier = verifier.enforce_revocation_expiration();
-        }
+    if refuses_expired_lists {
+        verifier = verifier.enforce_revocation_expiration();
     }
     let webpki = verifier
         .build()
         .map_err(|error| StartError::Tls(format!("{} cannot vouch for clients: {error}", authorities.display())))?;
-    let mut version1 = None;
-    if config.client_v1 {
-        let file = read_file(authorities, "certificate")?;
-        let authorities = file.certificates().map_err(StartError::Tls)?;
-        version1 = Some(Arc::new(Version1::new(authorities, &all_lists, refuses_expired_lists)));
-    }
+    let version1 = || Arc::new(Version1::new(&remaining, &lists.current, refuses_expired_lists));
     Ok(Clients {
         verifier: Verifier {
             webpki,
-            version1,
+            version1: config.client_v1.then(version1),
+            revoked: Arc::new(lists.revoked),
+            is_all_revoked: remaining.is_empty(),
             is_mandatory: false,
         },
-        lists_good_until,
+        lists_good_until: lists.good_until,
     })
 }
 
@@ -134,11 +130,19 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let Some(version1) = self.special(certificate)? else {
-            return self.webpki.verify_client_cert(certificate, intermediates, now);
-        };
-        version1.verify(certificate, now)?;
-        Ok(ClientCertVerified::assertion())
+        if self.is_all_revoked || self.revoked.contains(certificate) {
+            return Err(CertificateError::Revoked.into());
+        }
+        if let Some(version1) = self.special(certificate)? {
+            version1.verify(certificate, now)?;
+            return Ok(ClientCertVerified::assertion());
+        }
+        // A chain may have a way around a revoked authority.
+        let valid = Vec::from_iter(intermediates.iter().filter(|it| !self.revoked.contains(it)).cloned());
+        match self.webpki.verify_client_cert(certificate, &valid, now) {
+            Err(_) if valid.len() < intermediates.len() => Err(CertificateError::Revoked.into()),
+            verdict => verdict,
+        }
     }
 
     fn verify_tls12_signature(
@@ -183,11 +187,18 @@ pub(super) fn has_expired(certificate: &CertificateDer<'_>) -> bool {
 
 /// The authorities in a file, which vouch for `whom`.
 pub fn roots(file: &Path, whom: &str) -> Result<RootCertStore, StartError> {
+    store(
+        read_file(file, "certificate")?
+            .certificates()
+            .map_err(StartError::Tls)?,
+        file,
+        whom,
+    )
+}
+
+fn store(authorities: &[CertificateDer<'_>], file: &Path, whom: &str) -> Result<RootCertStore, StartError> {
     let mut roots = RootCertStore::empty();
-    for authority in read_file(file, "certificate")?
-        .certificates()
-        .map_err(StartError::Tls)?
-    {
+    for authority in authorities {
         roots
             .add(authority.clone())
             .map_err(|error| StartError::Tls(format!("{} cannot vouch for {whom}: {error}", file.display())))?;

@@ -40,6 +40,7 @@ mod clients;
 mod fuzz;
 mod key_exchange;
 mod record;
+mod revocation;
 mod self_signed;
 mod sessions;
 mod stream;
