@@ -26,6 +26,8 @@ pub struct Jwt {
     pub issuer: Option<String>,
     /// What a token's `aud` must be or include. Required with `issuer`.
     pub audience: Option<String>,
+    /// The claim that has the audience. Access tokens of Amazon Cognito have it in `client_id`.
+    pub audience_claim: String,
     /// PEM file with the public keys or certificates that sign tokens: RSA, P-256, P-384 or Ed25519. A new file needs no
     /// restart.
     #[schemars(with = "Option<units::Path>")]
@@ -42,8 +44,11 @@ pub struct Jwt {
     pub domain: Option<String>,
     /// Whether an account that does not exist is made at its first login, without a password.
     pub create_accounts: bool,
-    /// Claims that give the session roles, such as `realm_access.roles`: each a list, or a text with blanks between roles.
+    /// Claims that give the session roles, such as `realm_access.roles`: each a list or a text.
     pub role_claims: Vec<String>,
+    /// Whether such a text is split into roles at blanks and commas, so that `former admin` gives `admin`. `scope` and
+    /// `scp` are always split at blanks. When not set: it is, and the log warns at the first such token.
+    pub split_roles: Option<bool>,
     /// Claims that give the session attributes: `CLAIM`, or `ATTRIBUTE=CLAIM`.
     pub attribute_claims: Vec<String>,
     /// How far `nbf` and `iat` may be ahead of this machine's clock. `exp` has no leeway.
@@ -101,6 +106,7 @@ impl Default for Jwt {
         Self {
             issuer: None,
             audience: None,
+            audience_claim: "aud".to_owned(),
             public_key: None,
             jwks_url: None,
             ca: None,
@@ -108,6 +114,7 @@ impl Default for Jwt {
             domain: None,
             create_accounts: true,
             role_claims: vec!["roles".to_owned()],
+            split_roles: None,
             attribute_claims: Vec::new(),
             leeway: Duration::from_secs(30),
             allow_admins: false,
@@ -185,6 +192,7 @@ impl Jwt {
                 require(is_url(issuer), "auth.jwt.issuer", problem)
             }
         }?;
+        require(!self.audience_claim.is_empty(), "auth.jwt.audience_claim", "is empty")?;
         require(!self.account_claim.is_empty(), "auth.jwt.account_claim", "is empty")?;
         let (key, entries) = ("auth.jwt.attribute_claims", &self.attribute_claims);
         let is_attribute = |entry: &str| {

@@ -34,7 +34,8 @@ pub(super) fn client(ca: Option<&Path>, key: &str, timeout: Duration) -> Result<
 /// # Errors
 /// A sentence without the URL, which may hold a secret.
 pub(super) async fn send(request: RequestBuilder, bytes_max: usize) -> Result<(StatusCode, Vec<u8>), String> {
-    let request = request.header("accept", "application/json");
+    // Kubernetes has its keys only as the second (RFC 7517 §8.5).
+    let request = request.header("accept", "application/json, application/jwk-set+json");
     let (mut response, mut body) = (request.send().await.map_err(cause)?, Vec::new());
     while let Some(chunk) = response.chunk().await.map_err(cause)? {
         if body.len() + chunk.len() > bytes_max {

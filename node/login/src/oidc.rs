@@ -11,7 +11,7 @@ use tokio::{sync::Mutex, time::Instant};
 
 use super::{
     http,
-    jwt::{Tokens, endpoint_of, provider_metadata},
+    jwt::{Claims, Tokens, endpoint_of, provider_metadata},
     unix_time,
 };
 
@@ -126,7 +126,7 @@ impl OidcProvider {
     /// # Errors
     /// A sentence without secrets.
     pub async fn user(&self, code: &str, login: &OidcLogin) -> Result<OidcUser, String> {
-        let token = self.id_token(code, login).await?;
+        let (token, access_token) = self.redeem(code, login).await?;
         let claims = self.tokens.claims(token.as_bytes()).await;
         let claims = claims.and_then(|claims| claims.expiry(unix_time(), Jwt::default().leeway).map(|_| claims));
         let claims = claims.map_err(|refusal| {
@@ -141,14 +141,37 @@ impl OidcProvider {
         }
         let name = claims.text(&self.config.name_claim).or_else(|| claims.text("sub"));
         let name = name.ok_or("the ID token names no user")?;
-        let paths = self.config.role_claims.iter();
-        Ok(OidcUser {
-            name: name.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect(),
-            groups: paths.flat_map(|path| claims.texts(path)).collect(),
-        })
+        let paths = self
+            .config
+            .role_claims
+            .iter()
+            .filter(|path| !claims.is_unverified(path));
+        let groups_in = |claims: &Claims| Vec::from_iter(paths.clone().flat_map(|path| claims.texts(path)));
+        let mut groups = groups_in(&claims);
+        if groups.is_empty()
+            && let Some(access_token) = access_token
+            && let Some(info) = self.user_info(&access_token, claims.text("sub")).await?
+        {
+            groups = groups_in(&info);
+        }
+        let name = name.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect();
+        Ok(OidcUser { name, groups })
     }
 
-    async fn id_token(&self, code: &str, login: &OidcLogin) -> Result<String, String> {
+    /// The claims of scopes, which this flow may have only here (Core 1.0 §5.4); `None` without such an endpoint.
+    async fn user_info(&self, access_token: &str, subject: Option<String>) -> Result<Option<Claims>, String> {
+        let metadata = self.metadata().await?;
+        let Ok(url) = endpoint_of(&metadata, "userinfo_endpoint") else {
+            return Ok(None);
+        };
+        let (status, body) = http::send(self.client.get(url).bearer_auth(access_token), ANSWER_BYTES_MAX).await?;
+        let info = serde_json::from_slice(&body).ok().map(Claims::new);
+        // §5.3.2: the answer may be about somebody else.
+        Ok(info.filter(|info| status.is_success() && subject.is_some() && info.text("sub") == subject))
+    }
+
+    /// The ID token and the access token for a code.
+    async fn redeem(&self, code: &str, login: &OidcLogin) -> Result<(String, Option<String>), String> {
         let metadata = self.metadata().await?;
         let mut request = self.client.post(endpoint_of(&metadata, "token_endpoint")?);
         let mut fields = vec![
@@ -173,7 +196,9 @@ impl OidcProvider {
         let (status, body) = http::send(request.body(form), ANSWER_BYTES_MAX).await?;
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
         match (answer["id_token"].as_str(), answer["error"].as_str()) {
-            (Some(token), _) if status.is_success() => Ok(token.to_owned()),
+            (Some(token), _) if status.is_success() => {
+                Ok((token.to_owned(), answer["access_token"].as_str().map(str::to_owned)))
+            }
             (_, Some(error)) => Err(format!("the provider refuses the code with {error:.64}")),
             _ => Err(format!("the provider answers {status} without an ID token")),
         }

@@ -30,7 +30,11 @@ impl Mock {
             let authorization = headers.get("authorization").map_or("", |it| it.to_str().unwrap());
             let request = [uri.path().to_owned(), authorization.to_owned(), body];
             served.requests.lock().unwrap().push(request);
-            let answer = served.answer.lock().unwrap().clone();
+            let mut answer = served.answer.lock().unwrap().clone();
+            // The route of Kubernetes.
+            if uri.path() == "/openid/v1/jwks" && !headers["accept"].to_str().unwrap().contains("jwk-set+json") {
+                answer = Some((406, String::new()));
+            }
             async move {
                 match answer {
                     Some((status, body)) => (StatusCode::from_u16(status).unwrap(), [("location", "/moved")], body),

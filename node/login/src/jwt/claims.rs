@@ -11,10 +11,39 @@ use crate::Refusal;
 /// Claims about the token itself, which `${claim.NAME}` does not get.
 const TECHNICAL: [&str; 8] = ["exp", "iat", "nbf", "jti", "auth_time", "nonce", "at_hash", "c_hash"];
 
+/// Claims whose text is a list by definition (RFC 8693 §4.2; `scp` is Microsoft's name).
+const SCOPES: [&str; 2] = ["scope", "scp"];
+
+/// What else `auth.jwt.split_roles` splits a text at.
+const BETWEEN_ROLES: [char; 2] = [' ', ','];
+
 /// The claims of one token.
-pub(crate) struct Claims(pub(super) Map<String, Value>);
+pub(crate) struct Claims(Map<String, Value>);
 
 impl Claims {
+    /// Leaves out what a user has typed and not confirmed (OpenID Connect Core §5.1, §5.7).
+    pub(crate) fn new(all: Map<String, Value>) -> Self {
+        let mut claims = Self(all);
+        for name in ["email", "phone_number"] {
+            if claims.is_unverified(name) {
+                claims.0.remove(name);
+            }
+        }
+        claims
+    }
+
+    /// Whether the issuer says so of a claim. Some write the boolean as a text.
+    pub(crate) fn is_unverified(&self, name: &str) -> bool {
+        let said = self.text(&format!("{name}_verified"));
+        said.is_some_and(|said| !said.eq_ignore_ascii_case("true") && said != "1")
+    }
+
+    /// The first of `auth.jwt.role_claims` whose roles depend on `auth.jwt.split_roles`, and that is no scope.
+    pub(super) fn ambiguous<'c>(&self, config: &'c Jwt) -> Option<&'c str> {
+        let mut paths = config.role_claims.iter().map(String::as_str);
+        paths.find(|path| !SCOPES.contains(path) && self.text(path).is_some_and(|text| text.contains(BETWEEN_ROLES)))
+    }
+
     /// When the token expires, since 1970 as `now` is (RFC 7519 §4.1.4 to §4.1.6).
     pub(crate) fn expiry(&self, now: Duration, leeway: Duration) -> Result<Duration, Refusal> {
         for name in ["nbf", "iat"] {
@@ -51,10 +80,11 @@ impl Claims {
     /// A value that is left out fails an allow and triggers a deny, and no rule can name a malformed role. A role that
     /// did not fit would escape a deny, so that refuses the token.
     pub(super) fn identity(&self, config: &Jwt) -> Result<Identity, Refusal> {
-        let lists = config.role_claims.iter().filter_map(|path| at(&self.0, path));
-        let roles = lists.flat_map(|list| match list {
-            Value::Array(roles) => roles.iter().filter_map(Value::as_str).collect::<Vec<_>>(),
-            text => text.as_str().unwrap_or_default().split([' ', ',']).collect(),
+        let roles = config.role_claims.iter().flat_map(|path| match at(&self.0, path) {
+            Some(Value::Array(roles)) => roles.iter().filter_map(Value::as_str).collect(),
+            Some(Value::String(text)) if config.split_roles != Some(false) => text.split(BETWEEN_ROLES).collect(),
+            Some(Value::String(text)) if SCOPES.contains(&path.as_str()) => text.split(' ').collect(),
+            one => Vec::from_iter(one.and_then(Value::as_str)),
         });
         let roles = roles.filter(|role| Identity::check_role(role).is_ok());
         let mut roles: Vec<_> = roles.map(str::to_owned).collect();

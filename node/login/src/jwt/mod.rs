@@ -7,7 +7,7 @@ mod signatures;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
+use std::{sync::Once, time::Duration};
 
 use heronry_broker::{edge::Verified, link::admission::Admission};
 use heronry_node_config::{Jwt, StartError, TOKEN_BYTES_MAX};
@@ -15,8 +15,11 @@ use jsonwebtoken::{AlgorithmFamily, Header, Validation, dangerous::insecure_deco
 use serde_json::{Map, Value};
 use tokio::{sync::Semaphore, time::Instant};
 
-pub(super) use self::key_ring::{endpoint_of, provider_metadata};
-use self::{claims::Claims, key_ring::KeyRing, keys::Key};
+pub(super) use self::{
+    claims::Claims,
+    key_ring::{endpoint_of, provider_metadata},
+};
+use self::{key_ring::KeyRing, keys::Key};
 use super::{Refusal, named, unix_time, verified};
 
 /// Logins that wait for keys. Full: "try again".
@@ -29,6 +32,7 @@ pub(super) struct Tokens {
     domain: String,
     keys: KeyRing,
     waiting: Semaphore,
+    split_warning: Once,
 }
 
 impl Tokens {
@@ -40,12 +44,18 @@ impl Tokens {
 
     pub(super) fn of_issuer(config: &Jwt, issuer: &str, first_domain: &str) -> Result<Self, StartError> {
         signatures::install();
+        if config.audience.as_deref() == Some("account") {
+            tracing::warn!(
+                "auth.jwt.audience is `account`, which Keycloak writes into the tokens of all clients of a realm"
+            );
+        }
         Ok(Self {
             config: config.clone(),
             issuer: issuer.to_owned(),
             domain: config.domain.as_deref().unwrap_or(first_domain).to_owned(),
             keys: KeyRing::new(config, issuer)?,
             waiting: Semaphore::new(WAITING_MAX),
+            split_warning: Once::new(),
         })
     }
 
@@ -101,19 +111,18 @@ impl Tokens {
     /// The claims of a token for our audience; `None` if none of these keys has signed it.
     fn decode(&self, token: &[u8], header: &Header, keys: &[Key]) -> Result<Option<Claims>, Refusal> {
         let mut validation = Validation::new(header.alg);
-        validation.set_required_spec_claims(&["iss", "aud", "exp"]);
+        validation.set_required_spec_claims(&["iss", "exp"]);
         validation.set_issuer(&[&self.issuer]);
-        validation.set_audience(self.config.audience.as_slice());
+        validation.validate_aud = false;
         // The library has one leeway for all times, and does not look at `iat`.
         validation.validate_exp = false;
         for key in keys.iter().filter(|key| key.fits(header)) {
             let error = match jsonwebtoken::decode(token, &key.public, &validation) {
-                Ok(decoded) => return Ok(Some(Claims(decoded.claims))),
+                Ok(decoded) => return self.for_audience(Claims::new(decoded.claims)).map(Some),
                 Err(error) => error.into_kind(),
             };
             return Err(match error {
                 ErrorKind::InvalidSignature => continue,
-                ErrorKind::InvalidAudience => Refusal::new("wrong-audience", "the token's aud lacks auth.jwt.audience"),
                 ErrorKind::MissingRequiredClaim(name) | ErrorKind::InvalidClaimFormat(name) => {
                     Refusal::new("bad-claim", format!("the token has no valid {name}"))
                 }
@@ -123,9 +132,33 @@ impl Tokens {
         Ok(None)
     }
 
+    fn for_audience(&self, claims: Claims) -> Result<Claims, Refusal> {
+        let (name, ours) = (&self.config.audience_claim, self.config.audience.as_ref());
+        match claims.texts(name) {
+            all if all.is_empty() => Err(Refusal::new("bad-claim", format!("the token has no valid {name}"))),
+            all if ours.is_some_and(|ours| all.contains(ours)) => Ok(claims),
+            _ => Err(Refusal::new(
+                "wrong-audience",
+                format!("the token's {name} lacks auth.jwt.audience"),
+            )),
+        }
+    }
+
     fn login(&self, claims: &Claims, now: Duration) -> Result<Verified, Refusal> {
         let config = &self.config;
         let expiry = claims.expiry(now, config.leeway)?;
+        if claims.is_unverified(&config.account_claim) {
+            let why = format!(
+                "the issuer has not verified {} (auth.jwt.account_claim)",
+                config.account_claim
+            );
+            return Err(Refusal::new("bad-claim", why));
+        }
+        if let (None, Some(claim)) = (config.split_roles, claims.ambiguous(config)) {
+            self.split_warning.call_once(|| {
+                tracing::warn!(claim, "a token's text is split into several roles: set auth.jwt.split_roles to false, or to true if that is meant");
+            });
+        }
         let name = claims.text(&config.account_claim).unwrap_or_default();
         let admission = named(&name, &self.domain).map_err(|problem| {
             let why = format!(

@@ -178,7 +178,7 @@ async fn a_key_file_is_read_as_people_save_it_and_again_when_it_changes() {
 #[tokio::test]
 async fn keys_rotate_and_unknown_ones_are_few_requests() {
     let mock = Mock::start().await;
-    let tokens = tokens_with(|config| config.jwks_url = Some(mock.url.clone())).unwrap();
+    let tokens = tokens_with(|config| config.jwks_url = Some(format!("{}/openid/v1/jwks", mock.url))).unwrap();
     let foreign = Signer(1).token(json!({"iss": "https://other.example"}));
     assert_eq!(outcome(&tokens, foreign).await, "wrong-issuer");
     for seed in [1, 2] {
@@ -227,5 +227,83 @@ async fn a_refused_token_of_the_issuer_is_told_from_a_password() {
         ("a.b.c".to_owned(), false),
     ] {
         assert_eq!(tokens.is_of_issuer(secret.as_bytes()), expected, "{secret}");
+    }
+}
+
+#[tokio::test]
+async fn a_text_is_one_role_unless_it_is_a_scope_or_is_to_be_split() {
+    let file = file_with(Signer(1).pem());
+    let token = Signer(1).token(json!({"role": "former admin", "group": "staff", "scope": "read write"}));
+    for (split, roles, warns) in [
+        (Some(false), "read staff write", false),
+        (Some(true), "admin former read staff write", false),
+        (None, "admin former read staff write", true),
+    ] {
+        let tokens = tokens_with(|config| {
+            (config.public_key, config.split_roles) = (Some(file.path().into()), split);
+            config.role_claims = ["role", "group", "scope"].map(Into::into).into();
+        })
+        .unwrap();
+        outcome(&tokens, Signer(1).token(json!({"scope": "read write"}))).await;
+        assert!(!tokens.split_warning.is_completed());
+        let identity = tokens.verify(token.as_bytes()).await.unwrap().grant.identity;
+        assert_eq!(identity.roles.join(" "), roles);
+        assert_eq!(tokens.split_warning.is_completed(), warns);
+    }
+}
+
+#[tokio::test]
+async fn the_audience_and_the_account_can_be_in_other_claims_but_in_no_unverified_one() {
+    let file = file_with(Signer(1).pem());
+    let tokens = tokens_with(|config| {
+        config.public_key = Some(file.path().into());
+        (config.audience_claim, config.account_claim) = ("client_id".into(), "email".into());
+    })
+    .unwrap();
+    for (client, verified, expected) in [
+        ("broker", json!(true), "bob@example.org"),
+        ("broker", json!(null), "bob@example.org"),
+        ("broker", json!(false), "bad-claim"),
+        ("broker", json!("false"), "bad-claim"),
+        ("other", json!(true), "wrong-audience"),
+    ] {
+        let claims = json!({"aud": null, "client_id": client, "email": "bob@example.org", "email_verified": verified});
+        assert_eq!(outcome(&tokens, Signer(1).token(claims)).await, expected, "{verified}");
+    }
+}
+
+#[tokio::test]
+async fn the_console_takes_verified_claims_from_the_token_or_from_user_info() {
+    let mock = Mock::start().await;
+    let (url, text) = (&mock.url, || "x".to_owned());
+    let config = heronry_node_config::Oidc {
+        issuer: Some(url.clone()),
+        client_id: Some("broker".into()),
+        name_claim: "email".into(),
+        role_claims: vec!["email".into()],
+        ..Default::default()
+    };
+    let provider = crate::oidc::OidcProvider::new(&config).unwrap().unwrap();
+    let login = crate::oidc::OidcLogin {
+        redirect_uri: text(),
+        state: text(),
+        nonce: text(),
+        verifier: text(),
+    };
+    for (verified, info_about, name, groups) in [
+        (Some(true), "ann", "in@token", "in@token"),
+        (Some(false), "ann", "ann", ""),
+        (None, "ann", "ann", "in@info"),
+        (None, "bob", "ann", ""),
+    ] {
+        let email = verified.map(|_| "in@token");
+        let token = Signer(1).token(json!({"iss": url, "nonce": "x", "email": email, "email_verified": verified}));
+        let all = json!({
+            "issuer": url, "jwks_uri": url, "token_endpoint": url, "userinfo_endpoint": url, "keys": [Signer(1).jwk()],
+            "id_token": token, "access_token": "a", "sub": info_about, "email": "in@info",
+        });
+        mock.answers(200, all);
+        let user = provider.user("code", &login).await.unwrap();
+        assert_eq!((&*user.name, &*user.groups.concat()), (name, groups));
     }
 }
