@@ -15,6 +15,17 @@ pub enum Format {
     Influx,
 }
 
+/// The names of the fields for a payload that is no JSON object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(rename = "SinkPlainFields")]
+pub enum PlainFields {
+    /// `plain_number`, `plain_boolean` and `plain_text`.
+    Typed,
+    /// `value`, `state` and `text`, which members of other payloads may have with another type.
+    Short,
+}
+
 /// The SASL mechanism of a login to Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "SinkSasl")]

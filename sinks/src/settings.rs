@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Column, Condition, Format, Sasl, Secret, Size, Source,
+    Column, Condition, Format, PlainFields, Sasl, Secret, Size, Source,
     secret::{HIDDEN, hide_in_url},
 };
 
@@ -66,6 +66,10 @@ pub struct Settings {
     /// Line protocol: the columns that are tags [default: those from the topic or the publisher].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
+    /// Line protocol: a plain payload's field is `typed`, as `plain_number`, or `short`, as `value` [default: `typed` for
+    /// a new sink].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plain_fields: Option<PlainFields>,
     /// Kafka: the piece of a record that is its key, such as `topic` or `topic.2` [default: `publisher`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<Source>,
@@ -157,6 +161,16 @@ impl Settings {
         }
     }
 
+    /// Keeps the names of fields that the sink's former settings have, unless these name others. Stored settings
+    /// without `plain_fields` mean the short names.
+    pub fn keep_fields(&mut self, former: &Self) {
+        self.plain_fields = match (self.format, former.format) {
+            (Some(Format::Influx), Some(Format::Influx)) => self.plain_fields.or(former.plain_fields),
+            (Some(Format::Influx), _) => self.plain_fields.or(Some(PlainFields::Typed)),
+            _ => None,
+        };
+    }
+
     /// All secrets, each with the name of its setting.
     pub(crate) fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
         let named = [
@@ -186,6 +200,19 @@ mod tests {
     use serde_json::json;
 
     use crate::testing::settings;
+
+    #[test]
+    fn only_a_sink_that_is_new_to_the_line_protocol_gets_the_typed_fields() {
+        let (plain, typed) = (
+            json!({"to": "", "format": "influx"}),
+            json!({"to": "", "format": "influx", "plain_fields": "typed"}),
+        );
+        for (former, expected) in [(&json!({}), &typed), (&typed, &typed), (&plain, &plain)] {
+            let mut new = settings(plain.clone());
+            new.keep_fields(&settings(former.clone()));
+            assert_eq!(json!(new), *expected);
+        }
+    }
 
     #[test]
     fn hidden_secrets_come_back_only_for_the_same_url() {

@@ -4,8 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use serde_json::Value as Json;
 
-use super::template::backslashed;
-use crate::{Column, Record, Settings, Source, Type, Value, json, row};
+use crate::{Column, PlainFields, Record, Settings, Source, Type, Value, json, row};
 
 const MEASUREMENT: &str = "heronry_records";
 
@@ -22,6 +21,7 @@ pub(super) struct Points {
     columns: Vec<Column>,
     /// One for each column.
     roles: Vec<Role>,
+    plain_fields: PlainFields,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,6 +67,7 @@ impl Points {
             measurement: escaped(measurement)?,
             columns,
             roles,
+            plain_fields: settings.plain_fields.unwrap_or(PlainFields::Short),
         })
     }
 
@@ -82,8 +83,8 @@ impl Points {
                     time = nanoseconds.ok_or("the time is not between 1678 and 2261")?.into();
                 }
                 (Role::Time, _) | (_, Value::Null) => {}
-                (Role::Tag, value) => _ = tags.insert(&column.name, value.to_text().into_owned()),
-                (Role::Field, value) => _ = fields.insert(column.name.clone(), field(value)),
+                (Role::Tag, value) => _ = tags.insert(column.name.as_str(), value.to_text().into_owned()),
+                (Role::Field, value) => _ = fields.insert(column.name.clone(), field(value)?),
             }
         }
         if !self.roles.contains(&Role::Field) {
@@ -91,6 +92,15 @@ impl Points {
         }
         if fields.is_empty() {
             return Err("the record has none of the fields".to_owned());
+        }
+        if !self.roles.contains(&Role::Tag) {
+            // Without a tag, the points of devices with one time would replace each other.
+            let name = if fields.contains_key("topic") {
+                "heronry_topic"
+            } else {
+                "topic"
+            };
+            tags.insert(name, record.topic.clone());
         }
         let mut line = self.measurement.clone();
         for (name, value) in tags.iter().filter(|(_, value)| !value.is_empty()) {
@@ -110,20 +120,26 @@ impl Points {
             Some(text) => serde_json::from_str(text).map_err(|error| format!("the payload cannot be read: {error}"))?,
             None => Json::from(str::from_utf8(&record.payload).map_err(|_| "the payload is neither JSON nor text")?),
         };
-        let name = match payload {
-            Json::Object(_) => "",
-            Json::String(_) => "text",
-            Json::Bool(_) => "state",
-            _ => "value",
+        let (typed, short) = match payload {
+            Json::Object(_) => ("", ""),
+            Json::String(_) => ("plain_text", "text"),
+            Json::Bool(_) => ("plain_boolean", "state"),
+            Json::Array(_) => ("plain", "value"),
+            _ => ("plain_number", "value"),
+        };
+        let name = if self.plain_fields == PlainFields::Typed {
+            typed
+        } else {
+            short
         };
         let mut found = Vec::new();
         flatten(name.to_owned(), payload, &mut found)?;
-        let mut fields = BTreeMap::from([("id".to_owned(), field(Value::Text(record.id.to_string())))]);
+        let mut fields = BTreeMap::from([("id".to_owned(), field(Value::Text(record.id.to_string()))?)]);
         for (mut name, value) in found {
             while fields.contains_key(&name) || name == TIME || self.columns.iter().any(|column| column.name == name) {
                 name.insert_str(0, "payload_");
             }
-            fields.insert(name, field(value));
+            fields.insert(name, field(value)?);
         }
         Ok(fields)
     }
@@ -155,14 +171,43 @@ fn flatten(name: String, json: Json, found: &mut Vec<(String, Value)>) -> Result
 }
 
 /// The value of a field. A number of JSON is a float also when it is whole, or 21 would conflict with 21.5.
-fn field(value: Value) -> String {
+fn field(value: Value) -> Result<String, String> {
     if let Value::Integer(number) = value {
-        return format!("{number}i");
+        return Ok(format!("{number}i"));
     }
     match value.unwrapped() {
-        plain @ (Value::Integer(_) | Value::Float(_) | Value::Boolean(_)) => plain.to_text().into_owned(),
-        other => format!("\"{}\"", backslashed(&other.to_text())),
+        plain @ (Value::Integer(_) | Value::Float(_) | Value::Boolean(_)) => Ok(plain.to_text().into_owned()),
+        other => string(&other.to_text()),
     }
+}
+
+/// A string, in which InfluxDB undoes only these two escapes. Other receivers of the protocol end a point at any line
+/// end, so what follows one must not read as a point.
+fn string(text: &str) -> Result<String, String> {
+    if text.split_once('\n').is_some_and(|(_, rest)| rest.contains('=')) {
+        return Err("the line protocol cannot have a text with = behind a line end".to_owned());
+    }
+    Ok(format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"")))
+}
+
+/// How many points of a request InfluxDB has dropped for their age, by its answer in version 1 or 2.
+pub(super) fn expired(answer: &str) -> Option<usize> {
+    let of_first = answer
+        .split_once("points beyond retention policy dropped=")
+        .map(|(_, rest)| rest);
+    let of_second = || {
+        answer
+            .split_once(" points outside retention policy")?
+            .0
+            .rsplit(' ')
+            .next()
+    };
+    of_first
+        .or_else(of_second)?
+        .split(|c: char| !c.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
 }
 
 /// A name, or the value of a tag. The protocol has no way to write a line end there, and the versions of InfluxDB
@@ -200,7 +245,7 @@ mod tests {
         for (payload, fields) in [
             ("21", r#"id="ID",value=21.0"#),
             ("true", r#"id="ID",state=true"#),
-            ("a\"\nb", r#"id="ID",text="a\"\nb""#),
+            ("a\"\nb", "id=\"ID\",text=\"a\\\"\nb\""),
             (r#"{"a b":{"c":[1]},"d":null}"#, r#"a\ b_c_0=1.0,id="ID""#),
             (r#"{"id":1,"time":2}"#, r#"id="ID",payload_id=1.0,payload_time=2.0"#),
         ] {
@@ -215,7 +260,12 @@ mod tests {
         for (columns, tags, expected) in [
             ("d=topic.2 t=/t n:integer=/n", &[][..], "m,d=d1 n=3i,t=21 7000"),
             ("d=topic.2 room=/room", &["room"][..], r#"m,room=k d="d1" 7000"#),
-            ("t=/t time=/at x:optional=/x", &[][..], "m t=21 1798372800000000000"),
+            (
+                "t=/t time=/at x:optional=/x",
+                &[][..],
+                "m,topic=air/d1 t=21 1798372800000000000",
+            ),
+            ("topic=/t", &[][..], "m,heronry_topic=air/d1 topic=21 7000"),
         ] {
             assert_eq!(line(columns, tags, "air/d1", payload).as_deref(), Ok(expected));
         }
@@ -223,7 +273,13 @@ mod tests {
 
     #[test]
     fn what_the_protocol_cannot_say_is_refused() {
-        for (topic, payload) in [("a\nb", "1"), ("a\\", "1"), ("a\\,b", "1"), ("a", r#"{"x\n":1}"#)] {
+        for (topic, payload) in [
+            ("a\nb", "1"),
+            ("a\\", "1"),
+            ("a", "x\nother t=1\n"),
+            ("a\\,b", "1"),
+            ("a", r#"{"x\n":1}"#),
+        ] {
             let reason = line("", &[], topic, payload).unwrap_err();
             assert!(reason.starts_with("the line protocol cannot have"), "{reason}");
         }

@@ -41,6 +41,7 @@ pub(crate) const KIND: Kind = Kind {
         "batch_records",
         "measurement",
         "tags",
+        "plain_fields",
     ],
     check,
     open: |context| Box::pin(open(context)),
@@ -145,26 +146,41 @@ impl Http {
         let (texts, mut next) = (&delivery.texts, 0);
         // The sizes of the halves that are still to be sent, the next one last.
         let mut halves = Vec::new();
-        let (mut suspects, mut suspects_max) = (Vec::new(), SUSPECTS_MAX);
+        let (mut suspects, mut suspects_max, mut has_taken) = (Vec::new(), SUSPECTS_MAX, false);
         while next < texts.len() {
             let count = halves.pop().unwrap_or_else(|| self.fitting(&texts[next..]));
             let refusal = self.post(&texts[next..next + count]).await?;
-            if refusal.is_some() && count > 1 {
+            let are_expired = refusal.as_deref().and_then(influx::expired) == Some(count);
+            if refusal.is_some() && count > 1 && !are_expired {
                 halves.extend([count - count / 2, count / 2]);
                 continue;
             }
             next += count;
             if let Some(answer) = refusal {
-                let (id, reason) = (delivery.ids[next - 1], format!("the target answers {answer}"));
-                suspects.push(Rejected { id, reason });
-                let is_alone = next == texts.len() && delivery.settled == 0;
-                if is_alone || suspects.len() == suspects_max {
+                let (ids, reason) = (
+                    &delivery.ids[next - count..next],
+                    format!("the target answers {answer}"),
+                );
+                let refused = ids.iter().map(|&id| Rejected {
+                    id,
+                    reason: reason.clone(),
+                });
+                // Their age needs no witness, and is none for others.
+                if are_expired && suspects.is_empty() {
+                    delivery.rejected.extend(refused);
+                    delivery.settled = next;
+                    continue;
+                }
+                suspects.extend(refused);
+                let is_alone = next == texts.len() && !has_taken;
+                if is_alone || suspects.len() >= suspects_max {
                     self.take_any(&texts[next..], &answer).await?;
                     suspects_max *= 2;
                 } else if next < texts.len() {
                     continue;
                 }
             }
+            has_taken = true;
             delivery.rejected.append(&mut suspects);
             delivery.settled = next;
         }

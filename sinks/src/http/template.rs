@@ -120,7 +120,7 @@ impl Escape {
 }
 
 /// A text with a backslash before each backslash and double quote, and with `\t`, `\n` and `\r` for those characters.
-pub(super) fn backslashed(text: &str) -> Cow<'_, str> {
+fn backslashed(text: &str) -> Cow<'_, str> {
     let escapes = [
         ('\\', r"\\"),
         ('"', r#"\""#),

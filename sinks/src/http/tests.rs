@@ -248,9 +248,12 @@ async fn real_influxdb_gets_each_point_once_and_refuses_a_conflicting_one() {
         answer["results"][0]["series"][0]["values"].clone()
     };
     let to = format!("http://{address}/write?db=iot");
-    let sink = context(settings(json!({"to": to, "format": "influx"})), &Arc::default());
+    let sink = context(
+        settings(json!({"to": to, "format": "influx", "plain_fields": "typed"})),
+        &Arc::default(),
+    );
     let records = batch([
-        record(1, "a b,c=d", r#"{"t":21,"note":"x\"\nother t=1"}"#),
+        record(1, "a b,c=d", r#"{"t":21,"note":"x\"\nC:\\new\ttab"}"#),
         Record {
             id: RecordId { at: 1, part: 3 },
             ..record(1, "a b,c=d", r#"{"t":21.5}"#)
@@ -262,7 +265,7 @@ async fn real_influxdb_gets_each_point_once_and_refuses_a_conflicting_one() {
     let problem = open(sink.clone()).await.unwrap().write(&records).await.unwrap_err();
     assert!(problem.0.contains("database not found"), "{problem}");
     query("create database iot");
-    let mut target = open(sink).await.unwrap();
+    let mut target = open(sink.clone()).await.unwrap();
     target.write(&batch(records.records[..1].to_vec())).await.unwrap();
     let rejected = target.write(&records).await.unwrap().rejected;
     assert!(
@@ -270,10 +273,18 @@ async fn real_influxdb_gets_each_point_once_and_refuses_a_conflicting_one() {
         "{rejected:?}"
     );
     let points = json!([
-        [1000, "a b,c=d", 21, "x\"\\nother t=1"],
+        [1000, "a b,c=d", 21, "x\"\nC:\\new\ttab"],
         [1003, "a b,c=d", 21.5, null],
         [3000, "e", 7, null]
     ]);
     assert_eq!(query("select topic, t, note from heronry_records"), points);
     assert_eq!(query("show measurements"), json!([["heronry_records"]]));
+
+    let states = words(r#"true {"state":"ON","value":"high"} 7"#);
+    assert_eq!(target.write(&states).await.unwrap().rejected, []);
+
+    // All are older than the retention, and this connection has no witness.
+    query("create retention policy hour on iot duration 1h replication 1 default");
+    let written = open(sink).await.unwrap().write(&states).await.unwrap();
+    assert_eq!((written.through, written.rejected.len()), (states.through, 3));
 }

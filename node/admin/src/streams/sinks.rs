@@ -141,6 +141,7 @@ impl SinkSettings {
         target.extend(self.target.clone());
         target.retain(|_, value| !value.is_null());
         let mut settings = parsed(target)?;
+        settings.keep_fields(&before);
         if is_trusted == was_trusted {
             settings.restore_secrets(&before);
         }
