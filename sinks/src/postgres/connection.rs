@@ -48,6 +48,7 @@ impl Address {
             );
         }
         let (mut settings, mut mode, mut others) = (settings.clone(), None, Vec::new());
+        let mut trusts_system = false;
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
             let file = Secret::File(percent_decode_str(value).decode_utf8_lossy().into_owned().into());
@@ -57,7 +58,7 @@ impl Address {
                     continue;
                 }
                 "sslrootcert" if value == "system" => {
-                    mode = mode.or(Some("verify-full"));
+                    (mode, trusts_system) = (mode.or(Some("verify-full")), true);
                     continue;
                 }
                 "sslrootcert" => &mut settings.ca,
@@ -70,6 +71,11 @@ impl Address {
             };
             access.permit(&file)?;
             *setting = Some(file);
+        }
+        if trusts_system && mode != Some("verify-full") {
+            return Err(
+                "sslrootcert=system needs sslmode=verify-full: anybody gets a certificate of a public authority".into(),
+            );
         }
         let config = format!("{place}?{}", others.join("&")).parse();
         let mut config: Config = config.map_err(|error| sentence(&error))?;

@@ -8,10 +8,11 @@ mod table;
 mod tests;
 mod tls;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use tokio_postgres::{
     Error,
     error::SqlState,
@@ -24,7 +25,8 @@ use self::{
     table::{Name, Table},
 };
 use crate::{
-    Batch, Context, Position, Problem, RecordId, Rejected, Settings, Source, Target, Type, Written, kinds::Kind,
+    Batch, Context, Position, Problem, Record, Rejected, Settings, Source, Target, Type, Value, Written, kinds::Kind,
+    row,
 };
 
 pub(crate) const KIND: Kind = Kind {
@@ -36,6 +38,9 @@ pub(crate) const KIND: Kind = Kind {
     probe: |context| Box::pin(probe(context)),
 };
 
+/// How far a device's time may be from its record's and count as right: a day, in microseconds.
+const CLOCK_ERROR_MAX: u64 = 24 * 3600 * 1_000_000;
+
 struct Postgres {
     connection: Connection,
     name: Name,
@@ -44,6 +49,9 @@ struct Postgres {
     layout: i32,
     claim: Claim,
     state: State,
+    /// The most rows in a statement. It begins at 1, and follows what the table takes in a small part of the time-out.
+    slice_max: usize,
+    timeout: Duration,
 }
 
 /// The sink's note: where it began in a table. A database that is restored to an earlier time has no row that says so.
@@ -55,8 +63,8 @@ struct Beginning {
 }
 
 /// The rows of a batch, as an array for each column.
-struct Rows {
-    ids: Vec<RecordId>,
+struct Rows<'a> {
+    records: Vec<&'a Record>,
     columns: Vec<Vec<Option<String>>>,
 }
 
@@ -114,15 +122,18 @@ impl Postgres {
             layout,
             claim,
             state,
+            slice_max: 1,
+            timeout: context.settings.timeout(),
         })
     }
 
     async fn write_batch(&mut self, batch: &Batch) -> Result<Written, Problem> {
-        let (mut ids, mut columns, mut rejected) = (Vec::new(), vec![Vec::new(); self.table.columns.len()], Vec::new());
+        let (mut records, mut columns, mut rejected) =
+            (Vec::new(), vec![Vec::new(); self.table.columns.len()], Vec::new());
         for record in &batch.records {
             match self.table.texts(record) {
                 Ok(texts) => {
-                    ids.push(record.id);
+                    records.push(record);
                     columns
                         .iter_mut()
                         .zip(texts)
@@ -132,7 +143,7 @@ impl Postgres {
             }
         }
         self.connection.begin().await?;
-        let lacks_partition = self.insert(&Rows { ids, columns }, &mut rejected).await?;
+        let lacks_partition = self.insert(&Rows { records, columns }, &mut rejected).await?;
         // The lock of the insert keeps the table as it is now until the commit. The next opening judges a new layout.
         let table = &self.name.whole;
         if table::layout(&self.connection, &self.name).await? != self.layout {
@@ -159,29 +170,34 @@ impl Postgres {
 
     /// Inserts the rows that the database takes, and returns whether it has lacked a partition for another. A slice is
     /// halved when it is refused and doubled when it is taken, so the work is linear however many rows are refused.
-    async fn insert(&self, rows: &Rows, rejected: &mut Vec<Rejected>) -> Result<bool, Problem> {
-        let may_be_known = rows.ids.iter().any(|id| id.at <= self.state.known_until);
+    async fn insert(&mut self, rows: &Rows<'_>, rejected: &mut Vec<Rejected>) -> Result<bool, Problem> {
+        let may_be_known = rows.records.iter().any(|record| record.id.at <= self.state.known_until);
         let careful = self.table.insert_missing.as_ref().filter(|_| may_be_known);
         let statement = careful.unwrap_or(&self.table.insert);
-        let (mut from, mut size, mut lacks_partition) = (0, rows.ids.len(), false);
+        let (mut from, mut size, mut lacks_partition) = (0, rows.records.len(), false);
         let mut before = "savepoint slice";
-        while from < rows.ids.len() {
-            size = size.min(rows.ids.len() - from);
+        while from < rows.records.len() {
+            size = size.min(rows.records.len() - from).min(self.slice_max);
             let (mut slices, mut parameters) = (Vec::new(), Vec::<(&(dyn ToSql + Sync), Sql)>::new());
             slices.extend(rows.columns.iter().map(|column| &column[from..from + size]));
             for slice in &slices {
                 parameters.push((slice, Sql::TEXT_ARRAY));
             }
             self.connection.run(before).await?;
+            let began = Instant::now();
             let Err(error) = self.connection.attempt(statement, &parameters).await? else {
+                self.slice_max = match began.elapsed() < self.timeout / 8 {
+                    true => self.slice_max.max(size * 2),
+                    false => size.div_ceil(2),
+                };
                 (from, size, before) = (from + size, size * 2, "release slice; savepoint slice");
                 continue;
             };
-            if !self.is_fault_of_row(&error) {
+            if !self.is_fault_of_row(&error, &rows.records[from..from + size]) {
                 return Err(error.into());
             }
             if size == 1 {
-                let (id, reason) = (rows.ids[from], sentence(&error));
+                let (id, reason) = (rows.records[from].id, sentence(&error));
                 rejected.push(Rejected { id, reason });
                 lacks_partition |= is_about_partition(&error);
                 from += 1;
@@ -194,8 +210,23 @@ impl Postgres {
         Ok(lacks_partition)
     }
 
-    /// Whether an error is about the values of a row, and not about the table or the server.
-    fn is_fault_of_row(&self, error: &Error) -> bool {
+    /// Whether a record's row has times of the device, and each is far from the record's own.
+    fn has_wrong_time(&self, record: &Record) -> bool {
+        let values = self
+            .table
+            .columns
+            .iter()
+            .zip(row(&self.table.columns, record).unwrap_or_default());
+        let errors = values.filter(|(column, _)| column.kind == Some(Type::Time) && column.from != Source::Time);
+        let errors = errors.map(|(_, value)| match value {
+            Value::Time(at) => at.timestamp_micros().abs_diff(record.id.at.cast_signed()),
+            _ => u64::MAX,
+        });
+        errors.min().is_some_and(|error| error > CLOCK_ERROR_MAX)
+    }
+
+    /// Whether an error is about the values of one of these records, and not about the table or the server.
+    fn is_fault_of_row(&self, error: &Error, records: &[&Record]) -> bool {
         let Some(said) = error.as_db_error() else { return false };
         let mut columns = self.table.columns.iter();
         if *said.code() == SqlState::NOT_NULL_VIOLATION {
@@ -204,8 +235,8 @@ impl Postgres {
                 .is_none_or(|name| columns.any(|column| column.name == name));
         }
         if is_about_partition(error) {
-            // Only a device's clock can name a time for which nobody needs to make a partition.
-            return columns.any(|column| column.kind == Some(Type::Time) && column.from != Source::Time);
+            // Only a wrong clock can name a time for which nobody needs to make a partition.
+            return records.iter().any(|record| self.has_wrong_time(record));
         }
         // Data exceptions but for the end of a sequence, constraints, sizes, and exceptions that triggers raise.
         let code = said.code().code();

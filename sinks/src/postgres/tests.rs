@@ -478,3 +478,50 @@ async fn mistakes_in_settings_are_refused_without_a_connection() {
     long.columns = vec![format!("{}=/t", "t".repeat(64)).parse::<Column>().unwrap()];
     assert_has(&check(&long, &access(true)).await.unwrap_err(), "63 bytes");
 }
+
+#[tokio::test]
+async fn a_reading_with_the_right_time_waits_for_its_partition() {
+    let server = Server::start().await;
+    let partition = |name, since, until| {
+        format!(
+            "create table {name} partition of air for values from (to_timestamp({since})) to (to_timestamp({until}))"
+        )
+    };
+    let now: u64 = 1_798_372_800;
+    server
+        .sql("create table air (at timestamptz) partition by range (at)")
+        .await;
+    server.sql(&partition("early", now - 9000, now - 600)).await;
+    let sink = server.sink("air", "at=/at");
+    let mut readings = stream([now - 900, now / 2, now].map(|at| json!({"at": at}).to_string()));
+    readings.iter_mut().for_each(|record| record.id.at += now * 1_000_000);
+    assert_has(&sink.problem(&readings).await, "no partition");
+    server.sql(&partition("late", now - 600, now + 9000)).await;
+    assert_eq!(sink.run(&readings).await.unwrap().len(), 1);
+    assert_eq!(server.sql("select count(*) from air").await, "2");
+}
+
+#[tokio::test]
+async fn a_backlog_may_take_longer_than_the_timeout() {
+    let server = Server::start().await;
+    let slow = "create table t (n float8); \
+        create function slow() returns trigger language plpgsql as $$begin perform pg_sleep(0.02); return new; end$$; \
+        create trigger slow before insert on t for each row execute function slow()";
+    server.sql(slow).await;
+    let mut sink = server.sink("t", "n=payload");
+    sink.context.settings.timeout = Some(crate::Span(std::time::Duration::from_secs(8)));
+    sink.run(&numbers(410)).await.unwrap();
+    assert_eq!(server.sql("select count(*) from t").await, "410");
+}
+
+#[tokio::test]
+async fn the_public_authorities_go_only_with_a_check_of_the_name() {
+    for (query, is_taken) in [
+        ("sslrootcert=system", true),
+        ("sslrootcert=system&sslmode=require", false),
+        ("sslmode=prefer&sslrootcert=system", false),
+    ] {
+        let settings = settings(json!({"to": format!("postgres://iot@db/iot?{query}")}));
+        assert_eq!(check(&settings, &access(true)).await.is_ok(), is_taken, "{query}");
+    }
+}
