@@ -2,6 +2,7 @@
 
 use std::{io, net::SocketAddr, path::Path, sync::Arc};
 
+use heronry_certificates::{Check, ServerVerifier, own_certificate};
 use heronry_gateway::Callbacks;
 use rustls::{
     ClientConfig, RootCertStore,
@@ -79,35 +80,44 @@ impl Access {
     /// # Errors
     /// `ca`, `certificate` or `certificate_key` cannot be used.
     pub fn tls(&self, settings: &Settings) -> Result<ClientConfig, Problem> {
+        self.tls_with(settings, settings.ca.as_ref().map(|_| Check::Name))
+    }
+
+    /// As [`Self::tls`], with a check as OpenSSL makes it; without one, the stricter rules of the web hold.
+    pub(crate) fn tls_with(&self, settings: &Settings, check: Option<Check>) -> Result<ClientConfig, Problem> {
         let unusable = |error: &dyn std::error::Error| Problem(format!("the certificate cannot be used: {error}"));
         let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
-            .map_err(|error| unusable(&error))?
-            .with_root_certificates(self.authorities(settings)?);
+            .map_err(|error| unusable(&error))?;
+        let (named, mut roots) = self.authorities(settings)?;
+        let builder = if let Some(check) = check {
+            let verifier = ServerVerifier::new(check, &named, roots);
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+        } else {
+            roots.add_parsable_certificates(named);
+            builder.with_root_certificates(roots)
+        };
         let (Some(chain), Some(key)) = (&settings.certificate, &settings.certificate_key) else {
             return Ok(builder.with_no_client_auth());
         };
         let key = PrivateKeyDer::from_pem_slice(self.secret(key)?.as_bytes());
         let key = key.map_err(|_| Problem("`certificate_key` has no private key in PEM".to_owned()))?;
         let chain = certificates(&self.secret(chain)?, "certificate")?;
-        builder
-            .with_client_auth_cert(chain, key)
-            .map_err(|error| unusable(&error))
+        let own = own_certificate(chain, &key).map_err(|error| unusable(&error))?;
+        Ok(builder.with_client_cert_resolver(Arc::new(own)))
     }
 
-    /// The sink's `ca`, or else the public authorities with those of `gateway.callbacks.ca`.
-    pub(crate) fn authorities(&self, settings: &Settings) -> Result<RootCertStore, Problem> {
-        let mut roots = RootCertStore::empty();
+    /// The sink's `ca` alone, or else the authorities of `gateway.callbacks.ca` and the public ones.
+    fn authorities(&self, settings: &Settings) -> Result<(Vec<CertificateDer<'static>>, RootCertStore), Problem> {
         if let Some(ca) = &settings.ca {
-            roots.add_parsable_certificates(certificates(&self.secret(ca)?, "ca")?);
-            return Ok(roots);
+            return Ok((certificates(&self.secret(ca)?, "ca")?, RootCertStore::empty()));
         }
-        roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        if let Some(path) = &self.callbacks.ca {
+        let named = self.callbacks.ca.as_ref().map(|path| {
             let text = (self.read_file)(path, SECRET_BYTES_MAX).unwrap_or_default();
-            roots.add_parsable_certificates(certificates(&text, "gateway.callbacks.ca")?);
-        }
-        Ok(roots)
+            certificates(&text, "gateway.callbacks.ca")
+        });
+        let public = webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect();
+        Ok((named.transpose()?.unwrap_or_default(), public))
     }
 
     /// Refuses a file or a variable unless the sink is trusted.

@@ -2,6 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
+use heronry_certificates::{Version1, is_version1};
 use heronry_node_config::{self as config, ExpiredList, StartError};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
@@ -18,7 +19,6 @@ use super::{
     certificate::read_file,
     crypto_provider,
     revocation::{Lists, Revoked},
-    version1::{Version1, is_version1},
 };
 
 /// How certificates of clients are verified.
@@ -61,8 +61,7 @@ pub(super) fn clients(config: &config::Tls) -> Result<Clients, StartError> {
             lists_good_until: None,
         });
     };
-    let file = read_file(authorities, "certificate")?;
-    let all = file.certificates().map_err(StartError::Tls)?;
+    let all = &read_certificates(authorities)?;
     let lists = config
         .client_crl
         .as_deref()
@@ -187,13 +186,13 @@ pub(super) fn has_expired(certificate: &CertificateDer<'_>) -> bool {
 
 /// The authorities in a file, which vouch for `whom`.
 pub fn roots(file: &Path, whom: &str) -> Result<RootCertStore, StartError> {
-    store(
-        read_file(file, "certificate")?
-            .certificates()
-            .map_err(StartError::Tls)?,
-        file,
-        whom,
-    )
+    store(&read_certificates(file)?, file, whom)
+}
+
+/// The certificates in a file, at least one.
+pub fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, StartError> {
+    let file = read_file(file, "certificate")?;
+    Ok(file.certificates().map_err(StartError::Tls)?.to_vec())
 }
 
 fn store(authorities: &[CertificateDer<'_>], file: &Path, whom: &str) -> Result<RootCertStore, StartError> {

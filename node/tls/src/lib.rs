@@ -47,7 +47,6 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod unique;
-mod version1;
 mod watch;
 
 pub use accept::{Accept, Accepted};
@@ -55,7 +54,7 @@ pub use admin_port::{AdminPortTrust, first_certificate};
 #[cfg(any(test, feature = "testkit"))]
 pub use both_sides::both_sides;
 pub use certificate::{ascii, covers};
-pub use clients::roots;
+pub use clients::{read_certificates, roots};
 pub use stream::Stream;
 pub use watch::METRICS;
 pub use watch::{Looked, Tls};

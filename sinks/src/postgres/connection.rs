@@ -2,6 +2,7 @@
 
 use std::error::Error as _;
 
+use heronry_certificates::Check;
 use percent_encoding::percent_decode_str;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -16,7 +17,6 @@ use tokio_postgres::{
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::tls::{self, Check};
 use crate::{Access, Context, Problem, Secret, Settings};
 
 const PORT: u16 = 5432;
@@ -129,7 +129,9 @@ impl Connection {
                 .config
                 .application_name(format!("heronry sink {}", context.sink));
         }
-        let tls = MakeRustlsConnect::new(tls::config(address.check, &address.settings, &context.access)?);
+        let mut tls = context.access.tls_with(&address.settings, Some(address.check))?;
+        tls.alpn_protocols = vec![b"postgresql".to_vec()];
+        let tls = MakeRustlsConnect::new(tls);
         let (ports, mut problems) = (address.config.get_ports(), Vec::new());
         for (index, host) in address.config.get_hosts().iter().enumerate() {
             let port = ports.get(index).or_else(|| ports.first()).copied().unwrap_or(PORT);

@@ -6,7 +6,6 @@ mod position;
 mod table;
 #[cfg(test)]
 mod tests;
-mod tls;
 
 use std::{collections::BTreeMap, time::Duration};
 

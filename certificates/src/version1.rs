@@ -1,7 +1,7 @@
-//! Client certificates of X.509 version 1, which webpki does not read (`tls.client_v1`).
+//! Certificates of X.509 version 1, which webpki does not read.
 //!
-//! They have no extensions, so nothing says what they are for. They count only as leaves that an authority in
-//! `tls.client_ca` has signed itself; what is left of RFC 5280 §6 then is a signature, two dates and a list.
+//! They have no extensions, so nothing says what they are for. They count only as leaves that a configured authority
+//! has signed itself; what is left of RFC 5280 §6 then is a signature, two dates and a list.
 
 use std::collections::BTreeSet;
 
@@ -18,14 +18,12 @@ use x509_parser::{
     revocation_list::CertificateRevocationList,
 };
 
-use super::crypto_provider;
-
 /// The tag of `version` in a `TBSCertificate`. DER leaves the field out for version 1 (RFC 5280 §4.1).
 const VERSION_TAG: u8 = 0xa0;
 
 /// Verifies certificates of version 1.
 #[derive(Debug)]
-pub(super) struct Version1 {
+pub struct Version1 {
     authorities: Vec<Authority>,
     /// There is a file of revocation lists, so each authority needs one.
     needs_lists: bool,
@@ -49,7 +47,7 @@ struct List {
 }
 
 /// Whether a certificate has version 1.
-pub(super) fn is_version1(certificate: &[u8]) -> bool {
+pub fn is_version1(certificate: &[u8]) -> bool {
     let content = |der| Any::from_der(der).ok().map(|(_, any)| any.data);
     let fields = content(certificate).and_then(content);
     fields.is_some_and(|fields| fields.first() != Some(&VERSION_TAG))
@@ -57,12 +55,12 @@ pub(super) fn is_version1(certificate: &[u8]) -> bool {
 
 impl Version1 {
     /// An authority with name constraints is left out: they would not be checked.
-    pub(super) fn new(
+    pub fn new(
         authorities: &[CertificateDer<'_>],
         lists: &[CertificateRevocationListDer<'_>],
         refuses_expired_lists: bool,
     ) -> Self {
-        let algorithms = crypto_provider().signature_verification_algorithms;
+        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
         let authority = |der: &CertificateDer<'_>| {
             let (_, certificate) = X509Certificate::from_der(der).ok()?;
             let subject = certificate.subject().as_raw().to_vec();
@@ -80,7 +78,7 @@ impl Version1 {
     }
 
     /// Checks that an authority has signed the certificate, and that it is valid and not revoked.
-    pub(super) fn verify(&self, der: &[u8], now: UnixTime) -> Result<(), CertificateError> {
+    pub fn verify(&self, der: &[u8], now: UnixTime) -> Result<(), CertificateError> {
         let certificate = match X509Certificate::from_der(der) {
             Ok(([], certificate)) if certificate.extensions().is_empty() => certificate,
             _ => return Err(CertificateError::BadEncoding),
@@ -107,8 +105,8 @@ impl Version1 {
         }
     }
 
-    /// Checks the client's `CertificateVerify` of TLS 1.2, whose schemes name no curve.
-    pub(super) fn verify_tls12_signature(
+    /// Checks the peer's `CertificateVerify` of TLS 1.2, whose schemes name no curve.
+    pub fn verify_tls12_signature(
         &self,
         message: &[u8],
         certificate: &[u8],
@@ -123,8 +121,8 @@ impl Version1 {
         }
     }
 
-    /// Checks the client's `CertificateVerify` of TLS 1.3.
-    pub(super) fn verify_tls13_signature(
+    /// Checks the peer's `CertificateVerify` of TLS 1.3.
+    pub fn verify_tls13_signature(
         &self,
         message: &[u8],
         certificate: &[u8],
@@ -146,7 +144,7 @@ impl List {
     }
 }
 
-fn key_of(certificate: &[u8]) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
+pub(crate) fn key_of(certificate: &[u8]) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
     let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
     Ok(certificate.public_key().raw.to_vec().into())
 }
