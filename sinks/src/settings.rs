@@ -100,6 +100,9 @@ pub struct Settings {
     /// MQTT: the client identifier at the other broker [default: one of the sink's own].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
+    /// MQTT: a topic of the other broker that retains 1 while the sink is connected, and else 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state_topic: Option<String>,
 }
 
 /// A duration that is written as `30s`.

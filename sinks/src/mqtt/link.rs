@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use heronry_mqtt::{ConnAck, Connect, Frame, Framer, Packet, Properties, Property, QoS, Reason, Version};
+use heronry_mqtt::{ConnAck, Connect, Frame, Framer, Packet, Properties, Property, QoS, Reason, Version, Will};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 
 use crate::{
@@ -30,6 +30,8 @@ const DIALECTS: [(Version, bool); 3] = [(Version::V5, false), (Version::V3_1_1, 
 pub(super) struct Link {
     pub(super) version: Version,
     pub(super) limits: Limits,
+    /// The other broker has ended it, perhaps because of a publish.
+    pub(super) has_hung_up: bool,
     reader: ReadHalf<Box<dyn Socket>>,
     writer: WriteHalf<Box<dyn Socket>>,
     framer: Framer,
@@ -61,8 +63,6 @@ impl Link {
         if password.as_ref().is_some_and(|text| text.len() > u16::MAX.into()) {
             return Err(Problem("the password is longer than MQTT allows".to_owned()));
         }
-        let is_secure = url.scheme() == "mqtts";
-        let port = url.port().unwrap_or(if is_secure { 8883 } else { 1883 });
         let properties = [
             Property::SessionExpiry(if is_lasting { SESSION_SECONDS } else { 0 }),
             Property::ReceiveMaximum(WINDOW),
@@ -75,12 +75,19 @@ impl Link {
             username: user.map(Into::into),
             password: password.map(Bytes::from),
             properties: Properties::from_iter(properties),
+            will: context.settings.state_topic.as_deref().map(|topic| Will {
+                topic: topic.into(),
+                payload: "0".into(),
+                qos: QoS::AtLeastOnce,
+                retain: true,
+                properties: Properties::default(),
+            }),
             ..Connect::default()
         };
         let negotiate = || async {
             let mut why = String::new();
             for (version, is_bridge) in DIALECTS {
-                let socket = network::connect(context, network::host(&url), port, is_secure).await?;
+                let socket = dial(context).await?;
                 let mut link = Self::new(socket, version);
                 match context.within(link.log_in(connect.clone(), is_bridge)).await?? {
                     Login::Accepted => return Ok(link),
@@ -131,6 +138,7 @@ impl Link {
             },
             else => std::future::pending().await,
         };
+        self.has_hung_up = exchanged.is_err();
         exchanged.map_err(|error| Problem(format!("the connection to the other broker is lost: {error}")))
     }
 
@@ -145,6 +153,7 @@ impl Link {
         Self {
             version,
             limits: Limits::of(&Properties::default()),
+            has_hung_up: false,
             reader,
             writer,
             framer: Framer::default(),
@@ -216,6 +225,14 @@ impl Limits {
         }
         limits
     }
+}
+
+/// A socket to the other broker, after the handshake of TLS.
+pub(super) async fn dial(context: &Context) -> Result<Box<dyn Socket>, Problem> {
+    let url = network::parse(&context.settings.to).map_err(Problem)?;
+    let is_secure = url.scheme() == "mqtts";
+    let port = url.port().unwrap_or(if is_secure { 8883 } else { 1883 });
+    network::connect(context, network::host(&url), port, is_secure).await
 }
 
 /// The sentence for what the other broker does with a reason code.

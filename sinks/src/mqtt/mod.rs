@@ -3,6 +3,7 @@
 //! The bridge has no task. It runs while the runner waits for [`Target::write`] or [`Target::broken`].
 
 mod crossing;
+mod hang_ups;
 mod inward;
 mod link;
 mod outward;
@@ -16,7 +17,9 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use heronry_mqtt::{Ack, Packet, Publish, RetainHandling, SubAck, Subscribe, SubscriptionOptions, Unsubscribe};
+use heronry_mqtt::{
+    Ack, Packet, Publish, Reason, RetainHandling, SubAck, Subscribe, SubscriptionOptions, Unsubscribe, topic,
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 
@@ -38,11 +41,21 @@ const CLIENT_ID_BYTES_MAX: usize = 256;
 /// How long a bridge whose records are all refused waits for later ones, before it has a problem.
 const LOOK_AHEAD: Duration = Duration::from_secs(1);
 
+/// The reasons of a DISCONNECT that one publish may have caused (§3.14.2.1).
+const ABOUT_A_PACKET: [Reason; 6] = [
+    Reason::MALFORMED_PACKET,
+    Reason::PROTOCOL_ERROR,
+    Reason::NOT_AUTHORIZED,
+    Reason::TOPIC_NAME_INVALID,
+    Reason::PACKET_TOO_LARGE,
+    Reason::PAYLOAD_FORMAT_INVALID,
+];
+
 pub(crate) const KIND: Kind = Kind {
     schemes: &["mqtt", "mqtts"],
-    settings: &["bridge", "client_id"],
+    settings: &["bridge", "client_id", "state_topic"],
     check,
-    open: |context| Box::pin(open(context)),
+    open: |context| Box::pin(async { Ok(Box::new(open(context).await?) as Box<dyn Target>) }),
     preview,
     probe: |context| Box::pin(probe(context)),
 };
@@ -85,11 +98,20 @@ fn check(settings: &Settings, _: &Access) -> Result<Vec<String>, String> {
             "`client_id` has 1 to {CLIENT_ID_BYTES_MAX} bytes and no control character"
         ));
     }
+    if !settings
+        .state_topic
+        .as_deref()
+        .is_none_or(|name| is_valid(name) && topic::is_name(name))
+    {
+        return Err(format!(
+            "`state_topic` has 1 to {CLIENT_ID_BYTES_MAX} bytes, and neither wildcards nor control characters"
+        ));
+    }
     Rules::of(settings)?;
     Ok(vec![network::host(&url).to_owned()])
 }
 
-async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
+async fn open(context: Context) -> Result<Bridge, Problem> {
     let rules = Rules::of(&context.settings).map_err(Problem)?;
     let former = serde_json::from_str::<Note>(&context.note).ok();
     let new_mark = || format!("heronry-{}-{:x}", context.sink, context.generation);
@@ -112,13 +134,24 @@ async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
     let mut bridge = Bridge::new(context.clone(), Crossing { rules, mark }, link);
     let filters = former.as_ref().map_or(&note.filters, |former| &former.filters);
     bridge.subscribe(filters.iter().filter(|filter| !note.filters.contains(filter)));
+    if let Some(topic) = context.settings.state_topic.as_deref() {
+        let connected = Publish {
+            retain: true,
+            topic: topic.into(),
+            payload: "1".into(),
+            ..Publish::default()
+        };
+        bridge.link.send(&Packet::Publish(connected));
+        // A hang-up at this publish is no record's.
+        bridge.request(&Packet::PingReq);
+    }
     while bridge.requests > 0 {
         bridge.turn().await?;
     }
     if *filters != note.filters {
         save(&note).await?;
     }
-    Ok(Box::new(bridge))
+    Ok(bridge)
 }
 
 fn preview(settings: &Settings, record: &Record) -> Result<Option<String>, String> {
@@ -130,12 +163,19 @@ fn preview(settings: &Settings, record: &Record) -> Result<Option<String>, Strin
     ))
 }
 
-/// Logs in under another client identifier, so that the sink keeps its session.
-async fn probe(context: Context) -> Result<Settings, Problem> {
+/// Logs in under another client identifier. Some brokers have one session for a user, so where messages may wait in the
+/// sink's, this ends with the handshake.
+async fn probe(mut context: Context) -> Result<Settings, Problem> {
+    let settings = context.settings.clone();
+    if Rules::of(&settings).map_err(Problem)?.subscriptions().next().is_some() {
+        return link::dial(&context).await.map(|_| settings);
+    }
+    // The will would say that the sink is down.
+    context.settings.state_topic = None;
     let name = context.settings.client_id.as_deref().unwrap_or("heronry");
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros();
     Link::open(&context, &format!("{name}-test-{now:x}"), false).await?;
-    Ok(context.settings)
+    Ok(settings)
 }
 
 impl Target for Bridge {
@@ -151,8 +191,9 @@ impl Target for Bridge {
             }
             let began = Instant::now();
             let patience = self.due.take().map_or(LOOK_AHEAD, |due| due.duration_since(began));
-            let outcome = self.deliver().await;
+            let outcome = self.deliver_past_hang_ups().await;
             if outcome.is_ok() && self.outward.may_look_ahead() && !patience.is_zero() {
+                self.outward.forget_publishes();
                 self.due = Some(Instant::now() + patience);
                 return Ok(Written::default());
             }
@@ -307,7 +348,10 @@ impl Bridge {
             }
             Packet::SubAck(ack) => self.subscribed(&ack)?,
             Packet::PingResp | Packet::UnsubAck(_) => self.answered(),
-            Packet::Disconnect(why) => return Err(refusal("has ended the connection", why.reason, &why.properties)),
+            Packet::Disconnect(why) => {
+                self.link.has_hung_up = ABOUT_A_PACKET.contains(&why.reason);
+                return Err(refusal("has ended the connection", why.reason, &why.properties));
+            }
             _ => {
                 return Err(Problem(
                     "the other broker sends a packet that is not for a client".to_owned(),

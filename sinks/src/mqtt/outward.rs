@@ -1,6 +1,6 @@
 //! The outward half of a bridge: the publishes of one batch, sent within the other broker's window.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet};
 
 use heronry_mqtt::{Ack, Packet, Publish, QoS, Reason};
 
@@ -13,11 +13,19 @@ const BACKLOG_BYTES_MAX: usize = 256 << 10;
 /// Records since the first in doubt. Full: the sink waits.
 const DOUBTED_MAX: usize = 1 << 16;
 
+/// Topics of which a record may show that the other broker takes any.
+const WITNESSES_MAX: usize = 4;
+
 /// The records of a batch that go out, and those of earlier batches that are [in doubt](Self::is_in_doubt).
 #[derive(Default)]
 pub(super) struct Outward {
     ids: Vec<RecordId>,
-    unsent: VecDeque<Publish>,
+    /// Those of the last `ids`.
+    publishes: Vec<Publish>,
+    /// How many of `ids` are sent.
+    sent: usize,
+    /// After a hang-up, the window: it begins at 1 and grows with each answer.
+    cautious_window: Option<usize>,
     /// Indexes into `ids`, by packet identifier.
     in_flight: HashMap<u16, usize>,
     last_id: u16,
@@ -35,17 +43,24 @@ pub(super) struct Outward {
 impl Outward {
     pub(super) fn push(&mut self, id: RecordId, publish: Publish) {
         self.ids.push(id);
-        self.unsent.push_back(publish);
+        self.publishes.push(publish);
     }
 
     /// Sends as much as there is room for, and returns whether that was any.
     pub(super) fn send(&mut self, link: &mut Link) -> bool {
-        let before = self.unsent.len();
-        while self.in_flight.len() < link.limits.window
+        let (before, window) = (
+            self.sent,
+            link.limits.window.min(self.cautious_window.unwrap_or(usize::MAX)),
+        );
+        while self.in_flight.len() < window
             && link.backlog() < BACKLOG_BYTES_MAX
-            && let Some(mut publish) = self.unsent.pop_front()
+            && let Some(mut publish) = self.unsent().first().cloned()
         {
-            let index = self.ids.len() - self.unsent.len() - 1;
+            let index = self.sent;
+            self.sent += 1;
+            if self.cautious_window.is_some() {
+                publish.qos = link.limits.qos_max;
+            }
             if publish.qos == QoS::AtMostOnce {
                 self.unanswered.get_or_insert(index);
                 self.witness = Some((self.ids[index], publish.clone()));
@@ -55,7 +70,7 @@ impl Outward {
             }
             link.send(&Packet::Publish(publish));
         }
-        self.unsent.len() < before
+        self.sent > before
     }
 
     /// Takes a PUBACK (§3.4.2.1).
@@ -77,12 +92,13 @@ impl Outward {
             _ => return Err(refused()),
         }
         self.in_flight.remove(&ack.id);
+        self.cautious_window = self.cautious_window.map(|window| window + 1);
         Ok(())
     }
 
     /// Whether all are sent, and those with QoS 1 answered.
     pub(super) fn is_answered(&self) -> bool {
-        self.unsent.is_empty() && self.in_flight.is_empty()
+        self.unsent().is_empty() && self.in_flight.is_empty()
     }
 
     /// Whether there are suspects, and the other broker has taken no record.
@@ -126,7 +142,51 @@ impl Outward {
     pub(super) fn settled(&self) -> &[RecordId] {
         let suspects = self.suspects.iter().map(|(index, _)| *index);
         let open = self.in_flight.values().copied().chain(self.unanswered).chain(suspects);
-        &self.ids[..open.min().unwrap_or(self.ids.len() - self.unsent.len())]
+        &self.ids[..open.min().unwrap_or(self.sent)]
+    }
+
+    /// Frees the publishes when all are answered, and only their doubt is left.
+    pub(super) fn forget_publishes(&mut self) {
+        (self.publishes, self.unanswered) = (Vec::new(), None);
+    }
+
+    /// After a hang-up, makes the unanswered records unsent. Returns the first if it was all that a connection has had.
+    pub(super) fn rewind(&mut self) -> Option<(RecordId, Publish)> {
+        let was_alone = self.cautious_window.replace(1) == Some(1);
+        let open = self
+            .in_flight
+            .drain()
+            .map(|(_, index)| index)
+            .chain(self.unanswered.take());
+        let (from, until) = (open.min()?, self.sent);
+        let again = HashSet::<_>::from_iter(&self.ids[from..until]);
+        self.rejected.retain(|rejected| !again.contains(&rejected.id));
+        self.suspects.retain(|(index, _)| *index < from);
+        self.sent = from;
+        was_alone.then(|| (self.ids[from], self.unsent()[0].clone()))
+    }
+
+    /// Records behind the next one that are unlike it: the first of some other topics, and the smallest.
+    pub(super) fn witnesses(&self) -> Vec<(RecordId, Publish)> {
+        let (all, mut topics) = (self.ids[self.sent..].iter().zip(self.unsent()), HashSet::new());
+        let smallest = all
+            .clone()
+            .skip(1)
+            .min_by_key(|(_, it)| it.topic.as_str().len() + it.payload.len());
+        let firsts = all.filter(|(_, it)| topics.insert(it.topic.as_str())).skip(1);
+        let chosen = firsts.take(WITNESSES_MAX).chain(smallest);
+        chosen.map(|(id, publish)| (*id, publish.clone())).collect()
+    }
+
+    /// Gives up the first unsent record.
+    pub(super) fn reject_next(&mut self, reason: String) {
+        let id = self.ids[self.sent];
+        self.rejected.push(Rejected { id, reason });
+        self.sent += 1;
+    }
+
+    fn unsent(&self) -> &[Publish] {
+        &self.publishes[self.publishes.len() + self.sent - self.ids.len()..]
     }
 
     fn free_id(&mut self) -> u16 {

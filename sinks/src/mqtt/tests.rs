@@ -127,6 +127,7 @@ async fn the_position_moves_only_as_far_as_the_acknowledgements() {
         peer.acknowledge(Reason::SUCCESS).await;
         peer.acknowledge(Reason::TOPIC_NAME_INVALID).await;
         peer.packet().await;
+        drop(listener);
     });
     let written = written.unwrap();
     assert_eq!((written.through[&0], written.rejected[0].id.at), (2, 2));
@@ -246,6 +247,66 @@ async fn an_older_broker_gets_the_bit_for_bridges_if_it_takes_that() {
     }
 }
 
+/// The times of the rejected records, and the topics that a broker has taken which hangs up at some.
+async fn with_hang_ups(
+    topics: &str,
+    qos: u8,
+    mut hangs_up: impl FnMut(&str) -> bool,
+) -> Result<(Vec<u64>, String), Problem> {
+    let ((listener, sink), mut taken) = (played("# out 1").await, std::collections::BTreeSet::new());
+    let broker = async {
+        loop {
+            let mut peer = Peer::greeting(&listener, []).await;
+            while let Packet::Publish(publish) = peer.packet().await
+                && !hangs_up(publish.topic.as_str())
+            {
+                taken.insert(publish.topic.as_str().to_owned());
+                if publish.qos == QoS::AtLeastOnce {
+                    peer.send(Packet::PubAck(Ack::new(publish.id))).await;
+                }
+            }
+        }
+    };
+    let records = batch((1..).zip(topics.split(' ')).map(|(at, topic)| Record {
+        qos,
+        ..record(at, topic, "x")
+    }));
+    let written = tokio::select! {
+        written = async { open(sink).await?.write(&records).await } => written?,
+        () = broker => unreachable!(),
+    };
+    assert_eq!(written.through, records.through);
+    Ok((
+        written.rejected.iter().map(|it| it.id.at).collect(),
+        taken.into_iter().collect(),
+    ))
+}
+
+#[tokio::test]
+async fn a_hang_up_is_a_records_fault_only_if_it_repeats_while_others_are_taken() {
+    for qos in [0, 1] {
+        let refused = with_hang_ups("a bad bad2 b bad c", qos, |topic| topic.starts_with("bad")).await;
+        assert_eq!(refused, Ok((vec![2, 3, 5], "abc".to_owned())));
+        let problem = with_hang_ups("a b c", qos, |_| true).await.unwrap_err();
+        assert!(
+            problem.0.contains("hangs up at the record 0000000000000001"),
+            "{problem}"
+        );
+        for count in 1..=4 {
+            let mut breaks = 0..count;
+            let broken = with_hang_ups("a b c", qos, |_| breaks.next().is_some()).await;
+            assert_eq!(broken, Ok((vec![], "abc".to_owned())));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_test_does_not_log_in_where_messages_may_wait() {
+    let (listener, sink) = played("# both").await;
+    crate::probe(sink).await.unwrap();
+    assert_eq!(listener.accept().await.unwrap().0.read(&mut [0]).await.unwrap(), 0);
+}
+
 /// A mosquitto with a plain listener for all, and one with TLS and a password for the bridge.
 struct Mosquitto {
     _server: Server,
@@ -359,4 +420,19 @@ async fn real_mosquitto_keeps_messages_while_the_bridge_is_away() {
     mosquitto.client("pub -q 1 -t a -m 1 --repeat 100");
     let mut target = mosquitto.open("wherefore", json!(["a in"])).await.unwrap();
     assert_eq!(mosquitto.arrived(&mut *target, 100).await, ["a=1"; 100]);
+}
+
+#[tokio::test]
+async fn real_mosquitto_retains_whether_the_bridge_is_connected() {
+    let mosquitto = Mosquitto::start();
+    let json = json!({"to": format!("mqtt://{}", mosquitto.plain), "state_topic": "links/7"});
+    let (sink, state) = (
+        context(settings(json), &mosquitto.cluster),
+        "sub -t links/7 -C 1 -W 100",
+    );
+    let target = open(sink.clone()).await.unwrap();
+    crate::probe(sink).await.unwrap();
+    assert_eq!(mosquitto.client(state), "1\n");
+    drop(target);
+    assert_eq!(mosquitto.client(state), "0\n");
 }

@@ -1,0 +1,64 @@
+//! Hang-ups at a record. In MQTT 3.1.1 closing the connection is the only refusal of a publish (MQTT-3.3.5-2).
+//!
+//! A record is rejected when it has ended two connections on which nothing else was under way, and the second of them
+//! had just taken another record. A link that breaks, or a broker that takes nothing, therefore rejects none.
+
+use heronry_mqtt::{Publish, QoS};
+
+use super::{Bridge, outward::Outward};
+use crate::{Problem, RecordId};
+
+/// Hang-ups during one batch. Then the sink has a problem, and goes on behind what is settled.
+const HANG_UPS_MAX: usize = 64;
+
+impl Bridge {
+    /// As [`Self::deliver`], over as many connections as the records cost.
+    pub(super) async fn deliver_past_hang_ups(&mut self) -> Result<(), Problem> {
+        for _ in 0..HANG_UPS_MAX {
+            let problem = match self.deliver().await {
+                Err(problem) if self.link.has_hung_up && self.link.limits.qos_max != QoS::AtMostOnce => problem,
+                outcome => return outcome,
+            };
+            let suspect = self.outward.rewind();
+            self.reconnect().await.map_err(|_| problem)?;
+            if let Some(suspect) = suspect {
+                self.judge(suspect).await?;
+            }
+        }
+        self.deliver().await
+    }
+
+    /// Tries the next record behind one that the other broker takes.
+    async fn judge(&mut self, suspect: (RecordId, Publish)) -> Result<(), Problem> {
+        let sentence = format!("the other broker hangs up at the record {}", suspect.0);
+        for witness in self.outward.witnesses() {
+            if self.is_answered_alone(witness).await? {
+                if !self.is_answered_alone(suspect).await? {
+                    self.outward.reject_next(sentence);
+                }
+                return Ok(());
+            }
+        }
+        Err(Problem(format!("{sentence}, and has taken no later one yet")))
+    }
+
+    /// Sends one publish out of turn. Afterwards there is a connection in either case.
+    async fn is_answered_alone(&mut self, (id, publish): (RecordId, Publish)) -> Result<bool, Problem> {
+        let (mut alone, qos) = (Outward::default(), QoS::AtLeastOnce);
+        alone.push(id, Publish { qos, ..publish });
+        let batch = std::mem::replace(&mut self.outward, alone);
+        let outcome = self.deliver().await;
+        self.outward = batch;
+        match outcome {
+            Err(_) if self.link.has_hung_up => self.reconnect().await.map(|()| false),
+            outcome => outcome.map(|()| true),
+        }
+    }
+
+    async fn reconnect(&mut self) -> Result<(), Problem> {
+        let new = super::open((*self.context).clone()).await?;
+        let outward = std::mem::take(&mut self.outward);
+        *self = Self { outward, ..new };
+        Ok(())
+    }
+}
