@@ -6,7 +6,7 @@ mod servers;
 mod version1;
 
 pub use self::{
-    own::own_certificate,
+    own::{completed, own_certificate},
     servers::{Check, ServerVerifier},
     version1::{Version1, is_version1},
 };

@@ -1,4 +1,4 @@
-//! The certificate that a client shows.
+//! The certificate that one shows oneself.
 
 use rustls::{
     Error, InconsistentKeys,
@@ -6,8 +6,9 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use x509_parser::parse_x509_certificate;
 
-use crate::version1::key_of;
+use crate::version1::{is_signed, key_of};
 
 /// A chain of any version with its key, for `with_client_cert_resolver`.
 ///
@@ -23,4 +24,25 @@ pub fn own_certificate(
         return Err(InconsistentKeys::KeyMismatch.into());
     }
     Ok(own.into())
+}
+
+/// A chain with those of `authorities` that lead from its end towards a root. The root itself is left out.
+pub fn completed(
+    mut chain: Vec<CertificateDer<'static>>,
+    authorities: &[CertificateDer<'static>],
+) -> Vec<CertificateDer<'static>> {
+    let algorithms = ring::default_provider().signature_verification_algorithms;
+    let is_intermediate = |der: &[u8]| {
+        parse_x509_certificate(der).is_ok_and(|(_, it)| it.issuer() != it.subject() && it.validity().is_valid())
+    };
+    while let Some(last) = chain.last() {
+        let mut unused = authorities
+            .iter()
+            .filter(|it| !chain.contains(it) && is_intermediate(it));
+        match unused.find(|it| key_of(it).is_ok_and(|key| is_signed(last, &key, algorithms))) {
+            Some(issuer) => chain.push(issuer.clone()),
+            None => break,
+        }
+    }
+    chain
 }

@@ -150,7 +150,7 @@ pub(crate) fn key_of(certificate: &[u8]) -> Result<SubjectPublicKeyInfoDer<'stat
 }
 
 /// Whether a certificate or a revocation list has this key's signature (RFC 5280 §4.1.1, §5.1.1).
-fn is_signed(der: &[u8], key: &SubjectPublicKeyInfoDer<'_>, algorithms: WebPkiSupportedAlgorithms) -> bool {
+pub(crate) fn is_signed(der: &[u8], key: &SubjectPublicKeyInfoDer<'_>, algorithms: WebPkiSupportedAlgorithms) -> bool {
     let parts = || {
         let (_, whole) = Any::from_der(der).ok()?;
         let (rest, _) = Any::from_der(whole.data).ok()?;

@@ -19,6 +19,10 @@ pub struct Tls {
     /// File with the private key of `certificate` (PEM or DER, not encrypted); it may be the same file.
     #[schemars(with = "Option<units::Path>")]
     pub key: Option<PathBuf>,
+    /// File with authorities (PEM), such as certbot's `chain.pem`. Clients are also shown those of them that are between a
+    /// certificate of the server and its root.
+    #[schemars(with = "Option<units::Path>")]
+    pub intermediates: Option<PathBuf>,
     /// Files with further certificates, for `domains` that `certificate` is not for. Each holds a chain and its private key (PEM). A
     /// client sees the first one for the domain that it wants, and `certificate` when there is none. At the listeners
     /// of MQTT, HTTPS and the gateways, a client that cannot verify that one's kind of key sees the first that it can,
@@ -81,6 +85,7 @@ impl Default for Tls {
             required: true,
             certificate: None,
             key: None,
+            intermediates: None,
             further_certificates: Vec::new(),
             min_version: TlsVersion::Tls12,
             extended_master_secret_required: false,

@@ -184,6 +184,13 @@ impl TlsMaterial {
         for (certificate, key) in &files {
             certificates.push(Certificate::read(certificate, key, &config.domains, &mut warnings)?);
         }
+        if let Some(file) = &config.tls.intermediates {
+            let authorities = read_certificates(file)?;
+            for certificate in &mut certificates {
+                let chain = &mut Arc::make_mut(&mut certificate.key).cert;
+                *chain = heronry_certificates::completed(std::mem::take(chain), &authorities);
+            }
+        }
         let uncovered = uncovered(&files, &certificates, &config.domains);
         warnings.extend(uncovered.iter().cloned());
         warnings.extend(unseen(&files, &certificates));

@@ -415,3 +415,24 @@ async fn each_domain_has_its_certificate() {
     let (certificate, _) = seen(&by_header.starttls, "xn--bcher-kva.example").await;
     assert_eq!(certificate, hash(&ours[0]));
 }
+
+#[test]
+fn a_chain_is_completed_with_its_own_intermediates_only() {
+    let made = |name: &str, by: Option<&rcgen::Issuer<'_, rcgen::KeyPair>>| {
+        let (mut params, key) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        let signed = by.map_or_else(|| params.self_signed(&key), |by| params.signed_by(&key, by));
+        (signed.unwrap(), rcgen::Issuer::new(params, key))
+    };
+    let root = made("root", None);
+    let [other, between] = [(); 2].map(|()| made("between", Some(&root.1)));
+    let leaf = made("localhost", Some(&between.1));
+    let mut files = Files::with_names(&[]);
+    let path = |name| files.directory.path().join(name);
+    fs::write(path("c.pem"), leaf.0.pem()).unwrap();
+    fs::write(path("k.pem"), leaf.1.key().serialize_pem()).unwrap();
+    fs::write(path("ca.pem"), [root.0.pem(), other.0.pem(), between.0.pem()].concat()).unwrap();
+    files.config.tls.intermediates = Some(path("ca.pem"));
+    let shown = files.load().unwrap().keys().next().unwrap().cert.clone();
+    assert_eq!(shown, [leaf.0.der().clone(), between.0.der().clone()]);
+}

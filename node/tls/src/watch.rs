@@ -185,7 +185,8 @@ fn look_at(material: &TlsMaterial, config: &Config) -> Seen {
         .files
         .iter()
         .chain(&config.tls.client_ca)
-        .chain(&config.tls.client_crl);
+        .chain(&config.tls.client_crl)
+        .chain(&config.tls.intermediates);
     let digest = |file| fs::read(file).ok().map(|bytes| Sha256::digest(bytes).into());
     files.map(digest).collect()
 }

@@ -11,6 +11,7 @@ use super::{
     bridge,
     lines::{self, Line, Place, first_word},
     options::{Kind, kind_of},
+    plugins::{Plugins, file_option},
     report::Omissions,
 };
 use crate::Failure;
@@ -40,7 +41,7 @@ pub(super) struct Listener {
 /// What a configuration says.
 #[derive(Debug)]
 pub(super) struct Conf {
-    /// Those that Heronry can serve. If there are none, one without addresses stands for the users and their rights.
+    /// Those that Heronry can serve. If there are none, the first stands, without addresses, for the users and their rights.
     pub(super) listeners: Vec<Listener>,
     pub(super) global: Settings,
 }
@@ -55,6 +56,7 @@ struct Reader {
     default: Settings,
     /// The options of each other one, with that line.
     named: Vec<Settings>,
+    plugins: Plugins,
 }
 
 impl Conf {
@@ -76,6 +78,10 @@ impl Conf {
 impl Settings {
     pub(super) fn get(&self, name: &str) -> Option<&Setting> {
         self.0.get(name)
+    }
+
+    pub(super) fn set(&mut self, name: &str, setting: Setting) {
+        self.0.insert(name.to_owned(), setting);
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
@@ -110,6 +116,10 @@ impl Listener {
         self.has_tls() && self.settings.is_on("require_certificate")
     }
 
+    pub(super) fn asks_for_certificate(&self) -> bool {
+        self.needs_certificate() || self.identity().is_some()
+    }
+
     /// What in a client's certificate is its user name, as a value of `tls.client_identity`.
     pub(super) fn identity(&self) -> Option<&'static str> {
         let options = [
@@ -121,7 +131,13 @@ impl Listener {
     }
 
     pub(super) fn admits_anonymous(&self) -> bool {
-        self.settings.is_on("allow_anonymous") && self.identity().is_none()
+        let has_own = self.settings.get("listener_allow_anonymous").is_some();
+        let option = if has_own {
+            "listener_allow_anonymous"
+        } else {
+            "allow_anonymous"
+        };
+        self.settings.is_on(option) && self.identity().is_none()
     }
 
     /// Whether it admits any user name without a look at the password.
@@ -131,9 +147,7 @@ impl Listener {
 
     /// Whether a plugin has a say in logins and rights.
     pub(super) fn has_plugin(&self) -> bool {
-        ["plugin", "auth_plugin", "global_plugin", "plugin_use"]
-            .iter()
-            .any(|name| self.settings.get(name).is_some())
+        self.settings.get("plugin").is_some()
     }
 }
 
@@ -200,30 +214,40 @@ impl Reader {
                         self.take(&lines::read(&file)?, false, omissions)?;
                     }
                 }
-                "connection" => omissions.at(place, bridge::replacement(&value, &lines[index + 1..])),
+                "connection" => omissions.at(
+                    place,
+                    bridge::replacement(&value, &lines[index + 1..], |file| self.located(file)),
+                ),
                 "listener" => {
                     current = Some(self.named.len());
                     self.named.push(Settings::default());
                 }
                 _ => {}
             }
-            let is_of_listener = kind.is_of_listener(self.global.is_on("per_listener_settings"));
+            let (per_listener, setting) = (
+                self.global.is_on("per_listener_settings"),
+                Setting {
+                    place: place.clone(),
+                    value,
+                },
+            );
+            let taken = self.plugins.take(name, &setting, current, per_listener);
+            taken.map_err(|problem| place.invalid(problem))?;
+            let is_of_listener = kind.is_of_listener(per_listener);
             let settings = match current {
                 _ if matches!(name, "port" | "bind_address") => &mut self.default,
                 _ if !is_of_listener => &mut self.global,
                 Some(index) => &mut self.named[index],
                 None => &mut self.default,
             };
-            let place = place.clone();
-            settings.0.insert(name.to_owned(), Setting { place, value });
+            settings.set(name, setting);
         }
         Ok(())
     }
 
-    /// The value of an option, with a path made absolute. mosquitto reads a relative one from its working directory,
-    /// which is not known: the file is looked for beside the configuration, and then from here.
+    /// The value of an option, with a path made absolute.
     fn checked(&self, name: &str, value: &str) -> Result<String, String> {
-        let is_switch = ["allow_", "use_", "per_listener_", "require_"]
+        let is_switch = ["allow_", "listener_allow_", "use_", "per_listener_", "require_"]
             .iter()
             .any(|start| name.starts_with(start));
         if is_switch && kind_of(name) != Kind::Unknown && !matches!(first_word(value).0, "true" | "false" | "1" | "0") {
@@ -238,9 +262,13 @@ impl Reader {
             "keyfile",
             "crlfile",
         ];
-        if !paths.contains(&name) {
-            return Ok(value.to_owned());
-        }
+        let is_path = paths.contains(&name) || file_option(name).is_some();
+        Ok(if is_path { self.located(value) } else { value.to_owned() })
+    }
+
+    /// The absolute path of a file. mosquitto reads a relative one from its working directory, which is not known: the
+    /// file is looked for beside the configuration, and then from here.
+    fn located(&self, value: &str) -> String {
         // A container has its files in another directory than its host.
         let below = Path::new(value)
             .ancestors()
@@ -252,8 +280,10 @@ impl Reader {
         let path = places
             .find(|path| !matches!(path.try_exists(), Ok(false)))
             .unwrap_or_else(|| self.directory.join(value));
-        let path = std::path::absolute(path).map_err(|error| error.to_string())?;
-        Ok(path.to_string_lossy().into_owned())
+        std::path::absolute(&path)
+            .unwrap_or(path)
+            .to_string_lossy()
+            .into_owned()
     }
 
     fn finish(mut self, start: &Place, omissions: &mut Omissions) -> Result<Conf, Failure> {
@@ -272,8 +302,10 @@ impl Reader {
         let opening = ["port", "bind_address", "certfile", "password_file"];
         let is_open = opening.iter().any(|name| self.default.get(name).is_some());
         let default = (is_open || self.default.limit("max_connections").is_some()).then_some(self.default);
-        let mut listeners = Vec::new();
-        for mut settings in default.into_iter().chain(self.named) {
+        let (mut listeners, mut first_closed) = (Vec::new(), None);
+        self.plugins.report(omissions);
+        let named = (0..).map(Some).zip(self.named);
+        for (index, mut settings) in default.map(|it| (None, it)).into_iter().chain(named) {
             let shared = self
                 .global
                 .0
@@ -282,23 +314,75 @@ impl Reader {
             settings
                 .0
                 .extend(shared.map(|(name, setting)| (name.clone(), setting.clone())));
-            listeners.extend(listener(settings, start, omissions)?);
+            let second_file = self.plugins.add_to(&mut settings, index).err();
+            let (mut listener, unbound) = listener(settings, start)?;
+            let second_file = second_file.map(|place| format!("{place} gives it a second file"));
+            match unbound
+                .or(second_file)
+                .or_else(|| obstacle(&listener, &listeners, &self.global))
+            {
+                Some(why) => {
+                    omissions.at(&listener.place, format!("this listener is left out: {why}"));
+                    listener.addresses.clear();
+                    first_closed.get_or_insert(listener);
+                }
+                None => listeners.push(listener),
+            }
+        }
+        if listeners.is_empty() {
+            listeners.extend(first_closed);
         }
         let global = self.global;
-        if listeners.is_empty() {
-            let (place, addresses, settings) = (start.clone(), Vec::new(), global.clone());
-            listeners.push(Listener {
-                place,
-                addresses,
-                settings,
-            });
-        }
         Ok(Conf { listeners, global })
     }
 }
 
-/// The listener with these options, if Heronry can serve its clients.
-fn listener(settings: Settings, start: &Place, omissions: &mut Omissions) -> Result<Option<Listener>, Failure> {
+/// Why serving a listener beside the `open` ones might let other clients in than before, or let them see other topics.
+fn obstacle(listener: &Listener, open: &[Listener], global: &Settings) -> Option<String> {
+    let settings = &listener.settings;
+    let guards = [
+        "mount_point",
+        "psk_hint",
+        "bind_interface",
+        "enable_proxy_protocol",
+        "clientid_prefixes",
+    ];
+    if let Some(option) = guards
+        .iter()
+        .find(|name| settings.get(name).or_else(|| global.get(name)).is_some())
+    {
+        return Some(format!("it has `{option}`"));
+    }
+    if let Some((_, unknown)) = settings.0.iter().find(|(name, _)| kind_of(name) == Kind::Unknown) {
+        return Some(format!("{} is not understood", unknown.place));
+    }
+    let is_asking = listener.asks_for_certificate();
+    let has_other_files = |first: &Listener| {
+        ["cafile", "crlfile"]
+            .iter()
+            .any(|it| first.settings.text(it) != settings.text(it))
+    };
+    let why = if !matches!(settings.word("protocol"), None | Some("mqtt" | "websockets")) {
+        "its `protocol` is neither mqtt nor websockets"
+    } else if !listener.has_tls() && ["certfile", "keyfile"].iter().any(|name| settings.get(name).is_some()) {
+        "TLS needs both `certfile` and `keyfile`"
+    } else if is_asking && settings.get("cafile").is_none() {
+        "the authorities of its clients are in no `cafile`"
+    } else if is_asking
+        && open
+            .iter()
+            .find(|it| it.asks_for_certificate())
+            .is_some_and(has_other_files)
+    {
+        "all listeners share `tls.client_ca` and `tls.client_crl`, and an earlier one has other files"
+    } else {
+        return None;
+    };
+    Some(why.to_owned())
+}
+
+/// The listener with these options, and the reason if it has no addresses here.
+fn listener(settings: Settings, start: &Place) -> Result<(Listener, Option<String>), Failure> {
     let line = ["listener", "port", "bind_address"]
         .into_iter()
         .find_map(|name| settings.get(name));
@@ -313,21 +397,19 @@ fn listener(settings: Settings, start: &Place, omissions: &mut Omissions) -> Res
     let port = port
         .map_or(Ok(DEFAULT_PORT), str::parse)
         .map_err(|_| place.invalid("a port is a number up to 65535"))?;
-    // To serve one of these as an ordinary listener would let other clients in, or let them see other topics.
-    let obstacle = ["mount_point", "psk_hint", "bind_interface"]
-        .into_iter()
-        .find(|name| settings.get(name).is_some());
-    let addresses = match obstacle {
-        _ if port == 0 => Err("Heronry has no Unix sockets".to_owned()),
-        Some(option) => Err(format!("it has `{option}`")),
-        None => addresses(host, port, settings.word("socket_domain")),
+    let addresses = match port {
+        0 => Err("Heronry has no Unix sockets".to_owned()),
+        _ => addresses(host, port, settings.word("socket_domain")),
     };
-    let addresses = addresses.map_err(|why| omissions.at(&place, format!("this listener is left out: {why}")));
-    Ok(addresses.ok().map(|addresses| Listener {
-        place,
-        addresses,
-        settings,
-    }))
+    let (why, addresses) = (addresses.clone().err(), addresses.unwrap_or_default());
+    Ok((
+        Listener {
+            place,
+            addresses,
+            settings,
+        },
+        why,
+    ))
 }
 
 fn addresses(host: Option<&str>, port: u16, family: Option<&str>) -> Result<Vec<SocketAddr>, String> {

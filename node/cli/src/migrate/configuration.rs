@@ -13,6 +13,7 @@ use toml::{Table, Value};
 use super::{
     conf::{Conf, Listener},
     report::{Omissions, Written},
+    tls,
     users::Users,
 };
 use crate::Failure;
@@ -148,6 +149,12 @@ impl Configuration {
     fn add_tls(&mut self, secure: &[&Listener], omissions: &mut Omissions) {
         self.set_from_first(secure, "certfile", "tls.certificate", omissions);
         self.set_from_first(secure, "keyfile", "tls.key", omissions);
+        let files = secure
+            .first()
+            .and_then(|it| it.settings.text("certfile").zip(it.settings.text("cafile")));
+        if let Some((_, authorities)) = files.filter(|(own, authorities)| tls::completes(authorities, own)) {
+            self.set("tls.intermediates", authorities);
+        }
         let only_newest = secure
             .iter()
             .all(|listener| listener.settings.word("tls_version") == Some("tlsv1.3"));
@@ -166,7 +173,7 @@ impl Configuration {
         let asking = secure
             .iter()
             .copied()
-            .filter(|listener| listener.needs_certificate() || listener.identity().is_some());
+            .filter(|listener| listener.asks_for_certificate());
         let asking = Vec::from_iter(asking);
         if asking.is_empty() {
             return;

@@ -1,6 +1,6 @@
 //! `heronry migrate mosquitto`: accounts, rights, listeners and retained values of a mosquitto, into a running broker.
 //!
-//! Everything is read before anything is changed. `conf` with `options`, `acl` and `users` read mosquitto's files, by way
+//! Everything is read before anything is changed. `conf` with `options` and `plugins`, `acl` and `users` read mosquitto's files, by way
 //! of `lines`. `source`, `retained`, `connection` and `tls` read from its process. `rules`, `policy`, `bridge` and
 //! `configuration` translate, `transfer` calls the broker, and `report` says what happened.
 
@@ -11,6 +11,7 @@ mod configuration;
 mod connection;
 mod lines;
 mod options;
+mod plugins;
 mod policy;
 mod report;
 mod retained;

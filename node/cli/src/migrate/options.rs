@@ -2,8 +2,6 @@
 
 use super::lines::first_word;
 
-const PLUGIN: &str =
-    "plugins are not run, so their users, roles and rules are missing, as are those of dynamic security";
 const PSK: &str = "MQTT listeners take no pre-shared keys";
 const CONNECTIONS: &str = "`limits.edge.connections_max` bounds connections, for all listeners together";
 const QUEUES: &str = "a session's queue is bounded by `limits.mqtt.queue_bytes_max` and `limits.mqtt.in_flight_max`";
@@ -41,9 +39,10 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "use_identity_as_username"
         | "use_subject_as_username"
         | "tls_version"
+        | "listener_allow_anonymous"
         | "max_topic_alias" => Kind::Listener,
         "password_file" | "acl_file" | "allow_anonymous" => Kind::Security,
-        "plugin" | "auth_plugin" | "global_plugin" | "plugin_load" | "plugin_use" => Kind::SecurityOmitted(PLUGIN),
+        "plugin" | "auth_plugin" | "global_plugin" | "plugin_load" | "plugin_use" => Kind::Global,
         "psk_file" => Kind::SecurityOmitted(PSK),
         "allow_zero_length_clientid" | "auto_id_prefix" => {
             Kind::SecurityOmitted("a client without an identifier is assigned one")
@@ -61,6 +60,7 @@ pub(super) fn kind_of(option: &str) -> Kind {
         "enable_proxy_protocol" => Kind::ListenerOmitted("see `edge.proxies` for the PROXY protocol"),
         "websockets_origin" => Kind::ListenerOmitted("name the origins of pages in `edge.origins`"),
         "http_dir"
+        | "listener_auto_id_prefix"
         | "accept_protocol_versions"
         | "disable_client_cert_date_checks"
         | "max_topic_alias_broker"
@@ -73,7 +73,7 @@ pub(super) fn kind_of(option: &str) -> Kind {
             Kind::Omitted(QUEUES)
         }
         "max_packet_size" => Kind::Omitted("the bound on packets follows from `limits.payload_bytes_max`"),
-        "clientid_prefixes" => Kind::Omitted("clients with any identifier may connect"),
+        "clientid_prefixes" => Kind::Omitted("no login depends on the client identifier"),
         "allow_duplicate_messages"
         | "queue_qos0_messages"
         | "upgrade_outgoing_qos"
@@ -99,13 +99,30 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "retry_interval"
         | "store_clean_interval"
         | "websockets_log_level"
-        | "websockets_headers_size" => Kind::Global,
+        | "websockets_headers_size"
+        | "packet_buffer_size"
+        | "retain_expiry_interval" => Kind::Global,
+        "bridge_alpn"
+        | "bridge_bind_address"
+        | "bridge_capath"
+        | "bridge_ciphers"
+        | "bridge_ciphers_tls1.3"
+        | "bridge_identity"
+        | "bridge_insecure"
+        | "bridge_max_packet_size"
+        | "bridge_outgoing_retain"
+        | "bridge_psk"
+        | "bridge_require_ocsp"
+        | "bridge_session_expiry_interval"
+        | "bridge_tls_version"
+        | "cleansession"
+        | "local_cleansession"
+        | "start_type" => Kind::Omitted("the sink that replaces the bridge has no such setting"),
         // A bridge, which is reported with its sink, and parts of a plugin, whose first line is reported.
         "connection"
         | "address"
         | "addresses"
         | "topic"
-        | "cleansession"
         | "clientid"
         | "username"
         | "password"
@@ -116,7 +133,6 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "notification_topic"
         | "restart_timeout"
         | "round_robin"
-        | "start_type"
         | "threshold"
         | "try_private"
         | "auth_plugin_deny_special_chars" => Kind::Global,
@@ -134,17 +150,22 @@ impl Kind {
     /// Whether the option holds only for the listener above it.
     pub(super) fn is_of_listener(self, per_listener_settings: bool) -> bool {
         match self {
-            Self::Listener | Self::ListenerOmitted(_) => true,
+            Self::Listener | Self::ListenerOmitted(_) | Self::Unknown => true,
             Self::Security | Self::SecurityOmitted(_) => per_listener_settings,
-            Self::Global | Self::Omitted(_) | Self::Unknown => false,
+            Self::Global | Self::Omitted(_) => false,
         }
     }
 
     /// The sentence for a line that is not carried over. It has no value, which might be a secret.
     pub(super) fn omission(self, option: &str, value: &str) -> Option<String> {
         let is_as_here = match option {
-            "allow_zero_length_clientid" | "retain_available" => matches!(first_word(value).0, "true" | "1"),
+            "allow_zero_length_clientid" | "retain_available" | "bridge_outgoing_retain" => {
+                matches!(first_word(value).0, "true" | "1")
+            }
             "max_qos" | "maximum_qos" => first_word(value).0 == "2",
+            "start_type" => first_word(value).0 == "automatic",
+            // With 0 mosquitto has no bound, or no session.
+            "max_queued_messages" | "bridge_session_expiry_interval" => false,
             _ => matches!(first_word(value).0, "false" | "0" | "-1"),
         };
         match self {

@@ -113,12 +113,12 @@ fn an_acl_becomes_rules_that_a_person_can_read() {
 #[test]
 fn listeners_become_a_configuration_and_the_rest_is_listed() {
     let main = "per_listener_settings true\nport 1883\nbind_address 127.0.0.1\nallow_anonymous true\ninclude_dir conf.d\n\
-        persistence true\nmessage_size_limit 2000000\nlog_dest stdout\nmax_conections 5\n";
+        persistence true\nmessage_size_limit 2000000\nlog_dest stdout\n";
     let secure = "listener 8883 127.0.0.1 # devices\ncertfile /tls/a.pem\nkeyfile /tls/a.key\ncafile /tls/ca.pem\n\
         require_certificate true\nuse_identity_as_username true\n\
         listener 8084 127.0.0.1\nprotocol websockets\ncertfile /tls/b.pem\nkeyfile /tls/a.key\n";
     let others = "listener 1884 127.0.0.1\nmount_point tenant/\nlistener 0 /run/socket\n\
-        connection cloud\naddress cloud.example\nremote_password secret\ntopic # out\n";
+        connection cloud\naddress cloud.example\nremote_password secret\ntopic # out\nmax_conections 5\n";
     let files = [
         ("m.conf", main),
         ("conf.d/a.conf", secure),
@@ -282,4 +282,76 @@ fn fifty_thousand_users_with_lines_of_their_own_share_one_rule() {
         (translated.accounts.len(), translated.policy.matches("[[rule]]").count()),
         (50_000, 1)
     );
+}
+
+#[test]
+fn a_listener_decides_itself_about_anonymous_clients() {
+    for (all, own, port) in [(true, false, 1883), (false, true, 1884)] {
+        let conf =
+            format!("allow_anonymous {all}\nlistener 1883 ::1\nlistener 1884 ::1\nlistener_allow_anonymous {own}");
+        let written = translated(&[("m", &conf)]).unwrap().configuration;
+        assert!(
+            written.contains(&format!("anonymous_listeners = [\"[::1]:{port}\"]")),
+            "{written}"
+        );
+    }
+}
+
+#[test]
+fn what_is_not_understood_about_a_listener_leaves_it_closed() {
+    let secure = "certfile /c\nkeyfile /k\nrequire_certificate true";
+    for lines in [
+        "listener_future_guard true",
+        "protocol http_api",
+        "enable_proxy_protocol 2",
+        "clientid_prefixes secret-",
+        "certfile /c",
+        &format!("{secure}\ncafile /other"),
+        &format!("{secure}\ncapath /others"),
+    ] {
+        let conf = format!("listener 1884 127.0.0.1\n{lines}");
+        let first = format!("allow_anonymous true\nlistener 8883 127.0.0.1\n{secure}\ncafile /ca\ninclude_dir conf.d");
+        let Translated {
+            configuration,
+            omissions,
+            ..
+        } = translated(&[("m", &first), ("conf.d/a.conf", &conf)]).unwrap();
+        assert!(!configuration.contains("1884"), "{lines}");
+        assert!(
+            omissions.contains("a.conf line 1: this listener is left out"),
+            "{omissions}"
+        );
+    }
+}
+
+#[test]
+fn the_plugins_for_files_are_as_the_older_options() {
+    let (passwords, acl) = ("pump:HASH", "user pump\ntopic plant/#");
+    for (first, second, uses) in [
+        ("global_plugin", "plugin", ""),
+        ("plugin_load a", "plugin_load b", "plugin_use a\nplugin_use b"),
+    ] {
+        let conf = format!(
+            "{first} /usr/lib/mosquitto_password_file.so\nplugin_opt_password_file passwords\n\
+             {second} mosquitto_acl_file.so\nauth_opt_acl_file acl\nlistener 1883 127.0.0.1\n{uses}"
+        );
+        let files = [("m", &*conf), ("passwords", passwords), ("acl", acl)];
+        assert_eq!(translated(&files).unwrap(), with(passwords, acl).unwrap());
+    }
+}
+
+#[test]
+fn a_client_cannot_choose_an_identifier_that_was_its_user_name() {
+    let conf = format!("{CONF}use_username_as_clientid true");
+    let policy = translated(&[("m", &conf), ("passwords", ""), ("acl", "pattern %c/#")])
+        .unwrap()
+        .policy;
+    assert!(policy.contains("topics = [\"${account}/#\"]"), "{policy}");
+}
+
+#[test]
+fn the_command_for_a_bridge_has_its_login_files_and_state() {
+    let conf = "connection hub\naddress fd00::7:8883 spare\nremote_username hub/site?v=1\nremote_password secret\n\
+        remote_clientid gate-7\nbridge_cafile ca.pem\nbridge_insecure true\ntopic up/# out 1";
+    expect![[""]].assert_eq(&translated(&[("m", conf)]).unwrap().omissions);
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, path::Path, sync::Arc};
 
-use heronry_certificates::{Check, ServerVerifier, own_certificate};
+use heronry_certificates::{Check, ServerVerifier, completed, own_certificate};
 use heronry_node_tls::{crypto_provider, read_certificates};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
@@ -34,6 +34,13 @@ pub(super) fn client(trust: &Trust<'_>, shown: Option<(&Path, &Path)>) -> Result
     let key = PrivateKeyDer::from_pem_file(key_file).map_err(|error| unusable(key_file, error))?;
     let own = own_certificate(read_certificates(certificate)?, &key).map_err(|error| unusable(key_file, error))?;
     Ok(builder.with_client_cert_resolver(Arc::new(own)))
+}
+
+/// Whether a file of authorities has a part of a certificate's chain, which OpenSSL then shows with it.
+pub(super) fn completes(authorities: &str, certificate: &str) -> bool {
+    let [authorities, chain] =
+        [authorities, certificate].map(|file| read_certificates(file.as_ref()).unwrap_or_default());
+    chain.len() < completed(chain, &authorities).len()
 }
 
 /// The common name of the certificate in a file.

@@ -145,6 +145,17 @@ impl Users {
             );
             self.realms[index].acl = Some(Acl::default());
         }
+        if listener.settings.is_on("use_username_as_clientid") {
+            // Here a client chooses its identifier, and could take that of another user.
+            let patterns = self.realms[index].acl.iter_mut().flat_map(|acl| &mut acl.patterns);
+            for entry in patterns.filter(|entry| entry.filter.contains("%c")) {
+                entry.filter = entry.filter.replace("%c", "%u");
+                omissions.at(
+                    &entry.place,
+                    "`%c` is the user name at all listeners, because of `use_username_as_clientid`",
+                );
+            }
+        }
         if listener.admits_anonymous() {
             match self.realms.iter().position(|realm| realm.has_anonymous) {
                 Some(other) if other != index => {
