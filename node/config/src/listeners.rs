@@ -36,6 +36,24 @@ impl Config {
             .chain(self.gateway.mqtt.listeners())
     }
 
+    /// Whether an edge takes clients in any protocol, also through gateways.
+    pub fn has_client_listeners(&self) -> bool {
+        let is_for_others = |begins| {
+            matches!(
+                begins,
+                Begins::Server { .. } | Begins::Component { .. } | Begins::Http { site: Site::Upload, .. }
+            )
+        };
+        self.edge_listeners().any(|(_, begins, _)| !is_for_others(begins))
+            || gateway::list::enabled(&self.gateway).next().is_some()
+    }
+
+    /// Whether some peer checks the certificate against a domain (RFC 6120 §13.7.2), and not the host that it dials.
+    pub fn needs_certificates_for_domains(&self) -> bool {
+        self.edge_listeners()
+            .any(|(_, begins, _)| matches!(begins, Begins::Clear | Begins::Tls | Begins::Server { .. }))
+    }
+
     /// All TCP listeners of the node.
     fn listeners(&self) -> Vec<(&'static str, SocketAddr)> {
         let mut all = vec![("admin.listen", self.admin.listen)];

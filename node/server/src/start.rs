@@ -98,7 +98,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         tls: Arc::clone(&edge_part.tls),
         member: member.downgrade(),
         has_edge: config.roles.contains(&Role::Edge),
-        has_listeners: !config.edge.c2s.is_empty() || !config.edge.c2s_tls.is_empty(),
+        has_listeners: config.has_client_listeners(),
         data: config.data().to_owned(),
         stall_after: config.limits.group.stall_after,
         stopping: AtomicBool::new(false),

@@ -177,6 +177,17 @@ async fn a_broker_that_cannot_serve_logins_says_why() {
     );
 }
 
+#[test]
+fn a_broker_is_healthy_with_a_listener_of_any_protocol() {
+    for key in ["gateway.mqtt.listen", "gateway.http.listen", "edge.http"] {
+        let place = Place::new();
+        let only = format!("--set={key}={}:1883", place.ip);
+        let place = place.with(&["--set=edge.c2s=", "--set=edge.c2s_tls=", &only]);
+        let _broker = place.start();
+        assert!(place.run(&["status"]).ok().stdout.starts_with("healthy"), "{key}");
+    }
+}
+
 /// Lesson 7: a table of metrics is one that nothing is ever taken out of.
 #[tokio::test(flavor = "multi_thread")]
 async fn names_that_devices_make_up_are_no_labels() {

@@ -191,7 +191,10 @@ impl TlsMaterial {
                 *chain = heronry_certificates::completed(std::mem::take(chain), &authorities);
             }
         }
-        let uncovered = uncovered(&files, &certificates, &config.domains);
+        let uncovered = match config.needs_certificates_for_domains() {
+            true => uncovered(&files, &certificates, &config.domains),
+            false => Vec::new(),
+        };
         warnings.extend(uncovered.iter().cloned());
         warnings.extend(unseen(&files, &certificates));
 

@@ -436,3 +436,11 @@ fn a_chain_is_completed_with_its_own_intermediates_only() {
     let shown = files.load().unwrap().keys().next().unwrap().cert.clone();
     assert_eq!(shown, [leaf.0.der().clone(), between.0.der().clone()]);
 }
+
+#[test]
+fn only_xmpp_needs_a_certificate_for_the_domain() {
+    let mut files = Files::with_names(&["mqtt.example.org"]);
+    assert_eq!(files.load().unwrap().uncovered.len(), 1);
+    (files.config.edge.c2s, files.config.edge.c2s_tls) = Default::default();
+    assert_eq!(files.warnings(), [""; 0]);
+}
