@@ -72,6 +72,15 @@ pub fn left_out() -> Vec<&'static str> {
     OF_MACHINES.into_iter().chain(not_restored()).collect()
 }
 
+/// Refuses a URL, which would be a local directory such as `s3:/bucket`.
+fn refuse_url(directory: &Path) -> Result<(), BackupError> {
+    let sentence = "a backup is a directory of this machine, and no URL: copy it to or from there yourself";
+    match directory.to_string_lossy().contains("://") {
+        true => Err(BackupError::Unusable(sentence.to_owned())),
+        false => Ok(()),
+    }
+}
+
 pub(crate) fn unwritable(path: &Path, error: &io::Error) -> BackupError {
     let sentence = format!("{} cannot be written: {error}", path.display());
     match error.kind() {

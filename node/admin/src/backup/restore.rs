@@ -38,6 +38,9 @@ const PASSES: [(Phase, bool); 4] = [
 
 /// The manifest of a backup.
 pub fn read_manifest(directory: &Path) -> Result<Manifest, BackupError> {
+    if !directory.exists() {
+        super::refuse_url(directory)?;
+    }
     let path = directory.join(MANIFEST);
     let path = path.display();
     Manifest::read(directory).map_err(|error| match error {

@@ -37,6 +37,7 @@ pub async fn write(
     how: &Making,
     bar: &ProgressBar,
 ) -> Result<(Manifest, bool), BackupError> {
+    super::refuse_url(directory)?;
     // Only a broker that answers makes a directory.
     let of = admin.backup(BackupRequest {}).await?.into_inner();
     prepare(directory)?;

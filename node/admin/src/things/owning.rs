@@ -212,3 +212,13 @@ pub(super) fn search(conditions: &[String]) -> Result<Search, Status> {
     }
     Ok(search)
 }
+
+/// Whether a condition asks for the texts before or after one such as `1.9` or `v2.0.1-rc1`.
+pub(super) fn orders_versions(condition: &str) -> bool {
+    let (name, test) = condition.split_at(condition.find(['<', '>', '=', '~']).unwrap_or_default());
+    let is_version = test
+        .as_bytes()
+        .windows(3)
+        .any(|it| matches!(it, [b'0'..=b'9', b'.', b'0'..=b'9']));
+    is_version && test.starts_with(['<', '>']) && !test.starts_with("<>") && !tag_name(name.trim()).1
+}

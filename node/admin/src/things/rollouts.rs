@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tonic::Status;
 
-use super::owning::search;
+use super::owning::{orders_versions, search};
 use crate::{
     Role,
     api::{Page, Paging, Time},
@@ -201,6 +201,11 @@ impl AdminService {
     /// Makes a rollout, which begins at once unless it is paused.
     pub(crate) async fn add_rollout(&self, of: OfDomain, new: NewRollout) -> Result<Rollout, Status> {
         let domain = self.domain_for(&of.domain, Role::Reader)?;
+        if let Some(condition) = new.target.iter().find(|it| orders_versions(it)) {
+            return Err(Status::invalid_argument(format!(
+                "{condition:?} compares texts, by which 1.10 is before 1.9: name versions with =, <> or a mask such as 1.2.*"
+            )));
+        }
         let query = search(&new.target)?.to_element(self.generation()).to_bytes();
         Element::parse(query.clone(), &Limits::default())
             .map_err(|error| Status::invalid_argument(format!("no tag meets such a condition: {error}")))?;

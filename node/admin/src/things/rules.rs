@@ -148,6 +148,10 @@ impl AdminService {
         let unusable = |_| Status::invalid_argument(format!("{who:?} is neither an account, a domain nor *"));
         Ok(match who {
             "*" => Scope::All,
+            role if role.to_lowercase().starts_with("role:") => {
+                let sentence = "an owner's rule cannot name a role: name each account, a domain or *";
+                return Err(Status::invalid_argument(sentence));
+            }
             name if self.is_name(name) && !self.serves(name) => Scope::Caller(self.account(name)?),
             address => match BareJid::parse(address.strip_prefix("*@").unwrap_or(address)).map_err(unusable)? {
                 domain if domain.local().is_none() => Scope::Domain(domain),

@@ -346,3 +346,26 @@ fn the_page_of_rollouts_can_be_followed() {
 fn the_page_can_be_followed() {
     follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/managing-things.md"));
 }
+
+#[test]
+fn what_would_not_do_as_it_reads_is_refused() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "user add anna --no-password").ok();
+    run(
+        &place,
+        "thing add pump FIRMWARE=1.10.0 --password wherefore --owner anna",
+    )
+    .ok();
+    for (line, advice) in [
+        ("thing rule pump deny control role:guest", "cannot name a role"),
+        ("rollout add a FIRMWARE<1.9.0 --document {}", "1.10 is before 1.9"),
+        ("rollout add a FIRMWARE>=v1.9 --document {}", "1.10 is before 1.9"),
+        ("backup s3://bucket/monday", "no URL"),
+        ("restore s3://bucket/monday", "no URL"),
+    ] {
+        let ended = run(&place, line);
+        assert!(ended.code != Some(0) && ended.stderr.contains(advice), "{ended:?}");
+    }
+    run(&place, "rollout add a FIRMWARE<>1.9.0 V<1.5 --document {}").ok();
+}
