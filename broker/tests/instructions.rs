@@ -64,6 +64,9 @@ const STREAM_ADDS_MAX: f64 = 15.0;
 
 type Shape = (&'static str, fn(u32) -> RuleRow);
 
+/// Freed blocks stay in the thread's cache. Else glibc's work depends on the heap's layout, by 1 % from run to run.
+const STEADY_MALLOC: &str = "glibc.malloc.tcache_count=65535:glibc.malloc.arena_max=1";
+
 const REPETITIONS: u32 = 200;
 
 /// A count may be 5 % above its baseline. Far below it, the baseline would guard nothing.
@@ -134,6 +137,7 @@ fn count() -> Vec<f64> {
         .arg(env::current_exe().expect("the test has a program"))
         .args(["--exact", TEST])
         .env("HERON_INSTRUCTIONS", "workload")
+        .env("GLIBC_TUNABLES", STEADY_MALLOC)
         .output()
         .expect("valgrind is installed (tools/setup.sh tests)");
     assert!(run.status.success(), "{run:?}");
