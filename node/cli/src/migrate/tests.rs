@@ -152,14 +152,14 @@ fn listeners_become_a_configuration_and_the_rest_is_listed() {
         key = "/tls/a.key"
     "##]]
     .assert_eq(&translated.configuration);
-    expect![[r##"
+    expect![[r#"
         DIR/conf.d/B.conf line 2: `mount_point`: topics get no prefix; a domain of their own keeps clients apart
-        DIR/conf.d/B.conf line 4: `connection`: a sink replaces this bridge. Add a stream of the topics that go out, and then `heronry sink add cloud --stream STREAM --to mqtt://cloud.example --bridge '# out'`
+        DIR/conf.d/B.conf line 4: `connection`: a sink replaces this bridge. Add a stream of the topics that go out, and then `heronry sink add cloud --stream STREAM --to mqtt://cloud.example:1883 --bridge '# out'`. Add --password-file. Add --client-id HOSTNAME.CONNECTION if the other broker knows the bridge by that. Add --state-topic if its notifications are read there. This broker gets no notifications. A retained value goes out when it changes, and not again at each connection
+        DIR/conf.d/B.conf line 8: `max_conections` is not a known option
         DIR/m.conf line 6: `persistence`: queued messages and stored subscriptions stay in mosquitto; clients find no session and have to subscribe again
-        DIR/m.conf line 9: `max_conections` is not a known option
         DIR/conf.d/B.conf line 1: this listener is left out: it has `mount_point`
         DIR/conf.d/B.conf line 3: this listener is left out: Heronry has no Unix sockets
-        DIR/conf.d/a.conf line 9: `certfile`: all listeners share `tls.certificate`, which is /tls/a.pem"##]].assert_eq(&translated.omissions);
+        DIR/conf.d/a.conf line 9: `certfile`: all listeners share `tls.certificate`, which is /tls/a.pem"#]].assert_eq(&translated.omissions);
 }
 
 #[test]
@@ -353,5 +353,7 @@ fn a_client_cannot_choose_an_identifier_that_was_its_user_name() {
 fn the_command_for_a_bridge_has_its_login_files_and_state() {
     let conf = "connection hub\naddress fd00::7:8883 spare\nremote_username hub/site?v=1\nremote_password secret\n\
         remote_clientid gate-7\nbridge_cafile ca.pem\nbridge_insecure true\ntopic up/# out 1";
-    expect![[""]].assert_eq(&translated(&[("m", conf)]).unwrap().omissions);
+    expect![[r#"
+        DIR/m line 1: `connection`: a sink replaces this bridge. Add a stream of the topics that go out, and then `heronry sink add hub --stream STREAM --to 'mqtts://hub%2Fsite%3Fv%3D1@[fd00::7]:8883' --bridge 'up/# out 1' --client-id gate-7 --state-topic '$SYS/broker/connection/gate-7/state' --ca-file DIR/ca.pem`. Add --password-file. This broker gets no notifications. Only the first address is used. A retained value goes out when it changes, and not again at each connection
+        DIR/m line 7: `bridge_insecure`: the sink that replaces the bridge has no such setting"#]].assert_eq(&translated(&[("m", conf)]).unwrap().omissions);
 }
