@@ -32,8 +32,8 @@ impl Bridge {
     async fn judge(&mut self, suspect: (RecordId, Publish)) -> Result<(), Problem> {
         let sentence = format!("the other broker hangs up at the record {}", suspect.0);
         for witness in self.outward.witnesses() {
-            if self.is_answered_alone(witness).await? {
-                if !self.is_answered_alone(suspect).await? {
+            if self.is_taken_alone(witness).await? {
+                if !self.is_taken_alone(suspect).await? {
                     self.outward.reject_next(sentence);
                 }
                 return Ok(());
@@ -43,15 +43,15 @@ impl Bridge {
     }
 
     /// Sends one publish out of turn. Afterwards there is a connection in either case.
-    async fn is_answered_alone(&mut self, (id, publish): (RecordId, Publish)) -> Result<bool, Problem> {
+    async fn is_taken_alone(&mut self, (id, publish): (RecordId, Publish)) -> Result<bool, Problem> {
         let (mut alone, qos) = (Outward::default(), QoS::AtLeastOnce);
         alone.push(id, Publish { qos, ..publish });
         let batch = std::mem::replace(&mut self.outward, alone);
         let outcome = self.deliver().await;
-        self.outward = batch;
+        let alone = std::mem::replace(&mut self.outward, batch);
         match outcome {
             Err(_) if self.link.has_hung_up => self.reconnect().await.map(|()| false),
-            outcome => outcome.map(|()| true),
+            outcome => outcome.map(|()| alone.has_taken),
         }
     }
 

@@ -199,6 +199,7 @@ impl Target for Bridge {
             }
             let outcome = outcome.and_then(|()| self.outward.finish());
             let mut outward = std::mem::take(&mut self.outward);
+            outward.settle_doubt();
             let rejected = std::mem::take(&mut outward.rejected);
             self.interruption.confirm(batch, outcome, outward.settled(), rejected)
         })

@@ -35,7 +35,7 @@ pub(super) struct Outward {
     /// Refusals that may hold for every record, such as a missing right. They are the records' only if the other broker
     /// takes one.
     suspects: Vec<(usize, Problem)>,
-    has_taken: bool,
+    pub(super) has_taken: bool,
     /// The last publish with QoS 0.
     witness: Option<(RecordId, Publish)>,
 }
@@ -131,11 +131,15 @@ impl Outward {
         if let Some((_, problem)) = self.suspects.first().filter(|_| !self.has_taken) {
             return Err(problem.clone());
         }
-        for (index, Problem(reason)) in std::mem::take(&mut self.suspects) {
+        Ok(())
+    }
+
+    /// Rejects the suspects if the other broker has taken a record.
+    pub(super) fn settle_doubt(&mut self) {
+        for (index, Problem(reason)) in self.suspects.extract_if(.., |_| self.has_taken) {
             let id = self.ids[index];
             self.rejected.push(Rejected { id, reason });
         }
-        Ok(())
     }
 
     /// The records before the first that is neither taken nor rejected.

@@ -434,5 +434,8 @@ async fn real_mosquitto_retains_whether_the_bridge_is_connected() {
     crate::probe(sink).await.unwrap();
     assert_eq!(mosquitto.client(state), "1\n");
     drop(target);
-    assert_eq!(mosquitto.client(state), "0\n");
+    let deadline = std::time::Instant::now() + PATIENCE;
+    while mosquitto.client(state) != "0\n" {
+        assert!(std::time::Instant::now() < deadline, "the will is not published");
+    }
 }

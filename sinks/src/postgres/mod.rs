@@ -7,7 +7,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -37,8 +37,8 @@ pub(crate) const KIND: Kind = Kind {
     probe: |context| Box::pin(probe(context)),
 };
 
-/// How far a device's time may be from its record's and count as right: a day, in microseconds.
-const CLOCK_ERROR_MAX: u64 = 24 * 3600 * 1_000_000;
+/// The ages of a reading at its arrival with which its time counts as right, in seconds.
+const RIGHT_AGES: RangeInclusive<i64> = -3600..=24 * 3600;
 
 struct Postgres {
     connection: Connection,
@@ -48,7 +48,7 @@ struct Postgres {
     layout: i32,
     claim: Claim,
     state: State,
-    /// The most rows in a statement. It begins at 1, and follows what the table takes in a small part of the time-out.
+    /// The most rows in a statement. It begins at 1, and follows what the table takes in half of the time-out.
     slice_max: usize,
     timeout: Duration,
 }
@@ -185,9 +185,10 @@ impl Postgres {
             self.connection.run(before).await?;
             let began = Instant::now();
             let Err(error) = self.connection.attempt(statement, &parameters).await? else {
-                self.slice_max = match began.elapsed() < self.timeout / 8 {
-                    true => self.slice_max.max(size * 2),
-                    false => size.div_ceil(2),
+                self.slice_max = match began.elapsed() {
+                    took if took < self.timeout / 3 => self.slice_max.max(size * 2),
+                    took if took < self.timeout / 2 => size,
+                    _ => size.div_ceil(2),
                 };
                 (from, size, before) = (from + size, size * 2, "release slice; savepoint slice");
                 continue;
@@ -216,12 +217,12 @@ impl Postgres {
             .columns
             .iter()
             .zip(row(&self.table.columns, record).unwrap_or_default());
-        let errors = values.filter(|(column, _)| column.kind == Some(Type::Time) && column.from != Source::Time);
-        let errors = errors.map(|(_, value)| match value {
-            Value::Time(at) => at.timestamp_micros().abs_diff(record.id.at.cast_signed()),
-            _ => u64::MAX,
-        });
-        errors.min().is_some_and(|error| error > CLOCK_ERROR_MAX)
+        let mut times = values
+            .filter(|(column, _)| column.kind == Some(Type::Time) && column.from != Source::Time)
+            .peekable();
+        let arrived = (record.id.at / 1_000_000).cast_signed();
+        let is_right = |value| matches!(value, Value::Time(at) if RIGHT_AGES.contains(&(arrived - at.timestamp())));
+        times.peek().is_some() && !times.any(|(_, value)| is_right(value))
     }
 
     /// Whether an error is about the values of one of these records, and not about the table or the server.

@@ -493,7 +493,7 @@ async fn a_reading_with_the_right_time_waits_for_its_partition() {
         .await;
     server.sql(&partition("early", now - 9000, now - 600)).await;
     let sink = server.sink("air", "at=/at");
-    let mut readings = stream([now - 900, now / 2, now].map(|at| json!({"at": at}).to_string()));
+    let mut readings = stream([now - 900, now + 20_000, now].map(|at| json!({"at": at}).to_string()));
     readings.iter_mut().for_each(|record| record.id.at += now * 1_000_000);
     assert_has(&sink.problem(&readings).await, "no partition");
     server.sql(&partition("late", now - 600, now + 9000)).await;
