@@ -33,6 +33,7 @@ pub struct ServerVerifier {
     check: Check,
     authorities: RootCertStore,
     named_keys: Vec<SubjectPublicKeyInfoDer<'static>>,
+    has_name_constraints: bool,
     version1: Version1,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -44,6 +45,7 @@ impl ServerVerifier {
         Self {
             check,
             authorities: public,
+            has_name_constraints: named.iter().any(constrains_names),
             named_keys: named.iter().filter_map(|it| key_of(it).ok()).collect(),
             version1: Version1::new(named, &[], false),
             algorithms: ring::default_provider().signature_verification_algorithms,
@@ -80,7 +82,10 @@ impl ServerCertVerifier for ServerVerifier {
             .subject()
             .iter_common_name()
             .filter_map(|it| it.as_str().ok());
-        let is_named = matches!(certificate.subject_alternative_name(), Ok(None))
+        // Constraints are checked only against alternative names.
+        let is_named = !self.has_name_constraints
+            && !others.iter().any(constrains_names)
+            && matches!(certificate.subject_alternative_name(), Ok(None))
             && common_names.any(|common| common.eq_ignore_ascii_case(&name.to_str()));
         if self.check == Check::Name && !is_named {
             verify_server_name(&parsed().map_err(|_| CertificateError::NotValidForName)?, name)?;
@@ -109,6 +114,10 @@ impl ServerCertVerifier for ServerVerifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
     }
+}
+
+fn constrains_names(authority: &CertificateDer<'_>) -> bool {
+    !parse(authority).is_ok_and(|it| matches!(it.name_constraints(), Ok(None)))
 }
 
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {

@@ -86,7 +86,7 @@ pub(super) fn clients(config: &config::Tls) -> Result<Clients, StartError> {
     let webpki = verifier
         .build()
         .map_err(|error| StartError::Tls(format!("{} cannot vouch for clients: {error}", authorities.display())))?;
-    let version1 = || Arc::new(Version1::new(&remaining, &lists.current, refuses_expired_lists));
+    let version1 = || Arc::new(Version1::new(&remaining, &lists.all, refuses_expired_lists));
     Ok(Clients {
         verifier: Verifier {
             webpki,
@@ -129,12 +129,12 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.is_all_revoked || self.revoked.contains(certificate) {
-            return Err(CertificateError::Revoked.into());
-        }
         if let Some(version1) = self.special(certificate)? {
             version1.verify(certificate, now)?;
             return Ok(ClientCertVerified::assertion());
+        }
+        if self.is_all_revoked || self.revoked.contains(certificate) {
+            return Err(CertificateError::Revoked.into());
         }
         // A chain may have a way around a revoked authority.
         let valid = Vec::from_iter(intermediates.iter().filter(|it| !self.revoked.contains(it)).cloned());

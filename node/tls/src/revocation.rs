@@ -27,7 +27,9 @@ use super::certificate::read_file;
 pub(super) struct Lists {
     /// The newest first.
     pub(super) current: Vec<CertificateRevocationListDer<'static>>,
-    /// Until when all of them are good, in seconds since the Unix epoch.
+    /// With the superseded ones, for a verifier that tells the lists of one name apart by their signatures.
+    pub(super) all: Vec<CertificateRevocationListDer<'static>>,
+    /// Until when the current ones are good, in seconds since the Unix epoch.
     pub(super) good_until: Option<i64>,
     pub(super) revoked: Revoked,
 }
@@ -62,6 +64,7 @@ impl Lists {
         all.sort_by_cached_key(|(_, list)| Reverse(edition(list)));
         let (mut lists, mut newest) = (Self::default(), BTreeMap::new());
         for (der, list) in &all {
+            lists.all.push((*der).clone());
             if *newest.entry(scope(list)).or_insert_with(|| edition(list)) != edition(list) {
                 continue;
             }
