@@ -98,7 +98,7 @@ impl Version1 {
             Err(CertificateError::Revoked)
         } else if self.needs_lists && lists.is_empty() {
             Err(CertificateError::UnknownRevocationStatus)
-        } else if self.refuses_expired_lists && self.needs_lists && !lists.iter().any(is_current) {
+        } else if self.refuses_expired_lists && !lists.iter().all(is_current) {
             Err(CertificateError::ExpiredRevocationList)
         } else {
             Ok(())
