@@ -167,6 +167,21 @@ impl MemoryStore {
         }
     }
 
+    /// Another store with what is durable now, as a snapshot of the disk has it.
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        let durable = self.disk().durable.clone();
+        let disk = Disk {
+            visible: durable.clone(),
+            durable,
+            ..Disk::default()
+        };
+        Self {
+            node: self.node,
+            disk: Arc::new(Mutex::new(disk)),
+        }
+    }
+
     /// Every write that is not yet durable, and every later call, gets `error`: a full or a broken disk.
     pub fn fail(&self, error: StoreError) {
         let mut disk = self.disk();

@@ -229,6 +229,10 @@ pub trait Store: Send + Sync + 'static {
     /// How the store keeps up. Cheap; asked before every proposal.
     fn health(&self) -> Health;
 
+    /// Lets a [full](Health::full) store use a quarter of the room that is left, for a minute: deleting takes room before
+    /// it gives any. Nothing happens while the store is not full.
+    fn open_reserve(&self) {}
+
     /// The first damage that a read or a write has met. It is known before that call returns, and stays: nothing that
     /// was concluded from rows since may be trusted. Cheap.
     fn damage(&self) -> Option<&str> {

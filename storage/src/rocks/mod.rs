@@ -8,6 +8,7 @@ mod open;
 mod open_stores;
 mod pressure;
 mod reclaimer;
+mod reserve;
 mod rows;
 mod snapshot;
 mod staging;
@@ -31,6 +32,7 @@ use self::{
     open_stores::OpenStore,
     pressure::Pressure,
     reclaimer::Reclaimer,
+    reserve::Reserve,
     writer::{Op, Pending, Writer},
 };
 use crate::{
@@ -72,6 +74,7 @@ struct Shared {
     queue: Mutex<Option<mpsc::Sender<Pending>>>,
     pressure: Pressure,
     reclaimer: Reclaimer,
+    reserve: Reserve,
     failure: OnceLock<StoreError>,
     options: Options,
     /// The data directory.
@@ -99,6 +102,7 @@ impl RocksStore {
     pub fn open(path: &Path, options: Options) -> Result<Self, OpenError> {
         let opened = open::open(path, &options)?;
         let shared = Arc::new(Shared {
+            reserve: Reserve::new(path, options.disk_reserve_bytes),
             db: opened.db,
             node: opened.node,
             layouts: Mutex::new(opened.layouts),
@@ -200,13 +204,7 @@ impl Shared {
 
     /// The disk has too little room. Where the operating system does not say, it has enough.
     fn full(&self) -> bool {
-        self.pressure.full(|| {
-            let Ok(found) = rustix::fs::statvfs(&self.path) else {
-                return true;
-            };
-            let (free, size) = (found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize);
-            free >= self.options.disk_reserve_bytes.min(size / 16)
-        })
+        self.pressure.full(|| self.reserve.has_room())
     }
 
     fn alive(&self) -> Result<(), StoreError> {
@@ -504,6 +502,10 @@ impl Store for RocksStore {
 
     fn measure(&self) {
         Self::measure(self);
+    }
+
+    fn open_reserve(&self) {
+        self.shared.reserve.open();
     }
 
     fn health(&self) -> Health {

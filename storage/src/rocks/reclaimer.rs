@@ -146,7 +146,7 @@ impl Deleted {
         let least = worth / 2 / (self.0.len() as u64).max(1);
         while let Some((end, first)) = self.0.pop_first() {
             // A compaction needs room of its own.
-            if shared.full() || shared.would_delay() {
+            if (shared.full() && !shared.reserve.is_open()) || shared.would_delay() {
                 self.0.insert(end, first);
                 return false;
             }
@@ -165,36 +165,53 @@ mod tests {
     use super::*;
     use crate::{Batch, Key, Options, RocksStore, Rows, ShardId, Store, Timestamp, Write};
 
-    #[test]
-    fn the_files_of_a_quiet_store_shrink_when_ranges_are_deleted() {
+    fn key(number: u32) -> Key {
+        Key::from([&[0, 0, 1][..], &number.to_be_bytes()].concat())
+    }
+
+    fn apply(store: &RocksStore, writes: Vec<Write>) {
+        let at = Timestamp(1);
+        store.apply(ShardId(0), &[Batch { at, writes }], "1".into()).unwrap();
+    }
+
+    /// Fills a store, and waits after a deletion until its files have shrunk. Returns the keys that are left.
+    fn left_after(delete: impl FnOnce(&RocksStore)) -> Vec<Key> {
         let directory = tempfile::tempdir().unwrap();
         let store = RocksStore::open(directory.path(), Options::default()).unwrap();
-        let key = |number: u32| Key::from([&[0, 0, 1][..], &number.to_be_bytes()].concat());
-        let apply = |writes| {
-            let at = Timestamp(1);
-            store.apply(ShardId(0), &[Batch { at, writes }], "1".into()).unwrap();
-        };
         let row = |number| {
             let mut row = vec![0; 4096];
             getrandom::fill(&mut row).unwrap();
             Write::Put(key(number), row.into())
         };
-        apply((0..2048).map(row).collect());
+        apply(&store, (0..2048).map(row).collect());
         let shared = &store.shared;
         shared.db.rocks.flush_cf(&shared.family(ROWS)).unwrap();
         let on_disk = || shared.family_number(ROWS, "rocksdb.total-sst-files-size");
         assert!(on_disk() > 8 << 20);
 
-        // None of them is worth a compaction by itself.
-        for first in (0..2000).step_by(100) {
-            apply(vec![Write::DeleteRange(key(first), key(first + 100))]);
-        }
+        delete(&store);
         let began = Instant::now();
         while on_disk() > 2 << 20 {
             assert!(began.elapsed() < Duration::from_secs(60), "the files never shrink");
             thread::sleep(Duration::from_millis(50));
         }
         let left = store.rows(ShardId(0)).scan(&key(0)[..3], &key(0), 100).unwrap();
-        assert_eq!((left.len(), &left[0].0), (48, &key(2000)));
+        left.into_iter().map(|(key, _)| key).collect()
+    }
+
+    #[test]
+    fn the_files_of_a_quiet_store_shrink_when_ranges_are_deleted() {
+        // None of them is worth a compaction by itself.
+        let left = left_after(|store| {
+            for first in (0..2000).step_by(100) {
+                apply(store, vec![Write::DeleteRange(key(first), key(first + 100))]);
+            }
+        });
+        assert_eq!((left.len(), &left[0]), (48, &key(2000)));
+    }
+
+    #[test]
+    fn the_files_shrink_when_a_shard_has_moved_away() {
+        assert!(left_after(|store| store.remove(ShardId(0)).unwrap()).is_empty());
     }
 }

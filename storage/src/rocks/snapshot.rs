@@ -244,7 +244,7 @@ impl Shared {
     /// Removes rows that are doomed, and then that mark.
     pub(super) fn remove_run(&self, run: &Run) -> Result<(), StoreError> {
         let rows = self.family(ROWS);
-        let mut batch = WriteBatch::default();
+        let (mut batch, mut ranges) = (WriteBatch::default(), Vec::new());
         {
             let mut iterator = self.db.rocks.raw_iterator_cf(&rows);
             let mut from = Some(0);
@@ -252,12 +252,15 @@ impl Shared {
                 let first = key::row_first(slot, run.generation);
                 let end = key::successor(&first).unwrap_or_else(|| vec![0xff; 7]);
                 batch.delete_range_cf(&rows, &first[..], &end[..]);
+                ranges.push((first.to_vec(), end));
                 from = slot.checked_add(1);
             }
             iterator.status().map_err(error)?;
         }
         batch.delete_cf(&self.family(META), key::doomed(run));
-        self.write(batch)
+        self.write(batch)?;
+        ranges.into_iter().for_each(|range| self.reclaimer.note(range));
+        Ok(())
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), StoreError> {

@@ -1,0 +1,64 @@
+//! The reserve: the room on the disk that is kept for what is under way, and for deleting.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+/// How long the reserve stays open.
+const OPEN_FOR: Duration = Duration::from_secs(60);
+
+/// The reserve of a data directory.
+pub(super) struct Reserve {
+    path: PathBuf,
+    bytes: u64,
+    /// When it was last opened, and the bytes that stay in reserve all the same.
+    opened: Mutex<Option<(Instant, u64)>>,
+}
+
+impl Reserve {
+    pub(super) fn new(path: &Path, bytes: u64) -> Self {
+        Self {
+            path: path.to_owned(),
+            bytes,
+            opened: Mutex::default(),
+        }
+    }
+
+    /// Whether more may be written. It asks the operating system.
+    pub(super) fn has_room(&self) -> bool {
+        self.room()
+            .is_none_or(|(free, reserve)| free >= self.kept().unwrap_or(reserve))
+    }
+
+    /// See [`Store::open_reserve`](crate::Store::open_reserve). The last eighth is never given.
+    pub(super) fn open(&self) {
+        if let Some((free, reserve)) = self.room().filter(|(free, reserve)| free < reserve) {
+            tracing::info!(
+                free_bytes = free,
+                "the disk's reserve is opened, so that data can be deleted"
+            );
+            let kept = (free - free / 4).max(reserve / 8);
+            *self.opened.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), kept));
+        }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.kept().is_some()
+    }
+
+    fn kept(&self) -> Option<u64> {
+        let (at, kept) = (*self.opened.lock().unwrap_or_else(PoisonError::into_inner))?;
+        (at.elapsed() < OPEN_FOR).then_some(kept)
+    }
+
+    /// The free bytes of the disk, and those of the whole reserve.
+    fn room(&self) -> Option<(u64, u64)> {
+        let disk = rustix::fs::statvfs(&self.path).ok()?;
+        Some((
+            disk.f_bavail * disk.f_frsize,
+            self.bytes.min(disk.f_blocks * disk.f_frsize / 16),
+        ))
+    }
+}
