@@ -35,6 +35,7 @@ use crate::{
     },
     message::{self, Request},
     metrics,
+    time_of_day::Clocks,
 };
 
 /// At every so many beats it is looked whether the store stalls; on a node without groups half as often.
@@ -146,6 +147,7 @@ impl Groups {
                 beats: Beats::new(options.ping_interval),
                 commits: Default::default(),
                 cuts: Arc::default(),
+                clocks: Default::default(),
                 wire,
                 liveness,
             });
@@ -342,6 +344,11 @@ impl GroupsHandle {
         self.0.peers.beats
     }
 
+    /// Has pings compare clocks.
+    pub(crate) fn compare(&self, clocks: Arc<Clocks>) {
+        self.0.peers.clocks.get_or_init(|| clocks);
+    }
+
     /// Sets the nodes that are pinged.
     pub(crate) fn ping(&self, mut pinged: Pinged) {
         pinged.near.remove(&self.0.store.node_id());
@@ -377,7 +384,8 @@ impl GroupsHandle {
                     start: epoch.start,
                     number: epoch.number,
                 };
-                Ok(proto::Pong { epoch: Some(epoch) }.encode_to_vec().into())
+                let (epoch, wall_clock) = (Some(epoch), self.0.peers.clocks.get().map(|clocks| clocks.shown()));
+                Ok(proto::Pong { epoch, wall_clock }.encode_to_vec().into())
             }
             Some(Request::Group(call)) => {
                 let writes = matches!(call.what, Some(proto::call::What::Append(_)));

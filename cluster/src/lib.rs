@@ -34,6 +34,7 @@ mod message;
 mod metrics;
 mod options;
 pub mod placement;
+mod time_of_day;
 pub mod transport;
 mod wire;
 
@@ -51,5 +52,6 @@ pub use heronry_storage::{
 pub use identity::{ClusterId, NoClusterId};
 pub use metrics::METRICS;
 pub use options::Options;
+pub use time_of_day::TimeOfDay;
 pub use transport::PeerId;
 pub use wire::{NoWire, Wire, WireError};

@@ -28,7 +28,7 @@ mod tests;
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -56,7 +56,7 @@ use self::{
     role::Role,
     type_config::Types,
 };
-use crate::{Options, ProposeError, StartError, Wire, beats::Beats, liveness::Liveness};
+use crate::{Options, ProposeError, StartError, Wire, beats::Beats, liveness::Liveness, time_of_day::Clocks};
 
 /// A number that grows with every change of a shard's leader, and with every start of a node that leads alone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -129,6 +129,8 @@ pub(crate) struct Peers {
     pub(crate) wire: Arc<dyn Wire>,
     pub(crate) liveness: Liveness,
     pub(crate) cuts: Arc<Cuts>,
+    /// Only a member of a cluster has them.
+    pub(crate) clocks: OnceLock<Arc<Clocks>>,
 }
 
 /// What a group's parts tell each other. All of it may be read at any time.
@@ -421,6 +423,8 @@ fn config(shard: ShardId) -> Result<openraft::Config, openraft::ConfigError> {
         // A new term after each start, so that what the process before it still has under way is fenced.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
+        // A replica whose disk was put back to a snapshot has less than it has confirmed, and gets that again.
+        allow_log_reversion: Some(true),
         // Logs are purged by bytes, when we say so; rows are on disk, so a snapshot is needed for other replicas only.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,

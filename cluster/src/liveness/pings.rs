@@ -17,6 +17,9 @@ use crate::{
 /// Nodes that share no group ping each other at every so many beats: twice within a lease.
 const FAR_BEATS: u64 = 4;
 
+/// At every so many of those turns both ping, since only an answer tells the other's time.
+const CLOCK_TURNS: u64 = 16;
+
 /// The nodes that this one pings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pinged {
@@ -35,8 +38,8 @@ pub(crate) async fn run(peers: Arc<Peers>, mut pinged: watch::Receiver<Pinged>, 
         let (turn, liveness) = (peers.beats.current() / FAR_BEATS, &peers.liveness);
         let is_far_due = last_turn.replace(turn) != Some(turn);
         // The node with the higher id pings, and says that it gets answers.
-        let is_due =
-            |node: &NodeId| is_far_due && (*node < liveness.me().node || !liveness.is_vouched(*node, lease / 2));
+        let is_ours = |node: NodeId| node < liveness.me().node || !liveness.is_vouched(node, lease / 2);
+        let is_due = |node: &NodeId| is_far_due && (turn % CLOCK_TURNS == 0 || is_ours(*node));
         let nodes: Vec<_> = near.iter().copied().chain(far.iter().copied().filter(is_due)).collect();
         if !nodes.is_empty() && !liveness.has_ended() {
             let peers = Arc::clone(&peers);
@@ -59,6 +62,12 @@ async fn ping(peers: &Peers, other: NodeId, lease: Duration) {
     let sent = liveness.now();
     let answer = peers.wire.call(other, request, lease).await;
     let pong = answer.ok().and_then(|answer| proto::Pong::decode(answer).ok());
+    // An answer is stale if this process was stopped meanwhile.
+    if let Some((clocks, shown)) = peers.clocks.get().zip(pong.and_then(|pong| pong.wall_clock))
+        && liveness.now() < sent + lease
+    {
+        clocks.heard(other, shown);
+    }
     if let Some(proto::Epoch { start, number }) = pong.and_then(|pong| pong.epoch) {
         liveness.promised(other, Epoch { start, number }, sent);
     }

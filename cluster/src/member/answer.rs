@@ -43,6 +43,10 @@ impl Handler for Answers {
                 Some(Request::Command(command)) => command::asked(&inner, from.node, &command).await,
                 Some(Request::ChangeBans(changes)) => bans::asked_to_change(&inner, from.node, &changes).await,
                 Some(Request::Bans(wanted)) => bans::asked(&inner, &wanted).await,
+                Some(Request::OpenReserve(_)) => {
+                    inner.store.open_reserve();
+                    Ok(Bytes::new())
+                }
                 Some(Request::Report(_)) => Ok(change::report(&inner).encode()),
                 Some(Request::Reach(asked)) => reach::asked(&inner, from.node, asked),
                 Some(Request::Change(wanted)) => change::asked(&inner, wanted).await,

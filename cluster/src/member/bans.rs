@@ -27,6 +27,7 @@ impl Member {
     /// # Errors
     /// See [`CommandError`].
     pub async fn change_bans(&self, changes: &[Change]) -> Result<(), CommandError> {
+        self.await_leader().await;
         let level = self.0.map.borrow().as_ref().map_or(0, |map| map.feature_level);
         if level < FEATURE_LEVEL {
             return change_settings(&self.0, changes, level).await;
@@ -155,10 +156,7 @@ pub(super) async fn tend(inner: &Arc<Inner>) -> Result<(), CommandError> {
     let Some(map) = map.filter(|map| map.feature_level >= FEATURE_LEVEL) else {
         return Ok(());
     };
-    let now = inner
-        .transport
-        .get()
-        .map_or_else(SystemTime::now, |transport| transport.wall_clock());
+    let now = inner.clocks.now();
     let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let due = bans::due(&group.rows(), now, CHANGES_MAX).map_err(unreadable)?;
     if due.is_empty() && map.banned_by_settings().next().is_none() {

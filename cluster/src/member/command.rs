@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use heronry_storage::{Batch, NodeId, ShardRows, Timestamp, Write};
+use tokio::time::{Instant, sleep_until};
 
 use super::{CommandError, Inner, Member, map};
 use crate::{
@@ -38,7 +39,21 @@ impl Member {
     /// # Errors
     /// See [`CommandError`].
     pub async fn command(&self, command: &Command) -> Result<Arc<ClusterMap>, CommandError> {
+        self.await_leader().await;
         change(&self.0, command).await
+    }
+
+    /// Waits while the metadata group is electing a leader.
+    pub(super) async fn await_leader(&self) {
+        let is_led = || match leads(&self.0).0 {
+            Leads::Here => self.metadata_term().is_some(),
+            Leads::There(node) => self.connected(node).is_some(),
+            Leads::Nowhere => false,
+        };
+        let until = Instant::now() + CALL_TIMEOUT;
+        while !is_led() && self.has_majority(METADATA) && Instant::now() < until {
+            sleep_until(self.0.groups.beats().next(1)).await;
+        }
     }
 }
 

@@ -227,6 +227,12 @@ pub enum OperatorError {
     /// This node is no member of a cluster: it says what it waits for.
     #[error("{0}")]
     NoMember(String),
+    /// No node can be evicted, not even by force.
+    #[error(
+        "no node can be evicted while the metadata group has no majority, for that would have to agree: start the missing \
+         cores with their disks; if those are lost, keep this node's data, and restore a backup into a new cluster"
+    )]
+    NoMajority,
 }
 
 impl Member {
@@ -254,6 +260,9 @@ impl Member {
     /// See [`OperatorError`].
     pub async fn evict(&self, node: NodeId, force: bool) -> Result<(), OperatorError> {
         let seen = self.see().await?;
+        if !self.has_majority(METADATA) {
+            return Err(OperatorError::NoMajority);
+        }
         let command = evict(&seen.view(), node, force)?;
         self.command(&command).await?;
         Ok(())

@@ -75,6 +75,10 @@ pub(super) async fn follow(inner: Arc<Inner>) {
             );
             transport.set_feature_level_in_use(map.feature_level);
         }
+        let cores = map
+            .members()
+            .filter_map(|(node, member)| member.roles.core.then_some(node));
+        inner.clocks.set_cores(cores.collect());
         let sharing = map.sharing_groups_with(inner.id.node);
         let (near, far) = pinged.into_iter().partition(|node| sharing.contains(node));
         inner.groups.ping(Pinged { near, far });

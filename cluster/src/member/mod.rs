@@ -25,7 +25,7 @@ mod reach;
 mod seeds;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     sync::{
         Arc, Mutex, OnceLock, PoisonError, Weak,
@@ -35,8 +35,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{future::BoxFuture, stream::BoxStream};
-use heronry_storage::{NodeId, Store, StoreError};
+use futures::{
+    future::{BoxFuture, join_all},
+    stream::BoxStream,
+};
+use heronry_storage::{NodeId, ShardId, Store, StoreError};
 use tokio::{
     runtime::Handle,
     sync::{mpsc, watch},
@@ -57,6 +60,7 @@ use crate::{
     joining::JoinOptions,
     map::{ClusterMap, Newcomer, Refused},
     message::{self, Request},
+    time_of_day::Clocks,
     transport::{Identity, Net, Security, Transport, TransportError, TransportLimits},
 };
 
@@ -209,6 +213,7 @@ struct Inner {
     store: Arc<dyn Store>,
     neighbours: Arc<dyn Neighbours>,
     groups: GroupsHandle,
+    clocks: Arc<Clocks>,
     /// `None` once it has been shut down.
     owned: Mutex<Option<Groups>>,
     transport: OnceLock<Transport>,
@@ -252,6 +257,9 @@ impl Member {
         let has_data = !store.present()?.is_empty();
         let way = Arc::new(Way::default());
         let groups = Groups::open(Arc::clone(&store), options.groups.clone(), id, Arc::clone(&way) as _).await?;
+        let (time, skew_max, wall) = (net.time_of_day(), options.transport.clock_skew_max, net.clone());
+        let clocks = Arc::new(Clocks::new(node, time, skew_max, move || wall.wall_clock()));
+        groups.handle().compare(Arc::clone(&clocks));
         let identity = Identity {
             id,
             cluster_name: options.cluster_name.clone(),
@@ -277,6 +285,7 @@ impl Member {
             store,
             neighbours,
             groups: groups.handle(),
+            clocks,
             owned: Mutex::new(Some(groups)),
             transport: OnceLock::new(),
             cluster,
@@ -428,6 +437,39 @@ impl Member {
     /// Whether that node answers. Edges do not ping each other: for them a working link counts.
     pub fn is_alive(&self, node: NodeId) -> bool {
         self.0.is_alive(node)
+    }
+
+    /// Whether most voters of a shard answer, so that it has a leader or will have one in a moment.
+    pub fn has_majority(&self, shard: ShardId) -> bool {
+        let map = self.0.map.borrow().clone();
+        let voters = map
+            .and_then(|map| Some(map.shards.get(&shard)?.voters()))
+            .unwrap_or_default();
+        voters.iter().filter(|node| self.is_alive(**node)).count() * 2 > voters.len()
+    }
+
+    /// The linked nodes whose clocks have left the cluster's time, each with the seconds by which it is ahead.
+    pub fn wrong_clocks(&self) -> BTreeMap<NodeId, f64> {
+        self.0.clocks.wrong()
+    }
+
+    /// Why a link has lately been refused for the clocks of its nodes, in a sentence.
+    pub fn clock_refusal(&self) -> Option<String> {
+        self.0.transport.get()?.clock_refusal()
+    }
+
+    /// Has the nodes whose disks are full [open their reserves](Store::open_reserve), and gives them a moment to take
+    /// part again. While all nodes are well it asks none.
+    pub async fn open_reserves(&self) {
+        self.0.store.open_reserve();
+        let Some(map) = self.0.map.borrow().clone() else { return };
+        let is_unwell = |node: &NodeId| !self.is_alive(*node) && self.connected(*node).is_some();
+        let unwell = Vec::from_iter(map.members().map(|(node, _)| node).filter(is_unwell));
+        let lease = self.0.options.groups.lease;
+        let ask = |node| self.0.call(node, message::encode(Request::OpenReserve(true)), lease);
+        if join_all(unwell.into_iter().map(ask)).await.iter().any(Result::is_ok) {
+            tokio::time::sleep(lease).await;
+        }
     }
 
     /// Ends links and groups and closes the store: everything that was committed is durable when this returns.

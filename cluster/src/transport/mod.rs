@@ -46,7 +46,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     sync::{Arc, atomic::Ordering},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -358,9 +358,9 @@ impl Transport {
         let _ = tokio::task::spawn_blocking(move || inner.security.look()).await;
     }
 
-    /// The time of day, as other nodes are told.
-    pub(crate) fn wall_clock(&self) -> SystemTime {
-        self.inner.net.wall_clock()
+    /// Why a link has lately been refused for the clocks of its nodes, in a sentence.
+    pub(crate) fn clock_refusal(&self) -> Option<String> {
+        self.inner.refusals.for_clocks()
     }
 
     /// Until when the certificate that other nodes are shown is good, in seconds since the Unix epoch; `None`: links

@@ -16,6 +16,7 @@ use tokio::{
 };
 
 use super::staggered;
+use crate::TimeOfDay;
 
 /// After this long without a byte the kernel asks whether the other end is there...
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
@@ -46,6 +47,11 @@ pub trait Net: Clone + Send + Sync + 'static {
     /// The time of day, which is told to peers and compared with theirs.
     fn wall_clock(&self) -> SystemTime {
         SystemTime::now()
+    }
+
+    /// The correction of that clock.
+    fn time_of_day(&self) -> Arc<TimeOfDay> {
+        Arc::clone(TimeOfDay::of_process())
     }
 }
 

@@ -147,15 +147,15 @@ groups:
           description: '{{ $labels.instance }} knows of {{ $value }} links that are cut.'
           runbook_url: docs/runbook.md#heronrylinkdown
 
-      # Nodes whose clocks differ by more than limits.link.clock_skew_max (5 s) do not talk. A machine sets its clock soon after it has started.
+      # Nodes whose clocks differ by more than limits.link.clock_skew_max (5 s) make no new link. A machine sets its clock soon after it has started.
       - alert: HeronryClocksApart
-        expr: sum by (namespace, job, instance) (increase(heronry_link_refusals_total{reason="clock_skew"}[5m])) > 0
+        expr: sum by (namespace, job, instance) (increase(heronry_link_refusals_total{reason="clock_skew"}[5m])) > 0 or sum by (namespace, job, instance) (heronry_health_problems{kind="clock"}) > 0
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: Clocks of nodes are apart
-          description: '{{ $labels.instance }} and another node refuse each other, because their clocks differ by seconds.'
+          description: '{{ $labels.instance }} has found that the clocks of nodes differ by seconds.'
           runbook_url: docs/runbook.md#heronryclocksapart
 
       # An error is what somebody should look at now.

@@ -1,7 +1,5 @@
 //! Bans of networks in the Admin service.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use futures::stream;
 use heronry_cluster::bans::{Network, NoNetwork, Until};
 use heronry_node_control::BanChange;
@@ -21,7 +19,7 @@ impl AdminService {
                 "a request has {BANS_AT_ONCE_MAX} networks at most"
             )));
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = heronry_node_clock::unix_time();
         let ends = match request.seconds {
             0 => Until::EVER,
             seconds => Until(now.as_secs().saturating_add(seconds)),

@@ -1,6 +1,6 @@
 //! Registration keys in the Admin service: commands are checked and audited here.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use heronry_broker::{
     account::registration::keys::{self, KEYS_AT_ONCE_MAX, KeyCommand, RegistrationKey, operator},
@@ -105,7 +105,7 @@ pub fn new_secret() -> String {
 
 /// In microseconds since the Unix epoch.
 pub fn from_now(time: Duration) -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = heronry_node_clock::unix_time();
     u64::try_from(now.saturating_add(time).as_micros()).unwrap_or(u64::MAX)
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use heronry_cluster::TimeOfDay;
 use heronry_rows::Timestamp;
 use heronry_xmpp::random::Random;
 use tokio::time::Instant;
@@ -16,7 +17,7 @@ pub struct Clock {
 impl Clock {
     /// A clock that starts now.
     pub fn start() -> Self {
-        Self::with_wall(SystemTime::now)
+        Self::with_wall(TimeOfDay::now)
     }
 
     /// A clock that starts now, in a place with another clock on the wall.
@@ -41,7 +42,14 @@ impl Clock {
 
 /// The wall clock in microseconds since the Unix epoch, for the admin port and commands, which no simulation runs.
 pub fn unix_micros() -> u64 {
-    micros(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
+    micros(unix_time())
+}
+
+/// The same as a duration. In a cluster it is the [time of most cores](TimeOfDay), whatever this machine's clock says.
+pub fn unix_time() -> Duration {
+    TimeOfDay::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default()
 }
 
 /// A time in microseconds, or the most that there can be.

@@ -144,6 +144,11 @@ pub trait Broker: Send + Sync + 'static {
         Err(not_here())
     }
 
+    /// Lets nodes whose disks are full write a little, because an operator is about to delete data.
+    fn open_reserves(&self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
     /// Whether this node leads a shard.
     fn leads(&self, _shard: ShardId) -> bool {
         false

@@ -81,6 +81,7 @@ dyn_broker! {
         fn has_certificate_for(domain: &str) -> bool;
     }
     async {
+        fn open_reserves() -> ();
         fn status() -> BrokerStatus;
         fn user_add(account: BareJid, keys: Vec<ScramKeys>) -> Result<(), BrokerError>;
         fn user_list(filter: UserFilter, after: Option<Cursor>, count: usize) -> Result<UserPage, BrokerError>;

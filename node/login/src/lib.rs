@@ -9,17 +9,14 @@ pub mod report;
 #[cfg(test)]
 mod testing;
 
-use std::{
-    borrow::Cow,
-    net::IpAddr,
-    time::{Duration, SystemTime},
-};
+use std::{borrow::Cow, net::IpAddr, time::Duration};
 
 use heronry_broker::{
     edge::{Verdict, Verified, Verify},
     identity::{Identity, LoginGrant, NameError, account_of, local_account, spelling},
     link::admission::Admission,
 };
+use heronry_node_clock::unix_time;
 use heronry_node_config::{Config, StartError};
 use heronry_xmpp::sasl::{Condition, OutsideMethod};
 
@@ -133,8 +130,4 @@ fn verified(admission: Admission, identity: Identity, expiry: Option<Duration>, 
         grant: LoginGrant { identity, expires_at },
         lifetime: expiry.map(|expiry| expiry.saturating_sub(now)),
     }
-}
-
-fn unix_time() -> Duration {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }

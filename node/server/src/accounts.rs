@@ -48,7 +48,7 @@ const FLEET_TIMEOUT: Duration = Duration::from_secs(20);
 /// How much longer a node waits for another's answer than that waits for its shard.
 const WAY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a request waits for the shards of a split.
+/// How long a request waits for the shards of a split, or for a leader.
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause before it is offered to them again.
@@ -126,8 +126,8 @@ impl Accounts {
         self.router.registry().map()
     }
 
-    /// Offers a request to its shard under the present map. If it `waits`, and a split keeps the shard from taking it,
-    /// it is routed and offered again for a while. Returns the last answer with its map.
+    /// Offers a request to its shard under the present map. If it `waits`, and a split or an election keeps the shard
+    /// from taking it, it is routed and offered again for a while. Returns the last answer with its map.
     async fn routed<F>(
         &self,
         target: Target,
@@ -147,7 +147,9 @@ impl Accounts {
                 answer,
                 Answer::NotLed { .. } | Answer::Administered(Administered::Unavailable)
             );
-            if !(waits && is_untouched && meets_split && Instant::now() < until) {
+            let shard = heronry_cluster::ShardId(target.shard(&map)?.0);
+            let is_electing = matches!(answer, Answer::NotLed { .. }) && self.member()?.has_majority(shard);
+            if !(waits && is_untouched && (meets_split || is_electing) && Instant::now() < until) {
                 return Ok((map, answer));
             }
             tokio::time::sleep(SPLIT_PAUSE).await;
@@ -221,8 +223,9 @@ impl Accounts {
         if matches!(request, Administer::Domain(_)) {
             self.require_level(levels::TENANTS, "a domain", shard)?;
         }
-        if matches!(request, Administer::Streams(_)) {
+        if let Administer::Streams(request) = request {
             self.require_level(levels::STREAMS, "a stream", shard)?;
+            self.require_level(request.level(), "that", shard)?;
         }
         if let Administer::Inspect(question) = request
             && question.level() > levels::INSPECTION

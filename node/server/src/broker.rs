@@ -473,6 +473,12 @@ impl Broker for LocalBroker {
         self.tokens(account, request).await
     }
 
+    async fn open_reserves(&self) {
+        if let Some(member) = self.member.upgrade() {
+            member.open_reserves().await;
+        }
+    }
+
     fn shard_map(&self) -> Result<ShardMap, BrokerError> {
         Ok(self.accounts.map())
     }

@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak, atomic::Ordering},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use heronry_broker::link;
@@ -105,6 +105,8 @@ impl LocalBroker {
             to_join: member.to_join(),
             foreign_seeds: member.foreign_seeds(),
             cuts: member.cuts(),
+            wrong_clocks: member.wrong_clocks(),
+            clock_refusal: member.clock_refusal(),
         })
     }
 
@@ -139,7 +141,7 @@ impl LocalBroker {
     }
 
     fn certificates(&self, member: Option<&Member>) -> Vec<CertificateFacts> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = heronry_node_clock::unix_time();
         let left = |not_after: i64| not_after as f64 - now.as_secs_f64();
         let devices = self.has_edge.then(|| CertificateFacts {
             name: "the certificate",
@@ -229,6 +231,7 @@ fn is_logged(kind: Kind) -> bool {
         Kind::Overload
             | Kind::CoreDead
             | Kind::LinkCut
+            | Kind::Clock
             | Kind::NoEdge
             | Kind::NoMajority
             | Kind::NoLeader

@@ -5,7 +5,7 @@
 use std::{
     fs, io,
     path::Path,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use heronry_broker::shard::ShardMap;
@@ -176,7 +176,7 @@ fn manifest(of: BackupReply, shards: Vec<Shard>, bans: Option<Bans>) -> Result<M
     let mut name = [0; 16];
     getrandom::fill(&mut name)
         .map_err(|error| Status::internal(format!("the system gives no random bytes: {error}")))?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = heronry_node_clock::unix_time();
     Ok(Manifest {
         shards_founded: founded(&of),
         form: Manifest::form_with(bans.as_ref()),

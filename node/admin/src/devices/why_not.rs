@@ -1,6 +1,6 @@
 //! "Why not?": collects all that can keep a message from a device.
 
-use std::{cmp::Reverse, net::IpAddr, time::SystemTime};
+use std::{cmp::Reverse, net::IpAddr};
 
 use futures::TryStreamExt as _;
 use heronry_broker::{
@@ -73,7 +73,7 @@ impl AdminService {
             (reply.subscribers, reply.has_more_subscribers) = with_own_first(others, &device, topic);
         }
         reply.device = Some(device);
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = heronry_node_clock::unix_time();
         let (outcome, sentence) = verdict(&reply, u64::try_from(now.as_micros()).unwrap_or(u64::MAX));
         reply.set_outcome(outcome);
         reply.verdict = sentence;

@@ -61,6 +61,13 @@ async fn call(State(api): State<Arc<Api>>, request: Request) -> Response {
         Ok(service) => service,
         Err(refusal) => return refusal.into_http(),
     };
+    let all = api.subjects.iter().flat_map(|subject| &subject.operations);
+    let frees_room = all
+        .filter(|it| it.grpc.contains(&method))
+        .any(|it| it.frees_room() && it.role == Some(role));
+    if frees_room {
+        service.broker().open_reserves().await;
+    }
     let body = requests_while_valid(body, Arc::clone(&shared), head.clone());
     // The server is compiled for each type of body, and backups call it with this one.
     let mut request = Request::from_parts(head.clone(), tonic::body::Body::new(body));

@@ -34,6 +34,8 @@ struct Mail {
     wants_accepted: bool,
     /// The time has come that the connection waits for.
     tick: bool,
+    /// The client has closed its socket.
+    has_left: bool,
     /// The slot that the connection has to do with.
     slot: Option<u16>,
 }
@@ -57,6 +59,8 @@ pub enum ToConnection {
     HasTurn,
     /// The work on a password is done.
     Password(PasswordDone),
+    /// A password is not looked at, because its client has left.
+    PasswordDropped,
     /// An outside login is verified, or is not.
     Verified(heronry_broker::edge::Verdict),
     /// Why the next verdict is a refusal, for the record of incidents.
@@ -148,6 +152,15 @@ impl ConnectionMailbox {
             drop(mail);
             self.wake();
         }
+    }
+
+    /// The client has closed its socket.
+    pub(super) fn leave(&self) {
+        self.mail().has_left = true;
+    }
+
+    pub(super) fn has_left(&self) -> bool {
+        self.mail().has_left
     }
 
     /// Wakes the connection.

@@ -170,6 +170,7 @@ pub const METRICS: &[Metric] = &[
         "heronry_edge_passwords_refused_total",
         "Passwords that were not verified because too many waited (`limits.edge.passwords_waiting_max`)",
     ),
+    Metric::counter("heronry_edge_passwords_dropped_total", "Passwords that were not verified because their clients had given up waiting"),
     Metric::gauge("heronry_edge_passwords_waiting", "Passwords that wait to be verified"),
     Metric::counter(
         "heronry_edge_streams_handed_over_total",
@@ -382,6 +383,10 @@ pub(super) fn fenced() {
 /// A password could not be verified because too many are.
 pub(super) fn passwords_refused() {
     counter!("heronry_edge_passwords_refused_total").increment(1);
+}
+
+pub(super) fn passwords_dropped() {
+    counter!("heronry_edge_passwords_dropped_total").increment(1);
 }
 
 /// Passwords that wait.

@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use heronry_xmpp::sasl::{Argon2Cost, PasswordDone, PasswordJob, Rehashing, ScramHash, ScramKeys};
@@ -17,10 +18,15 @@ use super::{
 /// Replaced hashes whose keys are remembered.
 const REPLACED_MAX: usize = 64;
 
+/// A password that has waited for so long is dropped if its client has left. Before that, a client may send its login
+/// with a message, and close the socket.
+const WAIT_FOR_GONE_MAX: Duration = Duration::from_millis(500);
+
 /// The pool; its threads end when it is dropped.
 pub(super) struct Passwords(SyncSender<Job>);
 
 struct Job {
+    since: Instant,
     password: Box<PasswordJob>,
     mailbox: Arc<ConnectionMailbox>,
 }
@@ -49,6 +55,11 @@ impl Passwords {
             std::thread::Builder::new().name("password".to_owned()).spawn(move || {
                 while let Some(job) = next(&waiting) {
                     metrics::passwords_waiting(-1.0);
+                    if job.since.elapsed() >= WAIT_FOR_GONE_MAX && job.mailbox.has_left() {
+                        metrics::passwords_dropped();
+                        job.mailbox.send(ToConnection::PasswordDropped);
+                        continue;
+                    }
                     let done = old_hashes.replace(&job.password).unwrap_or_else(|| job.password.run());
                     job.mailbox.send(ToConnection::Password(done));
                 }
@@ -66,6 +77,7 @@ impl Passwords {
             return true;
         }
         let job = Job {
+            since: Instant::now(),
             password,
             mailbox: Arc::clone(mailbox),
         };

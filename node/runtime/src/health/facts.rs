@@ -68,6 +68,10 @@ pub struct ClusterFacts {
     pub foreign_seeds: BTreeMap<String, String>,
     /// Links that are cut, between any two members.
     pub cuts: Vec<Cut>,
+    /// The seconds by which wrong clocks are ahead of the cluster's time.
+    pub wrong_clocks: BTreeMap<NodeId, f64>,
+    /// Why a link is refused for its clocks, in a sentence.
+    pub clock_refusal: Option<String>,
 }
 
 /// A member of the cluster.

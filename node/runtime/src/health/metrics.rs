@@ -41,7 +41,7 @@ pub const METRICS: &[Metric] = &[
 ];
 
 /// Every kind of problem there is, with the name that metrics give it.
-const KINDS: [(Kind, &str); 23] = [
+const KINDS: [(Kind, &str); 24] = [
     (Kind::Stopping, "stopping"),
     (Kind::Starting, "starting"),
     (Kind::NoCluster, "no_cluster"),
@@ -65,6 +65,7 @@ const KINDS: [(Kind, &str); 23] = [
     (Kind::Certificate, "certificate"),
     (Kind::Connections, "connections"),
     (Kind::Overload, "overload"),
+    (Kind::Clock, "clock"),
 ];
 
 /// This is the judgement now.

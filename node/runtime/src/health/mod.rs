@@ -124,6 +124,20 @@ fn links(cluster: &ClusterFacts, verdict: &mut Verdict) {
         Some(member) => format!("node {node} at {}", member.address),
         None => format!("node {node}"),
     };
+    for (node, ahead) in &cluster.wrong_clocks {
+        let (whose, seconds, side) = (
+            name(*node),
+            ahead.abs(),
+            if *ahead > 0.0 { "ahead of" } else { "behind" },
+        );
+        let sentence = format!(
+            "the clock of {whose} is {seconds:.0} s {side} the cluster's: it makes no new link until it is set"
+        );
+        verdict.add_about(Kind::Clock, &node.to_string(), false, sentence);
+    }
+    if let Some(refusal) = &cluster.clock_refusal {
+        verdict.add(Kind::Clock, false, format!("a link is refused: {refusal}"));
+    }
     for cut in &cluster.cuts {
         let [one, other] = cut.ends;
         let traffic = match cut.relay {

@@ -37,6 +37,8 @@ fn cluster(nodes: u64) -> Facts {
             is_busy: false,
         }),
         membership: Membership::Member(ClusterFacts {
+            wrong_clocks: Default::default(),
+            clock_refusal: None,
             me: NodeId(1),
             members: members.collect(),
             shards: SHARDS.map(|number| (number, shard.clone())).into(),

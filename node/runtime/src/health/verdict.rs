@@ -27,6 +27,7 @@ pub enum Kind {
     Certificate,
     Connections,
     Overload,
+    Clock,
 }
 
 /// Something that is wrong.

@@ -7,7 +7,6 @@ mod record;
 use std::{
     net::IpAddr,
     sync::{Mutex, MutexGuard, PoisonError},
-    time::SystemTime,
 };
 
 use heronry_broker::devices::{Incident, IncidentKind, NamePart};
@@ -56,7 +55,7 @@ impl Incidents {
 
     /// Records an incident. One without a device is kept under the IP address of its connection.
     pub fn add(&self, mut incident: Incident, peer: Peer) {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = heronry_node_clock::unix_time();
         let now = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
         let address = peer.address.map(|address| address.to_canonical());
         let device = std::mem::take(&mut incident.device);

@@ -76,10 +76,10 @@ pub const METRICS: &[Metric] = &[
     Metric::counter("heronry_consumed_records_total", "Records of consumers")
         .with(&[(
             "what",
-            "`delivered` (to a member), `acknowledged`, `released`, `timed-out`, `skipped` (its member may not read it), \
+            "`delivered` (to a member), `acknowledged`, `released`, `timed-out`, `withheld` (its member may not read it), `skipped` (and no other gets it), \
              `dead-letter` (given up, also by a sink)",
         )])
-        .each(&[&["delivered", "acknowledged", "released", "timed-out", "skipped", "dead-letter"]]),
+        .each(&[&["delivered", "acknowledged", "released", "timed-out", "withheld", "skipped", "dead-letter"]]),
     Metric::counter("heronry_push_notifications_total", "Push notifications for app servers")
         .with(&[(
             "what",

@@ -154,6 +154,11 @@ impl Operation {
         self
     }
 
+    /// Whether it may delete data, and so has to work while disks are full.
+    pub(crate) fn frees_room(&self) -> bool {
+        self.role > Some(Role::Reader) && (self.method == Method::DELETE || self.id == "apply_policy")
+    }
+
     /// Whether its answers are kept for repeats with the same `Idempotency-Key`.
     pub(super) fn takes_key(&self) -> bool {
         self.method == Method::POST && self.role.is_some() && !self.reads_stream && !self.writes_stream

@@ -152,6 +152,9 @@ impl Api {
             true => Mark::of(&request, admin.caller())?,
             false => None,
         };
+        if operation.frees_room() {
+            admin.broker().open_reserves().await;
+        }
         let work = (operation.start)(admin, &mut request)?;
         match mark {
             Some(mark) => self.repeats.answer(mark, work).await,

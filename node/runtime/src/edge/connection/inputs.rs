@@ -83,7 +83,10 @@ impl Task {
             ToConnection::Orphaned(time) => self.step(scratch, |connection, io| connection.orphaned(time, io)),
             ToConnection::HasRoom => self.held = false,
             ToConnection::HasTurn => self.is_paced = false,
+            ToConnection::PasswordDropped if self.awaits_password() => self.gone(scratch),
+            ToConnection::PasswordDropped => {}
             ToConnection::Password(done) => {
+                self.negotiation.iter_mut().for_each(|it| it.awaits_password = false);
                 self.step(scratch, |connection, io| connection.password_done(done, io));
             }
             ToConnection::Verified(verdict) => self.step(scratch, |connection, io| connection.verified(verdict, io)),

@@ -109,6 +109,8 @@ struct Negotiation {
     stranger: UnauthenticatedPermit,
     /// Bytes read.
     bytes: usize,
+    /// Its password is in the pool.
+    awaits_password: bool,
     /// A certificate has let the device in, or its listener needs one.
     certified: bool,
     certificate: Option<Box<Certificate>>,
@@ -214,6 +216,7 @@ impl Task {
             logins: Logins::new(stranger.address(), begins),
             stranger,
             bytes: 0,
+            awaits_password: false,
             certified: false,
             certificate: None,
             relayed_protocol: None,
@@ -412,7 +415,10 @@ impl Task {
                 }
                 Output::StartTls => self.upgrades = true,
                 Output::Restart => self.framer.restart(),
-                Output::Password(job) => refused |= !self.edge.passwords.work_on(job, &self.mailbox),
+                Output::Password(job) => {
+                    refused |= !self.edge.passwords.work_on(job, &self.mailbox);
+                    self.negotiation.iter_mut().for_each(|it| it.awaits_password = !refused);
+                }
                 Output::Register(job) => refused |= !self.register(job, scratch.elapsed),
                 Output::Complete(job) => {
                     self.edge.passwords.work_on(job, &self.mailbox);
@@ -632,6 +638,7 @@ impl Job for Task {
 
 impl Drop for Task {
     fn drop(&mut self) {
+        self.mailbox.leave();
         self.edge.phases.leave(self.phase);
         self.count_connection(-1);
         self.edge.registry.connections.close(self.mailbox.conn());

@@ -82,12 +82,16 @@ impl Task {
             }
             scratch.read = buffer;
         }
-        if self.connection.awaits_connack() {
+        if self.connection.awaits_connack() || (self.awaits_password() && self.socket.tcp().is_some()) {
             self.read_ahead(context, scratch);
         }
     }
 
-    /// Looks whether an MQTT client that waits for CONNACK has given up. What it has sent meanwhile is kept, up to
+    pub(super) fn awaits_password(&self) -> bool {
+        self.negotiation.as_ref().is_some_and(|it| it.awaits_password)
+    }
+
+    /// Looks whether a client that waits for its login has given up. What it has sent meanwhile is kept, up to
     /// [`READ_BYTES`].
     fn read_ahead(&mut self, context: &mut Context<'_>, scratch: &mut Scratch) {
         for _ in 0..READS {
@@ -97,6 +101,7 @@ impl Task {
             }
             match self.socket.poll_read(context, &mut scratch.read[..room]) {
                 Poll::Ready(Ok(0) | Err(_)) => {
+                    self.mailbox.leave();
                     if self.connection.mqtt_hung_up() && self.unread.is_empty() {
                         self.gone(scratch);
                     }
