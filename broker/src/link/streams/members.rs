@@ -93,6 +93,9 @@ pub struct Pull {
     /// The member is gone. Other members get its records, also those that are on their way to it.
     #[prost(bool, tag = "3")]
     pub leaves: bool,
+    /// The member's account. Older programs neither set nor read it.
+    #[prost(string, tag = "4")]
+    pub account: String,
 }
 
 /// Room for records.
@@ -146,7 +149,7 @@ pub enum Outcome {
     Reject = 3,
     /// The member's client has not seen it. It goes to the next member, and no try is counted.
     Decline = 4,
-    /// The member may not read it, so the consumer goes on without it.
+    /// The member may not read it, so it is left to other accounts.
     Skip = 5,
 }
 

@@ -1,4 +1,5 @@
-//! Consuming: a subscription to `$queue/STREAM/CONSUMER` makes a connection a member of that consumer.
+//! Consuming: a subscription to `$queue/STREAM/CONSUMER` makes a connection a member of that consumer. With
+//! `/#` behind it, the topics of records begin with that, and so match the filter.
 //!
 //! It is stored and routed like any other subscription, which is all that it is while there is no such stream. Records
 //! and the session's queue share the client's Receive Maximum, and the queue goes first.
@@ -32,7 +33,7 @@ const LAST_IDS_MAX: usize = 4096;
 /// The clients of a shard that have subscribed below `$queue/`.
 #[derive(Debug, Default)]
 pub(super) struct Consuming {
-    subscriptions: BTreeMap<Box<str>, BTreeMap<ConsumerName, Options>>,
+    subscriptions: BTreeMap<Box<str>, BTreeMap<ConsumerName, Spellings>>,
     connections: BTreeMap<Box<str>, Connection>,
     /// The counts of changes of catalogs and of policies when subscriptions without a member were last tried; `None`
     /// after an identity has changed.
@@ -42,6 +43,9 @@ pub(super) struct Consuming {
     /// Some clients acknowledge on their next connection what they got on the last. That must not meet another record.
     last_ids: BTreeMap<Box<str>, u16>,
 }
+
+/// The options of a session's subscriptions to one consumer: without `/#`, and with it. The latter counts first.
+type Spellings = [Option<Options>; 2];
 
 /// A connection that has had a member.
 #[derive(Debug, Default)]
@@ -69,8 +73,13 @@ struct Membership {
 /// The consumer that a filter names if its stream exists. The names are not checked.
 fn consumer_in(filter: &str) -> Option<ConsumerName> {
     let (stream, name) = filter.strip_prefix(PREFIX)?.split_once('/')?;
-    let (stream, name) = (stream.to_owned(), name.to_owned());
+    let (stream, name) = (stream.to_owned(), without_wildcard(name).to_owned());
     Some(ConsumerName { stream, name })
+}
+
+/// A filter for a consumer as access rules name it.
+pub(super) fn without_wildcard(filter: &str) -> &str {
+    filter.strip_suffix("/#").unwrap_or(filter)
 }
 
 impl Consuming {
@@ -81,20 +90,29 @@ impl Consuming {
     /// Notes a subscription or its end, if it may be to a consumer.
     pub(super) fn note(&mut self, name: &str, filter: &str, options: Option<Options>) {
         let Some(consumer) = consumer_in(filter) else { return };
+        let subscriptions = self.subscriptions.entry(name.into()).or_default();
+        let spellings = subscriptions.entry(consumer.clone()).or_default();
+        spellings[usize::from(filter.ends_with("/#"))] = options;
+        let options = spellings[1].or(spellings[0]);
         if let Some(connection) = self.connections.get_mut(name) {
             connection.removed.retain(|removed| *removed != consumer);
             for membership in connection.memberships.iter_mut().filter(|it| it.consumer == consumer) {
                 membership.options = options;
             }
         }
-        let subscriptions = self.subscriptions.entry(name.into()).or_default();
-        match options {
-            Some(options) => subscriptions.insert(consumer, options),
-            None => subscriptions.remove(&consumer),
-        };
+        if options.is_none() {
+            subscriptions.remove(&consumer);
+        }
         if subscriptions.is_empty() {
             self.subscriptions.remove(name);
         }
+    }
+
+    /// What the topics of a member's records begin with, if its filter ends with `/#`.
+    fn prefix(&mut self, name: &str, member: MemberId) -> Option<String> {
+        let consumer = self.membership(name, member)?.consumer.clone();
+        let [_, wild] = self.subscriptions.get(name)?.get(&consumer)?;
+        wild.map(|_| format!("{PREFIX}{}/{}/", consumer.stream, consumer.name))
     }
 
     fn membership(&mut self, name: &str, member: MemberId) -> Option<&mut Membership> {
@@ -213,7 +231,8 @@ impl MqttService<'_> {
         };
         let wanted = subscriptions.iter();
         let wanted = wanted.filter(|(consumer, _)| self.has_stream(name, consumer) && !is_removed(consumer));
-        for (consumer, options) in Vec::from_iter(wanted.map(|(consumer, options)| (consumer.clone(), *options))) {
+        let wanted = wanted.filter_map(|(consumer, [plain, wild])| Some((consumer.clone(), wild.or(*plain)?)));
+        for (consumer, options) in Vec::from_iter(wanted) {
             if let Err(refusal) = self.join_queue(name, consumer.clone(), options, None, io) {
                 report(name, &consumer, &refusal, io);
             }
@@ -309,11 +328,16 @@ impl MqttService<'_> {
             self.room_of(name, member),
         );
         self.queues().want(member, room);
-        let records = as_subject(name, identity.as_deref(), |subject| {
+        let mut records = as_subject(name, identity.as_deref(), |subject| {
             self.queues().accept((member, consumer, part), offer, subject, io)
         });
         let count = u32::try_from(records.len()).ok().filter(|count| *count > 0)?;
         let sessions = &mut self.mqtt.sessions;
+        if let Some(prefix) = sessions.consuming.prefix(name, member) {
+            records
+                .iter_mut()
+                .for_each(|it| it.record.message.topic.insert_str(0, &prefix));
+        }
         let (connection, client) = (
             sessions.consuming.connections.get_mut(name)?,
             sessions.clients.get_mut(name)?,

@@ -140,7 +140,11 @@ impl MqttService<'_> {
             return Err(Reason::NOT_AUTHORIZED);
         }
         let scope = Scope::of(self.engine.config(), name, filter)?;
-        if !self.may_subscribe(name, &scope.filter, io) {
+        let asked = match self.queue_in(name, filter) {
+            Some(_) => super::consuming::without_wildcard(&scope.filter),
+            None => &scope.filter,
+        };
+        if !self.may_subscribe(name, asked, io) {
             return Err(Reason::NOT_AUTHORIZED);
         }
         let is_new = !self.is_subscribed(name, filter, io);

@@ -19,6 +19,9 @@ const OPEN_MAX: usize = 16_384;
 /// The work of one step: records that are read, and their bytes.
 const STEP: (usize, u64) = (512, 1 << 20);
 
+/// After so long, members are asked again about a record that none may read.
+const ASK_AGAIN: Duration = Duration::from_secs(60);
+
 /// A consumer in one part.
 #[derive(Debug)]
 pub(super) struct Cursor {
@@ -89,6 +92,7 @@ impl Cursor {
                 publisher,
                 tries,
                 is_repeat: true,
+                barred: 0,
                 place: paused_until.map_or(Place::Due(None), Place::Resting),
             };
             ledger.insert(at, entry);
@@ -208,7 +212,12 @@ impl Cursor {
             } else {
                 None
             };
-            if let Some(holder) = self.seats.next(self.ledger.takers(at, entry.publisher), failed) {
+            if !self.seats.has_other_than(entry.barred) {
+                self.ledger.move_to(at, Place::Withheld(now + ASK_AGAIN));
+            } else if let Some(holder) = self
+                .seats
+                .next(self.ledger.takers(at, entry.publisher), failed, entry.barred)
+            {
                 let stored = part.record(rows, at)?;
                 self.ledger.remove(at);
                 match stored {
@@ -269,12 +278,13 @@ impl Cursor {
             publisher: row::digest(&record.publisher),
             tries: 0,
             is_repeat: false,
+            barred: 0,
             place: Place::Due(None),
         };
         match claimed {
             Some((_, None)) => {}
             Some((at, Some(holder))) => self.hold(holder, at, entry, now),
-            None => match self.seats.next(self.ledger.takers(mark.at, entry.publisher), None) {
+            None => match self.seats.next(self.ledger.takers(mark.at, entry.publisher), None, 0) {
                 Some(holder) => self.give(holder, record, entry, now),
                 None => self.ledger.insert(mark.at, entry),
             },

@@ -99,6 +99,7 @@ fn write(
         consumer: consumer.name.clone(),
         reason: reason.chars().filter(is_printable).take(REASON_CHARS_MAX).collect(),
         original_at: record.at,
+        generation: consumer.id,
     };
     streams::append_dead_letter(engine, transaction, part.id, record, &why);
     let publisher = format!("{}/{OPERATOR_RESOURCE}", part.domain);

@@ -9,6 +9,9 @@ use crate::link::ShardId;
 /// A member as a part knows it: its shard, and its number there.
 pub(super) type Holder = (ShardId, u64);
 
+/// A set of the accounts of members, a bit for each.
+pub(super) type Accounts = u32;
+
 /// A record that is not done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
@@ -18,6 +21,8 @@ pub(super) struct Entry {
     pub(super) tries: u32,
     /// Whether a member may have had it.
     pub(super) is_repeat: bool,
+    /// Those that may not read it.
+    pub(super) barred: Accounts,
     pub(super) place: Place,
 }
 
@@ -30,6 +35,8 @@ pub(super) enum Place {
     Held(Holder, Duration),
     /// It is due at this time: after the pause between two tries, or unless a member claims it after a failover.
     Resting(Duration),
+    /// No member may read it. It holds up no other record, and at this time rights are asked again.
+    Withheld(Duration),
 }
 
 /// Which members may be given a record.
@@ -49,6 +56,8 @@ pub(super) struct Ledger {
     /// By publisher, if the consumer is ordered.
     lanes: Option<BTreeMap<u32, Lane>>,
     held: usize,
+    /// The records from which any account is barred.
+    barred: BTreeSet<u64>,
     /// No record times out or ends its rest before.
     next_deadline: Option<Duration>,
 }
@@ -76,13 +85,13 @@ impl Place {
     pub(super) fn holder(self) -> Option<Holder> {
         match self {
             Self::Held(holder, _) => Some(holder),
-            Self::Due(_) | Self::Resting(_) => None,
+            Self::Due(_) | Self::Resting(_) | Self::Withheld(_) => None,
         }
     }
 
     fn deadline(self) -> Option<Duration> {
         match self {
-            Self::Held(_, deadline) | Self::Resting(deadline) => Some(deadline),
+            Self::Held(_, deadline) | Self::Resting(deadline) | Self::Withheld(deadline) => Some(deadline),
             Self::Due(_) => None,
         }
     }
@@ -129,6 +138,7 @@ impl Ledger {
     pub(super) fn insert(&mut self, at: u64, entry: Entry) {
         let (holder, is_due) = (entry.place.holder(), matches!(entry.place, Place::Due(_)));
         self.open.insert(at, entry);
+        self.barred.extend((entry.barred != 0).then_some(at));
         self.held += usize::from(holder.is_some());
         self.next_deadline = self.next_deadline.into_iter().chain(entry.place.deadline()).min();
         if self.lanes.is_none() && is_due {
@@ -139,6 +149,7 @@ impl Ledger {
                 (lane.holder, lane.held) = (holder, lane.held + 1);
                 lane.retried += usize::from(entry.tries > 0);
             }
+            None if matches!(entry.place, Place::Withheld(_)) => {}
             None => _ = lane.waiting.insert(at, is_due),
         });
     }
@@ -148,6 +159,7 @@ impl Ledger {
         let is_held = entry.place.holder().is_some();
         self.held -= usize::from(is_held);
         self.due.remove(&at);
+        self.barred.remove(&at);
         self.change_lane(entry.publisher, |lane| match is_held {
             true => (lane.held, lane.retried) = (lane.held - 1, lane.retried - usize::from(entry.tries > 0)),
             false => _ = lane.waiting.remove(&at),
@@ -159,6 +171,20 @@ impl Ledger {
     pub(super) fn move_to(&mut self, at: u64, place: Place) {
         if let Some(entry) = self.remove(at) {
             self.insert(at, Entry { place, ..entry });
+        }
+    }
+
+    /// From how many records an account is barred.
+    pub(super) fn barred(&self) -> usize {
+        self.barred.len()
+    }
+
+    /// Makes the withheld records due that an account has not been asked about.
+    pub(super) fn offer_withheld_to(&mut self, account: Accounts) {
+        let is_new = |entry: Entry| matches!(entry.place, Place::Withheld(_)) && entry.barred & account == 0;
+        let new = self.barred.iter().filter(|at| self.entry(**at).is_some_and(is_new));
+        for at in Vec::from_iter(new.copied()) {
+            self.move_to(at, Place::Due(None));
         }
     }
 
@@ -208,13 +234,15 @@ impl Ledger {
                     stuck.extend(self.lanes.as_ref().map(|_| entry.publisher));
                     taken.push((at, true));
                 }
-                Place::Resting(deadline) if deadline <= now => rested.push(at),
+                Place::Resting(deadline) | Place::Withheld(deadline) if deadline <= now => rested.push((at, entry)),
                 place => next = next.into_iter().chain(place.deadline()).min(),
             }
         }
         self.next_deadline = next;
-        for at in rested {
-            self.move_to(at, Place::Due(None));
+        for (at, entry) in rested {
+            let (barred, place) = (0, Place::Due(None));
+            self.remove(at);
+            self.insert(at, Entry { barred, place, ..entry });
         }
         taken
     }
@@ -234,6 +262,7 @@ mod tests {
                 publisher,
                 tries,
                 is_repeat: false,
+                barred: 0,
                 place,
             };
             ledger.insert(at, entry);

@@ -184,7 +184,9 @@ impl StreamsService<'_> {
                 return failed;
             }
         };
-        cursor.seats.enter(holder, term);
+        if let Some(account) = cursor.seats.enter(holder, term, &pull.account) {
+            cursor.ledger.offer_withheld_to(account);
+        }
         for settlement in &pull.settled {
             cursor.settle(Some(holder), settlement, io.elapsed, &mut settled);
         }
@@ -206,6 +208,7 @@ impl StreamsService<'_> {
             ("released", settled.released),
             ("timed-out", settled.timed_out),
             ("skipped", settled.skipped),
+            ("withheld", settled.withheld),
         ];
         let counts = counts.into_iter().filter(|(_, count)| *count > 0);
         io.out
@@ -220,7 +223,7 @@ impl StreamsService<'_> {
         };
         // A skipped record takes no room, so only a commit keeps a member of this shard from skipping all in one step.
         let was_yielding = cursor.is_yielding;
-        cursor.is_yielding |= settled.skipped > 0 || !cursor.given_up.is_empty();
+        cursor.is_yielding |= settled.skipped + settled.withheld > 0 || !cursor.given_up.is_empty();
         let dealt = given_up.and_then(|()| cursor.deal(part, io.rows, io.elapsed));
         if let Err(error) = &dealt {
             tracing::error!(%error, "the records of a consumer cannot be read");

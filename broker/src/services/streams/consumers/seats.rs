@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::ledger::{Holder, Takers};
+use super::ledger::{Accounts, Holder, Takers};
 use crate::link::streams::{Credit, Handed, Offer};
 use crate::link::{ShardId, Term};
 
@@ -11,8 +11,10 @@ const OFFER_BYTES_MAX: u32 = 128 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Seats {
-    /// Each member with the term of its shard, and its credit.
-    all: BTreeMap<Holder, (Term, Credit)>,
+    /// Each member with the term of its shard, its credit and its account.
+    all: BTreeMap<Holder, (Term, Credit, Accounts)>,
+    /// The accounts that have had members, by their bits. Full: further ones share the last bit.
+    accounts: Vec<Box<str>>,
     /// Those with credit, the next one first.
     turns: VecDeque<Holder>,
     /// The offers that are not sent, with the bytes of the last one.
@@ -28,8 +30,26 @@ impl Seats {
         !self.turns.is_empty()
     }
 
-    pub(super) fn enter(&mut self, holder: Holder, term: Term) {
-        self.all.entry(holder).or_insert_with(|| (term, Credit::default()));
+    /// Takes a member, and returns its account if it is new.
+    pub(super) fn enter(&mut self, holder: Holder, term: Term, account: &str) -> Option<Accounts> {
+        if self.all.contains_key(&holder) {
+            return None;
+        }
+        let bit = self.accounts.iter().take_while(|known| ***known != *account).count();
+        if bit == self.accounts.len() && bit + 1 < Accounts::BITS as usize {
+            self.accounts.push(account.into());
+        }
+        self.all.insert(holder, (term, Credit::default(), 1 << bit));
+        Some(1 << bit)
+    }
+
+    pub(super) fn account_of(&self, holder: Holder) -> Accounts {
+        self.all.get(&holder).map_or(0, |seat| seat.2)
+    }
+
+    /// Whether any member is of none of these accounts.
+    pub(super) fn has_other_than(&self, accounts: Accounts) -> bool {
+        self.all.values().any(|seat| seat.2 & accounts == 0)
     }
 
     pub(super) fn leave(&mut self, holder: Holder) {
@@ -52,7 +72,7 @@ impl Seats {
         if credit.is_used_up() {
             return self.end_credit(holder);
         }
-        let Some((_, former)) = self.all.get_mut(&holder) else {
+        let Some((_, former, _)) = self.all.get_mut(&holder) else {
             return;
         };
         if std::mem::replace(former, credit).is_used_up() {
@@ -63,7 +83,7 @@ impl Seats {
 
     /// Gives up a member's credit. One that lives asks again.
     pub(super) fn end_credit(&mut self, holder: Holder) {
-        if let Some((_, credit)) = self.all.get_mut(&holder)
+        if let Some((_, credit, _)) = self.all.get_mut(&holder)
             && !std::mem::take(credit).is_used_up()
         {
             self.end_turns(holder);
@@ -78,17 +98,20 @@ impl Seats {
     }
 
     /// The member that gets the next record. The one that has just failed it does only if no other has credit.
-    pub(super) fn next(&mut self, takers: Takers, failed: Option<Holder>) -> Option<Holder> {
+    pub(super) fn next(&mut self, takers: Takers, failed: Option<Holder>, barred: Accounts) -> Option<Holder> {
         match takers {
             Takers::None => None,
             Takers::Only(holder) => self
                 .all
                 .get(&holder)
-                .filter(|seat| !seat.1.is_used_up())
+                .filter(|seat| !seat.1.is_used_up() && seat.2 & barred == 0)
                 .map(|_| holder),
             Takers::Any => {
-                let turns = if Some(*self.turns.front()?) == failed { 2 } else { 1 };
-                self.turns.rotate_left(turns.min(self.turns.len()));
+                let turns = (1..).zip(&self.turns);
+                let mut able = turns.filter(|(_, holder)| barred == 0 || self.account_of(**holder) & barred == 0);
+                let first = able.next()?;
+                let (turns, _) = able.next().filter(|_| Some(*first.1) == failed).unwrap_or(first);
+                self.turns.rotate_left(turns);
                 self.turns.back().copied()
             }
         }
@@ -103,7 +126,7 @@ impl Seats {
         }
         *bytes = bytes.saturating_add(size);
         self.offer(holder).records.push(handed);
-        if let Some((_, credit)) = self.all.get_mut(&holder) {
+        if let Some((_, credit, _)) = self.all.get_mut(&holder) {
             credit.take(size);
             if credit.is_used_up() {
                 self.end_turns(holder);

@@ -9,6 +9,9 @@ use crate::link::streams::{Outcome, Rejected, Settlement};
 /// The pause before the third try. It doubles with each further one, up to the consumer's time-out.
 const PAUSE: Duration = Duration::from_millis(250);
 
+/// Records of a part that wait for an account which is no member. Full: further ones are skipped, and counted.
+const WITHHELD_MAX: usize = 4096;
+
 /// Counts of the records that were settled.
 #[derive(Debug, Default)]
 pub(super) struct Settled {
@@ -16,6 +19,7 @@ pub(super) struct Settled {
     pub(super) released: u64,
     pub(super) timed_out: u64,
     pub(super) skipped: u64,
+    pub(super) withheld: u64,
 }
 
 impl Cursor {
@@ -52,6 +56,7 @@ impl Cursor {
                 }),
                 Outcome::Progress if is_own || holder.is_none() => self.extend(at, holder.or(by), now),
                 _ if !is_own => {}
+                Outcome::Skip if self.leave_to_others(at) => settled.withheld += 1,
                 Outcome::Skip => {
                     self.finish(at);
                     (self.counts.skipped, settled.skipped) = (self.counts.skipped + 1, settled.skipped + 1);
@@ -68,6 +73,21 @@ impl Cursor {
                 _ => self.take_back(at, Place::Due(None), false),
             }
         }
+    }
+
+    /// Keeps a record that its member may not read, and returns whether another account can still get it.
+    fn leave_to_others(&mut self, at: u64) -> bool {
+        let Some(entry) = self.ledger.entry(at).filter(|_| self.consumer.account.is_empty()) else {
+            return false;
+        };
+        let barred = entry.barred | entry.place.holder().map_or(0, |holder| self.seats.account_of(holder));
+        let is_kept = entry.barred != 0 || self.ledger.barred() < WITHHELD_MAX || self.seats.has_other_than(barred);
+        if is_kept {
+            let place = Place::Due(None);
+            self.ledger.remove(at);
+            self.ledger.insert(at, Entry { barred, place, ..entry });
+        }
+        is_kept
     }
 
     /// A record is done.

@@ -335,8 +335,8 @@ impl Member {
         (0..).zip(self.parts).map(|(part, source)| {
             let pull = Pull {
                 settled: source.untold,
-                credit: None,
                 leaves: true,
+                ..Pull::default()
             };
             ((part, source.shard), pull)
         })

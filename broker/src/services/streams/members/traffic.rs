@@ -95,7 +95,7 @@ impl StreamsService<'_> {
             return;
         };
         let is_led = |shard| shard == here || peers.is_led(shard);
-        let (consumer, pulls) = (member.consumer, member.pulls(is_led, io.elapsed));
+        let (consumer, mut pulls) = (member.consumer, member.pulls(is_led, io.elapsed));
         let joined = member.joining.take_if(|_| consumer != 0).map(|_| member.owner.clone());
         // The edge of an MQTT client has a time-out of its own, and a stored subscription needs none.
         let late_at = member.joining.filter(|_| matches!(member.owner, Owner::Session(_)));
@@ -105,6 +105,9 @@ impl StreamsService<'_> {
             let is_overdue = io.elapsed >= fetch.deadline + 4 * PATIENCE;
             consumer != 0 && (member.room.is_used_up() || (is_enough && !member.awaits_answer()) || is_overdue)
         });
+        pulls
+            .iter_mut()
+            .for_each(|(_, pull)| pull.account.clone_from(&member.account));
         member.is_touched = false;
         if member.needs_ticks() {
             self.streams.members.timed.insert(id);
