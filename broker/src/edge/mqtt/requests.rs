@@ -128,6 +128,12 @@ impl Requests {
         due
     }
 
+    /// Forgets all, because a refusal ends the connection. A next leader would not get the refused request, and would let
+    /// those behind it overtake its repeat.
+    pub(super) fn give_up(&mut self) {
+        self.open = None;
+    }
+
     fn forget(&mut self, frame: u64, now: Duration) -> Option<()> {
         let open = self.open.as_mut()?;
         let at = open.frames.iter().position(|unanswered| unanswered.frame == frame)?;

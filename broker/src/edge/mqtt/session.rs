@@ -313,7 +313,11 @@ impl Session {
         let Some((reply, reasons, limit)) = self.requests.answered(done, cx.io.elapsed, limit) else {
             return Ok(());
         };
-        match (reply.packet(&reasons, cx.writer.version), limit) {
+        let packet = reply.packet(&reasons, cx.writer.version);
+        if packet.is_err() {
+            self.requests.give_up();
+        }
+        match (packet, limit) {
             (Ok(None), None) if matches!(reply, Reply::Auth) => self.tenure.iter_mut().for_each(|it| it.renewed(cx)),
             (packet, None) => packet?.iter().for_each(|packet| cx.write(packet)),
             (Err(error), Some(limit)) => return Err(self.beyond_limit(error, &limit, cx)),
