@@ -82,6 +82,8 @@ pub struct Config {
     /// How long the will of an MQTT client waits for its return when the broker has ended its connection. Rounded up to
     /// seconds.
     pub will_grace: Duration,
+    /// Whether a will is published when another connection continues its session.
+    pub will_on_takeover: bool,
     /// The time between changes of the counters below `$SYS/broker`. Zero: there are no counters.
     pub sys_interval: Duration,
     /// The usage figures of domains in this process. `None`: nothing is counted, and no quota holds.
@@ -162,6 +164,7 @@ impl Config {
             pubsub_creators: Creators::default(),
             topics_are_open: true,
             will_grace: Duration::ZERO,
+            will_on_takeover: true,
             sys_interval: Duration::from_secs(10),
             ledger: None,
             retains_births: false,

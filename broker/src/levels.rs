@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 17;
+pub const HIGHEST: u32 = 18;
 
 // Level 2
 
@@ -179,3 +179,10 @@ pub const EVERY_THING: u32 = 16;
 pub const TRUST: u32 = 17;
 /// Security labels and clearances.
 pub const LABELS: u32 = 17;
+
+// Level 18
+
+/// Sinks that are paused, that try their dead letters again, or that read retained values.
+pub const SINK_CONTROL: u32 = 18;
+/// Records that a trusted bridge has relayed.
+pub const RELAYS: u32 = 18;

@@ -46,3 +46,14 @@ pub enum Sasl {
 #[serde(transparent)]
 #[schemars(inline)]
 pub struct Size(#[serde(with = "units::Bytes")] pub usize);
+
+/// When a bridge sends retained values out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(rename = "SinkRetained")]
+pub enum Retained {
+    /// Each when it is published.
+    OnChange,
+    /// Also all of them at each connection.
+    AtConnect,
+}

@@ -38,7 +38,7 @@ mod value;
 
 pub use self::{
     access::Access,
-    choices::{Format, PlainFields, Sasl, Size},
+    choices::{Format, PlainFields, Retained, Sasl, Size},
     filter::Condition,
     kinds::{Trial, check, open, probe, try_record},
     mapping::{Column, row},

@@ -28,6 +28,15 @@ pub struct Record {
     pub retain: bool,
     /// The seconds after its time at which the message expires.
     pub expiry: Option<u32>,
+    /// When another Heronry has taken it, if a trusted bridge has relayed it. `publisher` is then the one there.
+    pub origin_at: Option<u64>,
+}
+
+impl Record {
+    /// When a broker has first taken it, in microseconds since the Unix epoch.
+    pub fn time(&self) -> u64 {
+        self.origin_at.unwrap_or(self.id.at)
+    }
 }
 
 /// The id of a record in its stream, written as `1798344830123456-0003`.
@@ -40,6 +49,9 @@ pub struct RecordId {
 }
 
 impl RecordId {
+    /// The part of a message that is in no stream.
+    pub const NO_PART: u32 = u32::MAX;
+
     /// Whether a position has passed this record.
     pub fn is_behind(self, position: &Position) -> bool {
         position.get(&self.part).is_some_and(|at| self.at <= *at)

@@ -1,13 +1,13 @@
 //! Settings of a sink: its target, filter and columns, as the API, `apply` files and the catalog have them.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroU32, time::Duration};
 
 use heronry_units as units;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Column, Condition, Format, PlainFields, Sasl, Secret, Size, Source,
+    Column, Condition, Format, PlainFields, Retained, Sasl, Secret, Size, Source,
     secret::{HIDDEN, hide_in_url},
 };
 
@@ -103,6 +103,12 @@ pub struct Settings {
     /// MQTT: a topic of the other broker that retains 1 while the sink is connected, and else 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_topic: Option<String>,
+    /// MQTT: retained values go out `on-change`, or also all of them `at-connect` [default: `on-change`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retained: Option<Retained>,
+    /// MQTT: the publishes in a second at most [default: no limit].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate: Option<NonZeroU32>,
 }
 
 /// A duration that is written as `30s`.

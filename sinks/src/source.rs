@@ -88,7 +88,7 @@ impl<'a> Reading<'a> {
         Some(match source {
             Source::Id => Value::Text(record.id.to_string()),
             Source::Time => {
-                DateTime::from_timestamp_micros(record.id.at.cast_signed()).map_or(Value::Null, Value::Time)
+                DateTime::from_timestamp_micros(record.time().cast_signed()).map_or(Value::Null, Value::Time)
             }
             Source::Topic => text(Some(&record.topic)),
             Source::Level(level) => text(record.topic.split('/').nth(level.get() - 1)),

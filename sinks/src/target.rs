@@ -30,6 +30,11 @@ pub trait Target: Send {
         None
     }
 
+    /// What its operator should know although it works, in a sentence.
+    fn warning(&self) -> Option<String> {
+        None
+    }
+
     /// Waits until the connection fails between two batches. It must be cancel safe.
     fn broken(&mut self) -> BoxFuture<'_, Problem> {
         Box::pin(pending())
@@ -44,7 +49,7 @@ pub struct Batch {
     /// Records for which a condition cannot be decided. The runner makes dead letters of them, and a target that holds
     /// the position keeps them for [`Target::resumed`].
     pub rejected: Vec<Rejected>,
-    /// The position after this batch, with all parts.
+    /// The position after this batch, with all parts whose shards answer.
     pub through: Position,
 }
 
@@ -90,7 +95,7 @@ pub struct Context {
     pub settings: Settings,
     /// The addresses and secrets that it may use.
     pub access: Access,
-    /// Its position in the cluster, with all parts.
+    /// Its position in the cluster, with all parts whose shards answer.
     pub position: Position,
     /// What was last given to [`Cluster::save_note`], or nothing. It outlives a change and a seek, but no removal.
     pub note: String,
@@ -107,9 +112,22 @@ pub trait Cluster: Send + Sync {
     /// a PUBACK. The result has the reason for each one that is refused for good. After a problem some may have been
     /// published.
     fn publish(&self, messages: Vec<Publish>) -> BoxFuture<'_, Result<Vec<Result<(), String>>, Problem>>;
+
+    /// When the sink's stream was restored from backups, in microseconds since the Unix epoch, the latest last.
+    fn restores(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
+    /// Reports that the other broker has forgotten a bridge's session, with the messages that waited in it.
+    fn has_lost_session(&self) {}
 }
 
 impl Context {
+    /// As [`Self::stream_id`], but each cluster that is restored from a backup has another.
+    pub fn copy(&self) -> u64 {
+        self.cluster.restores().pop().unwrap_or(self.stream_id)
+    }
+
     /// The result of one step, such as a request with its answer.
     ///
     /// # Errors

@@ -12,9 +12,19 @@ use crate::{Access, Batch, Cluster, Context, Position, Problem, Record, RecordId
 pub(crate) struct Memory {
     pub(crate) note: Mutex<String>,
     pub(crate) published: Mutex<Vec<Publish>>,
+    pub(crate) restores: Vec<u64>,
+    pub(crate) lost_sessions: Mutex<usize>,
 }
 
 impl Cluster for Memory {
+    fn restores(&self) -> Vec<u64> {
+        self.restores.clone()
+    }
+
+    fn has_lost_session(&self) {
+        *self.lost_sessions.lock().unwrap() += 1;
+    }
+
     fn save_note(&self, note: String) -> BoxFuture<'_, Result<(), Problem>> {
         *self.note.lock().unwrap() = note;
         Box::pin(async { Ok(()) })

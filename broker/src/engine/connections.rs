@@ -378,6 +378,7 @@ fn record(
     io: &mut Io<'_>,
 ) -> Vec<u64> {
     let entry = Entry {
+        is_relayed: false,
         domain: Subject::at(jid, None).domain(),
         publisher: jid,
         message,

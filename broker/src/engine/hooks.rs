@@ -140,6 +140,9 @@ pub(crate) trait Nodes: Service {
     /// An operator imports a retained value, and gets the answer under this ticket.
     fn import_retained(&mut self, ticket: u64, value: &ImportedValue, io: &mut Io<'_>);
 
+    /// Answers a sink's question for the retained values of its domain.
+    fn list_retained(&mut self, ticket: u64, domain: &str, page: streams::RetainedPage, io: &mut Io<'_>);
+
     /// A message of a service could not be delivered to this address.
     fn not_delivered(&mut self, transaction: &mut Transaction, to: &Jid, stanza: &Stanza, io: &mut Io<'_>);
 

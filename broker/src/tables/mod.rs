@@ -1,10 +1,12 @@
 //! Tables: all kinds of rows, the prefixes of their keys, and their treatment on restore and removal.
 
 mod lifecycle;
+mod outward;
 pub(crate) mod place;
 pub(crate) mod split;
 
 pub use lifecycle::{Afterwards, LeftOut, OnRemoval, OnRestore, not_restored};
+pub use outward::{Outward, restored_stream};
 
 use std::ops::Range;
 

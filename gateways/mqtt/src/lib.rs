@@ -29,6 +29,7 @@ pub mod gateway;
 mod packet;
 mod property;
 mod reason;
+pub mod relay;
 pub mod topic;
 
 pub use dialect::Dialect;

@@ -1,6 +1,7 @@
 //! `heronry restore DIR`.
 
 use std::{
+    io::{self, Write as _},
     path::PathBuf,
     time::{Duration, Instant},
 };
@@ -13,7 +14,7 @@ use heronry_node_admin::backup::{
 };
 use heronry_node_config::Config;
 
-use super::{Failure, backup::note_left_out, client, progress, say};
+use super::{Failure, backup::note_left_out, client, printable, progress, say};
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
@@ -33,21 +34,31 @@ pub(super) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
     let bar = progress::bar(Some(bytes));
     let checked = check(&args.directory, &manifest, &bar);
     bar.finish_and_clear();
-    checked?;
+    let outward = Vec::from_iter(checked?);
+    if !outward.is_empty() {
+        let (all, what) = (
+            printable(&outward.join(", ")),
+            match args.how.rehearsal {
+                true => "at rest in this rehearsal",
+                false => "acts on other systems once it is restored, unless with --rehearsal",
+            },
+        );
+        let _ = writeln!(io::stderr(), "{what}: {all}");
+    }
     if args.how.check {
-        report(args, &manifest, RestoreOutcome::Checked, began.elapsed());
+        report(args, &manifest, &outward, RestoreOutcome::Checked, began.elapsed());
         return Ok(());
     }
     let bar = progress::bar(Some(0));
     let restored = client::ask_within(config, None, async |admin| {
-        restore(admin, &args.directory, &manifest, &bar).await
+        restore(admin, &args.directory, &manifest, args.how.rehearsal, &bar).await
     });
     bar.finish_and_clear();
-    report(args, &manifest, restored?, began.elapsed());
+    report(args, &manifest, &outward, restored?, began.elapsed());
     Ok(())
 }
 
-fn report(args: &RestoreArgs, manifest: &Manifest, outcome: RestoreOutcome, took: Duration) {
+fn report(args: &RestoreArgs, manifest: &Manifest, outward: &[String], outcome: RestoreOutcome, took: Duration) {
     let what = match outcome {
         RestoreOutcome::Checked => "checked",
         RestoreOutcome::Restored => "restored",
@@ -65,6 +76,7 @@ fn report(args: &RestoreArgs, manifest: &Manifest, outcome: RestoreOutcome, took
             "bans": manifest.bans.as_ref().map_or(0, |bans| bans.networks),
             "seconds": took.as_secs_f64(),
             "left_out": left_out(),
+            "outward": outward,
         }));
     }
     say(format_args!(

@@ -142,6 +142,7 @@ impl Config {
             owners_chain: self.pubsub.owners_chain,
             topics_are_open: self.pubsub.open_topics,
             will_grace: self.gateway.mqtt.will_grace,
+            will_on_takeover: self.gateway.mqtt.will_on_takeover,
             sys_interval: self.gateway.mqtt.sys_interval,
             ledger: None,
             retains_births: self.gateway.mqtt.sparkplug,

@@ -210,6 +210,37 @@ export function seekSink({ domain, name: sink }, done) {
   seek(sink, (body) => call("POST /sinks/{sink}/seek", { params: { domain, sink }, body }), done);
 }
 
+/**
+ * Pauses a sink, or lets a paused one go on.
+ * @param {Sink} found
+ * @param {() => void} done
+ */
+export function pauseSink({ domain, name: sink, paused }, done) {
+  const verb = paused ? "Resume" : "Pause";
+  const route = paused ? "POST /sinks/{sink}/resume" : "POST /sinks/{sink}/pause";
+  ask({
+    title: `${verb} ${sink}?`,
+    about: "A paused sink keeps its position. The stream’s retention goes on.",
+    verb,
+    run: () => call(route, { params: { domain, sink } }).then(() => `${verb}d ${sink}.`),
+    done,
+  });
+}
+
+/**
+ * @param {Sink} found
+ * @param {() => void} done
+ */
+export function retrySink({ domain, name: sink }, done) {
+  ask({
+    title: `Send the dead letters of ${sink} again?`,
+    about: "Those that still do not fit become dead letters once more.",
+    verb: "Retry",
+    run: () => call("POST /sinks/{sink}/retry", { params: { domain, sink } }).then(() => "They are being sent."),
+    done,
+  });
+}
+
 /** @param {Consumer} found */
 export function removeConsumer({ domain, stream, name: consumer }) {
   const params = { domain, stream, consumer };

@@ -41,7 +41,7 @@ const [LIMIT, LATEST] = [1000, 20];
 
 /** The members of a sink that are no settings of its target. */
 const SINK_STATE =
-  "domain name stream topics dead_letter_topic trusted lag lag_seconds dead_letters missed position complete runner problem problem_since";
+  "domain name stream topics dead_letter_topic trusted paused lag lag_seconds dead_letters missed position complete runner problem problem_since";
 
 const ALL = { label: "Streams", href: href("streams") };
 
@@ -235,6 +235,8 @@ function sinkPage(lifetime, domain, sink) {
       /** @type {import("../lib/dom.js").Content} */
       const buttons = may("administrator") && [
         button("Test", () => actions.testSink(found)),
+        button(found.paused ? "Resume" : "Pause", () => actions.pauseSink(found, details.refresh)),
+        found.dead_letters > 0 && button("Retry", () => actions.retrySink(found, details.refresh)),
         button("Move", () => actions.seekSink(found, details.refresh)),
         button("Remove", () => actions.removeSink(found), { kind: "danger" }),
       ];

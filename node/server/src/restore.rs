@@ -6,8 +6,10 @@ use futures::future::try_join_all;
 use heronry_broker::{
     levels,
     shard::{Administer, Administered, Phase, Restore, place_of},
+    tables::restored_stream,
 };
 use heronry_cluster::map::{ClusterMap, Stage};
+use heronry_node_clock::unix_micros;
 use heronry_node_control::{BrokerError, ShardOfMap};
 use heronry_proto::admin::{RestoreBeginRequest, RestorePhase};
 use heronry_rows::{Key, Timestamp, Value};
@@ -53,6 +55,7 @@ impl Accounts {
             let Some(place) = place.filter(|place| place.phase == phase) else {
                 return Err(not_rows(phase));
             };
+            let value = restored_stream(&key, &value, unix_micros()).unwrap_or(value);
             let bytes = key.len() + value.len();
             let one = place.shard.map(|shard| ShardOfMap::new(shard, &map));
             let shards = one.as_ref().map_or(&all[..], std::slice::from_ref);

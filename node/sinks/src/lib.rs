@@ -7,6 +7,7 @@ pub mod metrics;
 mod parts;
 mod publishing;
 mod pump;
+mod retained;
 mod runner;
 mod shards;
 

@@ -25,6 +25,10 @@ pub const METRICS: &[Metric] = &[
         "heronry_sinks_failures_total",
         "Attempts of sinks that have ended in a problem",
     ),
+    Metric::counter(
+        "heronry_sinks_sessions_lost_total",
+        "Sessions of bridges that the other broker has forgotten, with the messages that waited in them",
+    ),
     Metric::histogram("heronry_sinks_batch_seconds", "How long a target has taken for a batch"),
 ];
 
@@ -54,4 +58,8 @@ pub(super) fn bridged(refusals: &[String]) {
 
 pub(super) fn failed() {
     counter!("heronry_sinks_failures_total").increment(1);
+}
+
+pub(super) fn session_lost() {
+    counter!("heronry_sinks_sessions_lost_total").increment(1);
 }

@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures::future::try_join_all;
-use heronry_broker::link::streams::{self, Commit, Read, Request, SinkDefinition, What};
-use heronry_mqtt::Properties;
+use futures::future::{join_all, try_join_all};
+use heronry_broker::link::streams::{self, Commit, Read, Request, Retry, SinkDefinition, What};
+use heronry_mqtt::{Properties, relay};
 use heronry_sinks::{Position, Problem, Record, RecordId, Rejected, Settings};
+use heronry_xmpp::xep::date_time::parse_date_time;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -63,10 +64,27 @@ pub(super) struct Pages {
 type Passed = BTreeMap<u32, watch::Sender<u64>>;
 
 impl Parts {
-    /// The sink's position in the cluster.
-    pub(super) async fn position(&self) -> Result<Position, Problem> {
-        let positions = (0..self.definition.stream.parts).map(|part| self.position_in(part));
-        Ok(try_join_all(positions.collect::<Vec<_>>()).await?.into_iter().collect())
+    /// The sink's position in the parts that can be read now, and why another cannot.
+    pub(super) async fn position(&self) -> Result<(Position, Option<Problem>), Problem> {
+        let stream = &self.definition.stream;
+        let answers = join_all(Vec::from_iter((0..stream.parts).map(|part| self.position_in(part)))).await;
+        let mut position = Position::from_iter(answers.iter().flatten().copied());
+        position.retain(|part, _| {
+            stream
+                .ancestors(*part)
+                .all(|it| matches!(answers.get(it as usize), Some(Ok(_))))
+        });
+        match answers.into_iter().find_map(Result::err) {
+            Some(problem) if position.is_empty() => Err(problem),
+            problem => Ok((position, problem)),
+        }
+    }
+
+    /// Waits until more than so many parts can be read.
+    pub(super) async fn more_than(&self, count: usize) {
+        while !self.position().await.is_ok_and(|(position, _)| position.len() > count) {
+            sleep(TRY_AGAIN).await;
+        }
     }
 
     /// Reads all parts from a position on. A part that a split has added follows the older records of its ancestors.
@@ -138,7 +156,7 @@ impl Parts {
         (pages, passed): (&mpsc::Sender<Result<Page, Problem>>, &Passed),
     ) -> Result<(), Problem> {
         let mut ancestors = Vec::from_iter(self.definition.stream.ancestors(part));
-        let mut has_ended = false;
+        let (mut has_ended, mut letters_after) = (false, 0);
         loop {
             let read = Read {
                 stream: self.definition.stream.name.clone(),
@@ -148,7 +166,12 @@ impl Parts {
                 topics: self.definition.consumer.topics.clone(),
                 ..Read::default()
             };
-            let page = self.ask(part, What::Read(read)).await?.page.unwrap_or_default();
+            let page = match &self.definition.consumer.retry {
+                Some(retry) if after < retry.until.of_part(part) => {
+                    self.given_up(read, retry, &mut letters_after).await?
+                }
+                _ => self.ask(part, What::Read(read)).await?.page.unwrap_or_default(),
+            };
             let (next, through, count) = (Instant::now() + PACE, page.through, page.records.len());
             if let Some(first) = page.records.first() {
                 for ancestor in std::mem::take(&mut ancestors)
@@ -192,6 +215,33 @@ impl Parts {
                 sleep_until(next).await;
             }
         }
+    }
+
+    /// The page for a read, with only the records that a retry is for. Their dead letters are in the same order.
+    async fn given_up(&self, read: Read, retry: &Retry, letters_after: &mut u64) -> Result<streams::Page, Problem> {
+        let (part, after, until) = (read.part, read.after, retry.until.of_part(read.part));
+        let letters = Read {
+            after: *letters_after,
+            dead_letters: Some(self.definition.sink.name.clone()),
+            ..read
+        };
+        let mut page = self.ask(part, What::Read(letters)).await?.page.unwrap_or_default();
+        let mut last = after;
+        page.records.retain_mut(|record| {
+            let Some(letter) = record.dead_letter.take() else {
+                return false;
+            };
+            // Older programs name no generation.
+            let is_meant = letter.generation == retry.since || (letter.generation == 0 && record.at > retry.since);
+            let is_next = is_meant && (last + 1..=until).contains(&letter.original_at);
+            if is_next {
+                (record.at, last) = (letter.original_at, letter.original_at);
+            }
+            is_next
+        });
+        *letters_after = page.through;
+        (page.through, page.has_more) = (if page.has_more { last } else { until }, true);
+        Ok(page)
     }
 
     async fn commit_part(&self, part: u32, through: u64, rejected: BTreeMap<u64, String>) -> Result<(), Problem> {
@@ -243,14 +293,18 @@ pub fn record(record: streams::Record) -> Record {
         part,
         publisher,
         message,
+        is_relayed,
         ..
     } = record;
+    let properties = Properties::new(message.properties).unwrap_or_default();
+    let origin = |name| is_relayed.then(|| relay::values(&properties, name).last())?;
     Record {
         id: RecordId { at, part },
         topic: message.topic,
-        publisher,
+        publisher: origin(relay::ORIGIN_PUBLISHER).map_or(publisher, |name| name.as_str().to_owned()),
+        origin_at: origin(relay::ORIGIN_TIME).and_then(|time| parse_date_time(time.as_str())),
         payload: message.payload,
-        properties: Properties::new(message.properties).unwrap_or_default(),
+        properties,
         qos: message.qos.min(2) as u8,
         retain: message.retain,
         expiry: message.expiry,

@@ -1,16 +1,13 @@
 //! The pump of one sink: it gives the target batch after batch, and moves the position as far as that has confirmed.
 
-use std::{
-    collections::BTreeSet,
-    future::pending,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use heronry_broker::link::streams::{Note, What};
 use heronry_mqtt::Publish;
-use heronry_sinks::{Access, Batch, Cluster, Context, Position, Problem, Rejected, Settings, Target, Written};
+use heronry_sinks::{
+    Access, Batch, Cluster, Context, Position, Problem, Rejected, Retained, Settings, Target, Written,
+};
 use heronry_xmpp::backoff::Backoff;
 use tokio::{
     sync::watch,
@@ -68,7 +65,9 @@ impl Pump {
     /// Runs until it is stopped. After a problem it waits, and begins again at the last confirmed position.
     pub(super) async fn run(self) {
         let mut delays = Backoff::new(DELAYS.0, DELAYS.1);
-        while let Err(problem) = self.attempt().await {
+        while !self.stop.is_cancelled() {
+            let Err(problem) = self.attempt().await else { continue };
+            metrics::failed();
             if self.trouble.borrow().is_none() {
                 delays = Backoff::new(DELAYS.0, DELAYS.1);
             }
@@ -88,15 +87,19 @@ impl Pump {
         let Some(opened) = self.stop.run_until_cancelled(self.open()).await else {
             return Ok(());
         };
-        let (target, committed, settings) = opened?;
-        self.feed(target, committed, settings).await
+        let (mut target, position, settings) = opened?;
+        if settings.retained == Some(Retained::AtConnect) && position.1.is_none() {
+            self.parts.write_retained(&mut *target, &settings).await?;
+        }
+        self.feed(target, position, settings).await
     }
 
-    /// Gives an open target the records after the position that it has, or else after the cluster's.
+    /// Gives an open target the records after the position that it has, or else after the cluster's. While a part cannot
+    /// be read, the others go on; it ends when that part is back.
     async fn feed(
         &self,
         mut target: Box<dyn Target>,
-        committed: Position,
+        (committed, stalled): (Position, Option<Problem>),
         settings: Arc<Settings>,
     ) -> Result<(), Problem> {
         let mut batch = Batch {
@@ -121,35 +124,52 @@ impl Pump {
             self.confirm(&mut progress, resumed).await?;
         }
         let mut pages = self.parts.read(&batch.through, &settings);
+        let stalled = stalled.map(|why| one_line(&format!("only a part of its records is written: {why}")));
+        let mut more_parts = std::pin::pin!(self.parts.more_than(batch.through.len()));
+        if stalled.is_some() {
+            self.report(stalled.clone());
+        }
+        // A target that keeps the last rejections has to keep those of the other parts until they are dead letters.
+        let carried = Vec::from_iter(
+            progress
+                .rejected
+                .extract_if(.., |it| !batch.through.contains_key(&it.id.part)),
+        );
         loop {
             let (due, has_trouble) = (target.due(), self.trouble.borrow().is_some());
             // All of these are cancel safe.
             tokio::select! {
                 biased;
                 () = self.stop.cancelled() => return Ok(()),
+                () = &mut more_parts, if stalled.is_some() => return Ok(()),
                 problem = target.broken() => return Err(problem),
                 Some(page) = pages.next.recv() => gather(&mut batch, page?, &mut pages).await?,
                 () = until(due) => {}
                 () = sleep(CALM), if has_trouble && due.is_none() => {
-                    self.report(None);
+                    self.report(stalled.clone().or_else(|| target.warning()));
                     continue;
                 }
             }
             let began = Instant::now();
+            batch.rejected.extend(carried.iter().cloned());
             let written = target.write(&batch).await?;
+            batch.rejected.truncate(batch.rejected.len() - carried.len());
             metrics::written(batch.records.len(), written.rejected.len(), began.elapsed());
             metrics::records("rejected", batch.rejected.len());
             batch.records = Vec::new();
             progress.rejected.append(&mut batch.rejected);
-            let is_all_confirmed = written.through == batch.through;
+            let is_all_confirmed = batch
+                .through
+                .iter()
+                .all(|(part, at)| written.through.get(part) == Some(at));
             self.confirm(&mut progress, written).await?;
             if is_all_confirmed {
-                self.report(None);
+                self.report(stalled.clone().or_else(|| target.warning()));
             }
         }
     }
 
-    async fn open(&self) -> Result<(Box<dyn Target>, Position, Arc<Settings>), Problem> {
+    async fn open(&self) -> Result<(Box<dyn Target>, (Position, Option<Problem>), Arc<Settings>), Problem> {
         let definition = &self.parts.definition;
         let settings = serde_json::from_str::<Settings>(&definition.sink.settings);
         let settings =
@@ -166,7 +186,7 @@ impl Pump {
             version: definition.sink.version,
             settings: settings.clone(),
             access: self.access.clone(),
-            position: position.clone(),
+            position: position.0.clone(),
             note,
             cluster: Arc::new(home),
         });
@@ -177,6 +197,7 @@ impl Pump {
     async fn confirm(&self, progress: &mut Progress, written: Written) -> Result<(), Problem> {
         let Written { mut through, rejected } = written;
         progress.rejected.extend(rejected);
+        through.retain(|part, _| progress.committed.contains_key(part));
         let passed = progress
             .rejected
             .extract_if(.., |rejected| rejected.id.is_behind(&through));
@@ -197,7 +218,6 @@ impl Pump {
         let former = self.trouble.borrow().clone();
         match (&problem, &former) {
             (Some(problem), former) => {
-                metrics::failed();
                 if former.as_ref().is_none_or(|(sentence, _)| sentence != problem) {
                     tracing::warn!(domain, sink, problem, "a sink waits");
                 }
@@ -205,7 +225,7 @@ impl Pump {
             (None, Some(_)) => tracing::info!(domain, sink, "a sink works again"),
             (None, None) => return,
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = heronry_node_clock::unix_time();
         let since = former.map_or(now.as_micros() as u64, |(_, since)| since);
         self.trouble.send_replace(problem.map(|problem| (problem, since)));
     }
@@ -219,6 +239,20 @@ impl Home {
 }
 
 impl Cluster for Home {
+    fn restores(&self) -> Vec<u64> {
+        self.parts.definition.stream.restores.clone()
+    }
+
+    fn has_lost_session(&self) {
+        let (domain, sink) = (&*self.parts.domain, &self.parts.definition.sink.name);
+        metrics::session_lost();
+        tracing::warn!(
+            domain,
+            sink,
+            "the other broker has forgotten the bridge's session: what waited in it is lost"
+        );
+    }
+
     fn save_note(&self, note: String) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(async move { self.note(Some(note)).await.map(drop) })
     }
@@ -362,7 +396,7 @@ mod tests {
             stop: CancellationToken::new(),
         };
         let target = Box::new(Database(of_target, written));
-        let feeding = pump.feed(target, (0..).zip(of_cluster).collect(), Arc::default());
+        let feeding = pump.feed(target, ((0..).zip(of_cluster).collect(), None), Arc::default());
         // The clock is paused, so this ends when nothing else can happen.
         assert!(tokio::time::timeout(Duration::from_secs(60), feeding).await.is_err());
         let commits = shards.0.lock().unwrap().clone();

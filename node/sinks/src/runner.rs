@@ -144,11 +144,12 @@ impl Runner {
             };
             self.running.extend(running.map(|running| (key, running)));
         }
-        for (domain, sink) in former.keys() {
+        for ((domain, sink), running) in former {
+            tokio::spawn(running.finish());
             tracing::info!(
                 domain,
                 sink,
-                "a sink stops here: it is removed, or another runner has it"
+                "a sink stops here: it is paused or removed, or another runner has it"
             );
         }
     }

@@ -90,7 +90,9 @@ pub async fn relay(
     let mut reply = SinkRelayReply::default();
     if let Some(request) = relayed.request {
         let request = Request::decode(request).map_err(|_| unknown())?;
-        let Some(What::Renew(_) | What::Note(_) | What::Figures(_) | What::Read(_) | What::Commit(_)) = request.what
+        let Some(
+            What::Renew(_) | What::Note(_) | What::Figures(_) | What::Read(_) | What::Commit(_) | What::Retained(_),
+        ) = request.what
         else {
             return Err(unknown());
         };

@@ -74,7 +74,7 @@ impl Points {
     /// The line for a record, or the reason why the record does not fit.
     pub(super) fn line(&self, record: &Record) -> Result<String, String> {
         // Points with equal tags and times replace each other. The part tells two records of one microsecond apart.
-        let mut time = i128::from(record.id.at) * 1000 + i128::from(record.id.part % 1000);
+        let mut time = i128::from(record.time()) * 1000 + i128::from(record.id.part % 1000);
         let (mut tags, mut fields) = (BTreeMap::new(), BTreeMap::new());
         for ((column, role), value) in self.columns.iter().zip(&self.roles).zip(row(&self.columns, record)?) {
             match (role, value) {

@@ -8,7 +8,7 @@ It prints its address, and then answers each line of its input with a line of JS
     partition KEY...          where librdkafka's copy of the Java client's partitioner puts these keys
     secure                    from now on the brokers want TLS and SASL PLAIN; the answer is the address of one
 
-The mock has neither TLS nor SASL, so a front does both and passes other requests on.
+The mock has neither TLS nor SASL, so a front does both and passes other requests on. It also throttles each producer.
 """
 
 import ctypes
@@ -26,6 +26,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 TOPIC, PARTITIONS = b"readings", 4
 PRODUCE, METADATA, SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE = 0, 3, 17, 18, 36
 SASL_AUTHENTICATION_FAILED = 58
+THROTTLE_MS = 20
 
 rd = ctypes.CDLL(str(next(Path(confluent_kafka.__file__).parents[1].glob("confluent_kafka.libs/librdkafka*"))))
 rd.rd_kafka_conf_new.restype = rd.rd_kafka_new.restype = rd.rd_kafka_mock_cluster_new.restype = ctypes.c_void_p
@@ -101,6 +102,8 @@ def front(client: socket.socket, broker: str) -> None:
         elif is_known:
             mock.sendall(struct.pack(">i", len(request)) + request)
             answer = frame(answers)
+            if key == PRODUCE:
+                answer = answer[:-4] + struct.pack(">i", THROTTLE_MS)
         client.sendall(struct.pack(">i", len(answer)) + answer)
 
 

@@ -11,15 +11,16 @@ mod topic;
 use std::{collections::BTreeMap, time::Duration};
 
 use chrono::DateTime;
-use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
+use futures::{StreamExt as _, future::BoxFuture, stream};
 use rskafka::{client::partition::PartitionClient, record::Record as Message};
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use url::Url;
 
 use self::topic::Topic;
 use crate::{
-    Access, Batch, Context, Problem, Record, Rejected, Settings, Source, Target, Type, Value, Written, kinds::Kind,
-    lines::JsonLines, network, source::Reading,
+    Access, Batch, Context, Position, Problem, Record, RecordId, Rejected, Settings, Source, Target, Type, Value,
+    Written, kinds::Kind, lines::JsonLines, network, source::Reading,
 };
 
 /// Partitions that are written at a time.
@@ -51,7 +52,16 @@ struct Messages {
     lines: Option<JsonLines>,
 }
 
+/// The sink's note: how far partitions have come while another has failed. They do not get those records again.
+#[derive(Default, Serialize, Deserialize)]
+struct Ahead {
+    /// The generation and the version of the sink, and the number of partitions, for which it holds.
+    of: (u64, u64, usize),
+    partitions: BTreeMap<usize, Position>,
+}
+
 struct Kafka {
+    ahead: Ahead,
     topic: Topic,
     messages: Messages,
     /// A connection to the leader of each partition, made when it is needed.
@@ -81,6 +91,7 @@ async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
     let topic = Topic::connect(context).await?;
     let partitions = topic.partitions_on_demand().await?;
     Ok(Box::new(Kafka {
+        ahead: serde_json::from_str(&topic.context.note).unwrap_or_default(),
         topic,
         messages,
         leaders: (0..partitions).map(|_| None).collect(),
@@ -142,8 +153,38 @@ impl Messages {
             key: Some(key.into()),
             value: Some(value),
             headers: BTreeMap::from(headers.map(|(name, text)| (name.to_owned(), text.as_bytes().to_vec()))),
-            timestamp: DateTime::from_timestamp_micros(record.id.at.cast_signed()).unwrap_or_default(),
+            timestamp: DateTime::from_timestamp_micros(record.time().cast_signed()).unwrap_or_default(),
         })
+    }
+}
+
+impl Kafka {
+    /// Writes to all partitions, also if one fails.
+    async fn produce(&mut self, queues: &BTreeMap<usize, Vec<(RecordId, Message)>>) -> Result<Vec<Rejected>, Problem> {
+        let (topic, mut producing) = (&self.topic, Vec::new());
+        for (partition, leader) in self.leaders.iter_mut().enumerate() {
+            if let Some(queue) = queues.get(&partition) {
+                producing.push(async move { (partition, topic.produce(partition, leader, queue).await) });
+            }
+        }
+        let outcomes: BTreeMap<_, _> = stream::iter(producing)
+            .buffer_unordered(PARTITIONS_AT_ONCE)
+            .collect()
+            .await;
+        if outcomes.values().any(Result::is_err) {
+            // A rejected record has to come again, to become a dead letter.
+            for (partition, _) in outcomes.iter().filter(|(_, it)| it.as_ref().is_ok_and(Vec::is_empty)) {
+                let written = queues[partition].iter().map(|(id, _)| (id.part, id.at));
+                self.ahead.partitions.entry(*partition).or_default().extend(written);
+            }
+            // Without the note, records are only repeated.
+            let _ = topic
+                .context
+                .cluster
+                .save_note(serde_json::to_string(&self.ahead).unwrap_or_default())
+                .await;
+        }
+        Ok(outcomes.into_values().collect::<Result<Vec<_>, _>>()?.concat())
     }
 }
 
@@ -154,27 +195,33 @@ impl Target for Kafka {
                 self.leaders.resize_with(self.topic.partitions().await?, || None);
                 self.counted = Instant::now();
             }
+            let of = (
+                self.topic.context.generation,
+                self.topic.context.version,
+                self.leaders.len(),
+            );
+            if std::mem::replace(&mut self.ahead.of, of) != of {
+                self.ahead.partitions.clear();
+            }
             let (mut queues, mut rejected) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
             for record in &batch.records {
                 match self.messages.message(record) {
                     Ok(message) => {
                         let key = message.key.as_deref().unwrap_or_default();
                         let partition = partitioner::partition(key, self.leaders.len());
-                        queues.entry(partition).or_default().push((record.id, message));
+                        if !self
+                            .ahead
+                            .partitions
+                            .get(&partition)
+                            .is_some_and(|it| record.id.is_behind(it))
+                        {
+                            queues.entry(partition).or_default().push((record.id, message));
+                        }
                     }
                     Err(reason) => rejected.push(Rejected { id: record.id, reason }),
                 }
             }
-            let mut producing = Vec::new();
-            for (partition, leader) in self.leaders.iter_mut().enumerate() {
-                producing.extend(
-                    queues
-                        .get(&partition)
-                        .map(|queue| self.topic.produce(partition, leader, queue)),
-                );
-            }
-            let producing = stream::iter(producing).buffer_unordered(PARTITIONS_AT_ONCE);
-            rejected.extend(producing.try_concat().await?);
+            rejected.extend(self.produce(&queues).await?);
             let through = batch.through.clone();
             Ok(Written { through, rejected })
         })

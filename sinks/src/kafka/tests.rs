@@ -88,6 +88,11 @@ async fn real_mock_refuses_one_record_that_is_too_large_and_all_without_a_right(
     assert!(rejected.len() == 1 && rejected[0].id.at == 1 && rejected[0].reason.contains("max.message.bytes"));
     assert_eq!(mock.read().iter().map(|message| &*message.2).collect::<Vec<_>>(), ["s"]);
 
+    // INVALID_RECORD
+    mock.server.ask("fail 87");
+    let rejected = target.write(&round(3, &["t"])).await.unwrap().rejected;
+    assert!(rejected[0].reason.contains("no valid record"), "{rejected:?}");
+
     mock.server.ask("fail 29");
     let problem = target.write(&round(3, &["t"])).await.unwrap_err();
     assert_eq!(problem.0, "Kafka answers TopicAuthorizationFailed");
@@ -105,6 +110,7 @@ async fn real_mock_behind_tls_wants_the_password_and_its_end_is_noticed() {
     };
     let (right, wrong) = (with("wherefore"), with("wrong"));
     let mut target = open(right).await.unwrap();
+    // Each answer asks for a pause, so a sink that repeated throttled requests would never be done.
     target.write(&round(1, &["t"])).await.unwrap();
     let problem = open(wrong).await.err().unwrap();
     assert!(problem.0.contains("SaslAuthenticationFailed"), "{problem}");
@@ -126,4 +132,18 @@ async fn wrong_settings_are_refused_in_a_sentence() {
         let sentence = check(&settings(json!({"to": to})), &access(is_trusted)).await;
         assert!(sentence.as_ref().unwrap_err().contains(words), "{sentence:?}");
     }
+}
+
+#[tokio::test]
+async fn real_mock_gets_no_record_twice_while_one_partition_fails() {
+    let (mut mock, cluster) = (Mock::start(), Arc::default());
+    let records = batch((1..=20).map(|at| record(at, &at.to_string(), "x")));
+    let settings = mock.sink("readings").settings;
+    // NOT_ENOUGH_REPLICAS
+    mock.server.ask("fail 19");
+    for works in [false, true] {
+        let mut target = open(context(settings.clone(), &cluster)).await.unwrap();
+        assert_eq!(target.write(&records).await.is_ok(), works);
+    }
+    assert_eq!(mock.read().len(), 20);
 }

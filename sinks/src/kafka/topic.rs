@@ -33,9 +33,12 @@ const BACKOFF: BackoffConfig = BackoffConfig {
 /// The pauses, in milliseconds, after which a partition's leader is looked for again. Then the sink has a problem.
 const PAUSES: [u64; 4] = [0, 100, 400, 1500];
 
+/// The longest pause for a quota.
+const THROTTLE_MAX: Duration = Duration::from_secs(60);
+
 /// The topic of one sink.
 pub(super) struct Topic {
-    context: Context,
+    pub(super) context: Context,
     client: Client,
     name: String,
 }
@@ -80,7 +83,7 @@ impl Topic {
         self.partitions().await
     }
 
-    /// Writes messages to one partition, in order, and returns those that are too large.
+    /// Writes messages to one partition, in order, and returns those that the topic does not take.
     pub(super) async fn produce(
         &self,
         partition: usize,
@@ -98,10 +101,20 @@ impl Topic {
             }
             let count = messages.len();
             match self.context.within(self.send(partition, leader, messages)).await? {
-                Ok(()) => rest = &rest[count..],
-                Err(error) if is_too_large(&error) && count > 1 => bytes_max = bytes / 2,
-                Err(error) if is_too_large(&error) => {
-                    let reason = format!("its {bytes} bytes are more than the Kafka topic takes (max.message.bytes)");
+                Ok(()) => {
+                    rest = &rest[count..];
+                    // KIP-219: the messages are stored, and the next ones are to wait.
+                    if let Some(pause) = leader
+                        .as_mut()
+                        .map(PartitionClient::take_throttle)
+                        .filter(|it| !it.is_zero())
+                    {
+                        sleep(pause.min(THROTTLE_MAX)).await;
+                    }
+                }
+                Err(error) if objection(&error).is_some() && count > 1 => bytes_max = bytes / 2,
+                Err(error) if objection(&error).is_some() => {
+                    let reason = format!("its {bytes} bytes are {}", objection(&error).unwrap_or_default());
                     rejected.push(Rejected { id: *id, reason });
                     rest = &rest[1..];
                 }
@@ -138,14 +151,19 @@ impl Topic {
     }
 }
 
-const fn is_too_large(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::ServerError {
-            protocol_error: ProtocolError::MessageTooLarge | ProtocolError::RecordListTooLarge,
-            ..
+/// What is wrong with the messages of a request, if the error is about them.
+const fn objection(error: &Error) -> Option<&'static str> {
+    let Error::ServerError { protocol_error, .. } = error else {
+        return None;
+    };
+    Some(match protocol_error {
+        ProtocolError::MessageTooLarge | ProtocolError::RecordListTooLarge => {
+            "more than the Kafka topic takes (max.message.bytes)"
         }
-    )
+        ProtocolError::InvalidRecord => "no valid record for the Kafka topic",
+        ProtocolError::InvalidTimestamp => "of a time that the Kafka topic refuses (message.timestamp.before.max.ms)",
+        _ => return None,
+    })
 }
 
 fn problem(error: Error) -> Problem {

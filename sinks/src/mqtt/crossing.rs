@@ -5,10 +5,15 @@
 
 use std::time::UNIX_EPOCH;
 
-use heronry_mqtt::{Properties, Property, Publish, QoS, Text, topic};
+use chrono::{DateTime, SecondsFormat};
+use heronry_mqtt::{
+    Properties, Property, Publish, QoS, Text,
+    relay::{ORIGIN_ID, ORIGIN_PUBLISHER, ORIGIN_TIME},
+    topic,
+};
 
 use super::rules::Rules;
-use crate::Record;
+use crate::{Record, RecordId};
 
 /// The name of the user property.
 pub(super) const VIA: &str = "heronry-via";
@@ -34,6 +39,9 @@ impl Crossing {
         let Some(mut properties) = self.marked(&record.properties)? else {
             return Ok(None);
         };
+        if record.origin_at.is_none() {
+            properties = with_origin(&properties, record);
+        }
         if let Some(expiry) = record.expiry {
             let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
             let waited = u32::try_from(now.saturating_sub(record.id.at / 1_000_000)).unwrap_or(u32::MAX);
@@ -96,6 +104,25 @@ impl Crossing {
             kept.chain([Property::User(VIA.into(), self.mark.clone())]).collect(),
         ))
     }
+}
+
+/// The properties of a record that has its origin here, in place of what its publisher has claimed.
+fn with_origin(properties: &Properties, record: &Record) -> Properties {
+    let time = DateTime::from_timestamp_micros(record.id.at.cast_signed()).unwrap_or_default();
+    let names = [ORIGIN_ID, ORIGIN_TIME, ORIGIN_PUBLISHER];
+    let values = [
+        record.id.to_string(),
+        time.to_rfc3339_opts(SecondsFormat::Micros, true),
+        record.publisher.clone(),
+    ];
+    let own = names
+        .into_iter()
+        .zip(values)
+        .filter(|_| record.id.part != RecordId::NO_PART);
+    let is_claim = |it: &Property| matches!(it, Property::User(name, _) if names.contains(&name.as_str()));
+    let kept = properties.iter().filter(|it| !is_claim(it));
+    kept.chain(own.map(|(name, value)| Property::User(name.into(), value.into())))
+        .collect()
 }
 
 fn has_plain_texts(property: &Property) -> bool {

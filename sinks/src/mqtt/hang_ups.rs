@@ -58,7 +58,12 @@ impl Bridge {
     async fn reconnect(&mut self) -> Result<(), Problem> {
         let new = super::open((*self.context).clone()).await?;
         let outward = std::mem::take(&mut self.outward);
-        *self = Self { outward, ..new };
+        let last_sent = std::mem::take(&mut self.last_sent);
+        *self = Self {
+            outward,
+            last_sent,
+            ..new
+        };
         Ok(())
     }
 }

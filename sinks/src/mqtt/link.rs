@@ -4,7 +4,10 @@ use std::{io, time::Duration};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use heronry_mqtt::{ConnAck, Connect, Frame, Framer, Packet, Properties, Property, QoS, Reason, Version, Will};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf},
+    time::Instant,
+};
 
 use crate::{
     Context, Problem,
@@ -19,6 +22,9 @@ const PACKET_BYTES_MAX: u32 = 16 << 20;
 const READ_BYTES: usize = 64 << 10;
 const KEEP_ALIVE_SECONDS: u16 = 60;
 
+/// By so much a timer may be late without lowering the rate.
+const TIMER_SLACK: Duration = Duration::from_millis(2);
+
 /// How long the other broker keeps messages for a bridge that is away: a week.
 const SESSION_SECONDS: u32 = 7 * 24 * 3600;
 
@@ -32,6 +38,12 @@ pub(super) struct Link {
     pub(super) limits: Limits,
     /// The other broker has ended it, perhaps because of a publish.
     pub(super) has_hung_up: bool,
+    /// The other broker has had its session.
+    pub(super) is_resumed: bool,
+    /// When the rate allows the next publish, and the time between two.
+    pace: Option<(Instant, Duration)>,
+    /// That time, if a publish waits for it.
+    pub(super) paced_until: Option<Instant>,
     reader: ReadHalf<Box<dyn Socket>>,
     writer: WriteHalf<Box<dyn Socket>>,
     framer: Framer,
@@ -49,6 +61,15 @@ pub(super) struct Limits {
     pub(super) keep_alive: Duration,
 }
 
+/// What a session that outlives the connection is wanted for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Session {
+    None,
+    /// Another Heronry notes in it what has crossed, which needs MQTT 5.
+    ForRepeats,
+    ForSubscriptions,
+}
+
 enum Login {
     Accepted,
     /// The other broker may speak another dialect.
@@ -56,21 +77,20 @@ enum Login {
 }
 
 impl Link {
-    /// Connects and logs in, with a session that outlives the connection or without one.
-    pub(super) async fn open(context: &Context, client_id: &str, is_lasting: bool) -> Result<Self, Problem> {
+    /// Connects and logs in.
+    pub(super) async fn open(context: &Context, client_id: &str, session: Session) -> Result<Self, Problem> {
         let url = network::parse(&context.settings.to).map_err(Problem)?;
         let (user, password) = network::login(&url, context)?;
         if password.as_ref().is_some_and(|text| text.len() > u16::MAX.into()) {
             return Err(Problem("the password is longer than MQTT allows".to_owned()));
         }
         let properties = [
-            Property::SessionExpiry(if is_lasting { SESSION_SECONDS } else { 0 }),
+            Property::SessionExpiry(if session == Session::None { 0 } else { SESSION_SECONDS }),
             Property::ReceiveMaximum(WINDOW),
             Property::MaximumPacketSize(PACKET_BYTES_MAX),
         ];
         let connect = Connect {
             client_id: client_id.into(),
-            clean_start: !is_lasting,
             keep_alive: KEEP_ALIVE_SECONDS,
             username: user.map(Into::into),
             password: password.map(Bytes::from),
@@ -89,7 +109,17 @@ impl Link {
             for (version, is_bridge) in DIALECTS {
                 let socket = dial(context).await?;
                 let mut link = Self::new(socket, version);
-                match context.within(link.log_in(connect.clone(), is_bridge)).await?? {
+                link.pace = context
+                    .settings
+                    .rate
+                    .map(|rate| (Instant::now(), Duration::from_secs(1) / rate.get()));
+                let clean_start =
+                    session == Session::None || (session == Session::ForRepeats && version != Version::V5);
+                let connect = Connect {
+                    clean_start,
+                    ..connect.clone()
+                };
+                match context.within(link.log_in(connect, is_bridge)).await?? {
                     Login::Accepted => return Ok(link),
                     Login::Unspoken(Problem(sentence)) => why = sentence,
                 }
@@ -102,8 +132,26 @@ impl Link {
         if link.version == Version::V5 {
             return Ok(link);
         }
+        let is_resumed = link.is_resumed;
         drop(link);
-        negotiate().await
+        Ok(Self {
+            is_resumed,
+            ..negotiate().await?
+        })
+    }
+
+    /// Whether the rate allows a publish now, which is then counted.
+    pub(super) fn takes_turn(&mut self) -> bool {
+        let Some((next, between)) = &mut self.pace else {
+            return true;
+        };
+        let now = Instant::now();
+        let is_due = *next <= now;
+        if is_due {
+            *next = (*next).max(now - TIMER_SLACK) + *between;
+        }
+        self.paced_until = (!is_due).then_some(*next);
+        is_due
     }
 
     /// Queues a packet.
@@ -154,6 +202,9 @@ impl Link {
             version,
             limits: Limits::of(&Properties::default()),
             has_hung_up: false,
+            is_resumed: false,
+            pace: None,
+            paced_until: None,
             reader,
             writer,
             framer: Framer::default(),
@@ -182,11 +233,15 @@ impl Link {
         } else {
             version
         };
-        let Packet::ConnAck(ConnAck { reason, properties, .. }) = Packet::decode(frame, spoken).map_err(unreadable)?
+        let Packet::ConnAck(ConnAck {
+            reason,
+            properties,
+            session_present,
+        }) = Packet::decode(frame, spoken).map_err(unreadable)?
         else {
             return Err(Problem("the other broker does not answer the login".to_owned()));
         };
-        self.limits = Limits::of(&properties);
+        (self.limits, self.is_resumed) = (Limits::of(&properties), session_present);
         let refused = refusal("refuses the login", reason, &properties);
         match reason {
             Reason::SUCCESS if spoken == version => Ok(Login::Accepted),

@@ -18,7 +18,9 @@ use std::{
 
 use futures::future::BoxFuture;
 use heronry_mqtt::{
-    Ack, Packet, Publish, Reason, RetainHandling, SubAck, Subscribe, SubscriptionOptions, Unsubscribe, topic,
+    Ack, Packet, Property, Publish, QoS, Reason, RetainHandling, SubAck, Subscribe, SubscriptionOptions, Unsubscribe,
+    relay::{HOP, Hop},
+    topic,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
@@ -27,16 +29,19 @@ pub(crate) use self::rules::outward_filters;
 use self::{
     crossing::Crossing,
     inward::Inward,
-    link::{Link, refusal},
+    link::{Link, Session, refusal},
     outward::Outward,
     rules::Rules,
 };
 use crate::{
-    Access, Batch, Context, Problem, Record, Rejected, Settings, Target, Written, kinds::Kind, network,
-    progress::Interruption,
+    Access, Batch, Context, Position, Problem, Record, RecordId, Rejected, Settings, Target, Written, kinds::Kind,
+    network, progress::Interruption,
 };
 
 const CLIENT_ID_BYTES_MAX: usize = 256;
+
+/// Filters in one SUBSCRIBE or UNSUBSCRIBE. AWS IoT takes no more.
+const FILTERS_MAX: usize = 8;
 
 /// How long a bridge whose records are all refused waits for later ones, before it has a problem.
 const LOOK_AHEAD: Duration = Duration::from_secs(1);
@@ -53,7 +58,7 @@ const ABOUT_A_PACKET: [Reason; 6] = [
 
 pub(crate) const KIND: Kind = Kind {
     schemes: &["mqtt", "mqtts"],
-    settings: &["bridge", "client_id", "state_topic"],
+    settings: &["bridge", "client_id", "state_topic", "retained", "rate"],
     check,
     open: |context| Box::pin(async { Ok(Box::new(open(context).await?) as Box<dyn Target>) }),
     preview,
@@ -67,6 +72,9 @@ struct Note {
     mark: String,
     /// What its session may be subscribed to.
     filters: Vec<String>,
+    /// The other broker has confirmed those subscriptions.
+    #[serde(default)]
+    is_subscribed: bool,
 }
 
 struct Bridge {
@@ -75,6 +83,8 @@ struct Bridge {
     link: Link,
     inward: Inward,
     outward: Outward,
+    /// The last record with QoS 1 of each part.
+    last_sent: Position,
     /// Requests that the other broker has not answered: pings, SUBSCRIBE and UNSUBSCRIBE.
     requests: usize,
     /// When it has last answered, or was last sent a request or a publish.
@@ -115,7 +125,8 @@ async fn open(context: Context) -> Result<Bridge, Problem> {
     let rules = Rules::of(&context.settings).map_err(Problem)?;
     let former = serde_json::from_str::<Note>(&context.note).ok();
     let new_mark = || format!("heronry-{}-{:x}", context.sink, context.generation);
-    let note = Note {
+    let mut note = Note {
+        is_subscribed: false,
         mark: former.as_ref().map_or_else(new_mark, |note| note.mark.clone()),
         filters: rules.subscriptions().map(|(filter, _)| filter.to_owned()).collect(),
     };
@@ -129,7 +140,17 @@ async fn open(context: Context) -> Result<Bridge, Problem> {
         save(&note).await?;
     }
     let client_id = context.settings.client_id.as_ref().unwrap_or(&note.mark);
-    let link = Link::open(&context, client_id, !note.filters.is_empty()).await?;
+    let session = if note.filters.is_empty() {
+        Session::ForRepeats
+    } else {
+        Session::ForSubscriptions
+    };
+    let link = Link::open(&context, client_id, session).await?;
+    note.is_subscribed = session == Session::ForSubscriptions;
+    let was_subscribed = former.as_ref().is_some_and(|former| former.is_subscribed);
+    if was_subscribed && note.is_subscribed && !link.is_resumed {
+        context.cluster.has_lost_session();
+    }
     let mark = note.mark.as_str().into();
     let mut bridge = Bridge::new(context.clone(), Crossing { rules, mark }, link);
     let filters = former.as_ref().map_or(&note.filters, |former| &former.filters);
@@ -148,7 +169,7 @@ async fn open(context: Context) -> Result<Bridge, Problem> {
     while bridge.requests > 0 {
         bridge.turn().await?;
     }
-    if *filters != note.filters {
+    if *filters != note.filters || was_subscribed != note.is_subscribed {
         save(&note).await?;
     }
     Ok(bridge)
@@ -174,7 +195,7 @@ async fn probe(mut context: Context) -> Result<Settings, Problem> {
     context.settings.state_topic = None;
     let name = context.settings.client_id.as_deref().unwrap_or("heronry");
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros();
-    Link::open(&context, &format!("{name}-test-{now:x}"), false).await?;
+    Link::open(&context, &format!("{name}-test-{now:x}"), Session::None).await?;
     Ok(settings)
 }
 
@@ -224,6 +245,7 @@ impl Target for Bridge {
 impl Bridge {
     fn new(context: Context, crossing: Crossing, link: Link) -> Self {
         Self {
+            last_sent: context.position.clone(),
             context: Arc::new(context),
             crossing: Arc::new(crossing),
             link,
@@ -245,35 +267,54 @@ impl Bridge {
             // A session that goes on has had the retained values.
             retain_handling: RetainHandling::IfNew,
         };
-        let unsubscribe = Unsubscribe {
-            id: 1,
-            filters: stale.map(|filter| filter.as_str().into()).collect(),
-            ..Unsubscribe::default()
-        };
-        if !unsubscribe.filters.is_empty() {
-            self.request(&Packet::Unsubscribe(unsubscribe));
+        let stale = Vec::from_iter(stale.map(|filter| filter.as_str().into()));
+        for (id, filters) in (1..=u16::MAX).rev().zip(stale.chunks(FILTERS_MAX).map(<[_]>::to_vec)) {
+            self.request(&Packet::Unsubscribe(Unsubscribe {
+                id,
+                filters,
+                ..Unsubscribe::default()
+            }));
         }
-        let subscriptions = self.crossing.rules.subscriptions();
-        let subscribe = Subscribe {
-            id: 2,
-            filters: subscriptions
-                .map(|(filter, qos)| (filter.into(), options(qos)))
-                .collect(),
-            ..Subscribe::default()
-        };
-        if !subscribe.filters.is_empty() {
-            self.request(&Packet::Subscribe(subscribe));
+        let wanted = Vec::from_iter(
+            self.crossing
+                .rules
+                .subscriptions()
+                .map(|(filter, qos)| (filter.into(), options(qos))),
+        );
+        for (id, filters) in (1..).zip(wanted.chunks(FILTERS_MAX).map(<[_]>::to_vec)) {
+            self.request(&Packet::Subscribe(Subscribe {
+                id,
+                filters,
+                ..Subscribe::default()
+            }));
         }
     }
 
     /// The publish for a record as the other broker takes it, if it goes out, or the reason why it cannot.
-    fn publish_of(&self, record: &Record) -> Result<Option<Publish>, String> {
+    fn publish_of(&mut self, record: &Record) -> Result<Option<Publish>, String> {
         let Some(mut publish) = self.crossing.outward(record)? else {
             return Ok(None);
         };
         let limits = &self.link.limits;
         publish.qos = publish.qos.min(limits.qos_max);
         publish.retain &= limits.has_retain;
+        let RecordId { at, part } = record.id;
+        let last = self
+            .last_sent
+            .get_mut(&part)
+            .filter(|_| publish.qos == QoS::AtLeastOnce);
+        let after = last.map_or(at, |last| std::mem::replace(last, at));
+        let (stream, generation) = (self.context.copy(), self.context.generation);
+        let hop = Hop {
+            stream,
+            generation,
+            part,
+            after,
+            at,
+        };
+        publish
+            .properties
+            .extend([Property::User(HOP.into(), hop.to_string().into())]);
         let (bytes, bytes_max) = (publish.size(self.link.version), limits.packet_bytes_max);
         if bytes > bytes_max {
             return Err(format!(
@@ -316,6 +357,7 @@ impl Bridge {
                 self.link.limits.keep_alive / 2
             };
         let may_read = self.inward.has_room();
+        let paced_until = self.link.paced_until.take();
         tokio::select! {
             biased;
             acknowledgements = self.inward.committed(&self.context, &self.crossing) => {
@@ -331,6 +373,7 @@ impl Bridge {
                 }
                 exchanged?;
             }
+            () = sleep_until(paced_until.unwrap_or(deadline)), if paced_until.is_some() => {}
             () = sleep_until(deadline), if may_read => match is_owed {
                 true => return Err(Problem(format!("the other broker has not answered within {timeout:?}"))),
                 false => self.request(&Packet::PingReq),
@@ -364,7 +407,8 @@ impl Bridge {
 
     fn subscribed(&mut self, ack: &SubAck) -> Result<(), Problem> {
         self.answered();
-        let mut answers = self.crossing.rules.subscriptions().zip(&ack.reasons);
+        let before = usize::from(ack.id.saturating_sub(1)) * FILTERS_MAX;
+        let mut answers = self.crossing.rules.subscriptions().skip(before).zip(&ack.reasons);
         match answers.find(|(_, reason)| reason.is_error()) {
             Some(((filter, _), reason)) => Err(refusal(
                 &format!("refuses the subscription to {filter}"),

@@ -55,6 +55,7 @@ impl Outward {
         while self.in_flight.len() < window
             && link.backlog() < BACKLOG_BYTES_MAX
             && let Some(mut publish) = self.unsent().first().cloned()
+            && link.takes_turn()
         {
             let index = self.sent;
             self.sent += 1;

@@ -1,5 +1,7 @@
 //! Connections to PostgreSQL: the URL as libpq reads it, dialing, and errors as sentences.
 
+use std::time::Duration;
+
 use std::error::Error as _;
 
 use heronry_certificates::Check;
@@ -8,6 +10,7 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::UnixStream,
     task::JoinHandle,
+    time::timeout,
 };
 use tokio_postgres::{
     Client, Config, Error, Row,
@@ -61,6 +64,10 @@ impl Address {
                     (mode, trusts_system) = (mode.or(Some("verify-full")), true);
                     continue;
                 }
+                // A sink takes only a server that writes, speaks UTF-8, and has no GSSAPI.
+                "target_session_attrs" if value == "primary" => continue,
+                "gssencmode" if value != "require" => continue,
+                "client_encoding" | "keepalives_count" | "fallback_application_name" => continue,
                 "sslrootcert" => &mut settings.ca,
                 "sslcert" => &mut settings.certificate,
                 "sslkey" => &mut settings.certificate_key,
@@ -136,7 +143,13 @@ impl Connection {
         for (index, host) in address.config.get_hosts().iter().enumerate() {
             let port = ports.get(index).or_else(|| ports.first()).copied().unwrap_or(PORT);
             let dialed = context.within(Self::dial(context, &address.config, host, port, tls.clone()));
-            match dialed.await.flatten() {
+            let patience = address.config.get_connect_timeout().copied().unwrap_or(Duration::MAX);
+            let late = |_| {
+                Err(Problem(format!(
+                    "a host has not answered within connect_timeout, {patience:?}"
+                )))
+            };
+            match timeout(patience, dialed).await.unwrap_or_else(late).flatten() {
                 Ok(connection) => return Ok(connection),
                 Err(problem) => problems.push(problem.0),
             }

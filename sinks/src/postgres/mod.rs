@@ -2,6 +2,7 @@
 //! begins where the database says (`docs/decisions/0042-sinks.md`).
 
 mod connection;
+mod copies;
 mod position;
 mod table;
 #[cfg(test)]
@@ -20,6 +21,7 @@ use tokio_postgres::{
 
 use self::{
     connection::{Address, Connection, sentence},
+    copies::Lineage,
     position::{Claim, State},
     table::{Name, Table},
 };
@@ -47,6 +49,7 @@ struct Postgres {
     /// The table's layout when it was opened.
     layout: i32,
     claim: Claim,
+    lineage: Lineage,
     state: State,
     /// The most rows in a statement. It begins at 1, and follows what the table takes in half of the time-out.
     slice_max: usize,
@@ -73,6 +76,11 @@ impl Postgres {
         let connection = Connection::open(&context).await?;
         connection.begin().await?;
         let (mut claim, former) = Claim::take(&connection, &name, &context).await?;
+        let (lineage, copies) = (
+            Lineage::of(&context),
+            claim.copies(&connection, context.stream_id).await?,
+        );
+        let former = former.or_else(|| lineage.inherited(&copies));
         // It is later than the cluster's if that was restored to a time before a seek.
         let current = former.as_ref().filter(|state| state.generation >= context.generation);
         let unchanged = current.filter(|state| state.version >= context.version);
@@ -104,6 +112,7 @@ impl Postgres {
             let typed = table.columns.iter().filter_map(|it| Some((it.name.clone(), it.kind?)));
             (state.version, state.types, state.layout) = (context.version, typed.collect(), layout);
         }
+        state.original = context.stream_id;
         claim.commit(&connection, &state).await?;
         if noted.is_none() {
             let beginning = Beginning {
@@ -120,6 +129,7 @@ impl Postgres {
             table,
             layout,
             claim,
+            lineage,
             state,
             slice_max: 1,
             timeout: context.settings.timeout(),
@@ -159,6 +169,8 @@ impl Postgres {
         }
         if rejected.len() < batch.records.len() {
             self.state.layout = self.layout;
+            let copies = self.claim.copies(&self.connection, self.state.original).await?;
+            self.lineage.writes(&mut self.state, &copies);
         }
         self.state.position.extend(&batch.through);
         self.state.rejected = [&rejected[..], &batch.rejected[..]].concat();
@@ -220,7 +232,7 @@ impl Postgres {
         let mut times = values
             .filter(|(column, _)| column.kind == Some(Type::Time) && column.from != Source::Time)
             .peekable();
-        let arrived = (record.id.at / 1_000_000).cast_signed();
+        let arrived = (record.time() / 1_000_000).cast_signed();
         let is_right = |value| matches!(value, Value::Time(at) if RIGHT_AGES.contains(&(arrived - at.timestamp())));
         times.peek().is_some() && !times.any(|(_, value)| is_right(value))
     }
@@ -257,6 +269,10 @@ impl Target for Postgres {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
         Box::pin(self.write_batch(batch))
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.lineage.warning()
     }
 
     fn broken(&mut self) -> BoxFuture<'_, Problem> {

@@ -34,6 +34,10 @@ pub(super) struct State {
     pub(super) types: BTreeMap<String, Type>,
     /// The [layout](table::layout) with which rows were last written.
     pub(super) layout: i32,
+    /// [`Context::stream_id`], which all [copies](super::copies) share.
+    pub(super) original: u64,
+    /// When rows were last written, in microseconds since the Unix epoch.
+    pub(super) written_at: u64,
 }
 
 /// A runner's hold on the row.
@@ -59,11 +63,7 @@ impl Claim {
                 .run(&format!("create table {positions} ({DEFINITION})"))
                 .await?;
         }
-        let key = (
-            context.stream_id.cast_signed(),
-            context.sink.clone(),
-            name.whole.clone(),
-        );
+        let key = (context.copy().cast_signed(), context.sink.clone(), name.whole.clone());
         let statement = format!(
             "insert into {positions} (stream_id, sink, table_name, domain, stream, turn, state) \
              values ($1, $2, $3, $4, $5, txid_current(), '') \
@@ -86,6 +86,34 @@ impl Claim {
         let state = state.map_err(|error| Problem(format!("the sink's row in {positions} is damaged: {error}")))?;
         let turn = row.try_get(0)?;
         Ok((Self { positions, key, turn }, state))
+    }
+
+    /// The states of the original and of other copies of the sink, by their streams' numbers.
+    pub(super) async fn copies(&self, connection: &Connection, original: u64) -> Result<BTreeMap<u64, State>, Problem> {
+        let statement = format!(
+            "select stream_id, state from {} where stream_id <> $1 and sink = $2 and table_name = $3 \
+             and (stream_id = $4 or strpos(state, '\"original\":' || $4) > 0)",
+            self.positions
+        );
+        let (copy, sink, table) = &self.key;
+        let rows = connection
+            .all(
+                &statement,
+                &[
+                    (copy, Sql::INT8),
+                    (sink, Sql::TEXT),
+                    (table, Sql::TEXT),
+                    (&original.cast_signed(), Sql::INT8),
+                ],
+            )
+            .await?;
+        let states = rows.iter().filter_map(|row| {
+            Some((
+                row.try_get::<_, i64>(0).ok()?.cast_unsigned(),
+                serde_json::from_str(row.try_get(1).ok()?).ok()?,
+            ))
+        });
+        Ok(states.collect())
     }
 
     /// Stores the state and commits the transaction.

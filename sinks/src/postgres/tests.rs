@@ -525,3 +525,37 @@ async fn the_public_authorities_go_only_with_a_check_of_the_name() {
         assert_eq!(check(&settings, &access(true)).await.is_ok(), is_taken, "{query}");
     }
 }
+
+#[tokio::test]
+async fn real_postgres_has_a_position_for_each_restored_cluster() {
+    let server = Server::start().await;
+    let mut original = server.sink("", "");
+    original.context.settings.to +=
+        "?target_session_attrs=primary&gssencmode=disable&client_encoding=UTF8&keepalives_count=3&connect_timeout=30";
+    let restored = |restores: &[u64]| {
+        let cluster = Arc::new(Memory {
+            restores: restores.to_vec(),
+            ..Memory::default()
+        });
+        Sink {
+            context: context(original.context.settings.clone(), &cluster),
+            cluster,
+        }
+    };
+    let stream = |times: &[u64]| Vec::from_iter(times.iter().map(|at| record(*at, "t", at.to_string())));
+    let rows = || server.sql("select payload from heronry_records order by id");
+
+    // The backup has the records 1 and 2, and is restored at the time 10.
+    original.run(&stream(&[1, 2, 20])).await.unwrap();
+    restored(&[10]).run(&stream(&[1, 2, 15, 40])).await.unwrap();
+    original.run(&stream(&[1, 2, 20, 30])).await.unwrap();
+    restored(&[10, 50]).run(&stream(&[1, 2, 15, 40, 60])).await.unwrap();
+    assert_eq!(rows().await, "1 2 15 20 30 40 60");
+
+    // The last has been restored after all others have stopped.
+    for (at, restores, is_warned) in [(70, &[][..], true), (71, &[10], true), (72, &[1 << 60], false)] {
+        let mut target = restored(restores).open().await.unwrap();
+        target.write(&batch(stream(&[at]))).await.unwrap();
+        assert_eq!(target.warning().is_some(), is_warned, "{restores:?}");
+    }
+}

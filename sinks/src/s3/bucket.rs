@@ -2,8 +2,8 @@
 
 use futures::TryStreamExt as _;
 use object_store::{
-    ClientOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig,
-    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key},
+    ClientOptions, Error, ObjectStore as _, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig,
+    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum},
     client::{HttpClient, HttpConnector},
     path::Path,
 };
@@ -17,6 +17,8 @@ const RETRIES: usize = 2;
 pub(super) struct Bucket {
     context: Context,
     store: AmazonS3,
+    /// The same with checksums, which Object Lock demands and some other stores refuse. It is taken at the first demand.
+    with_checksums: Option<AmazonS3Builder>,
     prefix: Path,
 }
 
@@ -74,8 +76,14 @@ impl Bucket {
         if let Some(region) = &settings.region {
             builder = builder.with_region(region);
         }
+        let with_checksums = Some(builder.clone().with_checksum_algorithm(Checksum::SHA256));
         let store = builder.build().map_err(|error| problem(&error))?;
-        let bucket = Self { context, store, prefix };
+        let bucket = Self {
+            context,
+            store,
+            with_checksums,
+            prefix,
+        };
         let mut listing = bucket.store.list(Some(&bucket.path("nothing")));
         match bucket.context.within(listing.try_next()).await? {
             Err(error) if !error.to_string().contains("<Code>AccessDenied<") => Err(problem(&error)),
@@ -83,16 +91,32 @@ impl Bucket {
         }
     }
 
-    /// Whether an object is known to be there.
-    pub(super) async fn has(&self, name: &str) -> Result<bool, Problem> {
-        Ok(self.context.within(self.store.head(&self.path(name))).await?.is_ok())
-    }
-
-    /// Writes an object, which appears whole or not at all.
-    pub(super) async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), Problem> {
-        let path = self.path(name);
-        let put = self.context.within(self.store.put(&path, content.into())).await?;
-        put.map(drop).map_err(|error| problem(&error))
+    /// Writes an object, which appears whole or not at all. A repeat leaves one alone that is there.
+    pub(super) async fn put(&mut self, name: &str, content: Vec<u8>, is_repeat: bool) -> Result<(), Problem> {
+        let (path, content, mut mode) = (self.path(name), PutPayload::from(content), PutMode::Overwrite);
+        if is_repeat {
+            match self.context.within(self.store.head(&path)).await? {
+                Ok(_) => return Ok(()),
+                Err(Error::NotFound { .. }) => {}
+                Err(Error::PermissionDenied { .. }) => mode = PutMode::Create,
+                Err(error) => return Err(problem(&error)),
+            }
+        }
+        loop {
+            let put = self.store.put_opts(&path, content.clone(), mode.clone().into());
+            let error = match self.context.within(put).await? {
+                Ok(_) | Err(Error::AlreadyExists { .. }) => return Ok(()),
+                Err(error) => error,
+            };
+            let said = error.to_string().to_lowercase();
+            if let Some(builder) = self.with_checksums.take_if(|_| said.contains("content-md5")) {
+                self.store = builder.build().map_err(|error| problem(&error))?;
+            } else if mode == PutMode::Create && said.contains("notimplemented") {
+                mode = PutMode::Overwrite;
+            } else {
+                return Err(problem(&error));
+            }
+        }
     }
 
     fn path(&self, name: &str) -> Path {

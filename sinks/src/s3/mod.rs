@@ -191,7 +191,7 @@ impl S3 {
 
     /// Carries out the plan of a predecessor once all its records have been read, and returns what is confirmed.
     async fn make_up_for(&mut self, planned: Position, read: &Position) -> Result<Position, Problem> {
-        if (planned.iter()).any(|(part, end)| read.get(part).is_some_and(|at| at < end)) {
+        if (planned.iter()).any(|(part, end)| read.get(part).is_none_or(|at| at < end)) {
             return Ok(Position::new());
         }
         self.upload(true).await?;
@@ -204,13 +204,10 @@ impl S3 {
     async fn upload(&mut self, is_repeat: bool) -> Result<(), Problem> {
         for (hour, lines) in std::mem::take(&mut self.gathered).hours {
             let name = self.name(hour);
-            if is_repeat && self.bucket.has(&name).await? {
-                continue;
-            }
             let compressed = tokio::task::spawn_blocking(move || compress(&lines)).await;
             let compressed = compressed.unwrap_or_else(|error| Err(error.into()));
             let compressed = compressed.map_err(|error| Problem(format!("an object cannot be compressed: {error}")))?;
-            self.bucket.put(&name, compressed).await?;
+            self.bucket.put(&name, compressed, is_repeat).await?;
         }
         if let Some(plan) = self.note.plan.take() {
             self.note.uploaded = plan.through;

@@ -26,6 +26,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) message: &'a Message,
     pub(crate) is_closed: bool,
     pub(crate) is_private: bool,
+    pub(crate) is_relayed: bool,
     pub(crate) claim: Claim,
     /// That of an MQTT client's PUBLISH, by which a [`Tail`](super::Tail) recognizes it; else 0.
     pub(crate) packet_id: u32,
@@ -97,7 +98,7 @@ pub(crate) fn append_where(
         let row = row(
             entry.publisher,
             entry.message,
-            (is_closed, entry.is_private, entry.packet_id),
+            (is_closed, entry.is_private, entry.is_relayed, entry.packet_id),
             None,
         );
         transaction.put_bytes(unsealed_key(engine, PartId::of_shard(stream, engine.id)), row);
@@ -113,7 +114,7 @@ pub(crate) fn append_dead_letter(
     original: &Record,
     why: &DeadLetter,
 ) {
-    let marks = (original.is_closed, original.is_private, 0);
+    let marks = (original.is_closed, original.is_private, original.is_relayed, 0);
     let row = row(&original.publisher, &original.message, marks, Some(why));
     transaction.put_bytes(unsealed_key(engine, id), row);
 }
@@ -176,12 +177,13 @@ fn unsealed_key(engine: &Engine, id: PartId) -> Key {
 fn row(
     publisher: &str,
     message: &Message,
-    (is_closed, is_private, packet_id): (bool, bool, u32),
+    (is_closed, is_private, is_relayed, packet_id): (bool, bool, bool, u32),
     dead_letter: Option<&DeadLetter>,
 ) -> Value {
     let bytes = 1 + prost::length_delimiter_len(publisher.len()) + publisher.len();
-    let bytes =
-        bytes + encoding::message::encoded_len(4, message) + 2 * (usize::from(is_closed) + usize::from(is_private));
+    let bytes = bytes
+        + encoding::message::encoded_len(4, message)
+        + 2 * (usize::from(is_closed) + usize::from(is_private) + usize::from(is_relayed));
     let bytes = match packet_id {
         0 => bytes,
         _ => bytes + encoding::uint32::encoded_len(PACKET_ID_TAG, &packet_id),
@@ -205,6 +207,9 @@ fn row(
     if is_private {
         encoding::bool::encode(7, &true, &mut row);
     }
+    if is_relayed {
+        encoding::bool::encode(9, &true, &mut row);
+    }
     row.into()
 }
 
@@ -218,6 +223,7 @@ mod tests {
             consumer: "billing".into(),
             reason: "it does not fit".into(),
             original_at: 7,
+            generation: 3,
         };
         for (is_closed, why) in [(false, None), (true, Some(why))] {
             let record = Record {
@@ -229,13 +235,14 @@ mod tests {
                 },
                 is_closed,
                 is_private: is_closed,
+                is_relayed: is_closed,
                 dead_letter: why.clone().map(Box::new),
                 ..Record::default()
             };
             let row = row(
                 &record.publisher,
                 &record.message,
-                (is_closed, is_closed, 0),
+                (is_closed, is_closed, is_closed, 0),
                 why.as_ref(),
             );
             assert_eq!(row[HEADER_BYTES..], record.encode_to_vec());

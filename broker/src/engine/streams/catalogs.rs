@@ -101,7 +101,7 @@ impl Catalogs {
                 }
             }
             // The first shard makes a put of it.
-            Change::Seek(_) => {}
+            Change::Seek(_) | Change::ControlSink(_) => {}
         }
         if streams.is_empty() {
             self.0.remove(domain);

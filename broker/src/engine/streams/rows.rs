@@ -105,7 +105,7 @@ pub(super) fn catalog_key(slot: OwnSlot, domain: &str, change: &Change) -> Optio
         Change::RemoveConsumer(consumer) => (2, &*consumer.stream, &*consumer.name),
         Change::PutSink(sink) => (3, "", &*sink.name),
         Change::RemoveSink(name) => (3, "", &**name),
-        Change::Seek(_) => return None,
+        Change::Seek(_) | Change::ControlSink(_) => return None,
     };
     let parts: [&[u8]; 5] = [domain.as_bytes(), &[0, kind], stream.as_bytes(), &[0], name.as_bytes()];
     Some(key(slot.number(), Table::StreamCatalog, &parts))

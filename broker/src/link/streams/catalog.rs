@@ -49,6 +49,16 @@ pub struct Stream {
     /// How it has come by its parts, the latest last. It is empty until a split concerns the stream.
     #[prost(message, repeated, tag = "380")]
     pub eras: Vec<Era>,
+    /// When it was restored from backups, the latest last. Older programs neither set nor read it.
+    #[prost(uint64, repeated, tag = "8")]
+    pub restores: Vec<u64>,
+}
+
+impl Stream {
+    /// The number that tells it from the same stream in the cluster of a backup, and in other restored ones.
+    pub fn copy(&self) -> u64 {
+        self.restores.last().copied().unwrap_or(self.id)
+    }
 }
 
 /// What a stream does when it has `max_bytes`.
@@ -98,6 +108,37 @@ pub struct Consumer {
     /// It is the position of the sink with its name, and has no members.
     #[prost(bool, tag = "11")]
     pub is_sink: bool,
+    /// It is a sink that no runner gets. This and the next are not set below feature level 18.
+    #[prost(bool, tag = "12")]
+    pub is_paused: bool,
+    /// It is a sink that was moved back for its dead letters.
+    #[prost(message, optional, tag = "13")]
+    pub retry: Option<Retry>,
+}
+
+/// What a sink gets again: the records that it has given up since it was made or last moved.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Retry {
+    /// Its former [id](Consumer::id).
+    #[prost(uint64, tag = "1")]
+    pub since: u64,
+    /// Its former position. It gets all records after that.
+    #[prost(message, required, tag = "2")]
+    pub until: Position,
+}
+
+/// Pauses a sink, or lets it run.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SinkControl {
+    /// Its consumer.
+    #[prost(message, required, tag = "1")]
+    pub consumer: ConsumerName,
+    /// [`Consumer::is_paused`].
+    #[prost(bool, tag = "2")]
+    pub is_paused: bool,
+    /// It is moved back for this, unless it has been moved since.
+    #[prost(message, optional, tag = "3")]
+    pub retry: Option<Retry>,
 }
 
 impl Consumer {
@@ -179,13 +220,16 @@ pub enum Change {
     /// Removes the sink of this name with its consumer.
     #[prost(string, tag = "7")]
     RemoveSink(String),
+    /// Pauses a sink, or lets it run.
+    #[prost(message, tag = "10")]
+    ControlSink(SinkControl),
 }
 
 /// A [`Change`] with its conditions.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Changing {
     /// `None` if it is of a newer version.
-    #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 10")]
     pub change: Option<Change>,
     /// A put is refused if its name has other settings already.
     #[prost(bool, tag = "8")]

@@ -11,7 +11,9 @@ mod peer;
 mod record;
 mod requests;
 
-pub use catalog::{Catalog, Change, Changing, Consumer, ConsumerName, Seek, Sink, Start, Stream, WhenFull};
+pub use catalog::{
+    Catalog, Change, Changing, Consumer, ConsumerName, Retry, Seek, Sink, SinkControl, Start, Stream, WhenFull,
+};
 pub use layout::Era;
 pub use leases::{LEASE, Lease, NOTE_BYTES_MAX, Note, Renewal, SinkDefinition, SinkState};
 pub use members::{
@@ -22,7 +24,8 @@ pub(crate) use peer::{EffectBody, PartPage, PartRead, PeerBody, Precedence, Size
 pub use peer::{PeerMessage, StreamsEffect};
 pub use record::{DeadLetter, NotAnId, Position, Record, RecordId};
 pub use requests::{
-    Answer, Commit, ConsumerFigures, Page, PartFigures, Read, Refusal, RefusalKind, Rejected, Request, What,
+    Answer, Commit, ConsumerFigures, Page, PartFigures, Read, Refusal, RefusalKind, Rejected, Request, RetainedPage,
+    What,
 };
 
 use super::ShardId;

@@ -31,6 +31,9 @@ pub struct Record {
     /// It is closed by a node that somebody has configured, so access rules do not open it.
     #[prost(bool, tag = "7")]
     pub is_private: bool,
+    /// A trusted bridge has published it, so its properties tell its [origin](heronry_mqtt::relay). That gives no right.
+    #[prost(bool, tag = "9")]
+    pub is_relayed: bool,
 }
 
 impl Record {
@@ -55,6 +58,9 @@ pub struct DeadLetter {
     /// The time of the original, which is in the same part.
     #[prost(uint64, tag = "3")]
     pub original_at: u64,
+    /// The [id](super::Consumer::id) that the consumer had. Older programs neither set nor read it.
+    #[prost(uint64, tag = "4")]
+    pub generation: u64,
 }
 
 /// The id of a record in its stream, written as `1798344830123456-0003`. It stays the same after a failover and a

@@ -1,6 +1,8 @@
 //! What operators and the runners of sinks ask a shard about streams, and its answers.
 
-use super::{Catalog, Changing, ConsumerName, Record};
+use super::{Catalog, Change, Changing, ConsumerName, Record};
+use crate::levels;
+use crate::link::mqtt::Message;
 
 /// A request to the leader of a shard.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -9,8 +11,19 @@ pub struct Request {
     #[prost(string, tag = "1")]
     pub domain: String,
     /// `None` if it is of a newer version.
-    #[prost(oneof = "What", tags = "2, 3, 4, 5, 6, 280, 281, 282")]
+    #[prost(oneof = "What", tags = "2, 3, 4, 5, 6, 7, 280, 281, 282")]
     pub what: Option<What>,
+}
+
+impl Request {
+    /// The feature level that it needs.
+    pub fn level(&self) -> u32 {
+        match &self.what {
+            Some(What::Change(it)) if matches!(it.change, Some(Change::ControlSink(_))) => levels::SINK_CONTROL,
+            Some(What::Retained(_)) => levels::SINK_CONTROL,
+            _ => levels::STREAMS,
+        }
+    }
 }
 
 /// The subject of a [`Request`].
@@ -40,6 +53,26 @@ pub enum What {
     /// To the first shard: [`Answer::sinks`], of all domains if none is named.
     #[prost(message, tag = "282")]
     Sinks(()),
+    /// To each shard: [`Answer::retained`].
+    #[prost(message, tag = "7")]
+    Retained(RetainedPage),
+}
+
+/// Some of a shard's retained values, or the question for them.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RetainedPage {
+    /// The MQTT filter that they match.
+    #[prost(string, tag = "1")]
+    pub filter: String,
+    /// Where the next page begins; `None` before the first and after the last.
+    #[prost(string, optional, tag = "2")]
+    pub next: Option<String>,
+    /// The values.
+    #[prost(message, repeated, tag = "3")]
+    pub values: Vec<Message>,
+    /// The number of shards.
+    #[prost(uint32, tag = "4")]
+    pub shards: u32,
 }
 
 /// Reads committed records of one part, in order.
@@ -145,6 +178,9 @@ pub struct Answer {
     /// One for each sink that has a runner.
     #[prost(message, repeated, tag = "282")]
     pub sinks: Vec<super::SinkState>,
+    /// Retained values.
+    #[prost(message, optional, tag = "5")]
+    pub retained: Option<RetainedPage>,
 }
 
 /// Why a request is refused.

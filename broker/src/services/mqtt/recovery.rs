@@ -86,6 +86,7 @@ impl MqttService<'_> {
                         left_at: now,
                         sent,
                         will: None,
+                        is_restored: true,
                         ..row
                     };
                     self.mqtt.sessions.load(name, &row);
@@ -99,7 +100,7 @@ impl MqttService<'_> {
                 let row = SubscriptionRow::decode(value.clone()).ok()?;
                 self.set_subscription(name, std::str::from_utf8(rest).ok()?, Some(row), io);
             }
-            (Table::MqttReceived, true) => transaction.put(key.clone(), &true),
+            (Table::MqttReceived, true) if rest.len() == size_of::<u32>() => transaction.put(key.clone(), &true),
             (Table::MqttQueue, true) => {
                 self.load_queue_row(name, key)?;
                 // The outboxes of this cluster count anew.

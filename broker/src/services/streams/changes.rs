@@ -5,7 +5,7 @@ use super::checks::{self, no_stream, quoted};
 use crate::engine::streams::{self, Catalogs, Definition};
 use crate::engine::{Engine, ShardMap};
 use crate::link::streams::{
-    Catalog, Change, Changing, Consumer, ConsumerName, Refusal, RefusalKind, Seek, Sink, Stream,
+    Catalog, Change, Changing, Consumer, ConsumerName, Refusal, RefusalKind, Seek, Sink, SinkControl, Start, Stream,
 };
 use crate::policy::FIRST_SHARD;
 
@@ -93,6 +93,7 @@ impl Deciding<'_> {
             }),
             Change::RemoveConsumer(name) => self.remove_consumer(name),
             Change::Seek(seek) => self.seek(seek),
+            Change::ControlSink(control) => self.control_sink(control),
             Change::PutSink(sink) => self.put_sink(sink, of_sink),
             Change::RemoveSink(name) => match self.catalogs.sink(self.domain, &name) {
                 Some(sink) => Ok(removal_of(sink).into()),
@@ -106,6 +107,7 @@ impl Deciding<'_> {
         let former = self.catalogs.stream(self.domain, &stream.name);
         let kept = former.map(|former| (former.id, former.parts, former.eras.clone()));
         (stream.id, stream.parts, stream.eras) = kept.unwrap_or((self.stamp, 0, Vec::new()));
+        stream.restores = former.map(|former| former.restores.clone()).unwrap_or_default();
         match former {
             Some(former) if *former == stream => return Ok(Vec::new()),
             Some(_) => self.may_change("stream", &stream.name)?,
@@ -144,6 +146,7 @@ impl Deciding<'_> {
             return is_taken(former);
         }
         (consumer.id, consumer.start) = (former.id, former.start.clone());
+        (consumer.is_paused, consumer.retry) = (former.is_paused, former.retry.clone());
         if consumer == *former {
             return Ok(Vec::new());
         }
@@ -163,8 +166,23 @@ impl Deciding<'_> {
         Ok(vec![Change::PutConsumer(Consumer {
             id: self.stamp,
             start: seek.to,
+            retry: None,
             ..self.consumer(&seek.consumer)?.clone()
         })])
+    }
+
+    fn control_sink(&self, control: SinkControl) -> Decided {
+        let former = self.consumer(&control.consumer)?;
+        let mut new = Consumer {
+            is_paused: control.is_paused,
+            ..former.clone()
+        };
+        if let Some(retry) = control.retry.filter(|retry| retry.since == former.id) {
+            (new.id, new.start, new.retry) = (self.stamp, Start::default(), Some(retry));
+        }
+        Ok(Vec::from_iter(
+            (former.is_sink && new != *former).then_some(Change::PutConsumer(new)),
+        ))
     }
 
     fn put_sink(&self, mut sink: Sink, wanted: Option<Consumer>) -> Decided {

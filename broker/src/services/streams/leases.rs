@@ -108,13 +108,13 @@ impl StreamsService<'_> {
                     continue;
                 };
                 if holder.runner != runner {
-                    if holder.is_there(now) || renewal.is_leaving || share == 0 {
+                    if holder.is_there(now) || renewal.is_leaving || consumer.is_paused || share == 0 {
                         continue;
                     }
                     (holder.runner, share) = (runner, share - 1);
                     transaction.put(key(Table::SinkLease, stream.id, name), &runner);
                 }
-                if renewal.is_leaving {
+                if renewal.is_leaving || consumer.is_paused {
                     holder.runner = 0;
                     transaction.delete(key(Table::SinkLease, stream.id, name));
                     continue;

@@ -52,7 +52,7 @@ impl hooks::Streams for StreamsService<'_> {
             Some(What::Renew(renewal)) => self.renew(&mut transaction, &renewal, io),
             Some(What::Note(note)) => self.note(&mut transaction, &domain, &note, io),
             Some(What::Sinks(())) => Some(self.sink_states(&domain, io)),
-            None => None,
+            Some(What::Retained(_)) | None => None,
         };
         transaction.cause(answer(ticket, found));
         self.engine.finish(transaction, io);

@@ -69,6 +69,8 @@ struct Restore {
     rows: u64,
     /// What no backup has.
     left_out: Vec<&'static str>,
+    /// What in the backup acts on other systems, unless it is restored as a rehearsal.
+    outward: Vec<String>,
 }
 
 /// The folder, for one request at a time. It is emptied before and after.
@@ -148,9 +150,9 @@ async fn bring_back(
             _ => backup::unwritable(&folder.path, &error).into(),
         })?;
         let manifest = restore::read_manifest(&folder.path)?;
-        restore::check(&folder.path, &manifest, &bar)?;
+        let outward = restore::check(&folder.path, &manifest, &bar)?;
         let mut client = client(admin);
-        let restoring = restore::restore(&mut client, &folder.path, &manifest, &bar);
+        let restoring = restore::restore(&mut client, &folder.path, &manifest, how.rehearsal, &bar);
         let outcome = match how.check {
             true => RestoreOutcome::Checked,
             false => Handle::current().block_on(restoring)?,
@@ -164,6 +166,7 @@ async fn bring_back(
             accounts,
             rows,
             left_out: backup::left_out(),
+            outward: Vec::from_iter(outward),
         }))
     })
     .await

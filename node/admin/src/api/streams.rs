@@ -47,6 +47,16 @@ pub(super) fn consumers() -> Vec<Operation> {
     all.map(Operation::checks_domain).into()
 }
 
+/// The handler for an [`Edit`] that only names a sink.
+macro_rules! editing {
+    ($Edit:ident) => {
+        |admin: AdminService, Path(SinkPath { sink }), Query(Within { domain })| async move {
+            let survey = admin.edit_streams(&domain, Edit::$Edit { name: sink.clone() }).await?;
+            Ok::<_, Problem>(Json(survey.sink(&sink)?))
+        }
+    };
+}
+
 #[rustfmt::skip]
 pub(super) fn sinks() -> Vec<Operation> {
     let all = [
@@ -61,6 +71,11 @@ pub(super) fn sinks() -> Vec<Operation> {
         Operation::new("DELETE /sinks/{sink}", "remove_sink", Administrator, remove_sink, "Remove a sink")
             .details("What it has written stays in the target."),
         Operation::new("POST /sinks/{sink}/seek", "seek_sink", Administrator, seek_sink, "Move a sink").details(SEEKING),
+        Operation::new("POST /sinks/{sink}/pause", "pause_sink", Administrator, editing!(PauseSink), "Pause a sink")
+            .details("It finishes its batch and keeps its position. The stream's retention goes on."),
+        Operation::new("POST /sinks/{sink}/resume", "resume_sink", Administrator, editing!(ResumeSink), "Let a paused sink go on"),
+        Operation::new("POST /sinks/{sink}/retry", "retry_sink", Administrator, editing!(RetrySink), "Send a sink's dead letters again")
+            .details("Those since its last seek or retry, as far as the stream still has their records."),
         Operation::new("POST /sinks/{sink}/test", "test_sink", Administrator, test_sink, "Test a sink")
             .details("This node connects to the target, and makes the row of a sample. Nothing is written."),
     ];

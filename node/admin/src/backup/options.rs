@@ -23,6 +23,13 @@ pub struct Restoring {
     #[serde(default)]
     #[arg(long, help = "Only read the backup and check that it is whole; no broker is needed")]
     pub check: bool,
+    /// Whether nothing of the backup is to act on other systems: sinks are paused, and webhooks and push stay off.
+    #[serde(default)]
+    #[arg(
+        long,
+        help = "Try the restore beside the running original: sinks are paused, and webhooks and push stay off"
+    )]
+    pub rehearsal: bool,
 }
 
 #[derive(Serialize, JsonSchema)]

@@ -1,10 +1,13 @@
 //! Restoring: a backup comes into a new cluster, of any size. Everything is checked before anything is
 //! written; said again after it broke off, it goes on.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use heronry_broker::shard::Phase;
+use heronry_broker::{levels, shard::Phase, tables::Outward};
 use heronry_proto::{
     admin::{RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase, RestoreRowsRequest, admin_client::AdminClient},
     raft::SnapshotRow,
@@ -54,9 +57,10 @@ pub fn read_manifest(directory: &Path) -> Result<Manifest, BackupError> {
     })
 }
 
-/// Whether every file is as it was written, and can be read.
-pub fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) -> Result<(), BackupError> {
+/// Whether every file is as it was written, and can be read. Returns what in the backup acts on other systems.
+pub fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) -> Result<BTreeSet<String>, BackupError> {
     bar.set_message("checking");
+    let mut outward = BTreeSet::new();
     for shard in &manifest.shards {
         let path = directory.join(file::name(shard.shard));
         let differs = |problem: &str| BackupError::Damaged(format!("{} is damaged: {problem}", path.display()));
@@ -69,7 +73,11 @@ pub fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) -> Result
             return Err(differs("its checksum is wrong"));
         }
         // Whole, and yet not understood: then by this version.
-        let looked = file::look(&path, &manifest.map(), |_, _| Ok(())).map_err(|problem| {
+        let looked = file::look(&path, &manifest.map(), |_, (key, row)| {
+            outward.extend(Outward::of(&key, &row).map(|it| it.what));
+            Ok(())
+        });
+        let looked = looked.map_err(|problem| {
             let sentence = format!("{} cannot be read by this version: {problem}", path.display());
             BackupError::Newer(sentence)
         })?;
@@ -89,7 +97,7 @@ pub fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) -> Result
         }
         bans::read(directory, bans).map_err(BackupError::Damaged)?;
     }
-    Ok(())
+    Ok(outward)
 }
 
 /// Restores a backup that has been checked, and tells whether there was anything left to do.
@@ -97,13 +105,17 @@ pub async fn restore(
     admin: &mut AdminClient<impl Transport>,
     directory: &Path,
     manifest: &Manifest,
+    is_rehearsal: bool,
     bar: &ProgressBar,
 ) -> Result<RestoreOutcome, BackupError> {
     bar.set_length(PASSES.len() as u64 * manifest.sums().0);
-    let backup = manifest.id().to_be_bytes().to_vec();
+    // Neither kind of restore continues the other.
+    let backup = (manifest.id() ^ u128::from(is_rehearsal)).to_be_bytes().to_vec();
     let begin = RestoreBeginRequest {
         backup: backup.clone().into(),
-        feature_level: manifest.feature_level,
+        feature_level: manifest
+            .feature_level
+            .max(if is_rehearsal { levels::SINK_CONTROL } else { 0 }),
         domains: manifest.domains.clone(),
         added_domains: manifest.added_domains.clone(),
         at: manifest.shards.iter().map(|shard| shard.at).max().unwrap_or_default(),
@@ -129,6 +141,7 @@ pub async fn restore(
             manifest: manifest.clone(),
             phase,
             first,
+            is_rehearsal,
             send,
             bar: bar.clone(),
         };
@@ -165,6 +178,7 @@ struct Reading {
     manifest: Manifest,
     phase: Phase,
     first: bool,
+    is_rehearsal: bool,
     send: mpsc::Sender<Vec<SnapshotRow>>,
     bar: ProgressBar,
 }
@@ -178,6 +192,10 @@ impl Reading {
                 if (place.phase, place.first) != (self.phase, self.first) {
                     return Ok(());
                 }
+                let outward = Outward::of(&key, &value).filter(|_| self.is_rehearsal);
+                let Some(value) = outward.map_or(Some(value), |it| it.at_rest) else {
+                    return Ok(());
+                };
                 let more = key.len() + value.len();
                 if bytes + more > REQUEST_BYTES && !rows.is_empty() {
                     self.send(std::mem::take(&mut rows))?;

@@ -1,7 +1,7 @@
 //! Changes of a domain's catalog: an edit is checked against the caller and the catalog, made, and audited.
 
 use heronry_broker::{
-    link::streams::{Catalog, Change, Changing, Consumer, Seek, Sink, Stream, What},
+    link::streams::{Catalog, Change, Changing, Consumer, LEASE, Retry, Seek, Sink, SinkControl, Stream, What},
     policy::FIRST_SHARD,
 };
 use heronry_sinks::Settings;
@@ -30,6 +30,9 @@ pub enum Edit {
     ChangeSink(SinkSettings),
     SeekSink { name: String, to: String },
     RemoveSink { name: String },
+    PauseSink { name: String },
+    ResumeSink { name: String },
+    RetrySink { name: String },
 }
 
 /// A change of a catalog, with its entry in the audit log.
@@ -46,9 +49,28 @@ impl AdminService {
     /// Makes a change in all shards. The answer is the survey of its stream, or after a removal an empty one.
     pub(crate) async fn edit_streams(&self, domain: &str, edit: Edit) -> Result<Survey, Status> {
         let domain = self.domain_for(domain, edit.role())?;
+        if !matches!(edit, Edit::AddStream(_) | Edit::AddConsumer(_) | Edit::AddSink(_)) {
+            self.broker().open_reserves().await;
+        }
+        let is_resumed = matches!(edit, Edit::ResumeSink { .. } | Edit::RetrySink { .. });
+        let retried = if let Edit::RetrySink { name } = &edit {
+            Some(name.clone())
+        } else {
+            None
+        };
         let step = self.step_for(edit, &self.catalog(&domain).await?).await?;
         let (admin, own, stream) = (self.clone(), domain.clone(), step.stream.clone());
-        to_the_end(async move { admin.take_step(&own, step).await }).await?;
+        to_the_end(async move {
+            match retried {
+                Some(name) => admin.retry_sink(&own, &name, step).await,
+                None => admin.take_step(&own, step).await,
+            }
+        })
+        .await?;
+        if is_resumed {
+            // The answer names the runner that takes it meanwhile.
+            tokio::time::sleep(LEASE / 4).await;
+        }
         match stream.as_str() {
             "" => Ok(Survey::default()),
             stream => self.survey(&domain, stream).await,
@@ -97,6 +119,10 @@ impl AdminService {
                 Step::put_sink(self.checked_sink(&new, Some(former)).await?, false)
             }
             Edit::SeekSink { name, to } => Step::seek(sink_in(catalog, &name)?.1, &to)?,
+            Edit::PauseSink { name } | Edit::RetrySink { name } => {
+                Step::control(sink_in(catalog, &name)?.1, true, None)
+            }
+            Edit::ResumeSink { name } => Step::control(sink_in(catalog, &name)?.1, false, None),
             Edit::RemoveSink { name } => Step::remove_sink(sink_in(catalog, &name)?.0),
         })
     }
@@ -153,6 +179,25 @@ impl Step {
     pub(crate) fn remove_sink(sink: &Sink) -> Self {
         let name = sink.name.clone();
         Self::new(Change::RemoveSink(name.clone()), "remove-sink", name, String::new())
+    }
+
+    pub(super) fn control(sink: &Consumer, is_paused: bool, retry: Option<Retry>) -> Self {
+        let act = match (&retry, is_paused) {
+            (Some(_), _) => "retry-sink",
+            (None, true) => "pause-sink",
+            (None, false) => "resume-sink",
+        };
+        let control = SinkControl {
+            consumer: sink.into(),
+            is_paused,
+            retry,
+        };
+        Self::new(
+            Change::ControlSink(control),
+            act,
+            sink.name.clone(),
+            sink.stream.clone(),
+        )
     }
 
     fn seek(consumer: &Consumer, to: &str) -> Result<Self, Status> {

@@ -7,6 +7,7 @@ pub(super) mod changes;
 mod metrics;
 mod reading;
 mod settings;
+mod sink_control;
 mod sinks;
 mod survey;
 

@@ -30,6 +30,9 @@ const FIGURES_PATIENCE: Duration = Duration::from_secs(2);
 const NO_RUNNER: &str =
     "no process runs it: if that stays so, see `sinks.run` of the nodes, or start `heronry sink run`";
 
+/// The problem of a sink that is paused.
+const PAUSED: &str = "it is paused: `heronry sink resume` lets it go on";
+
 /// What some domains have, each list in the order of the domains and names.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Survey {
@@ -100,6 +103,9 @@ pub struct SinkState {
     /// Its progress in the stream.
     #[serde(flatten)]
     pub progress: Progress,
+    /// Whether an operator or a rehearsal has paused it.
+    #[serde(default)]
+    pub(crate) paused: bool,
     /// The process that runs it.
     pub runner: Option<String>,
     /// What keeps it from writing, in a sentence.
@@ -158,7 +164,7 @@ impl AdminService {
                 .sinks
             {
                 let is_it = |sink: &&mut SinkState| sink.domain == run.domain && sink.settings.name == run.name;
-                if let Some(sink) = survey.sinks.iter_mut().find(is_it) {
+                if let Some(sink) = survey.sinks.iter_mut().find(is_it).filter(|sink| !sink.paused) {
                     (sink.runner, sink.problem) = (Some(run.runner), non_empty(run.problem));
                     sink.problem_since = (sink.problem.is_some() && run.since > 0).then_some(Time(run.since));
                 }
@@ -216,7 +222,11 @@ impl Survey {
                     trusted: sink.is_trusted,
                     progress: state.progress,
                     runner: None,
-                    problem: (now.saturating_sub(sink.version) > micros(LEASE)).then(|| NO_RUNNER.to_owned()),
+                    paused: consumer.is_paused,
+                    problem: match consumer.is_paused {
+                        true => Some(PAUSED.to_owned()),
+                        false => (now.saturating_sub(sink.version) > micros(LEASE)).then(|| NO_RUNNER.to_owned()),
+                    },
                     problem_since: None,
                 }),
             }

@@ -1,4 +1,4 @@
-//! `heronry sink add|list|show|change|seek|remove|test|run`.
+//! `heronry sink add|list|show|change|seek|pause|resume|retry|remove|test|run`.
 
 use clap::{Args, Subcommand};
 use heronry_node_admin::streams::{Call, Edit, Sample, SinkSettings, SinkState, SinkTrial};
@@ -31,6 +31,12 @@ pub(crate) enum SinkCommand {
         #[command(flatten)]
         place: Place,
     },
+    /// Stop a sink until `resume`; it keeps its position, and the stream's retention goes on
+    Pause(Named),
+    /// Let a paused sink go on
+    Resume(Named),
+    /// Send a sink's dead letters again, once its settings or its target are mended
+    Retry(Named),
     /// Remove a sink; what it has written stays in its target
     Remove(Named),
     /// Connect to a sink's target, and print the row for a sample without writing it
@@ -87,15 +93,21 @@ pub(crate) fn run(command: SinkCommand, flags: &ConfigurationArgs) -> Result<(),
             Ok(())
         }
         SinkCommand::Show(Named { name, one }) => one.show(one.survey("", config)?.sink(&name)),
-        SinkCommand::Seek { named, place } => {
-            let (name, to) = (named.name.clone(), place.text());
-            named
-                .one
-                .show(named.one.edit(Edit::SeekSink { name, to }, config)?.sink(&named.name))
-        }
+        SinkCommand::Seek { named, place } => named.edit(|name| Edit::SeekSink { name, to: place.text() }, config),
+        SinkCommand::Pause(named) => named.edit(|name| Edit::PauseSink { name }, config),
+        SinkCommand::Resume(named) => named.edit(|name| Edit::ResumeSink { name }, config),
+        SinkCommand::Retry(named) => named.edit(|name| Edit::RetrySink { name }, config),
         SinkCommand::Remove(Named { name, one }) => one.remove(&name, Edit::RemoveSink { name: name.clone() }, config),
         SinkCommand::Test { sample, sink } => test(sample, sink, config),
         SinkCommand::Run(args) => sink_run::run(&args, &loaded),
+    }
+}
+
+impl Named {
+    /// Changes the sink, and shows it.
+    fn edit(&self, edit: impl FnOnce(String) -> Edit, config: &Config) -> Result<(), Failure> {
+        self.one
+            .show(self.one.edit(edit(self.name.clone()), config)?.sink(&self.name))
     }
 }
 

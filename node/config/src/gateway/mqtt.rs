@@ -57,6 +57,9 @@ pub struct Mqtt {
     /// causes no will. Rounded up to seconds; read by cores.
     #[serde(with = "units::Time")]
     pub will_grace: Duration,
+    /// Whether the will of a connection is published when another one takes its persistent session over and continues it
+    /// (MQTT 5 §3.1.4). mosquitto publishes none. Read by cores.
+    pub will_on_takeover: bool,
     /// How often a subscriber gets the changes of the counters below `$SYS/broker`, once a second at most. `0s`: there are no counters.
     /// Read by cores.
     #[serde(with = "units::Time")]
@@ -82,6 +85,7 @@ impl Default for Mqtt {
             topic_aliases_max: limits.topic_aliases_max,
             keep_alive_max: Duration::from_secs(limits.keep_alive_max.into()),
             will_grace: Duration::ZERO,
+            will_on_takeover: true,
             sys_interval: Duration::from_secs(10),
         }
     }

@@ -47,7 +47,7 @@ pub struct Link {
     /// How long a connection between nodes may take until both have said who they are.
     #[serde(with = "units::Time")]
     pub handshake_timeout: Duration,
-    /// By how much the clocks of two nodes may differ; beyond it they do not talk with each other.
+    /// By how much the clocks of two nodes may differ; beyond it they make no new link, and a node goes by the time of most cores.
     #[serde(with = "units::Time")]
     pub clock_skew_max: Duration,
     /// A node that has said nothing for so long is asked whether it is there. Two nodes without the role `core` wait

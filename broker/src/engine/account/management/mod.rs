@@ -288,7 +288,10 @@ impl<H: Hooks> Router<'_, H> {
             Administer::Access(request) => self.administer_access(ticket, *request, io),
             Administer::Domain(request) => self.administer_domain(ticket, request, io),
             Administer::Rules(request) => self.administer_rules(ticket, *request, io),
-            Administer::Streams(request) => self.streams().administer(ticket, *request, io),
+            Administer::Streams(request) => match request.what {
+                Some(streams::What::Retained(page)) => self.nodes().list_retained(ticket, &request.domain, page, io),
+                _ => self.streams().administer(ticket, *request, io),
+            },
             Administer::Send(message) => self.operator_sends(ticket, &message, io),
             Administer::Pubsub(request) => self.operator_asks_pubsub(ticket, request, io),
             Administer::Retain(value) => self.nodes().import_retained(ticket, &value, io),

@@ -69,7 +69,8 @@ impl MqttService<'_> {
                     if let Some(host) = self.referred_to(name, io) {
                         return self.refer((edge, conn), name, (connect.version, identity), host, io);
                     }
-                    let row = self.open_session(edge, conn, former.as_ref(), connect, io);
+                    let mut row = self.open_session(edge, conn, former.as_ref(), connect, io);
+                    row.was_present &= !former.is_some_and(|former| self.may_hold_unknown_ids(name, &former, io));
                     transaction.put(session_key(self.engine, name), &row);
                     if self.home_of(name).is_none() && !is_anonymous(&account) {
                         transaction.put(last_login::key(&account), &LastLoginRow { at: row.connection });
@@ -174,7 +175,9 @@ impl MqttService<'_> {
     /// Ends the former connection, and the former session unless it continues. Returns its row if it does.
     fn close_former(&mut self, name: &str, connect: &Connect, io: &mut Io<'_>) -> Option<SessionRow> {
         let is_silent = self.mqtt.sessions.is(name, |client| client.is_silent);
-        let ending = Ending::forced(Reason::SESSION_TAKEN_OVER, "replaced");
+        let mut ending = Ending::forced(Reason::SESSION_TAKEN_OVER, "replaced");
+        let goes_on = !connect.clean_start && self.mqtt.sessions.is(name, |client| client.is_persistent);
+        ending.wish.discard_will = goes_on && !self.engine.config().will_on_takeover;
         self.disconnect_client(name, ending.in_outage(is_silent), io);
         let (mut former, now) = (self.take_disconnected(name, io), self.engine.stamp(io).0);
         if let Some(row) = former.as_mut().filter(|row| row.is_in_grace(now)) {
@@ -227,7 +230,18 @@ impl MqttService<'_> {
                 None => 0,
             },
             receive_maximum: connect.receive_maximum,
+            is_restored: false,
         }
+    }
+
+    /// Whether a client may wait for the PUBREL of a delivery that came after the backup. It would take a new message with
+    /// that identifier for a repeat (§4.3.3), unless CONNACK makes it discard its state (§3.2.2.1.1).
+    fn may_hold_unknown_ids(&self, name: &str, row: &SessionRow, io: &Io<'_>) -> bool {
+        row.is_restored
+            && self
+                .subscriptions_of_client(name, "", io)
+                .iter()
+                .any(|(_, it)| it.options.qos == 2)
     }
 
     /// The row of a session without a connection; its deadline is cancelled.

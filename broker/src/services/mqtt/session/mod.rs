@@ -12,6 +12,7 @@
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 //! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
 //! `consuming` makes clients members of the consumers of streams, and `split` announces routes after a split of shards.
+//! `relayed` is for the records that the bridge of another Heronry sends.
 
 mod backlog;
 mod consuming;
@@ -34,6 +35,7 @@ mod permits;
 mod profiles;
 mod publishing;
 mod queue;
+mod relayed;
 mod resent;
 mod resources;
 mod retained;

@@ -168,6 +168,10 @@ impl MqttService<'_> {
         };
         let to = self.engine.config().shard_of(&publish.topic);
         let mut known = refusal.or_else(|| self.former_answer(&publish, io));
+        let has_relayed = |client: &Client| client.has_relayed(self.engine, &publish, io);
+        if !publish.message.properties.is_empty() && self.mqtt.sessions.is(&publish.publisher, has_relayed) {
+            known = Some(Reason::SUCCESS);
+        }
         if known.is_none() && !self.may_publish(&publish.publisher, &publish.topic, &publish.message, io) {
             known = Some(self.denied_publish(
                 &publish.publisher,
@@ -514,12 +518,20 @@ impl Turning<'_> {
             return transaction;
         };
         self.note_frame(&mut transaction, &publish, Reason::SUCCESS, io);
+        let is_relayed = !publish.message.properties.is_empty()
+            && self.client.note_relayed(self.engine, &mut transaction, &publish, io);
         if turn.is_recorded && publish.message.qos > 0 {
-            recording::record(self.engine, &mut transaction, (&publish, &routing), turn.id, io);
+            recording::record(
+                self.engine,
+                &mut transaction,
+                (&publish, &routing),
+                (turn.id, is_relayed),
+                io,
+            );
         } else if turn.is_recorded {
             // The delivery waits for no commit.
             let mut own = Transaction::of_shard();
-            recording::record(self.engine, &mut own, (&publish, &routing), 0, io);
+            recording::record(self.engine, &mut own, (&publish, &routing), (0, is_relayed), io);
             self.engine.finish(own, io);
         }
         if !routing.audiences.is_empty() {

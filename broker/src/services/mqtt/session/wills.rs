@@ -223,7 +223,7 @@ impl MqttService<'_> {
         };
         // The topic has refused a will that has no stamp.
         if routing.at != 0 {
-            recording::record(self.engine, transaction, (&will, &routing), 0, io);
+            recording::record(self.engine, transaction, (&will, &routing), (0, false), io);
         }
         self.topics().send_routed(transaction, will, routing, io);
         if self.mqtt.sessions.wills.is_last(&name, row) {

@@ -6,6 +6,7 @@ use crate::engine::{Io, SessionIndex, Subscription, Transaction};
 use crate::feature::Consequence;
 use crate::link::address::NodeAddress;
 use crate::link::mqtt::ImportedValue;
+use crate::link::streams::RetainedPage;
 use crate::link::{Durable, ShardId, ToPeer};
 use crate::pubsub::PubsubService;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -72,6 +73,10 @@ impl Nodes for PubsubService<'_> {
 
     fn import_retained(&mut self, ticket: u64, value: &ImportedValue, io: &mut Io<'_>) {
         self.import_value(ticket, value, io);
+    }
+
+    fn list_retained(&mut self, ticket: u64, domain: &str, page: RetainedPage, io: &mut Io<'_>) {
+        self.answer_sink(ticket, domain, page, io);
     }
 
     fn not_delivered(&mut self, transaction: &mut Transaction, to: &Jid, stanza: &Stanza, io: &mut Io<'_>) {

@@ -57,7 +57,7 @@ pub(crate) fn record(
     engine: &mut Engine,
     transaction: &mut Transaction,
     (publish, routing): (&Publish, &Routing),
-    packet_id: u32,
+    (packet_id, is_relayed): (u32, bool),
     io: &mut Io<'_>,
 ) {
     let claim = match publish.message.qos {
@@ -71,7 +71,7 @@ pub(crate) fn record(
         transaction,
         &publish.topic,
         sent,
-        (routing.is_closed, routing.is_private, claim),
+        (routing.is_closed, routing.is_private, is_relayed, claim),
         io,
     );
 }
@@ -123,7 +123,7 @@ impl Recorded {
                 transaction,
                 topic,
                 (&self.publisher, 0, message),
-                (access.is_closed(), access.is_private(), claim),
+                (access.is_closed(), access.is_private(), false, claim),
                 io,
             );
         }
@@ -135,7 +135,7 @@ fn append(
     transaction: &mut Transaction,
     topic: &str,
     (publisher, packet_id, message): (&str, u32, &Message),
-    (is_closed, is_private, claim): (bool, bool, Claim),
+    (is_closed, is_private, is_relayed, claim): (bool, bool, bool, Claim),
     io: &mut Io<'_>,
 ) {
     let entry = domain_of(engine, topic).map(|domain| Entry {
@@ -144,6 +144,7 @@ fn append(
         message,
         is_closed,
         is_private,
+        is_relayed,
         claim,
         packet_id,
     });

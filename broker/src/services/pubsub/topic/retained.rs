@@ -7,8 +7,9 @@ use prost::Message as _;
 use super::access::reads;
 use super::rows::shard_of_session;
 use super::things::ShadowTopic;
-use crate::engine::{Io, Transaction};
+use crate::engine::{Administered, Effect, Io, Transaction};
 use crate::link::ShardId;
+use crate::link::streams::{Answer, RetainedPage};
 use crate::policy::Owners;
 
 use crate::pubsub::PubsubService;
@@ -49,7 +50,9 @@ impl PubsubService<'_> {
             // Nodes still take it for the account that had its address before: it asks again.
             reply.next = Some(read.from.clone());
         } else if is_wild(&read.filter) {
-            reply.next = self.search_retained(read, &mut reply, io);
+            reply.next = self.search_retained(read, io, |name, row| {
+                self.add_retained(&mut reply, &read.account, name, row, io)
+            });
         } else {
             let key = retained_key(self.engine.own_slot(), &read.filter);
             if let Some(row) = self.engine.row_or_log(&key, io) {
@@ -62,8 +65,36 @@ impl PubsubService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// Fills a page, and returns where the next one begins.
-    fn search_retained(&self, read: &Read, page: &mut Reply, io: &Io<'_>) -> Option<String> {
+    /// A sink reads all values, as it reads all records.
+    pub(crate) fn answer_sink(&mut self, ticket: u64, domain: &str, mut page: RetainedPage, io: &mut Io<'_>) {
+        let read = Read {
+            account: domain.to_owned(),
+            filter: format!("{}.{domain}/{}", self.engine.config().pubsub_label, page.filter),
+            from: page.next.take().unwrap_or_default(),
+        };
+        page.shards = self.engine.config().map.shards().into();
+        page.next = self.search_retained(&read, io, |name, row| {
+            let value = self.look_at_topic(name, domain, io, |it| it.retained_message(&it.node().ok()?, &row));
+            let bytes = value.as_ref().map_or(0, prost::Message::encoded_len);
+            page.values.extend(value);
+            bytes
+        });
+        let (retained, mut transaction) = (Some(page), Transaction::of_shard());
+        let answer = Box::new(Answer {
+            retained,
+            ..Answer::default()
+        });
+        transaction.cause(Effect::Administered(ticket, Administered::Streams(answer)));
+        self.engine.finish(transaction, io);
+    }
+
+    /// Fills a page by `add`, which returns the bytes of a value. Returns where the next page begins.
+    fn search_retained(
+        &self,
+        read: &Read,
+        io: &Io<'_>,
+        mut add: impl FnMut(&str, RetainedRow) -> usize,
+    ) -> Option<String> {
         let literal = literal_prefix(&read.filter);
         let prefix = retained_key(self.engine.own_slot(), literal);
         let (mut from, mut bytes) = (literal.max(&read.from).to_owned(), 0);
@@ -79,7 +110,7 @@ impl PubsubService<'_> {
                 if topic::matches(unqualified(&read.filter), unqualified(name))
                     && let Ok(row) = RetainedRow::decode(value.clone())
                 {
-                    bytes += self.add_retained(page, &read.account, name, row, io);
+                    bytes += add(name, row);
                 }
             }
             let (last, _) = rows.get(ROWS - 1)?;

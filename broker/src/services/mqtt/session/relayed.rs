@@ -1,0 +1,106 @@
+//! Relayed records: what the bridge of another Heronry sends (`docs/decisions/0053-bad-days.md`).
+//!
+//! The session of a trusted bridge notes the spans of the other stream that have crossed, in the transaction that
+//! publishes a record. A refused record leaves a gap, so its repeat is taken.
+
+use super::rights::as_subject;
+use super::{Client, qualified};
+use crate::engine::{Engine, Io, Transaction, streams};
+use crate::levels;
+use crate::mqtt::rows::client_key;
+use crate::policy::{Action, Subject};
+use crate::pubsub::topic::peer::Publish;
+use crate::tables::{SHARD_SLOTS, Table};
+use heronry_mqtt::Properties;
+use heronry_mqtt::relay::Hop;
+use heronry_rows::Key;
+
+/// A bridge is trusted if an access rule lets it publish to this topic, which `#` does not match.
+const RIGHT: &str = "$relay";
+
+/// Spans of one part. Full: the oldest is forgotten, and its records could cross again.
+const SPANS_MAX: usize = 32;
+
+/// What has crossed of one part.
+#[derive(Clone, PartialEq, prost::Message)]
+struct CrossedRow {
+    #[prost(uint64, tag = "2")]
+    stream: u64,
+    #[prost(uint64, tag = "3")]
+    generation: u64,
+    /// The time after which each span begins, by its last time.
+    #[prost(btree_map = "uint64, uint64", tag = "4")]
+    spans: std::collections::BTreeMap<u64, u64>,
+}
+
+impl Client {
+    /// Whether a message has been published here before: it is a repeat, or has left by a bridge and come back.
+    pub(super) fn has_relayed(&self, engine: &Engine, publish: &Publish, io: &Io<'_>) -> bool {
+        let hops = hops_of(publish);
+        let Some((last, earlier)) = hops.split_last() else {
+            return false;
+        };
+        let mut own = streams::catalogs(engine).of(Subject::at(&publish.publisher, None).domain());
+        let has_crossed = || {
+            let (_, row) = crossed(engine, publish, last, io)?;
+            row.spans.range(last.at..).next().map(|(_, after)| *after < last.at)
+        };
+        own.any(|it| earlier.iter().any(|hop| hop.stream == it.stream.copy()))
+            || (self.is_trusted_bridge(engine, &publish.publisher) && has_crossed() == Some(true))
+    }
+
+    /// Notes that a message is published, and returns whether a trusted bridge has relayed it.
+    pub(super) fn note_relayed(
+        &mut self,
+        engine: &Engine,
+        transaction: &mut Transaction,
+        publish: &Publish,
+        io: &Io<'_>,
+    ) -> bool {
+        let Some(hop) = hops_of(publish)
+            .pop()
+            .filter(|_| self.is_trusted_bridge(engine, &publish.publisher))
+        else {
+            return false;
+        };
+        if let Some((key, mut row)) = crossed(engine, publish, &hop, io) {
+            let after = row.spans.remove(&hop.after).unwrap_or(hop.after);
+            row.spans.insert(hop.at, after);
+            if row.spans.len() > SPANS_MAX {
+                row.spans.pop_first();
+            }
+            self.has_received = true;
+            transaction.put(key, &row);
+        }
+        true
+    }
+
+    fn is_trusted_bridge(&self, engine: &Engine, name: &str) -> bool {
+        let config = engine.config();
+        let is_allowed = |subject: &Subject<'_>| {
+            config.policies.rules_of(subject.domain()).is_some()
+                && qualified(config, name, RIGHT)
+                    .is_some_and(|right| config.verdict(subject, Action::Publish, &right).permits())
+        };
+        engine.feature_level() >= levels::RELAYS && as_subject(name, self.identity.as_deref(), is_allowed)
+    }
+}
+
+fn hops_of(publish: &Publish) -> Vec<Hop> {
+    Hop::all_in(&Properties::new(publish.message.properties.clone()).unwrap_or_default()).collect()
+}
+
+/// The row for a hop that can be repeated. Its key is shorter than those of packet identifiers in the same table.
+fn crossed(engine: &Engine, publish: &Publish, hop: &Hop, io: &Io<'_>) -> Option<(Key, CrossedRow)> {
+    let is_repeatable = publish.message.qos == 1 && hop.after < hop.at;
+    let part = u16::try_from(hop.part)
+        .ok()
+        .filter(|part| is_repeatable && *part < SHARD_SLOTS)?;
+    let key = client_key(engine, Table::MqttReceived, &publish.publisher, &part.to_be_bytes());
+    let mut row: CrossedRow = engine.row_or_log(&key, io).unwrap_or_default();
+    if (row.stream, row.generation) != (hop.stream, hop.generation) {
+        (row.stream, row.generation) = (hop.stream, hop.generation);
+        row.spans.clear();
+    }
+    Some((key, row))
+}

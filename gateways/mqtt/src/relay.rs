@@ -1,0 +1,68 @@
+//! Relayed records: the user properties with which a record crosses a bridge (`docs/sink-targets.md`).
+
+use std::fmt;
+
+use crate::{Properties, Property, Text};
+
+/// The id of the record in the broker that has taken it first.
+pub const ORIGIN_ID: &str = "heronry-origin-id";
+/// Its time there, as in RFC 3339.
+pub const ORIGIN_TIME: &str = "heronry-origin-time";
+/// Its publisher there.
+pub const ORIGIN_PUBLISHER: &str = "heronry-origin-publisher";
+/// A [`Hop`]. Each bridge adds one.
+pub const HOP: &str = "heronry-hop";
+
+/// Where a record was in the stream that a bridge has read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Hop {
+    /// Names the stream among those of all clusters.
+    pub stream: u64,
+    /// Names the sink, until that is moved.
+    pub generation: u64,
+    /// The part of the stream.
+    pub part: u32,
+    /// The bridge sends no record between this time and `at`. Equal to `at`: the message is never a repeat.
+    pub after: u64,
+    /// The time of the record.
+    pub at: u64,
+}
+
+impl Hop {
+    /// The hops of a message, in their order. What is no hop counts as the default.
+    pub fn all_in(properties: &Properties) -> impl Iterator<Item = Self> {
+        values(properties, HOP).map(|text| Self::parse(text.as_str()).unwrap_or_default())
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
+        Some(Self {
+            stream: numbers.next()??,
+            generation: numbers.next()??,
+            part: numbers.next()??.try_into().ok()?,
+            after: numbers.next()??,
+            at: numbers.next()??,
+        })
+    }
+}
+
+impl fmt::Display for Hop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            stream,
+            generation,
+            part,
+            after,
+            at,
+        } = self;
+        write!(f, "{stream:x} {generation:x} {part:x} {after:x} {at:x}")
+    }
+}
+
+/// The values of the user properties with a name.
+pub fn values(properties: &Properties, wanted: &'static str) -> impl Iterator<Item = Text> {
+    properties.iter().filter_map(move |property| match property {
+        Property::User(name, value) if name.as_str() == wanted => Some(value),
+        _ => None,
+    })
+}
