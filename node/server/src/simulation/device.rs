@@ -55,6 +55,8 @@ pub(super) struct Devices {
     pub(super) over: AtomicBool,
     /// No clock on a wall was ever wrong.
     pub(super) timely: AtomicBool,
+    /// A machine has been cut off from the devices.
+    pub(super) were_cut_off: AtomicBool,
     /// Writes what devices do to the standard output.
     pub(super) aloud: bool,
 }

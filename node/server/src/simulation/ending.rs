@@ -161,7 +161,7 @@ impl Ending {
             .unwrap_or(0)
     }
 
-    /// The service has answered; says whether that was to one of these requests. `timely`: no clock was ever wrong.
+    /// The service has answered; says whether that was to one of these requests. `timely`: no wrong clock was believed.
     pub(super) fn answered(&mut self, answer: &Stanza, now: u64, is_over: bool, timely: bool) -> bool {
         let id = answer.id.as_deref().unwrap_or_default();
         let Some((request, asked)) = self.asked.remove(id) else {

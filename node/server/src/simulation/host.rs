@@ -5,7 +5,7 @@
 //! the process is dead.
 
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     net::SocketAddr,
     sync::{
         Arc, OnceLock,
@@ -14,7 +14,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use heronry_cluster::{MemoryStore, NodeId, map::ClusterMap, transport::Net as _};
+use heronry_cluster::{MemoryStore, NodeId, TimeOfDay, map::ClusterMap, transport::Net as _};
 use heronry_node_clock::Clock;
 use heronry_node_config::{Begins, Config};
 use heronry_node_runtime::{links::flush_now, shard::tell_now};
@@ -41,6 +41,8 @@ pub(super) const BEGUN: u64 = 1_800_000_000_000_000;
 thread_local! {
     /// What the clock on the wall of the machine shows that runs just now, microseconds since 1970.
     static WALL: Cell<u64> = const { Cell::new(BEGUN) };
+    /// The correction of that clock.
+    pub(super) static TIME: RefCell<Arc<TimeOfDay>> = RefCell::default();
 }
 
 /// The time of day at the machine that runs just now.
@@ -77,7 +79,7 @@ pub(super) struct Host {
     pub(super) is_edge: bool,
     /// The highest feature level of the program that is installed.
     pub(super) feature_level: u32,
-    config: Config,
+    pub(super) config: Config,
     network: Network,
     data: TempDir,
     store: MemoryStore,
@@ -101,6 +103,7 @@ struct Process {
     // Dropped first: its tasks would see their node end.
     node: Arc<OnceLock<Arc<Node>>>,
     is_open: Arc<AtomicBool>,
+    time: Arc<TimeOfDay>,
     runtime: Runtime,
 }
 
@@ -146,7 +149,7 @@ impl Host {
             let machine = Platform {
                 store: Arc::new(store),
                 net: plug.clone(),
-                clock: Clock::with_wall(wall),
+                clock: Clock::with_wall(|| TIME.with_borrow(|time| time.corrected(wall()))),
                 threads: Run::Together,
                 feature_level: level,
             };
@@ -161,7 +164,16 @@ impl Host {
                 );
             }
         });
-        self.process = Some(Process { node, is_open, runtime });
+        let time = {
+            let _context = runtime.enter();
+            Arc::default()
+        };
+        self.process = Some(Process {
+            node,
+            is_open,
+            time,
+            runtime,
+        });
     }
 
     /// The process dies; with `power`, the machine loses its power, too. Of what was written and not synced, some is on
@@ -178,6 +190,14 @@ impl Host {
         self.hung_disk = None;
         self.stopped = None;
         drop(process);
+    }
+
+    /// The machine is put back to a copy of its disk, and starts again.
+    pub(super) fn put_back(&mut self, copy: &MemoryStore) {
+        self.crash(true);
+        self.store = copy.copy();
+        self.store.hold_syncs();
+        self.start();
     }
 
     /// Another machine takes its place: nothing of what it knew is there any more.
@@ -242,6 +262,9 @@ impl Host {
     /// From now on the clock on the wall shows this machine's time.
     pub(super) fn look_at_the_wall(&self, now: u64) {
         WALL.set((BEGUN + now * 1000).saturating_add_signed(self.skew));
+        if let Some(process) = &self.process {
+            TIME.set(Arc::clone(&process.time));
+        }
     }
 
     /// What the disk does meanwhile.

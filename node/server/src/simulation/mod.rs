@@ -18,12 +18,14 @@
 //! | `ending.rs` | the one whose items and subscriptions end by themselves |
 //! | `mqtt.rs` | an MQTT connection, and a client that keeps its first one |
 //! | `roamer.rs` | an MQTT client that comes back, and writes down what it sees |
+//! | `back_end.rs` | members of a shared subscription and of a queue, with wills |
 //! | `plant.rs` | a world for stories, with clients that keep their connections |
 //! | `splits.rs` | stories of splits |
 //! | `cuts.rs` | stories of single links that are cut for long |
 //! | `weather.rs` | what goes wrong, when |
 //! | `world.rs` | all of them |
 
+mod back_end;
 mod board;
 mod cuts;
 mod device;
@@ -38,6 +40,7 @@ mod weather;
 mod world;
 
 use std::{
+    collections::BTreeMap,
     process::Command,
     time::{Duration, Instant},
 };
@@ -104,7 +107,7 @@ fn part(part: u64) {
     let seeds = number("HERON_SEEDS").map_or(SEEDS, |seeds| seeds.div_ceil(PARTS));
     let first = number("HERON_FIRST").unwrap_or(1);
     let (program, began) = (std::env::current_exe().expect("this program"), Instant::now());
-    let mut failed = Vec::new();
+    let (mut failed, mut met) = (Vec::new(), BTreeMap::<String, BTreeMap<String, u64>>::new());
     let mut said = Instant::now();
     for (count, seed) in (0..seeds).map(|count| (count, first + count * PARTS + part)) {
         let output = Command::new(&program)
@@ -113,6 +116,16 @@ fn part(part: u64) {
             .env("HERON_QUIET", "1")
             .output()
             .expect("this program");
+        for line in String::from_utf8_lossy(&output.stdout).lines() {
+            if let Some((trouble, features)) = line.split_once("meets ").and_then(|(_, rest)| rest.split_once(": ")) {
+                for feature in features.split(", ") {
+                    *met.entry(feature.to_owned())
+                        .or_default()
+                        .entry(trouble.to_owned())
+                        .or_default() += 1;
+                }
+            }
+        }
         // A name that no test has would be a success, too.
         if !output.status.success() || !String::from_utf8_lossy(&output.stdout).contains(" 1 passed") {
             let text = String::from_utf8_lossy(&output.stderr);
@@ -130,6 +143,9 @@ fn part(part: u64) {
             said = Instant::now();
             println!("part {part}: {} of {seeds} seeds, {:?}", count + 1, began.elapsed());
         }
+    }
+    for (feature, troubles) in met {
+        println!("part {part}: {feature} met {troubles:?}");
     }
     assert!(failed.is_empty(), "of {seeds} seeds these failed: {failed:?}");
 }

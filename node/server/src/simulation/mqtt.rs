@@ -24,8 +24,11 @@ const PUBLISH_EVERY: Duration = Duration::from_millis(500);
 /// Topics that a client publishes to in turn, so that every shard has some.
 const TOPICS: u16 = 3;
 
-/// A connection that speaks MQTT 5.
+/// A connection that speaks MQTT 5, unless it is told otherwise.
 pub(super) struct Link {
+    pub(super) version: Version,
+    /// Its CONNECT of 3.1.1 names MQTT 3.1.
+    pub(super) is_3_1: bool,
     stream: End,
     framer: Framer,
 }
@@ -59,14 +62,23 @@ impl Link {
     pub(super) async fn dial(plug: &Plug, edge: HostId) -> io::Result<Self> {
         let stream = plug.dial(&address(edge, MQTT_PORT).to_string()).await?;
         let framer = Framer::default();
-        Ok(Self { stream, framer })
+        Ok(Self {
+            version: Version::V5,
+            is_3_1: false,
+            stream,
+            framer,
+        })
     }
 
     /// Takes these packets and writes them.
     pub(super) async fn write(&mut self, packets: &mut Vec<Packet>) -> io::Result<()> {
         let mut bytes = Vec::new();
         for packet in packets.drain(..) {
-            packet.encode(Version::V5, &mut bytes);
+            packet.encode(self.version, &mut bytes);
+            if self.is_3_1 && matches!(packet, Packet::Connect(_)) {
+                // It is the first packet, and shorter than 126 bytes.
+                bytes = [&[bytes[0], bytes[1] + 2][..], b"\0\x06MQIsdp\x03", &bytes[9..]].concat();
+            }
         }
         self.stream.write_all(&bytes).await
     }
@@ -81,7 +93,7 @@ impl Link {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             while let Some(frame) = self.framer.next(&mut input, 1 << 20).expect("a frame") {
-                packets.push(Packet::decode(frame, Version::V5).expect("a packet"));
+                packets.push(Packet::decode(frame, self.version).expect("a packet"));
             }
         }
         Ok(packets)

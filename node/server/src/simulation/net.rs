@@ -359,6 +359,10 @@ impl Net for Plug {
     fn wall_clock(&self) -> SystemTime {
         wall()
     }
+
+    fn time_of_day(&self) -> Arc<heronry_cluster::TimeOfDay> {
+        super::host::TIME.with_borrow(Arc::clone)
+    }
 }
 
 /// One end of a connection.

@@ -13,7 +13,7 @@ use std::{
 };
 
 use heronry_loadtest::history::{MqttMessage, What};
-use heronry_mqtt::{Ack, Connect, Packet, Property, Publish, QoS, Subscribe, SubscriptionOptions};
+use heronry_mqtt::{Ack, Connect, Packet, Property, Publish, QoS, Subscribe, SubscriptionOptions, Version};
 use heronry_xmpp::jid::BareJid;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -47,6 +47,8 @@ struct Roamer {
     account: String,
     /// Its client identifier, and its name in topics and in the history.
     name: String,
+    /// Its version of MQTT, and whether that is 3.1.
+    speaks: (Version, bool),
     edges: Vec<HostId>,
     pause_max: u64,
     random: fastrand::Rng,
@@ -69,7 +71,7 @@ struct Roamer {
 
 /// Starts the clients of a world: a few with an account each, or in every fourth world a fleet on one account.
 pub(super) fn start(world: &mut World) {
-    let is_fleet = world.random.u8(..4) == 0;
+    let is_fleet = world.has("a fleet", 4);
     let count = if is_fleet { FLEET } else { SUBSCRIBERS };
     let names: Vec<_> = (0..count).map(|number| format!("roamer{number}")).collect();
     let accounts = if is_fleet { &names[..1] } else { &names[..] };
@@ -80,6 +82,7 @@ pub(super) fn start(world: &mut World) {
         let roamer = Roamer {
             account: accounts[number % accounts.len()].clone(),
             name: name.clone(),
+            speaks: [(Version::V5, false), (Version::V3_1_1, false), (Version::V3_1_1, true)][number % 3],
             edges: world.edges(),
             pause_max: PAUSE_MAX * count as u64,
             devices: Arc::clone(&world.devices),
@@ -123,6 +126,7 @@ impl Roamer {
     }
 
     async fn live(&mut self, mut link: Link, settled: &AtomicBool) -> io::Result<()> {
+        (link.version, link.is_3_1) = self.speaks;
         self.out = vec![self.connect()];
         link.write(&mut self.out).await?;
         let mut packets = timeout(PATIENCE, link.read()).await??;
@@ -214,6 +218,7 @@ impl Roamer {
 
     fn connect(&self) -> Packet {
         Packet::Connect(Box::new(Connect {
+            version: self.speaks.0,
             client_id: self.name.as_str().into(),
             username: Some(self.account.as_str().into()),
             password: Some(PASSWORD.into()),

@@ -4,6 +4,7 @@
 
 use std::sync::atomic::Ordering;
 
+use heronry_cluster::MemoryStore;
 use heronry_loadtest::history::What;
 
 use super::{
@@ -17,6 +18,12 @@ const STORM: u64 = 25_000;
 
 /// How long a split takes when nothing else goes wrong, milliseconds, about.
 const SPLIT_TAKES: u64 = 800;
+
+/// How long replicas get to catch up before and after a disk is put back, milliseconds.
+const CATCH_UP: u64 = 4_000;
+
+/// A clock that is wrong by no more is believed, microseconds: `limits.link.clock_skew_max`, and what clocks drift.
+const BELIEVED: i64 = 6_000_000;
 
 /// The feature level of a newer program than the one that is installed at first.
 const NEWER: u32 = heronry_broker::levels::HIGHEST + 1;
@@ -57,14 +64,16 @@ pub(super) enum Trouble {
     Drained,
     /// The shards are doubled, twice at most. The next trouble follows so soon that it falls into some step of that.
     Split,
+    /// The disk is copied, and in the end put back to that. Meanwhile and for a while afterwards nothing else goes wrong.
+    PutBack,
 }
 
 use Trouble::{
-    Broken, Dark, Deaf, Drained, Drift, FullDisk, HungDisk, Isolated, Killed, Mute, Parted, PartedOneWay, Slow, Split,
-    Stopped, Upgraded, WrongClock,
+    Broken, Dark, Deaf, Drained, Drift, FullDisk, HungDisk, Isolated, Killed, Mute, Parted, PartedOneWay, PutBack,
+    Slow, Split, Stopped, Upgraded, WrongClock,
 };
 
-const ALL: [Trouble; 17] = [
+const ALL: [Trouble; 18] = [
     Killed,
     Dark,
     Isolated,
@@ -82,6 +91,7 @@ const ALL: [Trouble; 17] = [
     Upgraded,
     Drained,
     Split,
+    PutBack,
 ];
 
 /// What is wrong just now.
@@ -91,6 +101,8 @@ pub(super) struct Weather {
     /// What may go wrong in this run: few things, so that what is found has few causes.
     kinds: Vec<Trouble>,
     wrong: Vec<Wrong>,
+    /// The copy of a disk that will be put back.
+    copy: Option<MemoryStore>,
 }
 
 #[derive(Debug)]
@@ -115,6 +127,7 @@ impl Weather {
             next: now + random.u64(500..4000),
             kinds,
             wrong: Vec::new(),
+            copy: None,
         }
     }
 
@@ -127,7 +140,7 @@ impl Weather {
             .collect();
         if !ended.is_empty() {
             for wrong in ended {
-                end(&wrong, world);
+                end(&wrong, self.copy.take(), world);
             }
             self.cut(world);
         }
@@ -148,7 +161,7 @@ impl Weather {
             return;
         }
         let hosts: Vec<_> = world.hosts.keys().copied().collect();
-        let wrong = Wrong {
+        let mut wrong = Wrong {
             trouble: self.kinds[world.random.usize(..self.kinds.len())],
             host: hosts[world.random.usize(..hosts.len())],
             other: hosts[world.random.usize(..hosts.len())],
@@ -158,6 +171,7 @@ impl Weather {
             let maps = world.hosts.values().filter_map(Host::map);
             let shards = maps.map(|map| map.shards_now()).max().unwrap_or(SHARDS);
             if shards < 4 * SHARDS {
+                world.meets(Split);
                 world.split(2 * shards);
                 self.next = world.now + world.random.u64(..SPLIT_TAKES);
             }
@@ -178,7 +192,15 @@ impl Weather {
         if wrong.trouble == Drained && !is_mere_edge {
             return;
         }
+        if wrong.trouble == PutBack {
+            wrong.until = wrong.until.max(world.now + CATCH_UP);
+            if !self.wrong.is_empty() || wrong.until > self.ends {
+                return;
+            }
+            self.next = wrong.until + CATCH_UP;
+        }
         world.say(&format!("{wrong:?}"));
+        world.meets(wrong.trouble);
         if wrong.trouble == Drained {
             world.drain(wrong.host);
         }
@@ -196,16 +218,21 @@ impl Weather {
             FullDisk => host.store().fill(true),
             Stopped => host.stopped = Some(0),
             WrongClock => {
-                let by = random.i64(1_000_000..600_000_000);
+                let by = random.i64(1_000_000..BELIEVED) << random.u8(..12);
                 host.skew = if random.bool() { by } else { -by };
-                world.devices.timely.store(false, Ordering::Release);
+                world
+                    .devices
+                    .timely
+                    .fetch_and(by > BELIEVED && afflicted == 0, Ordering::AcqRel);
             }
             Drift => host.drift = random.i64(-5..=5),
             Upgraded => {
                 host.crash(false);
                 host.feature_level = NEWER;
             }
-            Slow | Isolated | Mute | Deaf | Parted | PartedOneWay | Drained | Split => {}
+            PutBack => self.copy = Some(host.store().copy()),
+            Isolated | Mute | Deaf => world.devices.were_cut_off.store(true, Ordering::Release),
+            Slow | Parted | PartedOneWay | Drained | Split => {}
         }
         self.wrong.push(wrong);
     }
@@ -239,12 +266,14 @@ impl Weather {
 }
 
 /// It is well again.
-fn end(wrong: &Wrong, world: &mut World) {
+fn end(wrong: &Wrong, copy: Option<MemoryStore>, world: &mut World) {
     world.say(&format!("no longer {wrong:?}"));
     let Some(host) = world.hosts.get_mut(&wrong.host) else {
         return;
     };
+    host.look_at_the_wall(world.now);
     match wrong.trouble {
+        PutBack => host.put_back(&copy.expect("a copy")),
         Killed | Dark | Upgraded => host.start(),
         Drained => host.replace(),
         HungDisk => host.hung_disk = None,

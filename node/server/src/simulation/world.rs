@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use heronry_broker::{link::ShardId, shard::Administer};
 use heronry_cluster::{
     Leadership, Store as _,
     map::{Command, METADATA, SplitCommand},
@@ -16,16 +17,17 @@ use heronry_cluster::{
 use heronry_loadtest::history::{History, What};
 use heronry_node_clock::DRAWN;
 use heronry_node_config::{Config, Mechanism, Role};
-use heronry_node_control::{Broker as _, BrokerError};
+use heronry_node_control::{Broker as _, BrokerError, patiently};
 use heronry_xmpp::jid::BareJid;
 use tokio::runtime::Runtime;
 
 use super::{
+    back_end::{BackEnds, WILL_GRACE},
     device::{Device, Devices, Identity, keys},
     host::{C2S_PORT, Host, PEER_PORT, run_for, runtime},
     net::{HostId, Network, Plug, address},
     roamer,
-    weather::Weather,
+    weather::{Trouble, Weather},
 };
 
 /// Milliseconds of one step: nothing goes from one machine to another in less.
@@ -60,6 +62,8 @@ pub(super) struct World {
     pub(super) random: fastrand::Rng,
     runtime: Runtime,
     settled: Vec<Arc<AtomicBool>>,
+    /// What it has that not all worlds have.
+    features: Vec<&'static str>,
 }
 
 impl World {
@@ -82,12 +86,14 @@ impl World {
                 calm: AtomicBool::new(false),
                 over: AtomicBool::new(false),
                 timely: AtomicBool::new(true),
+                were_cut_off: AtomicBool::new(false),
                 aloud,
             }),
             now: 0,
             runtime: runtime(random.u64(..)),
             random,
             settled: Vec::new(),
+            features: vec!["all worlds"],
         };
         let drawn = match world.random.bool() {
             true => Layout::Apart { cores: 3, edges: 2 },
@@ -103,6 +109,7 @@ impl World {
                 }
             }
             Layout::Together => {
+                world.features.push("both roles");
                 for both in 1..=3 {
                     world.machine(both, &[Role::Core, Role::Edge], 3, log_bytes_max);
                 }
@@ -135,9 +142,13 @@ impl World {
 
     /// Plays everything: what the devices saw.
     pub(super) fn play(&mut self) -> History {
+        for host in self.hosts.values_mut() {
+            host.config.gateway.mqtt.will_grace = WILL_GRACE;
+        }
         self.found();
         self.until("every shard has three replicas", |world| world.is_replicated());
         self.people();
+        let back_ends = BackEnds::start(self);
         roamer::start(self);
         let mut weather = Weather::new(self.now, &mut self.random);
         while weather.goes_on(self) {
@@ -147,7 +158,40 @@ impl World {
             let mut maps = world.hosts.values().filter(|host| host.is_core).map(Host::map);
             maps.all(|map| map.is_some_and(|map| map.split().is_none()))
         });
+        self.devices.calm.store(true, Ordering::Release);
+        self.until_settled("all publishes are answered");
+        let until = self.now + PATIENCE / 4;
+        while self.now < until && !back_ends.faults(&self.devices).is_empty() {
+            (0..1000 / STEP).for_each(|_| self.step());
+        }
+        assert_eq!(back_ends.faults(&self.devices), [""; 0]);
         self.end()
+    }
+
+    /// Draws whether it has a feature, as one world in so many does.
+    pub(super) fn has(&mut self, feature: &'static str, one_in: u8) -> bool {
+        let has = self.random.u8(..one_in) == 0;
+        self.features.extend(has.then_some(feature));
+        has
+    }
+
+    /// Prints that its features meet a trouble, for the table of `make simulate`.
+    pub(super) fn meets(&self, trouble: Trouble) {
+        println!("meets {trouble:?}: {}", self.features.join(", "));
+    }
+
+    /// Has a shard carry out an operator's request.
+    pub(super) fn administer(&mut self, shard: u16, request: Administer) {
+        let (node, runtime) = self.hosts[&1].node().zip(self.hosts[&1].runtime()).expect("a process");
+        let asking = runtime.spawn(async move {
+            let broker = node.broker();
+            patiently(|| broker.ask_shard(ShardId(shard), request.clone())).await
+        });
+        self.until("an operator is answered", |_| asking.is_finished());
+        futures::FutureExt::now_or_never(asking)
+            .expect("it has ended")
+            .expect("a task")
+            .expect("an answer");
     }
 
     /// Switches all machines on, and waits until devices can log in at each.
