@@ -83,6 +83,10 @@ cores:
   tolerations: []
   affinity: {}
   priorityClassName: ""
+  # An existing service account, such as one with a web identity for S3.
+  serviceAccountName: ""
+  # An existing Secret whose keys become variables, such as AWS_ACCESS_KEY_ID.
+  envSecret: ""
 
 # Edges hold the connections of devices, and no data.
 edges:
@@ -112,6 +116,10 @@ edges:
   tolerations: []
   affinity: {}
   priorityClassName: ""
+  # An existing service account, such as one with a web identity for S3.
+  serviceAccountName: ""
+  # An existing Secret whose keys become variables, such as AWS_ACCESS_KEY_ID.
+  envSecret: ""
 
 # Where devices connect.
 service:

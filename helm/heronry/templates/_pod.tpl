@@ -20,6 +20,9 @@ spec:
   {{- with .values.priorityClassName }}
   priorityClassName: {{ quote . }}
   {{- end }}
+  {{- with .values.serviceAccountName }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
   containers:
     - name: heronry
       {{- include "heronry.container" .root | nindent 6 }}
@@ -60,9 +63,12 @@ spec:
         - name: HERONRY_PEER__ZONE
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
         {{- end }}
-      {{- if and .root.Values.upload.existingSecret (ne .role "core") }}
+      {{- $secrets := compact (list (ne .role "core" | ternary .root.Values.upload.existingSecret "") .values.envSecret) }}
+      {{- with $secrets }}
       envFrom:
-        - secretRef: {name: {{ quote .root.Values.upload.existingSecret }}}
+        {{- range . }}
+        - secretRef: {name: {{ quote . }}}
+        {{- end }}
       {{- end }}
       ports:
         - {name: admin, containerPort: 5280}
