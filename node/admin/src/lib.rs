@@ -30,6 +30,7 @@ mod inspection;
 pub mod key_file;
 pub mod keys;
 mod metrics;
+pub mod mqtt_client;
 pub mod node_requests;
 mod overview;
 mod policy;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use clap::Args;
-use heronry_node_admin::self_test::SelfTest;
+use heronry_node_admin::self_test::{Protocol, SelfTest, listeners};
 use heronry_node_config::Config;
 use heronry_proto::admin::StatusRequest;
 
@@ -14,18 +14,27 @@ const C2S_PORT: u16 = 5222;
 
 #[derive(Debug, Args)]
 pub(super) struct SelfTestArgs {
-    /// Where devices connect with STARTTLS [default: `edge.c2s`]
+    /// Where devices connect [default: the protocol's first listener]
     #[arg(long, value_name = "IP:PORT")]
     server: Option<SocketAddr>,
+    /// How they connect [default: the first of these that has a listener; with --server, xmpp]
+    #[arg(long, value_enum)]
+    protocol: Option<Protocol>,
 }
 
 pub(super) fn run(args: &SelfTestArgs, config: &Config) -> Result<(), Failure> {
-    let server = args.server.unwrap_or_else(|| c2s_address(config));
+    let listener = listeners(config).find(|(protocol, _)| args.protocol.is_none_or(|chosen| chosen == *protocol));
+    let (protocol, server) = match (args.server, listener, args.protocol) {
+        (Some(server), _, chosen) => (chosen.unwrap_or(Protocol::Xmpp), server),
+        (None, Some((protocol, listener)), _) => (protocol, reached(config, listener)),
+        (None, None, None) => (Protocol::Xmpp, c2s_address(config)),
+        (None, None, Some(_)) => return Err(Failure::usage("the configuration has no such listener: add --server")),
+    };
     let outcome = client::ask(config, async |admin| {
         let domains = admin.status(StatusRequest {}).await?.into_inner().domains;
         let test = SelfTest::new(domains.first().map_or("", String::as_str))?;
         admin.user_add(test.adding()).await?;
-        let outcome = test.run(server).await;
+        let outcome = test.run(protocol, server).await;
         admin.user_delete(test.deleting()).await?;
         Ok(outcome)
     })?;
@@ -37,8 +46,17 @@ pub(super) fn run(args: &SelfTestArgs, config: &Config) -> Result<(), Failure> {
 
 /// Where a command reaches the configuration's broker with STARTTLS.
 pub(super) fn c2s_address(config: &Config) -> SocketAddr {
-    match config.edge.c2s.first() {
-        Some(c2s) if !c2s.ip().is_unspecified() => *c2s,
-        c2s => (config.admin_address().ip(), c2s.map_or(C2S_PORT, SocketAddr::port)).into(),
+    let usual = (config.admin_address().ip(), C2S_PORT).into();
+    config
+        .edge
+        .c2s
+        .first()
+        .map_or(usual, |listener| reached(config, *listener))
+}
+
+fn reached(config: &Config, mut listener: SocketAddr) -> SocketAddr {
+    if listener.ip().is_unspecified() {
+        listener.set_ip(config.admin_address().ip());
     }
+    listener
 }

@@ -222,6 +222,27 @@ fn a_self_test_leaves_no_account_whether_or_not_it_passes() {
 }
 
 #[test]
+fn a_self_test_speaks_what_is_switched_on() {
+    let place = Place::new();
+    let ip = place.ip;
+    let place = place.with(&[
+        "--set=edge.c2s=",
+        "--set=edge.c2s_tls=",
+        &format!("--set=gateway.mqtt.listen={ip}:1883"),
+        &format!("--set=gateway.mqtt.listen_tls={ip}:8883"),
+    ]);
+    let _broker = place.start();
+    for (command, port) in [
+        (&["self-test"][..], 1883),
+        (&["self-test", "--protocol=mqtt-tls"], 8883),
+    ] {
+        let ran = place.run(command);
+        assert!(ran.ok().stdout.starts_with(&format!("logged in at {ip}:{port}")));
+    }
+    refused(&place.run(&["self-test", "--protocol=xmpp"]), 2, "no such listener");
+}
+
+#[test]
 fn a_lone_node_cannot_be_spared_and_its_bundle_has_no_secrets() {
     let place = Place::new().with(&[
         "--set=auth.admins=juliet@localhost",

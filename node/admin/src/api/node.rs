@@ -1,9 +1,6 @@
 //! Routes for the process that answers: its status, configuration, log, self-test, debug bundle and end.
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-};
+use std::collections::BTreeMap;
 
 use heronry_node_config as config;
 use heronry_node_telemetry::metrics::Recorded;
@@ -17,7 +14,7 @@ use crate::{
     Role::{Administrator, Operator, Reader},
     domains::to_the_end,
     reports::{Bundle, BundleParts, NodeStatus},
-    self_test::SelfTest,
+    self_test::{NO_LISTENER, SelfTest, listeners},
     service::AdminService,
 };
 
@@ -88,12 +85,13 @@ async fn set_log(admin: AdminService, Json(new): Json<LogFilter>) -> Result<Json
 
 /// The caller names no address: the broker would connect to it from inside its network.
 async fn self_test(admin: AdminService) -> Result<Json<SelfTestOutcome>, Problem> {
-    let listener = admin.config().edge.c2s.iter().find(|address| address.port() != 0);
-    let server = reachable(*listener.ok_or_else(|| Status::failed_precondition("`edge.c2s` names no port to test"))?);
+    let listener = listeners(admin.config()).next();
+    let (protocol, listener) = listener.ok_or_else(|| Status::failed_precondition(NO_LISTENER))?;
+    let server = config::reachable(listener);
     let test = SelfTest::new(&admin.served_domain("")?)?;
     let outcome = to_the_end(async move {
         admin.add_account(test.adding()).await?;
-        let outcome = test.run(server).await;
+        let outcome = test.run(protocol, server).await;
         admin.delete_account(test.deleting()).await.map(|_| outcome)
     });
     let outcome = outcome.await?;
@@ -104,15 +102,6 @@ async fn self_test(admin: AdminService) -> Result<Json<SelfTestOutcome>, Problem
         message_seconds: outcome.as_ref().ok().map(|times| times.message.as_secs_f64()),
         reason: outcome.err(),
     }))
-}
-
-/// The address at which this machine reaches a listener of its own.
-fn reachable(listener: SocketAddr) -> SocketAddr {
-    match listener.ip() {
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, listener.port()).into(),
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, listener.port()).into(),
-        _ => listener,
-    }
 }
 
 async fn bundle(admin: AdminService, recorded: Recorded) -> Result<Json<Bundle>, Problem> {

@@ -12,9 +12,8 @@ use std::{
 };
 
 use heronry_mqtt::{Properties, Property, Publish, QoS, Text};
+use heronry_node_admin::mqtt_client::Connection;
 use heronry_proto::admin::RetainedValue;
-
-use super::connection::Connection;
 
 /// How often the topics are asked for. The first time only finds the last filter for the others.
 const ATTEMPTS: usize = 6;

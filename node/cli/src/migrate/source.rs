@@ -9,13 +9,13 @@ use std::{
 
 use clap::Args;
 use heronry_mqtt::{Connect, Text};
+use heronry_node_admin::mqtt_client::Connection;
 use heronry_node_config::text_file;
 use rustls::ClientConfig;
 
 use super::{
     acl::Acl,
     conf::{Conf, Listener},
-    connection::Connection,
     report::Omissions,
     retained::Retained,
     tls,

@@ -1,4 +1,4 @@
-//! A connection to mosquitto that only subscribes, with MQTT 5.
+//! A blocking MQTT 5 client, for the self-test and for reading the retained values of a mosquitto.
 
 use std::{
     collections::VecDeque,
@@ -12,10 +12,9 @@ use heronry_mqtt::{
     Ack, Connect, Framer, Outcome, Packet, Properties, Property, Publish, QoS, Reason, Subscribe, SubscriptionOptions,
     Text, Unsubscribe, Version,
 };
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use rustls_pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, StreamOwned, pki_types::ServerName};
 
-/// How long mosquitto may be silent while it owes an answer.
+/// How long the broker may be silent while it owes an answer.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// How long one read waits.
@@ -30,7 +29,8 @@ trait Socket: Read + Write {}
 
 impl<S: Read + Write> Socket for S {}
 
-pub(super) struct Connection {
+/// A connection that has logged in.
+pub struct Connection {
     socket: Box<dyn Socket>,
     framer: Framer,
     buffer: Vec<u8>,
@@ -38,8 +38,8 @@ pub(super) struct Connection {
     unsent: Vec<u8>,
     heard: Instant,
     last_id: u16,
-    /// The largest packet that mosquitto takes, in bytes.
-    pub(super) packet_bytes_max: usize,
+    /// The largest packet that the broker takes, in bytes.
+    pub packet_bytes_max: usize,
 }
 
 impl Connection {
@@ -47,7 +47,7 @@ impl Connection {
     ///
     /// # Errors
     /// [`io::ErrorKind::PermissionDenied`] if the login is refused.
-    pub(super) fn open(address: &str, tls: Option<ClientConfig>, connect: Connect) -> io::Result<Self> {
+    pub fn open(address: &str, tls: Option<ClientConfig>, connect: Connect) -> io::Result<Self> {
         let mut tcp = Err(io::ErrorKind::AddrNotAvailable.into());
         for address in address.to_socket_addrs()? {
             tcp = tcp.or_else(|_| TcpStream::connect_timeout(&address, PATIENCE));
@@ -87,7 +87,7 @@ impl Connection {
 
     /// The retained values that mosquitto sends for one SUBSCRIBE. It handles a client's packets in order, so they are
     /// followed by its answer to an UNSUBSCRIBE.
-    pub(super) fn query(&mut self, filters: &[Text], qos: QoS, mut take: impl FnMut(Publish)) -> io::Result<()> {
+    pub fn query(&mut self, filters: &[Text], qos: QoS, mut take: impl FnMut(Publish)) -> io::Result<()> {
         let options = SubscriptionOptions {
             qos,
             ..SubscriptionOptions::default()
@@ -127,7 +127,42 @@ impl Connection {
         }
     }
 
-    pub(super) fn close(mut self) {
+    /// Subscribes to `filter`, publishes on `topic`, and waits for the message.
+    pub(crate) fn echo(&mut self, filter: &str, topic: &str) -> io::Result<()> {
+        let filters = [(filter.into(), SubscriptionOptions::default())].into();
+        let id = self.next_id();
+        self.send(&Packet::Subscribe(Subscribe {
+            id,
+            filters,
+            ..Subscribe::default()
+        }));
+        loop {
+            match self.receive()? {
+                Some(Packet::SubAck(ack)) if ack.reasons.iter().any(|reason| reason.is_error()) => {
+                    return Err(io::Error::other("it refuses the subscription"));
+                }
+                Some(Packet::SubAck(_)) => {
+                    let (id, qos) = (self.next_id(), QoS::AtLeastOnce);
+                    let (topic, payload) = (topic.into(), "self-test".into());
+                    self.send(&Packet::Publish(Publish {
+                        id,
+                        qos,
+                        topic,
+                        payload,
+                        ..Publish::default()
+                    }));
+                }
+                Some(Packet::PubAck(ack)) if ack.reason.is_error() => {
+                    return Err(refusal("it refuses a message", ack.reason));
+                }
+                Some(Packet::Publish(_)) => return Ok(()),
+                _ => {}
+            }
+        }
+    }
+
+    /// Ends it with a DISCONNECT.
+    pub fn close(mut self) {
         self.send(&Packet::Disconnect(Outcome::default()));
         let _ = self.flush();
     }
