@@ -34,6 +34,7 @@ pub(super) fn replacement(name: &str, lines: &[Line], locate: impl Fn(&str) -> S
     let mut flags = vec![("to", section.url())];
     let topics = section.0.iter().filter(|(option, _)| *option == "topic");
     flags.extend(topics.map(|(_, line)| ("bridge", (*line).to_owned())));
+    flags.push(("retained", "at-connect".to_owned()));
     flags.extend(id.map(|id| ("client-id", id.to_owned())));
     flags.extend(state.clone().filter(|_| notifies_there).map(|it| ("state-topic", it)));
     flags.extend(
@@ -61,10 +62,6 @@ pub(super) fn replacement(name: &str, lines: &[Line], locate: impl Fn(&str) -> S
         ),
         (notifies, "This broker gets no notifications"),
         (has_more_addresses, "Only the first address is used"),
-        (
-            true,
-            "A retained value goes out when it changes, and not again at each connection",
-        ),
     ];
     let remarks = Vec::from_iter(remarks.iter().filter(|(holds, _)| *holds).map(|(_, remark)| *remark));
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-';

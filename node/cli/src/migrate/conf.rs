@@ -11,7 +11,7 @@ use super::{
     bridge,
     lines::{self, Line, Place, first_word},
     options::{Kind, kind_of},
-    plugins::{Plugins, file_option},
+    plugins::{DYNAMIC_SECURITY, Plugins, file_option},
     report::Omissions,
 };
 use crate::Failure;
@@ -147,7 +147,12 @@ impl Listener {
 
     /// Whether a plugin has a say in logins and rights.
     pub(super) fn has_plugin(&self) -> bool {
-        self.settings.get("plugin").is_some()
+        self.settings.get("plugin").is_some() || self.has_dynamic_security()
+    }
+
+    /// Whether its `acl_file` is the JSON of that plugin.
+    pub(super) fn has_dynamic_security(&self) -> bool {
+        self.settings.get(DYNAMIC_SECURITY).is_some()
     }
 }
 

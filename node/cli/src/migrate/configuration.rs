@@ -54,6 +54,7 @@ impl Configuration {
     pub(super) fn add(&mut self, conf: &Conf, users: &Users, domain: &str, omissions: &mut Omissions) {
         let listeners = Vec::from_iter(conf.listeners.iter().filter(|listener| !listener.addresses.is_empty()));
         self.set("gateway.mqtt.domain", domain);
+        self.set("gateway.mqtt.will_on_takeover", false);
         for (key, kind) in [
             ("listen", (false, false)),
             ("listen_tls", (false, true)),

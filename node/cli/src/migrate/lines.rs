@@ -21,7 +21,7 @@ const FILE_BYTES_MAX: u64 = 256 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     pub(super) file: Arc<Path>,
-    /// Counted from 1.
+    /// Counted from 1; 0 is the whole file.
     pub(super) line: usize,
 }
 
@@ -34,11 +34,21 @@ pub(super) struct Line {
 
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} line {}", self.file.display(), self.line)
+        match self.line {
+            0 => write!(f, "{}", self.file.display()),
+            line => write!(f, "{} line {line}", self.file.display()),
+        }
     }
 }
 
 impl Place {
+    pub(super) fn of_file(file: &Path) -> Self {
+        Self {
+            file: file.into(),
+            line: 0,
+        }
+    }
+
     /// The failure for a line that mosquitto would not start with.
     pub(super) fn invalid(&self, problem: impl fmt::Display) -> Failure {
         Failure::usage(crate::printable(&format!("{self}: {problem}; nothing was changed")))

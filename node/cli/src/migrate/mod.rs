@@ -1,14 +1,14 @@
 //! `heronry migrate mosquitto`: accounts, rights, listeners and retained values of a mosquitto, into a running broker.
 //!
-//! Everything is read before anything is changed. `conf` with `options` and `plugins`, `acl` and `users` read mosquitto's files, by way
-//! of `lines`. `source`, `retained`, `connection` and `tls` read from its process. `rules`, `policy`, `bridge` and
+//! Everything is read before anything is changed. `conf` with `options` and `plugins`, `acl`, `dynamic` and `users` read mosquitto's files, by way
+//! of `lines`. `source`, `retained` and `tls` read from its process. `rules`, `policy`, `bridge` and
 //! `configuration` translate, `transfer` calls the broker, and `report` says what happened.
 
 mod acl;
 mod bridge;
 mod conf;
 mod configuration;
-mod connection;
+mod dynamic;
 mod lines;
 mod options;
 mod plugins;

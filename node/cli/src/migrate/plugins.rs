@@ -1,5 +1,5 @@
 //! Plugins of a mosquitto: which listeners each serves. Two that version 2.1 ships stand for `password_file` and
-//! `acl_file`.
+//! `acl_file`. The file of dynamic security takes the place of an ACL file.
 
 use super::{
     conf::{Setting, Settings},
@@ -7,8 +7,10 @@ use super::{
     report::Omissions,
 };
 
-const NOT_RUN: &str =
-    "plugins are not run, so their users, roles and rules are missing, as are those of dynamic security";
+const NOT_RUN: &str = "plugins are not run, so their users, roles and rules are missing";
+
+/// The library of dynamic security, and the setting of the listeners that it serves.
+pub(super) const DYNAMIC_SECURITY: &str = "mosquitto_dynamic_security";
 
 /// Plugins of mosquitto that have no say in logins and rights.
 const WITHOUT_SAY: [&str; 2] = ["mosquitto_persist_sqlite", "mosquitto_sparkplug_aware"];
@@ -53,8 +55,8 @@ impl Plugins {
                     .ok_or("no `plugin_load` has this name");
             }
             _ => {
-                if let Some((option, last)) = file_option(name).zip(self.0.last_mut())
-                    && last.is(&format!("mosquitto_{option}"))
+                if let Some(((option, library), last)) = file_option(name).zip(self.0.last_mut())
+                    && last.is(library)
                 {
                     last.file = Some((option, setting.clone()));
                 }
@@ -91,6 +93,9 @@ impl Plugins {
         let serves = |it: &&Plugin| it.has_say() && it.listeners.as_ref().is_none_or(|all| all.contains(&index));
         let mut outcome = Ok(());
         for plugin in self.0.iter().filter(serves) {
+            if plugin.is(DYNAMIC_SECURITY) && plugin.file.is_some() {
+                settings.set(DYNAMIC_SECURITY, plugin.loaded.1.clone());
+            }
             match &plugin.file {
                 Some((option, file)) if settings.text(option).is_some_and(|other| other != file.value) => {
                     outcome = Err(file.place.clone());
@@ -115,10 +120,15 @@ impl Plugin {
     }
 }
 
-/// `password_file` or `acl_file`, if an option of a plugin names such a file.
-pub(super) fn file_option(name: &str) -> Option<&'static str> {
+/// `password_file` or `acl_file`, if an option of a plugin names such a file, and the plugin's library.
+pub(super) fn file_option(name: &str) -> Option<(&'static str, &'static str)> {
     let own = name
         .strip_prefix("plugin_opt_")
         .or_else(|| name.strip_prefix("auth_opt_"))?;
-    ["password_file", "acl_file"].into_iter().find(|option| *option == own)
+    match own {
+        "password_file" => Some(("password_file", "mosquitto_password_file")),
+        "acl_file" => Some(("acl_file", "mosquitto_acl_file")),
+        "config_file" => Some(("acl_file", DYNAMIC_SECURITY)),
+        _ => None,
+    }
 }

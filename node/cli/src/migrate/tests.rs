@@ -357,3 +357,48 @@ fn the_command_for_a_bridge_has_its_login_files_and_state() {
         DIR/m line 1: `connection`: a sink replaces this bridge. Add a stream of the topics that go out, and then `heronry sink add hub --stream STREAM --to 'mqtts://hub%2Fsite%3Fv%3D1@[fd00::7]:8883' --bridge 'up/# out 1' --client-id gate-7 --state-topic '$SYS/broker/connection/gate-7/state' --ca-file DIR/ca.pem`. Add --password-file. This broker gets no notifications. Only the first address is used. A retained value goes out when it changes, and not again at each connection
         DIR/m line 7: `bridge_insecure`: the sink that replaces the bridge has no such setting"#]].assert_eq(&translated(&[("m", conf)]).unwrap().omissions);
 }
+
+const DYNAMIC: &str = "listener 1883 127.0.0.1\nallow_anonymous true\n\
+    plugin /usr/lib/mosquitto_dynamic_security.so\nplugin_opt_config_file d.json";
+
+#[test]
+fn roles_of_dynamic_security_decide_in_their_order() {
+    let json = r##"{
+        "defaultACLAccess": {"publishClientSend": false, "publishClientReceive": true, "subscribe": false},
+        "anonymousGroup": "guests",
+        "clients": [
+            {"username": "p1", "encoded_password": "HASH"},
+            {"username": "p2", "encoded_password": "HASH"},
+            {"username": "p3", "encoded_password": "HASH", "clientid": "third", "roles": [{"rolename": "muted"}]},
+            {"username": "gone", "encoded_password": "HASH", "disabled": true, "roles": [{"rolename": "reader"}]},
+            {"username": "app", "roles": [{"rolename": "reader"}]}
+        ],
+        "groups": [
+            {"groupname": "pumps", "roles": [{"rolename": "pump"}],
+             "clients": [{"username": "p1"}, {"username": "p2"}, {"username": "p3"}]},
+            {"groupname": "guests", "roles": [{"rolename": "pump"}]}
+        ],
+        "roles": [
+            {"rolename": "pump", "acls": [
+                {"acltype": "publishClientSend", "topic": "pumps/%u/#", "allow": true},
+                {"acltype": "subscribePattern", "topic": "cmd/%c", "allow": true}]},
+            {"rolename": "muted", "acls": [{"acltype": "publishClientSend", "topic": "pumps/+/alarm", "allow": false}]},
+            {"rolename": "reader", "acls": [
+                {"acltype": "subscribeLiteral", "topic": "pumps/#", "allow": true},
+                {"acltype": "publishClientReceive", "topic": "+/+/key", "allow": false},
+                {"acltype": "publishClientReceive", "topic": "+/p1/key", "allow": true, "priority": 5}]}
+        ]
+    }"##;
+    let translated = translated(&[("m", DYNAMIC), ("d.json", json)]).unwrap();
+    assert_eq!(translated.accounts, ["app", "p1", "p2", "p3"]);
+    assert!(!translated.configuration.contains("anonymous_unknown_users"));
+    expect![[""]].assert_eq(translated.policy.split_once("keep = 0\n\n").unwrap().1);
+    expect![[""]].assert_eq(&translated.omissions);
+}
+
+#[test]
+fn dynamic_security_that_is_not_understood_changes_nothing() {
+    let json = "{\"clients\": [],\n\n\"roles\": [{\"rolename\": \"r\", \"acls\": [{\"acltype\": \"new\"}]}]}";
+    let error = translated(&[("m", DYNAMIC), ("d.json", json)]).unwrap_err();
+    assert!(error.starts_with("DIR/d.json line 3: unknown variant `new`"), "{error}");
+}

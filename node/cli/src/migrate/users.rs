@@ -14,6 +14,7 @@ use heronry_xmpp::{
 use super::{
     acl::Acl,
     conf::{Conf, Listener},
+    dynamic::DynamicSecurity,
     lines::{self, Line, Place},
     report::Omissions,
 };
@@ -35,7 +36,7 @@ pub(super) enum Password {
     Hash(String),
     /// Only an ACL file names the user.
     None,
-    /// Its line is not understood. It gets no account, so that a later run can make one with the password.
+    /// Its hash is not understood, or it is disabled. It gets no account, so that a later run can make one with the password.
     Unusable,
 }
 
@@ -43,8 +44,9 @@ pub(super) enum Password {
 #[derive(Debug)]
 pub(super) struct Realm {
     pub(super) file: Option<String>,
-    /// `None`: everything is allowed.
+    /// Without this and the next, everything is allowed.
     pub(super) acl: Option<Acl>,
+    pub(super) dynamic: Option<DynamicSecurity>,
     /// Whether anonymous clients get its rights.
     pub(super) has_anonymous: bool,
     /// Whether the accounts that no file names get them.
@@ -55,6 +57,18 @@ pub(super) struct Realm {
 pub(super) struct Users {
     pub(super) accounts: BTreeMap<BareJid, User>,
     pub(super) realms: Vec<Realm>,
+}
+
+impl Password {
+    fn of(name: &str, hash: &str, place: &Place, omissions: &mut Omissions) -> Self {
+        match OldHash::parse(hash) {
+            Ok(_) => Self::Hash(hash.to_owned()),
+            Err(error) => {
+                omissions.at(place, format!("the user {name:?} is left out: {error}"));
+                Self::Unusable
+            }
+        }
+    }
 }
 
 impl Users {
@@ -68,7 +82,7 @@ impl Users {
         listeners.sort_by_key(|listener| listener.settings.get("acl_file").is_none());
         let (mut users, mut password_files) = (Self::default(), BTreeSet::new());
         for listener in &listeners {
-            let realm = users.add_realm(listener, omissions)?;
+            let realm = users.add_realm(listener, domain, omissions)?;
             if let Some(file) = listener
                 .settings
                 .text("password_file")
@@ -124,21 +138,27 @@ impl Users {
                 .is_some_and(|realm| self.realms[realm].has_anonymous)
     }
 
-    fn add_realm(&mut self, listener: &Listener, omissions: &mut Omissions) -> Result<usize, Failure> {
+    fn add_realm(&mut self, listener: &Listener, domain: &str, omissions: &mut Omissions) -> Result<usize, Failure> {
         let index = self.realm_of(listener).unwrap_or(self.realms.len());
         if index == self.realms.len() {
             let file = listener.settings.text("acl_file");
-            let acl = file
-                .map(|file| Acl::parse(&lines::read(Path::new(file))?))
-                .transpose()?;
+            let (acl, dynamic) = match file.map(Path::new) {
+                Some(file) if listener.has_dynamic_security() => (None, Some(DynamicSecurity::read(file, omissions)?)),
+                Some(file) => (Some(Acl::parse(&lines::read(file)?)?), None),
+                None => (None, None),
+            };
+            if let Some(dynamic) = &dynamic {
+                self.add_clients(dynamic, index, domain, omissions);
+            }
             self.realms.push(Realm {
                 file: file.map(str::to_owned),
                 acl,
+                dynamic,
                 has_anonymous: false,
                 has_rest: false,
             });
         }
-        if listener.has_plugin() && self.realms[index].acl.is_none() {
+        if listener.has_plugin() && !listener.has_dynamic_security() && self.realms[index].acl.is_none() {
             omissions.at(
                 &listener.place,
                 "a plugin may decide on rights here, so the rules allow nothing",
@@ -147,6 +167,9 @@ impl Users {
         }
         if listener.settings.is_on("use_username_as_clientid") {
             // Here a client chooses its identifier, and could take that of another user.
+            for (name, client) in self.realms[index].dynamic.iter_mut().flat_map(|it| &mut it.clients) {
+                client.clientid = Some(name.clone());
+            }
             let patterns = self.realms[index].acl.iter_mut().flat_map(|acl| &mut acl.patterns);
             for entry in patterns.filter(|entry| entry.filter.contains("%c")) {
                 entry.filter = entry.filter.replace("%c", "%u");
@@ -176,14 +199,32 @@ impl Users {
                 omissions.at(place, "this line is not NAME:HASH");
                 continue;
             };
-            let password = match OldHash::parse(hash) {
-                Ok(_) => Password::Hash(hash.to_owned()),
-                Err(error) => {
-                    omissions.at(place, format!("the user {name:?} is left out: {error}"));
+            let password = Password::of(name, hash, place, omissions);
+            let (place, name) = (place.clone(), name.to_owned());
+            self.add(
+                User {
+                    place,
+                    name,
+                    password,
+                    realm,
+                },
+                domain,
+                omissions,
+            );
+        }
+    }
+
+    fn add_clients(&mut self, file: &DynamicSecurity, realm: usize, domain: &str, omissions: &mut Omissions) {
+        for (name, client) in &file.clients {
+            let (place, name) = (file.place.clone(), name.clone());
+            let password = match client.hash() {
+                _ if client.disabled => {
+                    omissions.at(&place, format!("the user {name:?} is left out: it is disabled"));
                     Password::Unusable
                 }
+                Some(hash) => Password::of(&name, &hash, &place, omissions),
+                None => Password::None,
             };
-            let (place, name) = (place.clone(), name.to_owned());
             self.add(
                 User {
                     place,

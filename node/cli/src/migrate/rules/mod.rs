@@ -4,6 +4,8 @@
 //! patterns. Here a rule that denies always wins. So only a user's own `deny` becomes one, and the `deny` patterns
 //! become exceptions from the other patterns.
 
+mod roles;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -58,13 +60,14 @@ pub(super) fn translate(users: &Users, omissions: &mut Omissions) -> Vec<Rule> {
     let mut rules = Vec::new();
     for (index, realm) in users.realms.iter().enumerate() {
         let members = Members::of(users, index, realm);
-        match &realm.acl {
-            Some(acl) => {
+        match (&realm.acl, &realm.dynamic) {
+            (_, Some(file)) => rules.extend(roles::rules(file, &members, omissions)),
+            (Some(acl), None) => {
                 acl.entries().for_each(|entry| report(entry, omissions));
                 rules.extend(own_rules(acl, &members));
                 rules.extend(pattern_rules(acl, &members, omissions));
             }
-            None => rules.extend(open_rules(&members)),
+            (None, None) => rules.extend(open_rules(&members)),
         }
     }
     for Rule {
