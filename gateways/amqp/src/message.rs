@@ -7,7 +7,7 @@ use fe2o3_amqp::types::{
     messaging::{self, AmqpValue, ApplicationProperties, Body, Data, Header, Properties},
     primitives::{Symbol, Timestamp, Value},
 };
-use heronry_gateway::{Error, ErrorKind, Payload, StreamRecord};
+use heronry_gateway::{Error, ErrorKind, Payload, StreamRecord, clock};
 use serde_json::Value as Json;
 
 pub(crate) type Message = messaging::Message<Body<Value>>;
@@ -64,7 +64,7 @@ pub(crate) fn with_header(mut message: Message, expires: Option<SystemTime>, del
 }
 
 fn time_left(end: SystemTime) -> Duration {
-    end.duration_since(SystemTime::now()).unwrap_or_default()
+    end.duration_since(clock::now()).unwrap_or_default()
 }
 
 pub(crate) fn from_value(value: heronry_gateway::Value) -> Message {

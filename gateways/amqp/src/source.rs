@@ -13,7 +13,7 @@ use fe2o3_amqp::{
         performatives::Attach,
     },
 };
-use heronry_gateway::{Delivery, Error, ErrorKind, Inbox, Matches, Session, Subscription, Value, random_id};
+use heronry_gateway::{Delivery, Error, ErrorKind, Inbox, Matches, Session, Subscription, Value, clock, random_id};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::timeout,
@@ -128,7 +128,7 @@ impl Feed {
             };
             // This waits for credit, and the message may expire meanwhile.
             let sent = sender.send_batchable(message);
-            let outcome = match expires.map(|expires| expires.duration_since(SystemTime::now())) {
+            let outcome = match expires.map(|expires| expires.duration_since(clock::now())) {
                 None => sent.await.ok()?,
                 Some(Ok(left)) => match timeout(left, sent).await {
                     Ok(outcome) => outcome.ok()?,

@@ -10,7 +10,7 @@ use std::{
 };
 
 use coap_lite::{CoapOption, Packet, ResponseType};
-use heronry_gateway::{Delivery, ErrorKind, Inbox, Session, Subscription, Topic, things::device::Events};
+use heronry_gateway::{Delivery, ErrorKind, Inbox, Session, Subscription, Topic, clock, things::device::Events};
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -209,7 +209,7 @@ impl Notifier {
     async fn notify(&self, request: &Request, next: Notification) -> Result<bool, Failure> {
         let mut content = request.accept(next.content)?;
         if let Some(expires) = next.expires {
-            let Ok(left) = expires.duration_since(SystemTime::now()) else {
+            let Ok(left) = expires.duration_since(clock::now()) else {
                 return Ok(true);
             };
             content = content.with_uint(CoapOption::MaxAge, left.as_secs().try_into().unwrap_or(u32::MAX));

@@ -17,7 +17,7 @@ use heronry_client::{
 };
 use heronry_xmpp::xep::inbox::{self, Mark, Page, STAMPS_MAX};
 
-use crate::{Error, Message, Session, Tap, link::NOT_READING, lock, payload::expiry, random_id};
+use crate::{Error, Message, Session, Tap, clock, link::NOT_READING, lock, payload::expiry, random_id};
 
 /// Stamps that an inbox remembers to have given. Full: the oldest is forgotten, and its message may come again.
 const GIVEN_MAX: usize = 4096;
@@ -197,7 +197,7 @@ impl Inbox {
 
     /// `None` for a message that has expired or has no content, which is removed.
     fn delivery(&self, stanza: Stanza, stamp: Option<u64>) -> Option<Delivery> {
-        let (session, now) = (&self.tap.session, SystemTime::now());
+        let (session, now) = (&self.tap.session, clock::now());
         let since = stamp.map_or(now, |stamp| UNIX_EPOCH + Duration::from_micros(stamp));
         let root = stanza.root_element().ok()?;
         let expires = root.children().find_map(expiry).map(|expiry| since + expiry);

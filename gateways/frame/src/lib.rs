@@ -7,6 +7,7 @@
 mod callback;
 mod certificate;
 mod claims;
+pub mod clock;
 pub mod component;
 mod config;
 mod credentials;

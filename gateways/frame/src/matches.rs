@@ -13,7 +13,7 @@ use heronry_mqtt::{
 use tokio::task::unconstrained;
 
 use crate::{
-    Error, ErrorKind, Payload, Session, Value, Wildcards,
+    Error, ErrorKind, Payload, Session, Value, Wildcards, clock,
     mqtt::{Connection, refusal},
     random_id,
     subscription::RIGHT_HOLDS,
@@ -77,7 +77,7 @@ impl Matches {
             connection,
             early: VecDeque::new(),
             after,
-            idle_at: SystemTime::now(),
+            idle_at: clock::now(),
             window: window.unwrap_or(0),
             is_resumed: ack.session_present,
             refusal: None,
@@ -165,7 +165,7 @@ impl Matches {
                 packet
             } else {
                 let packet = self.connection.next().await;
-                self.idle_at = SystemTime::now();
+                self.idle_at = clock::now();
                 packet
             };
             if let Packet::Publish(publish) = packet.ok()? {
@@ -175,7 +175,7 @@ impl Matches {
     }
 
     fn read(&self, publish: Publish) -> Match {
-        let (session, now) = (&self.wildcards.session, SystemTime::now());
+        let (session, now) = (&self.wildcards.session, clock::now());
         let (mut payload, mut expires) = (Payload::new(publish.payload, None), None);
         for property in publish.properties.iter() {
             match property {
@@ -217,7 +217,7 @@ impl Match {
     /// Whether it may be passed on now: it has not expired, and the account has not lost the right to read its topic
     /// while it waited.
     pub async fn is_readable(&self) -> bool {
-        if self.expires.is_some_and(|expires| expires <= SystemTime::now()) {
+        if self.expires.is_some_and(|expires| expires <= clock::now()) {
             return false;
         }
         let has_waited = self.since.elapsed().is_ok_and(|waited| waited > RIGHT_HOLDS);

@@ -13,7 +13,7 @@ use heronry_client::{
 };
 use heronry_xmpp::xep::{delay, offline, payload};
 
-use crate::{Error, Payload, Session, Tap, random_id, wildcards::CLIENT_PREFIX};
+use crate::{Error, Payload, Session, Tap, clock, random_id, wildcards::CLIENT_PREFIX};
 
 /// Devices that one reader knows to be connected. Full: a change of status of another is reported as a connection.
 const CONNECTED_MAX: usize = 1 << 20;
@@ -167,7 +167,7 @@ impl Connections {
             return Some(Connection {
                 jid,
                 connected,
-                time: SystemTime::now(),
+                time: clock::now(),
             });
         }
     }

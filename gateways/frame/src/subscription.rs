@@ -11,7 +11,7 @@ use heronry_client::pubsub::{Change, Following, Missed, SubscribeOptions, Subscr
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{Error, ErrorKind, Loss, Position, Topic, Value, lock, metrics, payload::expiry};
+use crate::{Error, ErrorKind, Loss, Position, Topic, Value, clock, lock, metrics, payload::expiry};
 
 /// For how long the broker's word holds that the account may read a value which waits for a slow reader.
 pub(crate) const RIGHT_HOLDS: Duration = Duration::from_secs(1);
@@ -137,7 +137,7 @@ impl Subscription {
                     .gateway
                     .spawn(async move { gateway.report_loss(&account, Loss::ItemsEvicted, missed).await });
             }
-            if queued.expires.is_none_or(|expires| SystemTime::now() < expires) {
+            if queued.expires.is_none_or(|expires| clock::now() < expires) {
                 (self.missed, self.expires) = (missed, queued.expires);
                 return Some(queued.value);
             }
@@ -235,7 +235,7 @@ impl Reader {
         } else {
             std::mem::take(&mut self.gap.1)
         };
-        let now = SystemTime::now();
+        let now = clock::now();
         let expires = item.payload.as_ref().and_then(expiry).map(|expiry| now + expiry);
         Some((
             Value {

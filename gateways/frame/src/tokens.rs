@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Error, ErrorKind, Gateway, Grant, Secret, Session, Store, lock, pool::Proof, psk::Listed, random_id};
+use crate::{
+    Error, ErrorKind, Gateway, Grant, Secret, Session, Store, clock, lock, pool::Proof, psk::Listed, random_id,
+};
 
 const PREFIX: &str = "heronry.";
 const ID_DIGITS: usize = 12;
@@ -104,7 +106,7 @@ impl Session {
                 "the account has too many tokens: revoke one",
             ));
         }
-        let (id, created) = (random_id()[..ID_DIGITS].to_owned(), SystemTime::now());
+        let (id, created) = (random_id()[..ID_DIGITS].to_owned(), clock::now());
         let expires = lifetime.map(|lifetime| created + lifetime);
         let info = TokenInfo {
             id: id.clone(),
@@ -269,7 +271,7 @@ impl Validity {
     }
 
     pub(crate) async fn over(&self) {
-        match self.expires.map(|expires| expires.duration_since(SystemTime::now())) {
+        match self.expires.map(|expires| expires.duration_since(clock::now())) {
             None => self.revoked.cancelled().await,
             Some(Ok(left)) => self
                 .revoked
@@ -282,5 +284,5 @@ impl Validity {
 }
 
 fn has_passed(deadline: Option<SystemTime>) -> bool {
-    deadline.is_some_and(|deadline| deadline <= SystemTime::now())
+    deadline.is_some_and(|deadline| deadline <= clock::now())
 }

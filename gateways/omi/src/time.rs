@@ -14,7 +14,7 @@ impl Time {
     pub(crate) const NEVER: Self = Self(i64::MAX);
 
     pub(crate) fn now() -> Self {
-        SystemTime::now().into()
+        heronry_gateway::clock::now().into()
     }
 
     /// Parses an `xs:dateTime`. Without a zone it is UTC; early O-MI messages also leave out the seconds.

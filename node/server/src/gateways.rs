@@ -62,6 +62,7 @@ impl Node {
         if names.is_empty() {
             return Ok(());
         }
+        heronry_gateway::clock::follow(|| std::time::UNIX_EPOCH + heronry_node_clock::unix_time());
         let threads = Threads::of_gateways(available_parallelism().map_or(1, usize::from))?;
         let (config, tls) = (self.config.clone(), Arc::clone(&self.tls));
         let added = self.broker.added_domains();

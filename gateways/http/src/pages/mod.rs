@@ -14,7 +14,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
-use heronry_gateway::{Credentials, Error, ErrorKind, Grant, Peer};
+use heronry_gateway::{Credentials, Error, ErrorKind, Grant, Peer, clock};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -55,7 +55,7 @@ pub(crate) async fn link(State(api): State<Api>, Caller(session): Caller, Path(d
             .map_or_else(|| Login::Grant(session.grant()), Login::Token),
         label: secret.sign(PURPOSE, &[session.account().as_str().as_bytes(), device.as_bytes()]),
         device,
-        issued: SystemTime::now(),
+        issued: clock::now(),
     };
     let sealed = secret.seal(PURPOSE, json!(ticket).to_string().into_bytes());
     let url = match &api.hosts {

@@ -3,13 +3,13 @@
 
 use std::{
     convert::Infallible,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::future::join_all;
 use heronry_client::streams::WAIT_MAX;
-use heronry_gateway::{Backoff, Error, ErrorKind, Job, Loss, Outcome, Outgoing, Queue, random_id};
+use heronry_gateway::{Backoff, Error, ErrorKind, Job, Loss, Outcome, Outgoing, Queue, clock, random_id};
 use ring::hmac;
 use serde_json::json;
 
@@ -119,10 +119,7 @@ async fn send(job: &Job<Webhook>, id: &str, event: &Event) -> Result<(), Error> 
     let body = event.to_string();
     let key = hmac::Key::new(hmac::HMAC_SHA256, &job.spec.key().unwrap_or_default());
     let request = || {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
+        let now = clock::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let signature = hmac::sign(&key, format!("{id}.{now}.{body}").as_bytes());
         Outgoing::post(&job.spec.url)
             .header("webhook-id", id)
@@ -136,7 +133,7 @@ async fn send(job: &Job<Webhook>, id: &str, event: &Event) -> Result<(), Error> 
 /// Sets the webhook's `last_error`.
 pub(super) async fn report(job: &Job<Webhook>, detail: String) {
     if let Err(error) = job
-        .save(&json!({"time": event::time(SystemTime::now()), "detail": detail}))
+        .save(&json!({"time": event::time(clock::now()), "detail": detail}))
         .await
     {
         tracing::debug!(%error, "a webhook's error cannot be stored");

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use heronry_client::pubsub::NodeConfig;
-use heronry_gateway::{Error, ErrorKind, Payload, Value, random_id};
+use heronry_gateway::{Error, ErrorKind, Payload, Value, clock, random_id};
 use heronry_xmpp::xep::payload::TOPIC_FIELD;
 
 use super::{
@@ -37,10 +37,10 @@ impl Tree {
         {
             return Err(taken(&id).into());
         }
-        let expiry = expires.map(|time| time.duration_since(SystemTime::now())).transpose();
+        let expiry = expires.map(|time| time.duration_since(clock::now())).transpose();
         let expiry = expiry.map_err(|_| invalid("the expiration time is in the past"))?;
         topic.expiring(expiry).publish_as(&id, &payload).await?;
-        let (topic, time) = (container.path.clone(), Some(SystemTime::now()));
+        let (topic, time) = (container.path.clone(), Some(clock::now()));
         let mut instance = Resource::instance(Value {
             topic,
             id,
@@ -76,7 +76,7 @@ impl Tree {
         let (path, owner, now) = (
             join(&parent.path, &new_name(name)?),
             self.account().to_owned(),
-            SystemTime::now(),
+            clock::now(),
         );
         let mut resource = Resource {
             owner,
@@ -132,7 +132,7 @@ impl Tree {
                 .await
                 .map_err(Error::from)?;
         }
-        resource.modified = SystemTime::now();
+        resource.modified = clock::now();
         self.save(&mut resource, restricted).await?;
         self.announce(Event::Updated, &resource).await?;
         Ok(resource)
@@ -256,7 +256,7 @@ fn check_bounds(attributes: &Attributes) -> Result<()> {
     if let Some((what, _, max)) = counts.iter().find(|(_, count, max)| count > max) {
         return Err(invalid(format!("the resource may have at most {max} {what}")));
     }
-    if attributes.expires.is_some_and(|time| time <= SystemTime::now()) {
+    if attributes.expires.is_some_and(|time| time <= clock::now()) {
         return Err(invalid("the expiration time is in the past"));
     }
     Ok(())

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture};
-use heronry_gateway::{ErrorKind, Job, Outgoing, Protocol};
+use heronry_gateway::{ErrorKind, Job, Outgoing, Protocol, clock};
 use tokio::time::sleep;
 
 use super::{Attributes, Event, Kind, Resource, Right, Tree, access::forbidden};
@@ -55,7 +55,7 @@ pub(crate) fn run_job(service: Arc<Service>, job: Job<String>) -> BoxFuture<'sta
 
 async fn until(time: Option<SystemTime>) {
     match time {
-        Some(time) => sleep(time.duration_since(SystemTime::now()).unwrap_or_default()).await,
+        Some(time) => sleep(time.duration_since(clock::now()).unwrap_or_default()).await,
         None => pending().await,
     }
 }
