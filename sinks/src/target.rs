@@ -118,6 +118,16 @@ pub trait Cluster: Send + Sync {
         Vec::new()
     }
 
+    /// How many parts the sink's stream has; 0 if that is not known.
+    fn parts(&self) -> usize {
+        0
+    }
+
+    /// Its time of day, since the Unix epoch.
+    fn now(&self) -> std::time::Duration {
+        std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
+    }
+
     /// Reports that the other broker has forgotten a bridge's session, with the messages that waited in it.
     fn has_lost_session(&self) {}
 }

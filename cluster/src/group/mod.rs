@@ -392,8 +392,8 @@ impl Group {
         {
             tracing::warn!(shard = %self.0.shard, "proposals were still under way at shutdown");
         }
-        // The core task may have ended already, by itself.
-        let _ = self.0.raft.shutdown().await;
+        // The core task may have ended already, by itself. If this call were cancelled, openraft's later ones would panic.
+        let _ = tokio::spawn(async move { self.0.raft.shutdown().await }).await;
     }
 }
 

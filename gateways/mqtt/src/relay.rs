@@ -26,6 +26,8 @@ pub struct Hop {
     pub after: u64,
     /// The time of the record.
     pub at: u64,
+    /// The [`digest`] of the message.
+    pub digest: u64,
 }
 
 impl Hop {
@@ -42,6 +44,7 @@ impl Hop {
             part: numbers.next()??.try_into().ok()?,
             after: numbers.next()??,
             at: numbers.next()??,
+            digest: numbers.next()??,
         })
     }
 }
@@ -54,8 +57,9 @@ impl fmt::Display for Hop {
             part,
             after,
             at,
+            digest,
         } = self;
-        write!(f, "{stream:x} {generation:x} {part:x} {after:x} {at:x}")
+        write!(f, "{stream:x} {generation:x} {part:x} {after:x} {at:x} {digest:x}")
     }
 }
 
@@ -64,5 +68,19 @@ pub fn values(properties: &Properties, wanted: &'static str) -> impl Iterator<It
     properties.iter().filter_map(move |property| match property {
         Property::User(name, value) if name.as_str() == wanted => Some(value),
         _ => None,
+    })
+}
+
+/// Tells a message from an answer that has copied its properties: FNV-1a of the payload and of the topic's last level, which
+/// the prefixes of bridges leave alone.
+pub fn digest(topic: &str, payload: &[u8]) -> u64 {
+    let bytes = topic
+        .as_bytes()
+        .iter()
+        .rev()
+        .take_while(|byte| **byte != b'/')
+        .chain(payload);
+    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
     })
 }

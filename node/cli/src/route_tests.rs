@@ -38,6 +38,7 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("seek_consumer remove_consumer", &["consumer seek", "consumer remove"]),
     ("list_sinks show_sink test_sink", &["sink list", "sink show", "sink test"]),
     ("add_sink change_sink seek_sink remove_sink", &["sink add", "sink change", "sink seek", "sink remove"]),
+    ("pause_sink resume_sink retry_sink", &["sink pause", "sink resume", "sink retry"]),
     ("list_sinks", &["sink run"]),
     ("list_sessions", &["session list", "session show"]),
     ("end_sessions", &["session end"]),

@@ -243,6 +243,14 @@ impl Cluster for Home {
         self.parts.definition.stream.restores.clone()
     }
 
+    fn now(&self) -> Duration {
+        heronry_node_clock::unix_time()
+    }
+
+    fn parts(&self) -> usize {
+        self.parts.definition.stream.parts as usize
+    }
+
     fn has_lost_session(&self) {
         let (domain, sink) = (&*self.parts.domain, &self.parts.definition.sink.name);
         metrics::session_lost();

@@ -130,6 +130,7 @@ impl Runner {
             name: self.name.clone(),
             running: states.collect(),
             is_leaving,
+            level: heronry_broker::levels::HIGHEST,
         })
     }
 

@@ -24,7 +24,9 @@ impl Proxy {
                 let mut cut = cut.clone();
                 cut.mark_unchanged();
                 tokio::spawn(async move {
-                    let mut far = TcpStream::connect(to).await.unwrap();
+                    let Ok(mut far) = TcpStream::connect(to).await else {
+                        return;
+                    };
                     tokio::select! {
                         _ = tokio::io::copy_bidirectional(&mut near, &mut far) => {}
                         _ = cut.changed() => {}

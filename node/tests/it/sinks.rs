@@ -156,3 +156,37 @@ fn a_process_that_stops_hands_its_sink_to_another() {
     state(&place, |state| is_at(state, &second));
     assert_eq!(receiver.numbers(), [1, 2]);
 }
+
+#[test]
+fn a_retry_sends_only_the_dead_letters_and_a_rehearsal_sends_nothing() {
+    let (place, copy, receiver) = (Place::new(), Place::new(), Receiver::start());
+    let _brokers = (place.start(), copy.start());
+    receiver.open();
+    add_sink(&place, &receiver);
+    for payload in [r#"{"n":1,"m":1}"#, r#"{"n":2.5,"m":2}"#, r#"{"n":3,"m":3}"#] {
+        run(&place, &format!("publish air {payload}"));
+    }
+    state(&place, |state| state["lag"] == 0);
+    run(&place, "sink change out --column n:integer=/m");
+    run(&place, "sink retry out");
+    state(&place, |state| state["lag"] == 0);
+    assert_eq!(receiver.numbers(), [1, 3, 2]);
+
+    let backup = place.directory.path().join("backup").display().to_string();
+    place.run(&["backup", &backup]).ok();
+    let said = copy.run(&["restore", &backup, "--rehearsal"]).ok().stderr;
+    assert!(
+        said.contains("at rest in this rehearsal: the sink out of localhost"),
+        "{said}"
+    );
+    run(&copy, r#"publish air {"n":4,"m":4}"#);
+    state(&copy, |state| {
+        state["paused"] == true && state["lag"] == 1 && state["runner"].is_null()
+    });
+    let status = copy.run(&["status"]).stdout;
+    assert!(status.contains("paused"), "{status}");
+    assert_eq!(receiver.numbers(), [1, 3, 2]);
+    run(&copy, "sink resume out");
+    state(&copy, |state| state["lag"] == 0);
+    assert_eq!(receiver.numbers(), [1, 3, 2, 4]);
+}

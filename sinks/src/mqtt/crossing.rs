@@ -3,7 +3,7 @@
 //! Each crossing adds a user property with the bridge's mark. A bridge carries no message that has its own mark, in
 //! either direction, and none that has crossed [`HOPS_MAX`] times.
 
-use std::time::UNIX_EPOCH;
+use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat};
 use heronry_mqtt::{
@@ -32,7 +32,7 @@ pub(super) struct Crossing {
 
 impl Crossing {
     /// The publish for a record, if that goes out, or the reason why it cannot.
-    pub(super) fn outward(&self, record: &Record) -> Result<Option<Publish>, String> {
+    pub(super) fn outward(&self, record: &Record, now: Duration) -> Result<Option<Publish>, String> {
         let Some((name, qos)) = self.rules.outward(&record.topic) else {
             return Ok(None);
         };
@@ -43,8 +43,7 @@ impl Crossing {
             properties = with_origin(&properties, record);
         }
         if let Some(expiry) = record.expiry {
-            let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-            let waited = u32::try_from(now.saturating_sub(record.id.at / 1_000_000)).unwrap_or(u32::MAX);
+            let waited = u32::try_from(now.as_secs().saturating_sub(record.id.at / 1_000_000)).unwrap_or(u32::MAX);
             // §3.3.2.3.3.
             let Some(left) = expiry.checked_sub(waited) else {
                 return Ok(None);
@@ -144,6 +143,8 @@ mod tests {
     use super::*;
     use crate::{Settings, testing::record};
 
+    const NOW: Duration = Duration::from_secs(1_800_000_000);
+
     fn bridge(mark: &str) -> Crossing {
         let settings = Settings {
             bridge: vec!["# both".to_owned()],
@@ -163,12 +164,12 @@ mod tests {
     #[test]
     fn no_message_crosses_one_bridge_twice() {
         let (one, other) = (bridge("one"), bridge("other"));
-        let sent = one.outward(&record(1, "t", "1")).unwrap().unwrap();
+        let sent = one.outward(&record(1, "t", "1"), NOW).unwrap().unwrap();
         assert_eq!(one.inward(sent.clone()), Ok(None));
-        assert_eq!(one.outward(&recorded(&sent)), Ok(None));
+        assert_eq!(one.outward(&recorded(&sent), NOW), Ok(None));
 
         let received = other.inward(sent).unwrap().unwrap();
-        assert_eq!(other.outward(&recorded(&received)), Ok(None));
+        assert_eq!(other.outward(&recorded(&received), NOW), Ok(None));
         assert_eq!(one.inward(received), Ok(None));
     }
 
@@ -176,9 +177,9 @@ mod tests {
     fn a_chain_of_bridges_ends() {
         let mut record = record(1, "t", "1");
         for hop in 0..HOPS_MAX {
-            record = recorded(&bridge(&hop.to_string()).outward(&record).unwrap().unwrap());
+            record = recorded(&bridge(&hop.to_string()).outward(&record, NOW).unwrap().unwrap());
         }
-        assert!(bridge("last").outward(&record).unwrap_err().contains("8 bridges"));
+        assert!(bridge("last").outward(&record, NOW).unwrap_err().contains("8 bridges"));
     }
 
     #[test]
@@ -187,9 +188,9 @@ mod tests {
             expiry: Some(60),
             ..record(1, "t", "1")
         };
-        assert_eq!(bridge("b").outward(&expired), Ok(None));
+        assert_eq!(bridge("b").outward(&expired, NOW), Ok(None));
         for name in ["a\u{1}", "a\u{ffff}", &"a/".repeat(LEVELS_MAX)] {
-            assert!(bridge("b").outward(&record(1, name, "1")).is_err());
+            assert!(bridge("b").outward(&record(1, name, "1"), NOW).is_err());
         }
     }
 }

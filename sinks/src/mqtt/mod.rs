@@ -19,7 +19,7 @@ use std::{
 use futures::future::BoxFuture;
 use heronry_mqtt::{
     Ack, Packet, Property, Publish, QoS, Reason, RetainHandling, SubAck, Subscribe, SubscriptionOptions, Unsubscribe,
-    relay::{HOP, Hop},
+    relay::{HOP, Hop, digest},
     topic,
 };
 use serde::{Deserialize, Serialize};
@@ -177,7 +177,7 @@ async fn open(context: Context) -> Result<Bridge, Problem> {
 
 fn preview(settings: &Settings, record: &Record) -> Result<Option<String>, String> {
     let (rules, mark) = (Rules::of(settings)?, "heronry".into());
-    let publish = Crossing { rules, mark }.outward(record)?;
+    let publish = Crossing { rules, mark }.outward(record, Duration::ZERO)?;
     let text = |publish: Publish| format!("PUBLISH to {} with QoS {}", publish.topic.as_str(), publish.qos as u8);
     Ok(Some(
         publish.map_or_else(|| "nothing: it does not go out".to_owned(), text),
@@ -292,7 +292,7 @@ impl Bridge {
 
     /// The publish for a record as the other broker takes it, if it goes out, or the reason why it cannot.
     fn publish_of(&mut self, record: &Record) -> Result<Option<Publish>, String> {
-        let Some(mut publish) = self.crossing.outward(record)? else {
+        let Some(mut publish) = self.crossing.outward(record, self.context.cluster.now())? else {
             return Ok(None);
         };
         let limits = &self.link.limits;
@@ -304,13 +304,21 @@ impl Bridge {
             .get_mut(&part)
             .filter(|_| publish.qos == QoS::AtLeastOnce);
         let after = last.map_or(at, |last| std::mem::replace(last, at));
-        let (stream, generation) = (self.context.copy(), self.context.generation);
+        // The original of a restored cluster may have sent the older records already.
+        let copy = self
+            .context
+            .cluster
+            .restores()
+            .into_iter()
+            .rfind(|restored_at| *restored_at <= at);
+        let (stream, generation) = (copy.unwrap_or(self.context.stream_id), self.context.generation);
         let hop = Hop {
             stream,
             generation,
             part,
             after,
             at,
+            digest: digest(&record.topic, &record.payload),
         };
         publish
             .properties

@@ -439,3 +439,30 @@ async fn real_mosquitto_retains_whether_the_bridge_is_connected() {
         assert!(std::time::Instant::now() < deadline, "the will is not published");
     }
 }
+
+#[tokio::test]
+async fn filters_go_in_eights_and_a_forgotten_session_is_reported() {
+    let ((listener, mut sink), cluster) = (played("# in").await, Arc::<Memory>::default());
+    sink.settings =
+        settings(json!({"to": sink.settings.to, "bridge": Vec::from_iter((0..9).map(|n| format!("{n} in")))}));
+    for lost in [0, 1] {
+        let (target, _peer) = join!(open(context(sink.settings.clone(), &cluster)), async {
+            let mut peer = Peer::greeting(&listener, []).await;
+            for count in [8, 1] {
+                let Packet::Subscribe(request) = peer.packet().await else {
+                    panic!()
+                };
+                assert_eq!(request.filters.len(), count);
+                let (id, reasons) = (request.id, vec![Reason::SUCCESS; count]);
+                peer.send(Packet::SubAck(SubAck {
+                    id,
+                    reasons,
+                    ..SubAck::default()
+                }))
+                .await;
+            }
+            peer
+        });
+        assert_eq!((target.err(), *cluster.lost_sessions.lock().unwrap()), (None, lost));
+    }
+}

@@ -1,8 +1,6 @@
 //! Connections to PostgreSQL: the URL as libpq reads it, dialing, and errors as sentences.
 
-use std::time::Duration;
-
-use std::error::Error as _;
+use std::{error::Error as _, time::Duration};
 
 use heronry_certificates::Check;
 use percent_encoding::percent_decode_str;

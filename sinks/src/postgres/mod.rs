@@ -102,6 +102,9 @@ impl Postgres {
         let noted = noted.filter(|noted| noted.place == place && noted.generation == context.generation);
         let mut state = match current {
             Some(state) => state.clone(),
+            None if noted.is_none() && context.position.len() < context.cluster.parts() => {
+                return Err(Problem("it begins a table only while all shards answer".to_owned()));
+            }
             None => {
                 let position = noted.as_ref().map_or(&context.position, |noted| &noted.position);
                 let is_empty = table::is_empty(&connection, &name).await?;

@@ -105,7 +105,16 @@ impl Bucket {
         loop {
             let put = self.store.put_opts(&path, content.clone(), mode.clone().into());
             let error = match self.context.within(put).await? {
-                Ok(_) | Err(Error::AlreadyExists { .. }) => return Ok(()),
+                Ok(_) => return Ok(()),
+                // The library has this name for a conflict too, after which there may be no object.
+                Err(Error::AlreadyExists { source, .. })
+                    if matches!(
+                        source.downcast_ref(),
+                        Some(Error::Precondition { .. } | Error::NotModified { .. })
+                    ) =>
+                {
+                    return Ok(());
+                }
                 Err(error) => error,
             };
             let said = error.to_string().to_lowercase();

@@ -45,7 +45,7 @@ impl Reserve {
     }
 
     pub(super) fn is_open(&self) -> bool {
-        self.kept().is_some()
+        self.kept().is_some() && self.room().is_none_or(|(free, reserve)| free >= reserve / 8)
     }
 
     fn kept(&self) -> Option<u64> {

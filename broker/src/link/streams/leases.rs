@@ -25,6 +25,9 @@ pub struct Renewal {
     /// It has stopped its sinks and takes none.
     #[prost(bool, tag = "4")]
     pub is_leaving: bool,
+    /// The highest feature level of its program; 0 below 18.
+    #[prost(uint32, tag = "5")]
+    pub level: u32,
 }
 
 /// How a sink that runs is doing.

@@ -107,14 +107,18 @@ impl StreamsService<'_> {
                 let (Some(consumer), Some(holder)) = (consumer, leases.holder(self.engine, stream.id, name, io)) else {
                     continue;
                 };
+                // An older runner would repeat all records, or move the position of the original cluster.
+                let is_too_old = renewal.level < crate::levels::SINK_CONTROL
+                    && (consumer.retry.is_some() || !stream.restores.is_empty());
+                let must_rest = renewal.is_leaving || consumer.is_paused || is_too_old;
                 if holder.runner != runner {
-                    if holder.is_there(now) || renewal.is_leaving || consumer.is_paused || share == 0 {
+                    if holder.is_there(now) || must_rest || share == 0 {
                         continue;
                     }
                     (holder.runner, share) = (runner, share - 1);
                     transaction.put(key(Table::SinkLease, stream.id, name), &runner);
                 }
-                if renewal.is_leaving || consumer.is_paused {
+                if must_rest {
                     holder.runner = 0;
                     transaction.delete(key(Table::SinkLease, stream.id, name));
                     continue;

@@ -79,3 +79,20 @@ fn a_change_of_the_topic_does_not_drop_what_is_under_way() {
         assert_eq!((acknowledged(&world, publisher), world.got(subscriber).len()), (1, 0));
     }
 }
+
+#[test]
+fn a_restored_session_with_qos_2_is_announced_as_new_once_and_keeps_its_subscription() {
+    use crate::operations::restored;
+    for qos in [1, 2] {
+        let mut original = world_of(Topology::Apart, 1);
+        original.subscriber("bob/c", "t", qos);
+        let empty = World::of_shards(Topology::Apart, 1, Vec::new(), 3);
+        let mut world = restored::restore_into(empty, &restored::rows(&original));
+        let (client, publisher) = (world.client_with("bob/c", lasting(1000)), world.client("ann/p"));
+        assert!(matches!(&world.clients[client].answers[0], Packet::ConnAck(it) if it.session_present == (qos == 1)));
+        world.publish(publisher, message("t", "new", qos));
+        assert_eq!(world.got(client), ["t new"]);
+        world.leave_silently(client);
+        assert!(world.reconnect(client));
+    }
+}

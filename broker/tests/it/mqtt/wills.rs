@@ -263,3 +263,14 @@ fn there_is_no_grace_when_the_broker_is_not_the_cause() {
         assert_eq!(world.got(watcher), ["will gone"], "ending {number}");
     }
 }
+
+#[test]
+fn a_key_keeps_the_will_of_a_persistent_session_that_is_taken_over() {
+    for (key, connect, wills) in [(true, lasting(100), 1), (false, lasting(100), 0), (false, clean(), 1)] {
+        let (mut world, watcher, device) = watched(1, 0, connect);
+        world.configure(|config| config.will_on_takeover = key);
+        world.connect_again(device);
+        world.seconds_pass(2);
+        assert_eq!(world.got(watcher).len(), wills);
+    }
+}

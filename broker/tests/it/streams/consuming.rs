@@ -428,7 +428,7 @@ fn rules_decide_for_the_consumer_and_for_each_record_when_it_is_delivered() {
     world.publish(publisher, message("t/secret", "0", 1));
     world.publish(publisher, message("t", "1", 1));
     assert_eq!(world.answer_all(member, Reason::PAYLOAD_FORMAT_INVALID), ["t 1"]);
-    assert_eq!(world.consumed(|it| it.skipped), 1);
+    assert_eq!([world.consumed(|it| it.skipped), world.consumed(|it| it.lag)], [0, 1]);
     assert_eq!(
         world.got(watcher),
         ["dead-letters/s/q "],
@@ -438,8 +438,42 @@ fn rules_decide_for_the_consumer_and_for_each_record_when_it_is_delivered() {
     give_role(&mut world, "bob", "none");
     world.publish(publisher, message("t", "2", 1));
     world.calm();
-    assert_eq!((world.got(member).len(), world.consumed(|it| it.lag)), (0, 1));
+    assert_eq!((world.got(member).len(), world.consumed(|it| it.lag)), (0, 2));
     give_role(&mut world, "bob", "back-end");
     world.calm();
     assert_eq!(world.got(member), ["t 2"]);
+}
+
+#[test]
+fn a_record_waits_for_a_member_that_may_read_it() {
+    for is_ordered in [false, true] {
+        let mut world = queue(|consumer| consumer.ordered = is_ordered);
+        let rules = "allow publish,subscribe who=ann topics=#,$queue/s/q
+                     allow subscribe who=bob topics=t,$queue/s/q";
+        apply(&mut world, rules);
+        let (publisher, barred) = (world.client("ann/p"), world.subscriber("bob/m", QUEUE, 1));
+        world.publish(publisher, message("t/secret", "0", 1));
+        world.publish(publisher, message("t", "1", 1));
+        world.sleep(200);
+        assert_eq!(world.got(barred), ["t 1"]);
+        let allowed = world.subscriber("ann/m", QUEUE, 1);
+        (2..5).for_each(|n| world.publish(publisher, message("t/secret", &n.to_string(), 1)));
+        world.calm();
+        assert_eq!(world.got(allowed), [0, 2, 3, 4].map(|n| format!("t/secret {n}")));
+        assert_eq!([world.consumed(|it| it.skipped), world.consumed(|it| it.lag)], [0, 0]);
+    }
+}
+
+#[test]
+fn a_filter_with_a_wildcard_gets_topics_that_match_it_by_the_same_rights() {
+    let mut world = queue(|_| {});
+    apply(&mut world, "allow publish,subscribe who=ann topics=t,$queue/s/q");
+    let (member, other) = (world.subscriber("ann/m", "$queue/s/q/#", 1), world.client("bob/m"));
+    assert_eq!(
+        world.subscribe(other, "$queue/s/q/#", options(1)),
+        Reason::NOT_AUTHORIZED
+    );
+    world.fill("ann/p", 0..1);
+    assert_eq!(world.got(member), ["$queue/s/q/t 0"]);
+    assert_eq!(world.consumed(|it| it.lag), 0);
 }

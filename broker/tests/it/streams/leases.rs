@@ -4,7 +4,7 @@ use super::stream;
 use crate::mqtt::{NOTHING, world_of};
 use crate::world::World;
 use heronry_broker::link::streams::{
-    Change, ConsumerName, LEASE, Lease, Note, RefusalKind, Renewal, Seek, Sink, SinkState, Start, What,
+    Change, ConsumerName, LEASE, Lease, Note, RefusalKind, Renewal, Seek, Sink, SinkControl, SinkState, Start, What,
 };
 use heronry_broker::tables::Table;
 use heronry_broker::testkit::{Fault, Topology};
@@ -31,6 +31,7 @@ fn renew(world: &mut World, runner: u64, running: Vec<SinkState>, is_leaving: bo
         name: format!("runner {runner}"),
         running,
         is_leaving,
+        level: heronry_broker::levels::HIGHEST,
     };
     world.ask_streams(0, What::Renew(renewal)).leases
 }
@@ -117,4 +118,26 @@ fn a_runner_reports_problems_and_hears_of_a_seek_and_a_removal() {
         [Table::SinkLease, Table::SinkNote].map(|table| world.rows_in(table)),
         [0, 0]
     );
+}
+
+#[test]
+fn a_paused_sink_has_no_runner_also_after_it_is_applied_again() {
+    let mut world = with_sinks(&["a"]);
+    assert_eq!(sinks_of(&mut world, 1), ["a"]);
+    for (is_paused, expected) in [(true, &[][..]), (false, &["a"])] {
+        let consumer = ConsumerName {
+            stream: "all".to_owned(),
+            name: "a".to_owned(),
+        };
+        world
+            .try_change(Change::ControlSink(SinkControl {
+                consumer,
+                is_paused,
+                retry: None,
+            }))
+            .unwrap();
+        add_sink(&mut world, "a");
+        assert_eq!(sinks_of(&mut world, 1), expected);
+        assert_eq!(sinks_of(&mut world, 2), NOTHING);
+    }
 }

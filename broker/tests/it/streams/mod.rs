@@ -10,6 +10,7 @@ mod events;
 mod leases;
 mod reading;
 mod recording;
+mod relayed;
 mod resent;
 mod retention;
 mod split;

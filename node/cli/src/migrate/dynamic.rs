@@ -8,6 +8,7 @@ use serde::Deserialize;
 use super::{
     lines::{self, Place},
     report::Omissions,
+    rules::obstacle,
 };
 use crate::Failure;
 
@@ -209,6 +210,16 @@ impl Role {
         {
             if topic.is_empty() || !topic::is_filter(&format!("/{topic}")) {
                 return Err(place.invalid(format_args!("{topic:?} is not a topic filter")));
+            }
+            if *allow && topic.split('/').any(|level| level == "%c") {
+                report(&format!(
+                    "in {topic}, `%c` is the client's identifier, as since mosquitto 2.1"
+                ));
+            }
+            if let Some(why) =
+                obstacle(topic).or_else(|| topic.starts_with("$share").then_some("rules name no `$share/GROUP/`"))
+            {
+                report(&format!("{topic} is left out: {why}"));
             }
             match acltype {
                 _ if *allow && topic.starts_with("$CONTROL") && *acltype == AclType::PublishClientSend => {

@@ -6,6 +6,7 @@ mod browsing;
 mod devices;
 mod events;
 mod quotas;
+mod sites;
 mod things;
 mod why_not;
 
@@ -319,4 +320,21 @@ fn cores_are_killed_under_load_and_no_message_is_lost_or_repeated() {
         }
     }
     flow.judge();
+}
+
+#[test]
+fn node_red_takes_a_queue() {
+    let (place, _broker) = start(place());
+    place.run(&["stream", "add", "readings", "--topics", "devices/#"]).ok();
+    for payload in ["230", "last"] {
+        place.run(&["publish", "devices/7", payload]).ok();
+    }
+    let mut flow = script("node", "node_red.mjs", &place);
+    flow.arg(modules())
+        .arg(place.directory.path())
+        .arg("$queue/readings/flow/#");
+    assert_eq!(
+        ended(flow.output().unwrap()).ok().stdout,
+        "$queue/readings/flow/devices/7 230\n$queue/readings/flow/devices/7 last\n"
+    );
 }

@@ -12,7 +12,7 @@ use crate::policy::{Action, Subject};
 use crate::pubsub::topic::peer::Publish;
 use crate::tables::{SHARD_SLOTS, Table};
 use heronry_mqtt::Properties;
-use heronry_mqtt::relay::Hop;
+use heronry_mqtt::relay::{Hop, digest};
 use heronry_rows::Key;
 
 /// A bridge is trusted if an access rule lets it publish to this topic, which `#` does not match.
@@ -45,7 +45,8 @@ impl Client {
             let (_, row) = crossed(engine, publish, last, io)?;
             row.spans.range(last.at..).next().map(|(_, after)| *after < last.at)
         };
-        own.any(|it| earlier.iter().any(|hop| hop.stream == it.stream.copy()))
+        let own_hop = own.find_map(|it| earlier.iter().rfind(|hop| hop.stream == it.stream.copy()));
+        own_hop.is_some_and(|hop| hop.digest == digest(&publish.message.topic, &publish.message.payload))
             || (self.is_trusted_bridge(engine, &publish.publisher) && has_crossed() == Some(true))
     }
 

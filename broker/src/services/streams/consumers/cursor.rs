@@ -151,6 +151,27 @@ impl Cursor {
         first.map_or_else(|| self.through.at.max(self.start()), |first| first.saturating_sub(1))
     }
 
+    /// As its saved position, but beyond records that no member may read.
+    pub(super) fn saved_but_for_withheld(&self) -> u64 {
+        let is_withheld = |entry: &Entry| matches!(entry.place, Place::Withheld(_));
+        let mut open = self.ledger.entries();
+        if self.is_dirty || !open.next().is_some_and(|(_, entry)| is_withheld(&entry)) {
+            return self.saved;
+        }
+        open.find(|(_, entry)| !is_withheld(entry))
+            .map_or(self.through.at, |(at, _)| at - 1)
+    }
+
+    /// Keeps a record that no member may read, unless the stream would refuse publishes for its sake.
+    fn withhold(&mut self, at: u64, part: &Part, now: Duration) {
+        if part.is_full() {
+            self.finish(at);
+            self.counts.skipped += 1;
+        } else {
+            self.ledger.move_to(at, Place::Withheld(now + ASK_AGAIN));
+        }
+    }
+
     /// Passes the records before its start, and those that retention has deleted.
     pub(super) fn catch_up(&mut self, part: &Part, rows: &dyn Rows) -> Result<(), RowsError> {
         let before = (self.through, self.counts);
@@ -213,7 +234,7 @@ impl Cursor {
                 None
             };
             if !self.seats.has_other_than(entry.barred) {
-                self.ledger.move_to(at, Place::Withheld(now + ASK_AGAIN));
+                self.withhold(at, part, now);
             } else if let Some(holder) = self
                 .seats
                 .next(self.ledger.takers(at, entry.publisher), failed, entry.barred)

@@ -81,7 +81,8 @@ impl Cursor {
             return false;
         };
         let barred = entry.barred | entry.place.holder().map_or(0, |holder| self.seats.account_of(holder));
-        let is_kept = entry.barred != 0 || self.ledger.barred() < WITHHELD_MAX || self.seats.has_other_than(barred);
+        let others = self.ledger.barred() - usize::from(entry.barred != 0);
+        let is_kept = others < WITHHELD_MAX || self.seats.has_other_than(barred);
         if is_kept {
             let place = Place::Due(None);
             self.ledger.remove(at);

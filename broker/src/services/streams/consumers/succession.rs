@@ -75,7 +75,7 @@ impl StreamsService<'_> {
         let current = self.current((question.consumer, question.ancestor), io).ok().flatten();
         let is_done = current.is_some_and(|(cursor, part)| {
             let last = part.mark_at(io.rows, question.before.saturating_sub(1));
-            last.is_ok_and(|last| last.at <= cursor.saved.max(cursor.start()).max(part.floor.at))
+            last.is_ok_and(|last| last.at <= cursor.saved_but_for_withheld().max(cursor.start()).max(part.floor.at))
         });
         let answer = PeerBody::AncestorSays(Precedence { is_done, ..question });
         self.engine.defer(Effect::Peer(from, answer.into()));

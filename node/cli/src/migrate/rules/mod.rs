@@ -251,7 +251,7 @@ fn filters(entries: &[Entry], write: impl Fn(&str) -> String) -> Filters {
 }
 
 /// The reason why no topic here matches a filter that some of mosquitto's do.
-fn obstacle(filter: &str) -> Option<&'static str> {
+pub(super) fn obstacle(filter: &str) -> Option<&'static str> {
     match filter {
         _ if filter.len() > ID_BYTES_MAX => Some("a topic has at most 1023 bytes"),
         _ if filter.contains(char::is_control) => Some("the filter has a control character"),
