@@ -4,7 +4,10 @@ mod successors;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::Duration,
 };
 
@@ -77,6 +80,8 @@ struct Shared {
     groups: RwLock<BTreeMap<ShardId, Group>>,
     /// Held while a group is made or removed.
     changing: tokio::sync::Mutex<()>,
+    /// The node stops. A leader that still writes to it must not make a second replica on the log of one that is closing.
+    is_ending: AtomicBool,
     /// Counts the changes of `groups`.
     changes: watch::Sender<u64>,
     /// A group has closed by itself.
@@ -157,6 +162,7 @@ impl Groups {
                 peers: Arc::clone(&peers),
                 groups: RwLock::default(),
                 changing: tokio::sync::Mutex::default(),
+                is_ending: AtomicBool::new(false),
                 changes: watch::Sender::new(0),
                 closed: Notify::new(),
                 pinged: watch::Sender::default(),
@@ -248,7 +254,8 @@ impl Groups {
     /// # Errors
     /// When the store could not write what it was given last, or not in time.
     pub async fn shutdown(mut self) -> Result<(), StoreError> {
-        let groups = std::mem::take(&mut *self.shared.groups.write().unwrap_or_else(PoisonError::into_inner));
+        self.shared.is_ending.store(true, SeqCst);
+        let groups = std::mem::take(&mut *self.shared.groups_mut());
         join_all(groups.into_values().map(Group::shutdown)).await;
         self.tasks.iter().for_each(JoinHandle::abort);
         let (closing, closed) = oneshot::channel();
@@ -423,6 +430,7 @@ impl GroupsHandle {
         let shard = u16::try_from(shard).map_err(|_| format!("there is no shard {shard}"))?;
         match (self.0.group(ShardId(shard)), origin) {
             (Some(group), _) => Ok(group),
+            (None, _) if self.0.is_ending.load(SeqCst) => Err("this node stops".to_owned()),
             (None, Some(origin)) => successors::replica(&self.0, ShardId(shard), origin, writes).await,
             (None, None) if writes => self
                 .0
@@ -487,6 +495,9 @@ impl Shared {
     ) -> Result<Group, StartError> {
         if let Some(group) = self.group(shard) {
             return Ok(group);
+        }
+        if self.is_ending.load(SeqCst) {
+            return Err(StoreError::Closed.into());
         }
         let (store, peers) = (Arc::clone(&self.store), Arc::clone(&self.peers));
         let starting = Group::start(shard, store, self.options.clone(), peers, found);

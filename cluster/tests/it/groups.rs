@@ -591,3 +591,16 @@ async fn a_damaged_log_is_said_at_the_start() {
     let error = soon(Groups::start(Arc::new(store), options())).await.unwrap_err();
     assert!(matches!(error, StartError::Store(StoreError::Corrupt(_))), "{error}");
 }
+
+#[tokio::test]
+async fn a_node_that_stops_makes_no_second_replica_of_a_closing_group() {
+    let groups = start(memory()).await;
+    let handle = groups.handle();
+    let mut stopping = std::pin::pin!(groups.shutdown());
+    assert!(futures::FutureExt::now_or_never(&mut stopping).is_none());
+    assert!(matches!(
+        handle.create(SHARD, false).await,
+        Err(StartError::Store(StoreError::Closed))
+    ));
+    soon(stopping).await.unwrap();
+}

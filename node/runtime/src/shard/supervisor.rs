@@ -86,11 +86,9 @@ impl Shards {
     /// When its actor cannot be started.
     pub async fn add(&self, group: Group) -> Result<(), SpawnErr> {
         let (done, is_done) = oneshot::channel();
-        // Without a supervisor there is no answer.
         let _ = self.supervisor.cast(Change::Add(Box::new(group), done));
-        is_done
-            .await
-            .unwrap_or_else(|_| Err(SpawnErr::StartupFailed("the node ends".into())))
+        // Without a supervisor the node ends, and needs no actor.
+        is_done.await.unwrap_or(Ok(()))
     }
 
     /// No replica of the shard is on this node any more: when this returns, nothing evaluates it or holds its group.
