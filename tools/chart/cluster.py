@@ -11,7 +11,7 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import yaml
@@ -78,6 +78,16 @@ class Site:
             raise TimeoutError(f"{error}: {[pod['status'] for pod in self.pods(prefix)]}") from error
         return sorted(hosts().values(), reverse=True)
 
+    def finish_jobs(self) -> None:
+        """Helm waits for the jobs of hooks, and no host here runs a pod."""
+        for pod in self.plane.get(f"{self.core}/pods?labelSelector=job-name")["items"]:
+            if pod["status"]["phase"] != "Succeeded":
+                self.finish(pod)
+
+    def finish(self, pod: Manifest) -> None:
+        status = {"status": {"phase": "Succeeded"}}
+        self.plane.send("PATCH", f"{self.core}/pods/{pod['metadata']['name']}/status", status)
+
     def secrets(self) -> dict[str, Manifest]:
         found = self.plane.get(f"{self.core}/secrets?labelSelector=app.kubernetes.io/name=heronry")["items"]
         return {secret["metadata"]["name"]: secret["data"] for secret in found}
@@ -90,7 +100,11 @@ def check_accepted_values_install(site: Site) -> None:
     for number, values in enumerate(sorted((HERE / "accepted").glob("*.yaml"))):
         # This cluster has no cert-manager.
         if values.stem != "cert-manager":
-            site.install("", "--values", str(values), release=f"r{number}")
+            with ThreadPoolExecutor() as pool:
+                installing = pool.submit(site.install, "", "--values", str(values), release=f"r{number}")
+                while wait([installing], timeout=0.5).not_done:
+                    site.finish_jobs()
+                installing.result()
 
 
 def check_any_name_of_a_release_installs(site: Site) -> None:
@@ -150,9 +164,7 @@ def check_hooks_run_where_all_hosts_are_tainted(site: Site) -> None:
             site.placed(pod, 1)
             (hook,) = site.pods(pod)
             assert hook["spec"]["nodeName"].startswith(site.name)
-            site.plane.send(
-                "PATCH", f"{site.core}/pods/{hook['metadata']['name']}/status", {"status": {"phase": "Succeeded"}}
-            )
+            site.finish(hook)
             running.result()
 
 

@@ -224,7 +224,7 @@ fn a_backup_has_each_acknowledged_publish_once() {
         let clients = std::mem::take(&mut world.clients);
         let mut world = restored::restore(&restored::rows(&world));
         world.clients = clients;
-        assert!(world.reconnect(away));
+        assert!(!world.reconnect(away), "it has to forget its identifiers of QoS 2");
         let mut got = world.got(away);
         got.sort();
         assert_eq!(got, [0, 1, 2, 3, 4, 5].map(|number| format!("t/{number} x")));
@@ -249,7 +249,7 @@ fn a_restored_packet_identifier_stops_a_repeat_and_no_new_message() {
         let clients = std::mem::take(&mut world.clients);
         let mut world = restored::restore(&restored::rows(&world));
         world.clients = clients;
-        assert!(world.reconnect(publisher) && world.reconnect(away));
+        assert!(world.reconnect(publisher) && !world.reconnect(away));
         assert_eq!(world.rows_in(Table::MqttReceived), 1);
         world.publish(
             publisher,

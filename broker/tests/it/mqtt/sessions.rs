@@ -207,7 +207,7 @@ fn persistent_sessions_and_retained_values_come_back_from_a_backup() {
     );
     world.publish(passing, message("t", "later", 1));
     for client in away {
-        assert!(world.reconnect(client));
+        assert!(!world.reconnect(client), "it has to forget its identifiers of QoS 2");
         assert_eq!(world.got(client), ["t kept", "t once", "t later"]);
     }
     let late = world.subscriber("dan/c", "#", 0);

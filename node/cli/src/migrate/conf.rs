@@ -358,7 +358,11 @@ fn obstacle(listener: &Listener, open: &[Listener], global: &Settings) -> Option
     {
         return Some(format!("it has `{option}`"));
     }
-    if let Some((_, unknown)) = settings.0.iter().find(|(name, _)| kind_of(name) == Kind::Unknown) {
+    if let Some((_, unknown)) = settings
+        .0
+        .iter()
+        .find(|(name, _)| kind_of(name) == Kind::Unknown && *name != DYNAMIC_SECURITY)
+    {
         return Some(format!("{} is not understood", unknown.place));
     }
     let is_asking = listener.asks_for_certificate();

@@ -138,6 +138,7 @@ fn listeners_become_a_configuration_and_the_rest_is_listed() {
         listen_tls = ["127.0.0.1:8883"]
         listen_websocket_tls = ["127.0.0.1:8084"]
         local_names = true
+        will_on_takeover = false
 
         [limits]
         payload_bytes_max = 2000000
@@ -154,7 +155,7 @@ fn listeners_become_a_configuration_and_the_rest_is_listed() {
     .assert_eq(&translated.configuration);
     expect![[r#"
         DIR/conf.d/B.conf line 2: `mount_point`: topics get no prefix; a domain of their own keeps clients apart
-        DIR/conf.d/B.conf line 4: `connection`: a sink replaces this bridge. Add a stream of the topics that go out, and then `heronry sink add cloud --stream STREAM --to mqtt://cloud.example:1883 --bridge '# out'`. Add --password-file. Add --client-id HOSTNAME.CONNECTION if the other broker knows the bridge by that. Add --state-topic if its notifications are read there. This broker gets no notifications. A retained value goes out when it changes, and not again at each connection
+        DIR/conf.d/B.conf line 4: `connection`: a sink replaces this bridge. Add a stream of the topics that go out, and then `heronry sink add cloud --stream STREAM --to mqtt://cloud.example:1883 --bridge '# out' --retained at-connect`. Add --password-file. Add --client-id HOSTNAME.CONNECTION if the other broker knows the bridge by that. Add --state-topic if its notifications are read there. This broker gets no notifications
         DIR/conf.d/B.conf line 8: `max_conections` is not a known option
         DIR/m.conf line 6: `persistence`: queued messages and stored subscriptions stay in mosquitto; clients find no session and have to subscribe again
         DIR/conf.d/B.conf line 1: this listener is left out: it has `mount_point`
@@ -354,7 +355,7 @@ fn the_command_for_a_bridge_has_its_login_files_and_state() {
     let conf = "connection hub\naddress fd00::7:8883 spare\nremote_username hub/site?v=1\nremote_password secret\n\
         remote_clientid gate-7\nbridge_cafile ca.pem\nbridge_insecure true\ntopic up/# out 1";
     expect![[r#"
-        DIR/m line 1: `connection`: a sink replaces this bridge. Add a stream of the topics that go out, and then `heronry sink add hub --stream STREAM --to 'mqtts://hub%2Fsite%3Fv%3D1@[fd00::7]:8883' --bridge 'up/# out 1' --client-id gate-7 --state-topic '$SYS/broker/connection/gate-7/state' --ca-file DIR/ca.pem`. Add --password-file. This broker gets no notifications. Only the first address is used. A retained value goes out when it changes, and not again at each connection
+        DIR/m line 1: `connection`: a sink replaces this bridge. Add a stream of the topics that go out, and then `heronry sink add hub --stream STREAM --to 'mqtts://hub%2Fsite%3Fv%3D1@[fd00::7]:8883' --bridge 'up/# out 1' --retained at-connect --client-id gate-7 --state-topic '$SYS/broker/connection/gate-7/state' --ca-file DIR/ca.pem`. Add --password-file. This broker gets no notifications. Only the first address is used
         DIR/m line 7: `bridge_insecure`: the sink that replaces the bridge has no such setting"#]].assert_eq(&translated(&[("m", conf)]).unwrap().omissions);
 }
 
@@ -392,8 +393,51 @@ fn roles_of_dynamic_security_decide_in_their_order() {
     let translated = translated(&[("m", DYNAMIC), ("d.json", json)]).unwrap();
     assert_eq!(translated.accounts, ["app", "p1", "p2", "p3"]);
     assert!(!translated.configuration.contains("anonymous_unknown_users"));
-    expect![[""]].assert_eq(translated.policy.split_once("keep = 0\n\n").unwrap().1);
-    expect![[""]].assert_eq(&translated.omissions);
+    expect![[r##"
+        # Dynamic security: the first of these had the roles ["reader"].
+        [[rule]]
+        who = ["app"]
+        allow = ["subscribe"]
+        topics = ["pumps/p1/key"]
+
+        # Dynamic security: the first of these had the roles ["reader"].
+        [[rule]]
+        who = ["app"]
+        allow = ["subscribe"]
+        topics = ["pumps/#"]
+        except_topics = ["+/+/key"]
+
+        # Dynamic security: the first of these had the roles ["pump"].
+        [[rule]]
+        who = ["p1", "p2"]
+        allow = ["publish"]
+        topics = ["pumps/${account}/#"]
+
+        # Dynamic security: the first of these had the roles ["pump"].
+        [[rule]]
+        who = ["p1", "p2", "anonymous"]
+        allow = ["subscribe"]
+        topics = ["cmd/${client}"]
+
+        # Dynamic security: the first of these had the roles ["muted", "pump"].
+        [[rule]]
+        who = ["p3"]
+        allow = ["publish"]
+        topics = ["pumps/${account}/#"]
+        except_topics = ["pumps/+/alarm"]
+
+        # Dynamic security: the first of these had the roles ["muted", "pump"].
+        [[rule]]
+        who = ["p3"]
+        allow = ["subscribe"]
+        topics = ["cmd/third"]
+    "##]]
+    .assert_eq(translated.policy.split_once("keep = 0\n\n").unwrap().1);
+    expect![[r#"
+        DIR/d.json: the role "pump": in cmd/%c, `%c` is the client's identifier, as since mosquitto 2.1
+        DIR/d.json: `clientid`: an account may log in with any identifier; `%c` stays the one in the file
+        DIR/d.json: the user "gone" is left out: it is disabled"#]]
+    .assert_eq(&translated.omissions);
 }
 
 #[test]

@@ -200,7 +200,10 @@ impl BackEnd {
             out.extend(packets.drain(..).filter_map(|packet| self.answer(packet)));
             link.write(&mut out).await?;
             if !self.stays && !self.devices.is_calm() && Instant::now() > leaves_at {
-                return link.write(&mut vec![Packet::Disconnect(Outcome::default())]).await;
+                link.write(&mut vec![Packet::Disconnect(Outcome::default())]).await?;
+                // A closed socket answers a delivery with a reset, which here overtakes the DISCONNECT.
+                tokio::spawn(async move { while link.read().await.is_ok() {} });
+                return Ok(());
             }
             match timeout(Duration::from_secs(1), link.read()).await {
                 Ok(read) => (packets, heard) = (read?, Instant::now()),

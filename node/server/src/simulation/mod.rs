@@ -19,6 +19,7 @@
 //! | `mqtt.rs` | an MQTT connection, and a client that keeps its first one |
 //! | `roamer.rs` | an MQTT client that comes back, and writes down what it sees |
 //! | `back_end.rs` | members of a shared subscription and of a queue, with wills |
+//! | `shadow.rs` | a thing that reports to its shadow |
 //! | `plant.rs` | a world for stories, with clients that keep their connections |
 //! | `splits.rs` | stories of splits |
 //! | `cuts.rs` | stories of single links that are cut for long |
@@ -35,6 +36,7 @@ mod mqtt;
 mod net;
 mod plant;
 mod roamer;
+mod shadow;
 mod splits;
 mod weather;
 mod world;

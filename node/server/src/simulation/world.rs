@@ -27,6 +27,7 @@ use super::{
     host::{C2S_PORT, Host, PEER_PORT, run_for, runtime},
     net::{HostId, Network, Plug, address},
     roamer,
+    shadow::Shadow,
     weather::{Trouble, Weather},
 };
 
@@ -149,6 +150,7 @@ impl World {
         self.until("every shard has three replicas", |world| world.is_replicated());
         self.people();
         let back_ends = BackEnds::start(self);
+        let shadow = Shadow::start(self);
         roamer::start(self);
         let mut weather = Weather::new(self.now, &mut self.random);
         while weather.goes_on(self) {
@@ -165,6 +167,9 @@ impl World {
             (0..1000 / STEP).for_each(|_| self.step());
         }
         assert_eq!(back_ends.faults(&self.devices), [""; 0]);
+        let known = shadow.seen().known;
+        self.until("the shadow takes an update", |_| shadow.seen().known > known);
+        assert_eq!(shadow.seen().faults, [""; 0]);
         self.end()
     }
 
