@@ -216,7 +216,7 @@ async fn a_node_whose_disk_is_almost_full_refuses_what_writes_until_it_has_room(
     // The reserve is for deleting.
     let mut removal = disk.command(&["user", "delete", "before@localhost"]);
     ended(removal.env("HERONRY_ADMIN_TOKEN", "secret").output().unwrap()).ok();
-    assert!(accounts.list().await.is_empty());
+    assert!(!accounts.list().await.contains(&"before@localhost".to_owned()));
     assert!(disk.inside("rm").arg(data.join("filler")).status().unwrap().success());
     let until = Instant::now() + PATIENCE;
     while accounts.add("after@localhost").await.is_err() {

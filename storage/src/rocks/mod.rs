@@ -204,7 +204,15 @@ impl Shared {
 
     /// The disk has too little room. Where the operating system does not say, it has enough.
     fn full(&self) -> bool {
-        self.pressure.full(|| self.reserve.has_room())
+        self.pressure.full(|| self.reserve.has_room(self.unflushed()))
+    }
+
+    /// The bytes of memtables that are in no sorted file yet.
+    fn unflushed(&self) -> u64 {
+        [LOG, ROWS]
+            .map(|family| self.family_number(family, "rocksdb.cur-size-all-mem-tables"))
+            .iter()
+            .sum()
     }
 
     fn alive(&self) -> Result<(), StoreError> {
@@ -505,7 +513,7 @@ impl Store for RocksStore {
     }
 
     fn open_reserve(&self) {
-        self.shared.reserve.open();
+        self.shared.reserve.open(self.shared.unflushed());
     }
 
     fn health(&self) -> Health {

@@ -146,7 +146,7 @@ impl Deleted {
         let least = worth / 2 / (self.0.len() as u64).max(1);
         while let Some((end, first)) = self.0.pop_first() {
             // A compaction needs room of its own.
-            if (shared.full() && !shared.reserve.is_open()) || shared.would_delay() {
+            if (shared.full() && !shared.reserve.is_open(shared.unflushed())) || shared.would_delay() {
                 self.0.insert(end, first);
                 return false;
             }

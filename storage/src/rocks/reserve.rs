@@ -9,7 +9,8 @@ use std::{
 /// How long the reserve stays open.
 const OPEN_FOR: Duration = Duration::from_secs(60);
 
-/// The reserve of a data directory.
+/// The reserve of a data directory. `unflushed` is the bytes of the memtables, which count as written: any write can make
+/// RocksDB flush them.
 pub(super) struct Reserve {
     path: PathBuf,
     bytes: u64,
@@ -27,14 +28,14 @@ impl Reserve {
     }
 
     /// Whether more may be written. It asks the operating system.
-    pub(super) fn has_room(&self) -> bool {
-        self.room()
+    pub(super) fn has_room(&self, unflushed: u64) -> bool {
+        self.room(unflushed)
             .is_none_or(|(free, reserve)| free >= self.kept().unwrap_or(reserve))
     }
 
     /// See [`Store::open_reserve`](crate::Store::open_reserve). The last eighth is never given.
-    pub(super) fn open(&self) {
-        if let Some((free, reserve)) = self.room().filter(|(free, reserve)| free < reserve) {
+    pub(super) fn open(&self, unflushed: u64) {
+        if let Some((free, reserve)) = self.room(unflushed).filter(|(free, reserve)| free < reserve) {
             tracing::info!(
                 free_bytes = free,
                 "the disk's reserve is opened, so that data can be deleted"
@@ -44,8 +45,8 @@ impl Reserve {
         }
     }
 
-    pub(super) fn is_open(&self) -> bool {
-        self.kept().is_some() && self.room().is_none_or(|(free, reserve)| free >= reserve / 8)
+    pub(super) fn is_open(&self, unflushed: u64) -> bool {
+        self.kept().is_some() && self.room(unflushed).is_none_or(|(free, reserve)| free >= reserve / 8)
     }
 
     fn kept(&self) -> Option<u64> {
@@ -54,10 +55,10 @@ impl Reserve {
     }
 
     /// The free bytes of the disk, and those of the whole reserve.
-    fn room(&self) -> Option<(u64, u64)> {
+    fn room(&self, unflushed: u64) -> Option<(u64, u64)> {
         let disk = rustix::fs::statvfs(&self.path).ok()?;
         Some((
-            disk.f_bavail * disk.f_frsize,
+            (disk.f_bavail * disk.f_frsize).saturating_sub(unflushed),
             self.bytes.min(disk.f_blocks * disk.f_frsize / 16),
         ))
     }
