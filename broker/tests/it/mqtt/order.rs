@@ -343,3 +343,28 @@ fn a_further_filter_gets_nothing_older_than_its_client_has_had_although_a_next_l
         assert_eq!(got, [3], "added early: {is_added_early}");
     }
 }
+
+#[test]
+fn a_repeated_frame_does_not_follow_the_newer_retained_value() {
+    for steps in 0..30 {
+        let mut world = world_of(Topology::Apart, steps);
+        let publisher = world.client("ann/c");
+        for value in ["1", "2"] {
+            world.send_publish(publisher, retained("t", value));
+        }
+        (0..steps).for_each(|_| _ = world.step());
+        world.stall(Stall::Edge(world.clients[publisher].edge.unwrap()));
+        world.drain();
+        let subscriber = world.subscriber("bob/c", "t", 1);
+        let shard = world.shard_of(&desk("ann").bare());
+        world.fault(Fault::Leader {
+            shard,
+            keep_messages: false,
+            keep_batches: true,
+        });
+        world.go_on();
+        world.calm();
+        let got = world.got(subscriber);
+        assert!(got.is_sorted() && got.last().unwrap() == "t 2", "{steps}: {got:?}");
+    }
+}

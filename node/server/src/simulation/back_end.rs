@@ -30,6 +30,9 @@ use super::{
 /// Longer than any outage.
 pub(super) const WILL_GRACE: Duration = Duration::from_secs(120);
 
+/// The feature of a world whose stream is often full.
+pub(super) const REFUSING: &str = "a stream that refuses";
+
 const FILTERS: [&str; 2] = ["$share/work/plant/#", "$queue/plant/work/#"];
 
 /// The bound of a stream that refuses publishes: about twenty records.
@@ -128,11 +131,7 @@ fn prepare(world: &mut World) {
     let stream = Stream {
         name: "plant".to_owned(),
         topics: vec!["plant/#".to_owned()],
-        max_bytes: if world.has("a stream that refuses", 3) {
-            SMALL_BYTES
-        } else {
-            0
-        },
+        max_bytes: if world.has(REFUSING, 3) { SMALL_BYTES } else { 0 },
         when_full: WhenFull::Refuse.into(),
         ..Stream::default()
     };
@@ -187,7 +186,8 @@ impl BackEnd {
                     self.all.seen().excused.insert(connection);
                 }
             }
-            sleep(Duration::from_millis(self.random.u64(20..1500))).await;
+            // A DISCONNECT whose packet is lost once arrives before the next CONNECT.
+            sleep(Duration::from_millis(self.random.u64(250..1500))).await;
         }
     }
 

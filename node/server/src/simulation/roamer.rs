@@ -77,12 +77,18 @@ pub(super) fn start(world: &mut World) {
     let accounts = if is_fleet { &names[..1] } else { &names[..] };
     let address = |name: &String| BareJid::new(Some(name), "localhost").expect("an address");
     world.add_accounts(accounts.iter().map(address).collect());
+    // MQTT 5 goes on after a refusal. A client that misses it repeats that message behind later ones.
+    let newest = if world.features.contains(&super::back_end::REFUSING) {
+        Version::V3_1_1
+    } else {
+        Version::V5
+    };
     for (number, name) in names.iter().enumerate() {
         let (mut random, subscribes) = (world.random.fork(), number < SUBSCRIBERS);
         let roamer = Roamer {
             account: accounts[number % accounts.len()].clone(),
             name: name.clone(),
-            speaks: [(Version::V5, false), (Version::V3_1_1, false), (Version::V3_1_1, true)][number % 3],
+            speaks: [(newest, false), (Version::V3_1_1, false), (Version::V3_1_1, true)][number % 3],
             edges: world.edges(),
             pause_max: PAUSE_MAX * count as u64,
             devices: Arc::clone(&world.devices),

@@ -64,7 +64,7 @@ pub(super) struct World {
     runtime: Runtime,
     settled: Vec<Arc<AtomicBool>>,
     /// What it has that not all worlds have.
-    features: Vec<&'static str>,
+    pub(super) features: Vec<&'static str>,
 }
 
 impl World {

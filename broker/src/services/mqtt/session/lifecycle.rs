@@ -70,7 +70,14 @@ impl MqttService<'_> {
                         return self.refer((edge, conn), name, (connect.version, identity), host, io);
                     }
                     let mut row = self.open_session(edge, conn, former.as_ref(), connect, io);
-                    row.was_present &= !former.is_some_and(|former| self.may_hold_unknown_ids(name, &former, io));
+                    if former.is_some_and(|former| former.is_restored) {
+                        // It may wait for the PUBREL of a delivery that came after the backup, and would take a new message
+                        // with that identifier for a repeat (§4.3.3), unless CONNACK makes it forget (§3.2.2.1.1).
+                        row.was_present = self
+                            .subscriptions_of_client(name, "", io)
+                            .iter()
+                            .all(|(_, it)| it.options.qos < 2);
+                    }
                     transaction.put(session_key(self.engine, name), &row);
                     if self.home_of(name).is_none() && !is_anonymous(&account) {
                         transaction.put(last_login::key(&account), &LastLoginRow { at: row.connection });
@@ -232,16 +239,6 @@ impl MqttService<'_> {
             receive_maximum: connect.receive_maximum,
             is_restored: false,
         }
-    }
-
-    /// Whether a client may wait for the PUBREL of a delivery that came after the backup. It would take a new message with
-    /// that identifier for a repeat (§4.3.3), unless CONNACK makes it discard its state (§3.2.2.1.1).
-    fn may_hold_unknown_ids(&self, name: &str, row: &SessionRow, io: &Io<'_>) -> bool {
-        row.is_restored
-            && self
-                .subscriptions_of_client(name, "", io)
-                .iter()
-                .any(|(_, it)| it.options.qos == 2)
     }
 
     /// The row of a session without a connection; its deadline is cancelled.

@@ -514,7 +514,9 @@ impl Turning<'_> {
                 self.engine.enqueue_effect(&mut transaction, to, effect.into(), io);
             }
         }
-        let Some(routing) = routing.filter(|routing| turn.is_recorded || !routing.audiences.is_empty()) else {
+        // The repeat of a retained message could reach a later subscriber that has a newer value.
+        let is_noted = turn.is_recorded || publish.message.retain;
+        let Some(routing) = routing.filter(|routing| is_noted || !routing.audiences.is_empty()) else {
             return transaction;
         };
         self.note_frame(&mut transaction, &publish, Reason::SUCCESS, io);
