@@ -14,7 +14,7 @@ const C2S_PORT: u16 = 5222;
 
 #[derive(Debug, Args)]
 pub(super) struct SelfTestArgs {
-    /// Where devices connect [default: the protocol's first listener]
+    /// Where devices connect; another protocol than xmpp has its own listener [default: `edge.c2s`]
     #[arg(long, value_name = "IP:PORT")]
     server: Option<SocketAddr>,
     /// How they connect [default: the first of these that has a listener; with --server, xmpp]
