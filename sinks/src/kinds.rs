@@ -4,7 +4,11 @@ use std::{collections::HashSet, time::Duration};
 
 use futures::future::BoxFuture;
 
-use crate::{Access, Context, Problem, Record, Secret, Settings, Target, Value, row, secret::HIDDEN};
+use crate::{
+    Access, Context, Problem, Record, Secret, Settings, Target, Value, row,
+    secret::HIDDEN,
+    verdict::{Judged, Transport},
+};
 
 const URL_BYTES_MAX: usize = 2048;
 const COLUMNS_MAX: usize = 256;
@@ -48,7 +52,7 @@ pub(crate) struct Kind {
     /// Finds mistakes without I/O, and returns the hosts that the settings name.
     pub(crate) check: fn(&Settings, &Access) -> Result<Vec<String>, String>,
     /// Connects.
-    pub(crate) open: Connecting<Box<dyn Target>>,
+    pub(crate) open: Connecting<Box<dyn Transport>>,
     /// What it would send for a record, if that is more than the row, or why the record does not fit.
     pub(crate) preview: fn(&Settings, &Record) -> Result<Option<String>, String>,
     /// Connects and writes nothing. It returns the settings with what the target decides, such as the types of columns.
@@ -94,7 +98,7 @@ pub fn check<'a>(settings: &'a Settings, access: &'a Access) -> BoxFuture<'a, Re
 pub fn open(context: Context) -> BoxFuture<'static, Result<Box<dyn Target>, Problem>> {
     Box::pin(async move {
         let (kind, _) = checked(&context.settings, &context.access).map_err(Problem)?;
-        (kind.open)(context).await
+        Ok(Box::new(Judged::new((kind.open)(context).await?)) as Box<dyn Target>)
     })
 }
 

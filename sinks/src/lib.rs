@@ -21,8 +21,6 @@ mod mqtt;
 mod network;
 #[cfg(feature = "postgres")]
 mod postgres;
-#[cfg(any(feature = "http", feature = "mqtt", feature = "s3"))]
-mod progress;
 mod record;
 #[cfg(feature = "s3")]
 mod s3;
@@ -35,6 +33,7 @@ mod target;
 #[cfg(test)]
 mod testing;
 mod value;
+mod verdict;
 
 pub use self::{
     access::Access,

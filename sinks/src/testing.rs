@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use futures::future::BoxFuture;
 use heronry_mqtt::Publish;
 
-use crate::{Access, Batch, Cluster, Context, Position, Problem, Record, RecordId, Settings};
+use crate::{Access, Batch, Cluster, Context, Position, Problem, Record, RecordId, Settings, Target, Written};
 
 /// A cluster that keeps what it is given.
 #[derive(Default)]
@@ -87,4 +87,22 @@ pub(crate) fn context(settings: Settings, cluster: &Arc<Memory>) -> Context {
         note: cluster.note.lock().unwrap().clone(),
         cluster: Arc::<Memory>::clone(cluster),
     }
+}
+
+/// Writes the last batch of a stream, and waits for what the target holds back.
+pub(crate) async fn settle(target: &mut dyn Target, batch: &Batch) -> Result<Written, Problem> {
+    let mut written = target.write(batch).await?;
+    if let Some(due) = target.due() {
+        tokio::time::sleep_until(due).await;
+        let through = batch.through.clone();
+        let later = target
+            .write(&Batch {
+                through,
+                ..Batch::default()
+            })
+            .await?;
+        written.through.extend(later.through);
+        written.rejected.extend(later.rejected);
+    }
+    Ok(written)
 }

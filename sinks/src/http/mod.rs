@@ -1,7 +1,7 @@
 //! The HTTP target: records are posted in batches, in order, at least once.
 //!
-//! A request that is refused with 400, 413 or 422 is halved until single records are. Such a record is only a *suspect*,
-//! since an altered table refuses every record too. It is rejected once the target has taken another one.
+//! A request that is refused with 400, 413 or 422 is halved until single records are. Such a record is only a suspect
+//! ([`crate::verdict`]), since an altered table refuses every record too.
 
 mod body;
 mod endpoint;
@@ -16,16 +16,18 @@ use futures::future::BoxFuture;
 
 use self::{body::Body, endpoint::Endpoint};
 use crate::{
-    Access, Batch, Context, Format, Problem, Record, RecordId, Rejected, Secret, Settings, Target, Written,
-    kinds::Kind, network, progress::Interruption,
+    Access, Batch, Context, Format, Position, Problem, Record, RecordId, Rejected, Secret, Settings,
+    kinds::Kind,
+    network,
+    verdict::{Answers, SUSPECTS_MAX, Transport},
 };
 
 /// Bytes of texts after which a request takes no further record.
 const REQUEST_BYTES: usize = 1 << 20;
 const HEADERS_MAX: usize = 32;
 
-/// Suspects in a row after which the target has to show that it takes anything, and records with which it may.
-const SUSPECTS_MAX: usize = 16;
+/// Later records with which the target may show that it takes any.
+const WITNESSES_MAX: usize = 16;
 
 /// Bytes of a taken text that the sink's note may keep, and the time after which it gets a newer one.
 const NOTED: (usize, Duration) = (32 << 10, Duration::from_secs(600));
@@ -58,17 +60,6 @@ struct Http {
     taken: Option<String>,
     /// When the note has last got one, with which a later connection begins.
     noted: Option<Instant>,
-    interruption: Interruption,
-}
-
-/// The records of a batch that have a text.
-#[derive(Default)]
-struct Delivery {
-    ids: Vec<RecordId>,
-    texts: Vec<String>,
-    /// How many of them are taken or rejected.
-    settled: usize,
-    rejected: Vec<Rejected>,
 }
 
 fn check(settings: &Settings, _: &Access) -> Result<Vec<String>, String> {
@@ -90,7 +81,7 @@ fn check(settings: &Settings, _: &Access) -> Result<Vec<String>, String> {
     Ok(vec![network::host(&url).to_owned()])
 }
 
-async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
+async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
     let body = Body::of(&context.settings).map_err(Problem)?;
     let endpoint = Endpoint::new(context, body.content_type.clone()).await?;
     Ok(Box::new(Http {
@@ -99,7 +90,6 @@ async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
         endpoint,
         body,
         bytes_max: REQUEST_BYTES,
-        interruption: Interruption::default(),
     }))
 }
 
@@ -116,37 +106,30 @@ async fn probe(context: Context) -> Result<Settings, Problem> {
     Ok(context.settings)
 }
 
-impl Target for Http {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
+impl Transport for Http {
+    fn send<'a>(&'a mut self, batch: &'a Batch, answers: &'a mut Answers) -> BoxFuture<'a, Result<Position, Problem>> {
         Box::pin(async move {
-            self.interruption.check()?;
-            let mut delivery = Delivery::default();
+            let (mut ids, mut texts) = (Vec::new(), Vec::new());
             for record in &batch.records {
                 match self.body.text(record) {
                     Ok(text) => {
-                        delivery.ids.push(record.id);
-                        delivery.texts.push(text);
+                        ids.push(record.id);
+                        texts.push(text);
                     }
-                    Err(reason) => delivery.rejected.push(Rejected { id: record.id, reason }),
+                    Err(reason) => answers.rejected.push(Rejected { id: record.id, reason }),
                 }
             }
-            let outcome = self.deliver(&mut delivery).await;
-            let settled = &delivery.ids[..delivery.settled];
-            self.interruption.confirm(batch, outcome, settled, delivery.rejected)
+            self.deliver(&ids, &texts, answers).await?;
+            Ok(batch.through.clone())
         })
-    }
-
-    fn broken(&mut self) -> BoxFuture<'_, Problem> {
-        Box::pin(self.interruption.problem())
     }
 }
 
 impl Http {
-    async fn deliver(&mut self, delivery: &mut Delivery) -> Result<(), Problem> {
-        let (texts, mut next) = (&delivery.texts, 0);
+    async fn deliver(&mut self, ids: &[RecordId], texts: &[String], answers: &mut Answers) -> Result<(), Problem> {
         // The sizes of the halves that are still to be sent, the next one last.
         let mut halves = Vec::new();
-        let (mut suspects, mut suspects_max, mut has_taken) = (Vec::new(), SUSPECTS_MAX, false);
+        let (mut next, mut suspects_max) = (0, SUSPECTS_MAX);
         while next < texts.len() {
             let count = halves.pop().unwrap_or_else(|| self.fitting(&texts[next..]));
             let refusal = self.post(&texts[next..next + count]).await?;
@@ -155,54 +138,49 @@ impl Http {
                 halves.extend([count - count / 2, count / 2]);
                 continue;
             }
-            next += count;
-            if let Some(answer) = refusal {
-                let (ids, reason) = (
-                    &delivery.ids[next - count..next],
-                    format!("the target answers {answer}"),
-                );
-                let refused = ids.iter().map(|&id| Rejected {
-                    id,
-                    reason: reason.clone(),
-                });
-                // Their age needs no witness, and is none for others.
-                if are_expired && suspects.is_empty() {
-                    delivery.rejected.extend(refused);
-                    delivery.settled = next;
-                    continue;
-                }
-                suspects.extend(refused);
-                let is_alone = next == texts.len() && !has_taken;
-                if is_alone || suspects.len() >= suspects_max {
-                    self.take_any(&texts[next..], &answer).await?;
-                    suspects_max *= 2;
-                } else if next < texts.len() {
-                    continue;
+            for &id in &ids[next..next + count] {
+                answers.reached.insert(id.part, id.at);
+                match refusal.as_ref().map(|answer| format!("the target answers {answer}")) {
+                    None => answers.taken(),
+                    // Their age needs no witness, and is none for others.
+                    Some(reason) if are_expired => answers.rejected.push(Rejected { id, reason }),
+                    Some(reason) => answers.suspect(Rejected { id, reason }),
                 }
             }
-            has_taken = true;
-            delivery.rejected.append(&mut suspects);
-            delivery.settled = next;
+            next += count;
+            let is_last = next == texts.len();
+            if let Some(problem) = answers
+                .doubt()
+                .filter(|_| is_last || answers.suspects() >= suspects_max)
+            {
+                if self.takes_any(&texts[next..]).await? {
+                    answers.taken();
+                } else if !is_last {
+                    return Err(problem);
+                }
+                suspects_max *= 2;
+            }
         }
         if self.noted.is_none_or(|at| at.elapsed() > NOTED.1)
             && let Some(text) = self.taken.clone().filter(|text| text.len() <= NOTED.0)
         {
             self.noted = Some(Instant::now());
-            self.endpoint.note_taken(text).await?;
+            // Without the note, a later connection only lacks a witness.
+            let _ = self.endpoint.note_taken(text).await;
         }
         Ok(())
     }
 
-    /// Has the target take something: the last text that it has taken, once more, or one of some later texts.
-    async fn take_any(&mut self, later: &[String], answer: &str) -> Result<(), Problem> {
-        let samples = later.iter().rev().step_by(later.len() / SUSPECTS_MAX + 1).cloned();
+    /// Whether the target takes something: the last text that it has taken, once more, or one of some later texts.
+    async fn takes_any(&mut self, later: &[String]) -> Result<bool, Problem> {
+        let samples = later.iter().rev().step_by(later.len() / WITNESSES_MAX + 1).cloned();
         let witnesses: Vec<_> = self.taken.take().into_iter().chain(samples).collect();
         for text in witnesses {
             if self.post(&[text]).await?.is_none() {
-                return Ok(());
+                return Ok(true);
             }
         }
-        Err(Problem(format!("the target takes no record, and answers {answer}")))
+        Ok(false)
     }
 
     /// How many of these texts the next request has.

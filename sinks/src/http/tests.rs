@@ -13,9 +13,10 @@ use axum::{
 use serde_json::{Value, json};
 
 use crate::{
-    Batch, Position, Record, RecordId, Target, check, open,
+    Batch, Position, Record, RecordId, Settings, Target, check, open,
     servers::{self, Server},
-    testing::{Memory, access, batch, context, record, settings},
+    testing::{Memory, access, batch, context, record, settings, settle},
+    verdict::suite::{self, BAD, Mode, Stand},
 };
 
 type Answer = Box<dyn FnMut(&str) -> Response + Send>;
@@ -135,10 +136,10 @@ async fn a_lone_record_is_rejected_only_while_the_target_takes_another() {
     assert_eq!(target.write(&words("bad bad")).await.unwrap().rejected.len(), 2);
 
     receiver.answers(|_| status(400));
-    let problem = target.write(&words("b")).await.unwrap_err();
+    let problem = settle(&mut *target, &words("b")).await.unwrap_err();
     assert_eq!(
         problem.0,
-        "the target takes no record, and answers 400 Bad Request: as said"
+        "the target takes no record from 0000000000000001-0000 on: the target answers 400 Bad Request: as said"
     );
 }
 
@@ -287,4 +288,24 @@ async fn real_influxdb_gets_each_point_once_and_refuses_a_conflicting_one() {
     query("create retention policy hour on iot duration 1h replication 1 default");
     let written = open(sink).await.unwrap().write(&states).await.unwrap();
     assert_eq!((written.through, written.rejected.len()), (states.through, 3));
+}
+
+impl Stand for Receiver {
+    async fn behave(&mut self, mode: Mode) -> Settings {
+        self.answers(move |body| match mode {
+            Mode::RefusesBad if !body.contains(BAD) => status(204),
+            Mode::RefusesBad | Mode::RefusesAll => status(400),
+            Mode::Unavailable => status(503),
+        });
+        settings(json!({"to": self.url, "template": "{{payload}}", "content_type": "text/plain"}))
+    }
+
+    async fn taken(&mut self) -> Vec<u64> {
+        self.lines().split(' ').map(|line| line.parse().unwrap()).collect()
+    }
+}
+
+#[tokio::test]
+async fn it_passes_the_suite() {
+    suite::run(Receiver::start().await).await;
 }

@@ -4,9 +4,10 @@ It prints its address, and then answers each line of its input with a line of JS
 
     leader PARTITION BROKER   moves a partition
     fail CODE...              gives the next requests to produce these error codes
+    refuse CODE WORD          after `secure`, gives this code to each request to produce that has the word
     read                      the partition, key, value and headers of all messages
     partition KEY...          where librdkafka's copy of the Java client's partitioner puts these keys
-    secure                    from now on the brokers want TLS and SASL PLAIN; the answer is the address of one
+    secure                    until `read` the brokers want TLS and SASL PLAIN; the answer is the address of one
 
 The mock has neither TLS nor SASL, so a front does both and passes other requests on. It also throttles each producer.
 """
@@ -36,6 +37,7 @@ rd.rd_kafka_conf_set(conf, b"log_level", b"3", None, ctypes.c_size_t(0))
 handle = ctypes.c_void_p(rd.rd_kafka_new(0, conf, None, ctypes.c_size_t(0)))
 cluster = ctypes.c_void_p(rd.rd_kafka_mock_cluster_new(handle, 2))
 brokers = rd.rd_kafka_mock_cluster_bootstraps(cluster).decode()
+refusals: dict[bytes, str] = {}
 
 
 def leader(partition: str, broker: str) -> None:
@@ -47,7 +49,15 @@ def fail(*codes: str) -> None:
     rd.rd_kafka_mock_push_request_errors_array(cluster, PRODUCE, ctypes.c_size_t(len(codes)), errors)
 
 
+def refuse(code: str, word: str) -> None:
+    refusals.clear()
+    refusals[word.encode()] = code
+
+
 def read() -> list:
+    for number, broker in enumerate(brokers.split(","), 1):
+        host, port = broker.split(":")
+        rd.rd_kafka_mock_broker_set_host_port(cluster, number, host.encode(), int(port))
     options = {"group.id": "test", "enable.partition.eof": True, "enable.auto.commit": False, "fetch.wait.max.ms": 10}
     consumer = Consumer({"bootstrap.servers": brokers} | options)
     consumer.assign([TopicPartition(TOPIC.decode(), index, OFFSET_BEGINNING) for index in range(PARTITIONS)])
@@ -100,6 +110,8 @@ def front(client: socket.socket, broker: str) -> None:
             is_known = request.endswith(b"\0iot\0wherefore")
             answer += struct.pack(">hhi", 0 if is_known else SASL_AUTHENTICATION_FAILED, -1, 0)
         elif is_known:
+            if key == PRODUCE:
+                fail(*(code for word, code in refusals.items() if word in request))
             mock.sendall(struct.pack(">i", len(request)) + request)
             answer = frame(answers)
             if key == PRODUCE:
@@ -114,7 +126,7 @@ def frame(stream) -> bytes:
 if __name__ == "__main__":
     rd.rd_kafka_mock_topic_create(cluster, TOPIC, PARTITIONS, 2)
     print(brokers, flush=True)
-    commands = {command.__name__: command for command in (leader, fail, read, partition, secure)}
+    commands = {command.__name__: command for command in (leader, fail, refuse, read, partition, secure)}
     for line in sys.stdin:
         name, *arguments = line.split()
         print(json.dumps(commands[name](*arguments)), flush=True)

@@ -17,10 +17,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use url::Url;
 
-use self::topic::Topic;
+use self::topic::{Refusals, Topic};
 use crate::{
-    Access, Batch, Context, Position, Problem, Record, RecordId, Rejected, Settings, Source, Target, Type, Value,
-    Written, kinds::Kind, lines::JsonLines, network, source::Reading,
+    Access, Batch, Context, Position, Problem, Record, RecordId, Rejected, Settings, Source, Type, Value,
+    kinds::Kind,
+    lines::JsonLines,
+    network,
+    source::Reading,
+    verdict::{Answers, Transport},
 };
 
 /// Partitions that are written at a time.
@@ -86,7 +90,7 @@ fn check(settings: &Settings, access: &Access) -> Result<Vec<String>, String> {
     Ok(brokers.iter().map(|url| network::host(url).to_owned()).collect())
 }
 
-async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
+async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
     let messages = Messages::of(&context.settings);
     let topic = Topic::connect(context).await?;
     let partitions = topic.partitions_on_demand().await?;
@@ -160,7 +164,7 @@ impl Messages {
 
 impl Kafka {
     /// Writes to all partitions, also if one fails.
-    async fn produce(&mut self, queues: &BTreeMap<usize, Vec<(RecordId, Message)>>) -> Result<Vec<Rejected>, Problem> {
+    async fn produce(&mut self, queues: &BTreeMap<usize, Vec<(RecordId, Message)>>) -> Result<Refusals, Problem> {
         let (topic, mut producing) = (&self.topic, Vec::new());
         for (partition, leader) in self.leaders.iter_mut().enumerate() {
             if let Some(queue) = queues.get(&partition) {
@@ -188,8 +192,8 @@ impl Kafka {
     }
 }
 
-impl Target for Kafka {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
+impl Transport for Kafka {
+    fn send<'a>(&'a mut self, batch: &'a Batch, answers: &'a mut Answers) -> BoxFuture<'a, Result<Position, Problem>> {
         Box::pin(async move {
             if !batch.records.is_empty() && self.counted.elapsed() > PARTITIONS_AGE_MAX {
                 self.leaders.resize_with(self.topic.partitions().await?, || None);
@@ -203,7 +207,7 @@ impl Target for Kafka {
             if std::mem::replace(&mut self.ahead.of, of) != of {
                 self.ahead.partitions.clear();
             }
-            let (mut queues, mut rejected) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+            let mut queues = BTreeMap::<_, Vec<_>>::new();
             for record in &batch.records {
                 match self.messages.message(record) {
                     Ok(message) => {
@@ -218,12 +222,21 @@ impl Target for Kafka {
                             queues.entry(partition).or_default().push((record.id, message));
                         }
                     }
-                    Err(reason) => rejected.push(Rejected { id: record.id, reason }),
+                    Err(reason) => answers.rejected.push(Rejected { id: record.id, reason }),
                 }
             }
-            rejected.extend(self.produce(&queues).await?);
-            let through = batch.through.clone();
-            Ok(Written { through, rejected })
+            let refusals = self.produce(&queues).await?;
+            let has_taken = refusals.len() < queues.values().map(Vec::len).sum();
+            for (refusal, is_suspect) in refusals {
+                match is_suspect {
+                    true => answers.suspect(refusal),
+                    false => answers.rejected.push(refusal),
+                }
+            }
+            if has_taken {
+                answers.taken();
+            }
+            Ok(batch.through.clone())
         })
     }
 }

@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use crate::{
-    Batch, Context, check, open, probe,
+    Batch, Context, Settings, check, open, probe,
     servers::{self, Server},
     testing::{access, batch, context, record, settings},
+    verdict::suite::{self, BAD, Mode, Stand},
 };
 
 /// Partition, key, value and headers.
@@ -88,11 +89,6 @@ async fn real_mock_refuses_one_record_that_is_too_large_and_all_without_a_right(
     assert!(rejected.len() == 1 && rejected[0].id.at == 1 && rejected[0].reason.contains("max.message.bytes"));
     assert_eq!(mock.read().iter().map(|message| &*message.2).collect::<Vec<_>>(), ["s"]);
 
-    // INVALID_RECORD
-    mock.server.ask("fail 87");
-    let rejected = target.write(&round(3, &["t"])).await.unwrap().rejected;
-    assert!(rejected[0].reason.contains("no valid record"), "{rejected:?}");
-
     mock.server.ask("fail 29");
     let problem = target.write(&round(3, &["t"])).await.unwrap_err();
     assert_eq!(problem.0, "Kafka answers TopicAuthorizationFailed");
@@ -146,4 +142,28 @@ async fn real_mock_gets_no_record_twice_while_one_partition_fails() {
         assert_eq!(target.write(&records).await.is_ok(), works);
     }
     assert_eq!(mock.read().len(), 20);
+}
+
+impl Stand for Mock {
+    async fn behave(&mut self, mode: Mode) -> Settings {
+        // INVALID_RECORD, and NOT_ENOUGH_REPLICAS
+        let (code, word) = match mode {
+            Mode::RefusesBad => (87, BAD),
+            Mode::RefusesAll => (87, "readings"),
+            Mode::Unavailable => (19, "readings"),
+        };
+        self.server.ask(&format!("refuse {code} {word}"));
+        let address: String = serde_json::from_str(&self.server.ask("secure")).unwrap();
+        let (to, ca) = (format!("kafkas://iot@{address}/readings"), self.certificate.path());
+        settings(json!({"to": to, "password": {"value": "wherefore"}, "ca": {"file": ca}}))
+    }
+
+    async fn taken(&mut self) -> Vec<u64> {
+        self.read().iter().map(|message| message.2.parse().unwrap()).collect()
+    }
+}
+
+#[tokio::test]
+async fn real_mock_passes_the_suite() {
+    suite::run(Mock::start()).await;
 }

@@ -36,6 +36,9 @@ const PAUSES: [u64; 4] = [0, 100, 400, 1500];
 /// The longest pause for a quota.
 const THROTTLE_MAX: Duration = Duration::from_secs(60);
 
+/// The messages that a topic has not taken, each with whether it might have refused any other as well.
+pub(super) type Refusals = Vec<(Rejected, bool)>;
+
 /// The topic of one sink.
 pub(super) struct Topic {
     pub(super) context: Context,
@@ -89,7 +92,7 @@ impl Topic {
         partition: usize,
         leader: &mut Option<PartitionClient>,
         mut rest: &[(RecordId, Message)],
-    ) -> Result<Vec<Rejected>, Problem> {
+    ) -> Result<Refusals, Problem> {
         let (mut bytes_max, mut pauses, mut rejected) = (REQUEST_BYTES, PAUSES.into_iter(), Vec::new());
         while let Some((id, first)) = rest.first() {
             let (mut messages, mut bytes) = (vec![first.clone()], first.approximate_size());
@@ -112,19 +115,20 @@ impl Topic {
                         sleep(pause.min(THROTTLE_MAX)).await;
                     }
                 }
-                Err(error) if objection(&error).is_some() && count > 1 => bytes_max = bytes / 2,
-                Err(error) if objection(&error).is_some() => {
-                    let reason = format!("its {bytes} bytes are {}", objection(&error).unwrap_or_default());
-                    rejected.push(Rejected { id: *id, reason });
-                    rest = &rest[1..];
-                }
                 // The leader may have moved. The library would go on asking the one that it remembers.
                 Err(error @ Error::RetryFailed(_)) => {
                     sleep(Duration::from_millis(pauses.next().ok_or_else(|| problem(error))?)).await;
                     *leader = None;
                     self.partitions().await?;
                 }
-                Err(error) => return Err(problem(error)),
+                Err(error) => match objection(&error).ok_or_else(|| problem(error))? {
+                    _ if count > 1 => bytes_max = bytes / 2,
+                    (words, is_suspect) => {
+                        let reason = format!("its {bytes} bytes are {words}");
+                        rejected.push((Rejected { id: *id, reason }, is_suspect));
+                        rest = &rest[1..];
+                    }
+                },
             }
         }
         Ok(rejected)
@@ -151,17 +155,20 @@ impl Topic {
     }
 }
 
-/// What is wrong with the messages of a request, if the error is about them.
-const fn objection(error: &Error) -> Option<&'static str> {
+/// What is wrong with the messages of a request, if the error is about them, and whether that could hold for all.
+const fn objection(error: &Error) -> Option<(&'static str, bool)> {
     let Error::ServerError { protocol_error, .. } = error else {
         return None;
     };
     Some(match protocol_error {
         ProtocolError::MessageTooLarge | ProtocolError::RecordListTooLarge => {
-            "more than the Kafka topic takes (max.message.bytes)"
+            ("more than the Kafka topic takes (max.message.bytes)", false)
         }
-        ProtocolError::InvalidRecord => "no valid record for the Kafka topic",
-        ProtocolError::InvalidTimestamp => "of a time that the Kafka topic refuses (message.timestamp.before.max.ms)",
+        ProtocolError::InvalidRecord => ("no valid record for the Kafka topic", true),
+        ProtocolError::InvalidTimestamp => (
+            "of a time that the Kafka topic refuses (message.timestamp.before.max.ms)",
+            false,
+        ),
         _ => return None,
     })
 }

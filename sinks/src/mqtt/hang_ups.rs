@@ -43,7 +43,7 @@ impl Bridge {
     }
 
     /// Sends one publish out of turn. Afterwards there is a connection in either case.
-    async fn is_taken_alone(&mut self, (id, publish): (RecordId, Publish)) -> Result<bool, Problem> {
+    pub(super) async fn is_taken_alone(&mut self, (id, publish): (RecordId, Publish)) -> Result<bool, Problem> {
         let (mut alone, qos) = (Outward::default(), QoS::AtLeastOnce);
         alone.push(id, Publish { qos, ..publish });
         let batch = std::mem::replace(&mut self.outward, alone);
@@ -51,7 +51,7 @@ impl Bridge {
         let alone = std::mem::replace(&mut self.outward, batch);
         match outcome {
             Err(_) if self.link.has_hung_up => self.reconnect().await.map(|()| false),
-            outcome => outcome.map(|()| alone.has_taken),
+            outcome => outcome.map(|()| alone.last_taken.is_some()),
         }
     }
 

@@ -1,6 +1,6 @@
 //! The MQTT target: a bridge to another broker, at least once in both directions. Sections are those of MQTT 5.0.
 //!
-//! The bridge has no task. It runs while the runner waits for [`Target::write`] or [`Target::broken`].
+//! The bridge has no task. It runs while the runner waits for [`Transport::send`] or [`Transport::broken`].
 
 mod crossing;
 mod hang_ups;
@@ -34,17 +34,16 @@ use self::{
     rules::Rules,
 };
 use crate::{
-    Access, Batch, Context, Position, Problem, Record, RecordId, Rejected, Settings, Target, Written, kinds::Kind,
-    network, progress::Interruption,
+    Access, Batch, Context, Position, Problem, Record, RecordId, Rejected, Settings,
+    kinds::Kind,
+    network,
+    verdict::{Answers, Transport},
 };
 
 const CLIENT_ID_BYTES_MAX: usize = 256;
 
 /// Filters in one SUBSCRIBE or UNSUBSCRIBE. AWS IoT takes no more.
 const FILTERS_MAX: usize = 8;
-
-/// How long a bridge whose records are all refused waits for later ones, before it has a problem.
-const LOOK_AHEAD: Duration = Duration::from_secs(1);
 
 /// The reasons of a DISCONNECT that one publish may have caused (§3.14.2.1).
 const ABOUT_A_PACKET: [Reason; 6] = [
@@ -60,7 +59,7 @@ pub(crate) const KIND: Kind = Kind {
     schemes: &["mqtt", "mqtts"],
     settings: &["bridge", "client_id", "state_topic", "retained", "rate"],
     check,
-    open: |context| Box::pin(async { Ok(Box::new(open(context).await?) as Box<dyn Target>) }),
+    open: |context| Box::pin(async { Ok(Box::new(open(context).await?) as Box<dyn Transport>) }),
     preview,
     probe: |context| Box::pin(probe(context)),
 };
@@ -89,9 +88,6 @@ struct Bridge {
     requests: usize,
     /// When it has last answered, or was last sent a request or a publish.
     progressed: Instant,
-    /// When it stops waiting for a record that settles a doubt. The time of writing is added.
-    due: Option<Instant>,
-    interruption: Interruption,
 }
 
 fn check(settings: &Settings, _: &Access) -> Result<Vec<String>, String> {
@@ -199,44 +195,34 @@ async fn probe(mut context: Context) -> Result<Settings, Problem> {
     Ok(settings)
 }
 
-impl Target for Bridge {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
+impl Transport for Bridge {
+    fn send<'a>(&'a mut self, batch: &'a Batch, answers: &'a mut Answers) -> BoxFuture<'a, Result<Position, Problem>> {
         Box::pin(async move {
-            self.interruption.check()?;
             for record in &batch.records {
                 match self.publish_of(record) {
                     Ok(Some(publish)) => self.outward.push(record.id, publish),
                     Ok(None) => {}
-                    Err(reason) => self.outward.rejected.push(Rejected { id: record.id, reason }),
+                    Err(reason) => answers.rejected.push(Rejected { id: record.id, reason }),
                 }
             }
-            let began = Instant::now();
-            let patience = self.due.take().map_or(LOOK_AHEAD, |due| due.duration_since(began));
             let outcome = self.deliver_past_hang_ups().await;
-            if outcome.is_ok() && self.outward.may_look_ahead() && !patience.is_zero() {
-                self.outward.forget_publishes();
-                self.due = Some(Instant::now() + patience);
-                return Ok(Written::default());
+            let witness = std::mem::take(&mut self.outward).report(answers);
+            outcome?;
+            if let Some(witness) = witness.filter(|_| answers.doubt().is_some())
+                && self.is_taken_alone(witness).await?
+            {
+                answers.taken();
             }
-            let outcome = outcome.and_then(|()| self.outward.finish());
-            let mut outward = std::mem::take(&mut self.outward);
-            outward.settle_doubt();
-            let rejected = std::mem::take(&mut outward.rejected);
-            self.interruption.confirm(batch, outcome, outward.settled(), rejected)
+            Ok(batch.through.clone())
         })
-    }
-
-    fn due(&self) -> Option<Instant> {
-        self.due
     }
 
     fn broken(&mut self) -> BoxFuture<'_, Problem> {
         Box::pin(async move {
             loop {
-                if let Err(problem) = self.interruption.check() {
+                if let Err(problem) = self.turn().await {
                     return problem;
                 }
-                self.interruption.0 = self.turn().await.err();
             }
         })
     }
@@ -253,8 +239,6 @@ impl Bridge {
             outward: Outward::default(),
             requests: 0,
             progressed: Instant::now(),
-            due: None,
-            interruption: Interruption::default(),
         }
     }
 
@@ -337,17 +321,17 @@ impl Bridge {
             if self.outward.send(&mut self.link) {
                 self.progressed = Instant::now();
             }
-            if !self.outward.is_answered() {
-                self.turn().await?;
-            } else if !self.outward.call_witness() {
+            if self.outward.is_answered() {
                 break;
             }
+            self.turn().await?;
         }
-        if self.outward.needs_ping() {
+        if self.outward.unanswered.is_some() {
             self.request(&Packet::PingReq);
             while self.requests > 0 {
                 self.turn().await?;
             }
+            self.outward.unanswered = None;
         }
         Ok(())
     }

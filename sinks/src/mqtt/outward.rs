@@ -1,26 +1,22 @@
 //! The outward half of a bridge: the publishes of one batch, sent within the other broker's window.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use heronry_mqtt::{Ack, Packet, Publish, QoS, Reason};
 
 use super::link::{Link, refusal};
-use crate::{Problem, RecordId, Rejected};
+use crate::{Problem, RecordId, Rejected, verdict::Answers};
 
 /// Bytes that wait for the socket. Full: no further publish is encoded.
 const BACKLOG_BYTES_MAX: usize = 256 << 10;
 
-/// Records since the first in doubt. Full: the sink waits.
-const DOUBTED_MAX: usize = 1 << 16;
-
 /// Topics of which a record may show that the other broker takes any.
 const WITNESSES_MAX: usize = 4;
 
-/// The records of a batch that go out, and those of earlier batches that are [in doubt](Self::is_in_doubt).
+/// The records of a batch that go out.
 #[derive(Default)]
 pub(super) struct Outward {
     ids: Vec<RecordId>,
-    /// Those of the last `ids`.
     publishes: Vec<Publish>,
     /// How many of `ids` are sent.
     sent: usize,
@@ -30,14 +26,13 @@ pub(super) struct Outward {
     in_flight: HashMap<u16, usize>,
     last_id: u16,
     /// The first record with QoS 0. It counts only when a later ping has been answered.
-    unanswered: Option<usize>,
-    pub(super) rejected: Vec<Rejected>,
-    /// Refusals that may hold for every record, such as a missing right. They are the records' only if the other broker
-    /// takes one.
-    suspects: Vec<(usize, Problem)>,
-    pub(super) has_taken: bool,
-    /// The last publish with QoS 0.
-    witness: Option<(RecordId, Publish)>,
+    pub(super) unanswered: Option<usize>,
+    rejected: Vec<Rejected>,
+    /// Refusals that may hold for every record, such as a missing right.
+    suspects: BTreeMap<usize, Rejected>,
+    pub(super) last_taken: Option<usize>,
+    /// The last record with QoS 0.
+    last_unanswered: Option<usize>,
 }
 
 impl Outward {
@@ -64,7 +59,7 @@ impl Outward {
             }
             if publish.qos == QoS::AtMostOnce {
                 self.unanswered.get_or_insert(index);
-                self.witness = Some((self.ids[index], publish.clone()));
+                self.last_unanswered = Some(index);
             } else {
                 publish.id = self.free_id();
                 self.in_flight.insert(publish.id, index);
@@ -81,15 +76,18 @@ impl Outward {
         };
         let id = self.ids[index];
         let refused = || refusal(&format!("refuses the record {id}"), ack.reason, &ack.properties);
+        let rejected = || Rejected {
+            id,
+            reason: refused().0,
+        };
         match ack.reason {
-            reason if !reason.is_error() => self.has_taken = true,
+            reason if !reason.is_error() => self.last_taken = self.last_taken.max(Some(index)),
             Reason::TOPIC_NAME_INVALID | Reason::PAYLOAD_FORMAT_INVALID | Reason::PACKET_TOO_LARGE => {
-                self.rejected.push(Rejected {
-                    id,
-                    reason: refused().0,
-                });
+                self.rejected.push(rejected());
             }
-            Reason::NOT_AUTHORIZED | Reason::IMPLEMENTATION_SPECIFIC_ERROR => self.suspects.push((index, refused())),
+            Reason::NOT_AUTHORIZED | Reason::IMPLEMENTATION_SPECIFIC_ERROR => {
+                self.suspects.insert(index, rejected());
+            }
             _ => return Err(refused()),
         }
         self.in_flight.remove(&ack.id);
@@ -102,57 +100,23 @@ impl Outward {
         self.unsent().is_empty() && self.in_flight.is_empty()
     }
 
-    /// Whether there are suspects, and the other broker has taken no record.
-    pub(super) fn is_in_doubt(&self) -> bool {
-        !self.suspects.is_empty() && !self.has_taken
-    }
-
-    /// Whether later records may still settle a doubt, and there is room for them.
-    pub(super) fn may_look_ahead(&self) -> bool {
-        self.is_in_doubt() && self.ids.len() < DOUBTED_MAX
-    }
-
-    /// In doubt, repeats the last publish of QoS 0 with QoS 1, which is answered. Returns whether it does.
-    pub(super) fn call_witness(&mut self) -> bool {
-        let Some((id, mut publish)) = self.witness.take().filter(|_| self.is_in_doubt()) else {
-            return false;
-        };
-        publish.qos = QoS::AtLeastOnce;
-        self.push(id, publish);
-        true
-    }
-
-    pub(super) const fn needs_ping(&self) -> bool {
-        self.unanswered.is_some()
-    }
-
-    /// Ends a batch whose answers, that to the ping included, have all come.
-    pub(super) fn finish(&mut self) -> Result<(), Problem> {
-        self.unanswered = None;
-        if let Some((_, problem)) = self.suspects.first().filter(|_| !self.has_taken) {
-            return Err(problem.clone());
+    /// Notes the answers. Returns a later record with QoS 0 than all that were taken: its repeat would get an answer.
+    pub(super) fn report(mut self, answers: &mut Answers) -> Option<(RecordId, Publish)> {
+        let open = self.in_flight.into_values().chain(self.unanswered).min();
+        answers.reached = self.ids[..open.unwrap_or(self.sent)]
+            .iter()
+            .map(|id| (id.part, id.at))
+            .collect();
+        answers.rejected.append(&mut self.rejected);
+        for index in 0..self.sent {
+            if let Some(refusal) = self.suspects.remove(&index) {
+                answers.suspect(refusal);
+            } else if self.last_taken == Some(index) {
+                answers.taken();
+            }
         }
-        Ok(())
-    }
-
-    /// Rejects the suspects if the other broker has taken a record.
-    pub(super) fn settle_doubt(&mut self) {
-        for (index, Problem(reason)) in self.suspects.extract_if(.., |_| self.has_taken) {
-            let id = self.ids[index];
-            self.rejected.push(Rejected { id, reason });
-        }
-    }
-
-    /// The records before the first that is neither taken nor rejected.
-    pub(super) fn settled(&self) -> &[RecordId] {
-        let suspects = self.suspects.iter().map(|(index, _)| *index);
-        let open = self.in_flight.values().copied().chain(self.unanswered).chain(suspects);
-        &self.ids[..open.min().unwrap_or(self.sent)]
-    }
-
-    /// Frees the publishes when all are answered, and only their doubt is left.
-    pub(super) fn forget_publishes(&mut self) {
-        (self.publishes, self.unanswered) = (Vec::new(), None);
+        let index = self.last_unanswered.filter(|index| Some(*index) > self.last_taken)?;
+        Some((self.ids[index], self.publishes.swap_remove(index)))
     }
 
     /// After a hang-up, makes the unanswered records unsent. Returns the first if it was all that a connection has had.
@@ -166,7 +130,7 @@ impl Outward {
         let (from, until) = (open.min()?, self.sent);
         let again = HashSet::<_>::from_iter(&self.ids[from..until]);
         self.rejected.retain(|rejected| !again.contains(&rejected.id));
-        self.suspects.retain(|(index, _)| *index < from);
+        self.suspects.retain(|index, _| *index < from);
         self.sent = from;
         was_alone.then(|| (self.ids[from], self.unsent()[0].clone()))
     }
@@ -191,7 +155,7 @@ impl Outward {
     }
 
     fn unsent(&self) -> &[Publish] {
-        &self.publishes[self.publishes.len() + self.sent - self.ids.len()..]
+        &self.publishes[self.sent..]
     }
 
     fn free_id(&mut self) -> u16 {

@@ -1,6 +1,13 @@
 //! The bridge against a broker that the test plays, and against mosquitto.
 
-use std::{collections::VecDeque, fs, net::SocketAddr, process::Command, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    fs,
+    net::SocketAddr,
+    process::Command,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use futures::{FutureExt as _, future::BoxFuture};
 use heronry_mqtt::{
@@ -17,9 +24,10 @@ use tokio::{
 };
 
 use crate::{
-    Cluster, Context, Problem, Record, Target, open,
+    Cluster, Context, Problem, Record, Settings, Target, open,
     servers::{self, PATIENCE, Server},
     testing::{Memory, batch, context, record, settings},
+    verdict::suite::{self, BAD, Mode, Stand},
 };
 
 /// The other end of a bridge.
@@ -165,9 +173,9 @@ async fn a_record_with_qos_0_can_show_that_the_other_broker_takes_any() {
     let (written, ()) = join!(target.write(&records), async {
         peer.packet().await;
         peer.acknowledge(Reason::NOT_AUTHORIZED).await;
-        peer.acknowledge(Reason::SUCCESS).await;
         assert_eq!(peer.packet().await, Packet::PingReq);
         peer.send(Packet::PingResp).await;
+        peer.acknowledge(Reason::SUCCESS).await;
     });
     let written = written.unwrap();
     assert_eq!((written.through[&0], written.rejected[0].id.at), (2, 2));
@@ -465,4 +473,66 @@ async fn filters_go_in_eights_and_a_forgotten_session_is_reported() {
         });
         assert_eq!((target.err(), *cluster.lost_sessions.lock().unwrap()), (None, lost));
     }
+}
+
+/// The payloads that played brokers have taken.
+#[derive(Default)]
+struct Taken(Arc<Mutex<Vec<u64>>>);
+
+impl Stand for Taken {
+    async fn behave(&mut self, mode: Mode) -> Settings {
+        let ((listener, sink), taken) = (played("# out 1").await, Arc::clone(&self.0));
+        tokio::spawn(async move {
+            let mut peer = Peer::greeting(&listener, [Property::ReceiveMaximum(1)]).await;
+            while peer.socket.peek(&mut [0]).await.is_ok_and(|bytes| bytes > 0)
+                && let Packet::Publish(publish) = peer.packet().await
+            {
+                let reason = match mode {
+                    Mode::RefusesBad if publish.payload != BAD => {
+                        taken
+                            .lock()
+                            .unwrap()
+                            .push(serde_json::from_slice(&publish.payload).unwrap());
+                        Reason::SUCCESS
+                    }
+                    Mode::RefusesBad | Mode::RefusesAll => Reason::NOT_AUTHORIZED,
+                    Mode::Unavailable => Reason::QUOTA_EXCEEDED,
+                };
+                peer.send(Packet::PubAck(Ack {
+                    reason,
+                    ..Ack::new(publish.id)
+                }))
+                .await;
+            }
+        });
+        sink.settings
+    }
+
+    async fn taken(&mut self) -> Vec<u64> {
+        self.0.lock().unwrap().clone()
+    }
+}
+
+#[tokio::test]
+async fn it_passes_the_suite() {
+    suite::run(Taken::default()).await;
+}
+
+#[tokio::test]
+async fn a_right_that_is_lost_within_a_backlog_makes_no_dead_letters() {
+    let (listener, sink) = played("# out").await;
+    let (target, mut peer) = join!(open(sink), Peer::greeting(&listener, [Property::ReceiveMaximum(1)]));
+    let (mut target, records) = (target.unwrap(), batch((1..=50).map(|at| record(at, "t", "x"))));
+    let (written, ()) = join!(target.write(&records), async {
+        for at in 1..=50 {
+            peer.acknowledge(if at <= 5 {
+                Reason::SUCCESS
+            } else {
+                Reason::NOT_AUTHORIZED
+            })
+            .await;
+        }
+    });
+    let written = written.unwrap();
+    assert_eq!((written.through[&0], written.rejected), (5, vec![]));
 }

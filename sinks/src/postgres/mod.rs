@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tokio_postgres::{
     Error,
-    error::SqlState,
+    error::{DbError, SqlState},
     types::{ToSql, Type as Sql},
 };
 
@@ -26,15 +26,17 @@ use self::{
     table::{Name, Table},
 };
 use crate::{
-    Batch, Context, Position, Problem, Record, Rejected, Settings, Source, Target, Type, Value, Written, kinds::Kind,
+    Batch, Context, Position, Problem, Record, Rejected, Settings, Source, Type, Value, Written,
+    kinds::Kind,
     row,
+    verdict::{Answers, Transport},
 };
 
 pub(crate) const KIND: Kind = Kind {
     schemes: &["postgres", "postgresql"],
     settings: &["columns", "table"],
     check: |settings, access| Name::of(settings).and_then(|_| Ok(Address::parse(settings, access)?.hosts())),
-    open: |context| Box::pin(async move { Ok(Box::new(Postgres::open(context).await?) as Box<dyn Target>) }),
+    open: |context| Box::pin(async move { Ok(Box::new(Postgres::open(context).await?) as Box<dyn Transport>) }),
     preview: |_, _| Ok(None),
     probe: |context| Box::pin(probe(context)),
 };
@@ -51,6 +53,8 @@ struct Postgres {
     claim: Claim,
     lineage: Lineage,
     state: State,
+    /// What the conditions have rejected since the last commit.
+    unsaved: Vec<Rejected>,
     /// The most rows in a statement. It begins at 1, and follows what the table takes in half of the time-out.
     slice_max: usize,
     timeout: Duration,
@@ -134,14 +138,14 @@ impl Postgres {
             claim,
             lineage,
             state,
+            unsaved: Vec::new(),
             slice_max: 1,
             timeout: context.settings.timeout(),
         })
     }
 
-    async fn write_batch(&mut self, batch: &Batch) -> Result<Written, Problem> {
-        let (mut records, mut columns, mut rejected) =
-            (Vec::new(), vec![Vec::new(); self.table.columns.len()], Vec::new());
+    async fn write_batch(&mut self, batch: &Batch, answers: &mut Answers) -> Result<Position, Problem> {
+        let (mut records, mut columns) = (Vec::new(), vec![Vec::new(); self.table.columns.len()]);
         for record in &batch.records {
             match self.table.texts(record) {
                 Ok(texts) => {
@@ -151,44 +155,45 @@ impl Postgres {
                         .zip(texts)
                         .for_each(|(column, text)| column.push(text));
                 }
-                Err(reason) => rejected.push(Rejected { id: record.id, reason }),
+                Err(reason) if self.is_altered() => answers.suspect(Rejected { id: record.id, reason }),
+                Err(reason) => answers.rejected.push(Rejected { id: record.id, reason }),
             }
         }
         self.connection.begin().await?;
-        let lacks_partition = self.insert(&Rows { records, columns }, &mut rejected).await?;
+        let has_taken = self.insert(&Rows { records, columns }, answers).await?;
         // The lock of the insert keeps the table as it is now until the commit. The next opening judges a new layout.
         let table = &self.name.whole;
         if table::layout(&self.connection, &self.name).await? != self.layout {
             return Err(Problem(format!("the table {table} has been altered")));
         }
-        if let Some(first) = rejected.first()
-            && rejected.len() == batch.records.len()
-            && (lacks_partition || self.layout != self.state.layout)
-        {
-            return Err(Problem(format!(
-                "the table {table} takes no record any more: {}",
-                first.reason
-            )));
-        }
-        if rejected.len() < batch.records.len() {
+        self.unsaved.extend_from_slice(&batch.rejected);
+        if has_taken {
+            answers.taken();
             self.state.layout = self.layout;
             let copies = self.claim.copies(&self.connection, self.state.original).await?;
             self.lineage.writes(&mut self.state, &copies);
+        } else if answers.doubt().is_some() {
+            // The position stays before the suspects.
+            return self.connection.run("rollback").await.map(|()| Position::new());
         }
         self.state.position.extend(&batch.through);
-        self.state.rejected = [&rejected[..], &batch.rejected[..]].concat();
+        self.state.rejected = answers.rejected.iter().cloned().chain(self.unsaved.drain(..)).collect();
         self.claim.commit(&self.connection, &self.state).await?;
-        let through = self.state.position.clone();
-        Ok(Written { through, rejected })
+        Ok(self.state.position.clone())
     }
 
-    /// Inserts the rows that the database takes, and returns whether it has lacked a partition for another. A slice is
+    /// Whether the table has changed since it last took a row.
+    const fn is_altered(&self) -> bool {
+        self.layout != self.state.layout
+    }
+
+    /// Inserts the rows that the database takes, and returns whether those are any. A slice is
     /// halved when it is refused and doubled when it is taken, so the work is linear however many rows are refused.
-    async fn insert(&mut self, rows: &Rows<'_>, rejected: &mut Vec<Rejected>) -> Result<bool, Problem> {
+    async fn insert(&mut self, rows: &Rows<'_>, answers: &mut Answers) -> Result<bool, Problem> {
         let may_be_known = rows.records.iter().any(|record| record.id.at <= self.state.known_until);
         let careful = self.table.insert_missing.as_ref().filter(|_| may_be_known);
         let statement = careful.unwrap_or(&self.table.insert);
-        let (mut from, mut size, mut lacks_partition) = (0, rows.records.len(), false);
+        let (mut from, mut size, mut has_taken) = (0, rows.records.len(), false);
         let mut before = "savepoint slice";
         while from < rows.records.len() {
             size = size.min(rows.records.len() - from).min(self.slice_max);
@@ -206,6 +211,7 @@ impl Postgres {
                     _ => size.div_ceil(2),
                 };
                 (from, size, before) = (from + size, size * 2, "release slice; savepoint slice");
+                has_taken = true;
                 continue;
             };
             if !self.is_fault_of_row(&error, &rows.records[from..from + size]) {
@@ -213,8 +219,10 @@ impl Postgres {
             }
             if size == 1 {
                 let (id, reason) = (rows.records[from].id, sentence(&error));
-                rejected.push(Rejected { id, reason });
-                lacks_partition |= is_about_partition(&error);
+                match self.is_altered() || may_hold_for_all(&error) {
+                    true => answers.suspect(Rejected { id, reason }),
+                    false => answers.rejected.push(Rejected { id, reason }),
+                }
                 from += 1;
             }
             (size, before) = (size.div_ceil(2), "rollback to slice");
@@ -222,7 +230,7 @@ impl Postgres {
         if before == "rollback to slice" {
             self.connection.run(before).await?;
         }
-        Ok(lacks_partition)
+        Ok(has_taken)
     }
 
     /// Whether a record's row has times of the device, and each is far from the record's own.
@@ -262,7 +270,7 @@ impl Postgres {
     }
 }
 
-impl Target for Postgres {
+impl Transport for Postgres {
     fn resumed(&mut self) -> Option<Written> {
         Some(Written {
             through: self.state.position.clone(),
@@ -270,8 +278,8 @@ impl Target for Postgres {
         })
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
-        Box::pin(self.write_batch(batch))
+    fn send<'a>(&'a mut self, batch: &'a Batch, answers: &'a mut Answers) -> BoxFuture<'a, Result<Position, Problem>> {
+        Box::pin(self.write_batch(batch, answers))
     }
 
     fn warning(&self) -> Option<String> {
@@ -312,6 +320,14 @@ fn first_state(
         known_until,
         ..State::default()
     }
+}
+
+/// Whether an error depends on more than the row and the table's layout: on partitions, another table or a function.
+fn may_hold_for_all(error: &Error) -> bool {
+    let is_of_function = |said: &DbError| said.where_().is_some_and(|context| context.contains("PL/"));
+    is_about_partition(error)
+        || error.code() == Some(&SqlState::FOREIGN_KEY_VIOLATION)
+        || error.as_db_error().is_some_and(is_of_function)
 }
 
 /// A row that no partition takes violates a check that has no name.

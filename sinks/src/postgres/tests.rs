@@ -15,8 +15,9 @@ use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 
 use crate::{
     Column, Context, Problem, Record, Secret, Settings, Target, Trial, Value, check, open, probe,
-    testing::{Memory, access, batch, context, record, settings},
+    testing::{Memory, access, batch, context, record, settings, settle},
     try_record,
+    verdict::suite::{self, BAD, Mode, Stand},
 };
 
 struct Server {
@@ -134,7 +135,7 @@ impl Sink {
         let mut target = self.open().await?;
         let position = target.resumed().unwrap().through;
         let records = stream.iter().filter(|record| !record.id.is_behind(&position));
-        let written = target.write(&batch(records.cloned())).await?;
+        let written = settle(&mut *target, &batch(records.cloned())).await?;
         Ok(written
             .rejected
             .iter()
@@ -558,4 +559,47 @@ async fn real_postgres_has_a_position_for_each_restored_cluster() {
         target.write(&batch(stream(&[at]))).await.unwrap();
         assert_eq!(target.warning().is_some(), is_warned, "{restores:?}");
     }
+}
+
+impl Stand for Server {
+    async fn behave(&mut self, mode: Mode) -> Settings {
+        let statement = match mode {
+            Mode::RefusesBad => &format!("if new.n = '{BAD}' then raise 'no'; end if"),
+            Mode::RefusesAll => "raise 'no'",
+            Mode::Unavailable => "raise disk_full",
+        };
+        let body = format!("$$begin {statement}; return new; end$$");
+        self.sql(&format!(
+            "create or replace function guard() returns trigger language plpgsql as {body}"
+        ))
+        .await;
+        self.sink("t", "n=payload").context.settings
+    }
+
+    async fn taken(&mut self) -> Vec<u64> {
+        let rows = self.sql("select n from t order by nth").await;
+        rows.split(' ').map(|row| row.parse().unwrap()).collect()
+    }
+}
+
+#[tokio::test]
+async fn real_postgres_passes_the_suite() {
+    let mut server = Server::start().await;
+    server.behave(Mode::RefusesBad).await;
+    let table = "create table t (n text, nth serial); \
+        create trigger guard before insert on t for each row execute function guard()";
+    server.sql(table).await;
+    suite::run(server).await;
+}
+
+#[tokio::test]
+async fn real_postgres_makes_the_sink_wait_while_a_referenced_table_is_empty() {
+    let server = Server::start().await;
+    server
+        .sql("create table known (n integer primary key); create table t (n integer references known)")
+        .await;
+    let sink = server.sink("t", "n=payload");
+    assert_has(&sink.problem(&numbers(3)).await, "foreign key");
+    server.sql("insert into known values (1), (3)").await;
+    assert_eq!(sink.run(&numbers(3)).await.unwrap().len(), 1);
 }

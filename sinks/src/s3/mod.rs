@@ -22,8 +22,10 @@ use tokio::time::Instant;
 
 use self::bucket::Bucket;
 use crate::{
-    Access, Batch, Context, Position, Problem, Record, Rejected, Settings, Target, Written, kinds::Kind,
-    lines::JsonLines, progress::Interruption,
+    Access, Batch, Context, Position, Problem, Record, Rejected, Settings,
+    kinds::Kind,
+    lines::JsonLines,
+    verdict::{Answers, Transport},
 };
 
 const OBJECT_BYTES: usize = 32 << 20;
@@ -88,7 +90,6 @@ struct S3 {
     gathered: Gathered,
     /// Records behind the end of a plan have been left out, so the runner has to read them again.
     has_left_out: bool,
-    interruption: Interruption,
 }
 
 fn check(settings: &Settings, access: &Access) -> Result<Vec<String>, String> {
@@ -101,7 +102,7 @@ fn check(settings: &Settings, access: &Access) -> Result<Vec<String>, String> {
     Ok(bucket::check(settings, access)?.into_iter().collect())
 }
 
-async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
+async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
     let mut note: Note = serde_json::from_str(&context.note).unwrap_or_default();
     if note.generation != context.generation {
         (note.generation, note.uploaded, note.plan) = (context.generation, Position::new(), None);
@@ -113,15 +114,15 @@ async fn open(context: Context) -> Result<Box<dyn Target>, Problem> {
         note,
         gathered: Gathered::default(),
         has_left_out: false,
-        interruption: Interruption::default(),
     }))
 }
 
-impl Target for S3 {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
+impl Transport for S3 {
+    fn send<'a>(&'a mut self, batch: &'a Batch, answers: &'a mut Answers) -> BoxFuture<'a, Result<Position, Problem>> {
         Box::pin(async move {
-            self.interruption.check()?;
-            let rejected = batch.records.iter().filter_map(|record| self.gather(record)).collect();
+            answers
+                .rejected
+                .extend(batch.records.iter().filter_map(|record| self.gather(record)));
             let through = match self.note.plan.as_ref().map(|plan| plan.through.clone()) {
                 Some(planned) => self.make_up_for(planned, &batch.through).await?,
                 None if self.gathered.hours.is_empty() => {
@@ -131,16 +132,17 @@ impl Target for S3 {
                 None if self.is_ripe() => self.plan_and_upload(&batch.through).await?,
                 None => Position::new(),
             };
-            Ok(Written { through, rejected })
+            if self.has_left_out && self.note.plan.is_none() {
+                answers.reached = through;
+                let sentence = "an interrupted upload is complete now, and the sink reads on from there";
+                return Err(Problem(sentence.to_owned()));
+            }
+            Ok(through)
         })
     }
 
     fn due(&self) -> Option<Instant> {
         self.gathered.due.filter(|_| self.note.plan.is_none())
-    }
-
-    fn broken(&mut self) -> BoxFuture<'_, Problem> {
-        Box::pin(self.interruption.problem())
     }
 }
 
@@ -195,8 +197,6 @@ impl S3 {
             return Ok(Position::new());
         }
         self.upload(true).await?;
-        let sentence = "an interrupted upload is complete now, and the sink reads on from there";
-        self.interruption.0 = self.has_left_out.then(|| Problem(sentence.to_owned()));
         Ok(planned)
     }
 

@@ -17,9 +17,10 @@ use serde_json::{Value, json};
 
 use super::HOUR_MICROS;
 use crate::{
-    Batch, Cluster, Context, Position, Problem, Record, RecordId, check, open,
+    Batch, Cluster, Context, Position, Problem, Record, RecordId, Settings, check, open,
     servers::{self, Server},
     testing::{Memory, access, context, record, settings},
+    verdict::suite::{self, Mode, Stand},
 };
 
 struct Store {
@@ -194,6 +195,23 @@ async fn a_wrong_bucket_or_key_is_named_at_once(store: &Store) {
     }
 }
 
+impl Stand for Store {
+    async fn behave(&mut self, mode: Mode) -> Settings {
+        let mut settings = self.sink("s3://bucket/suite", &Arc::default()).settings;
+        settings.object_wait = Some(crate::Span(std::time::Duration::from_millis(10)));
+        match mode {
+            Mode::RefusesBad => {}
+            Mode::RefusesAll => settings.secret_key = Some(crate::Secret::Value("wrong".to_owned())),
+            Mode::Unavailable => "s3://gone".clone_into(&mut settings.to),
+        }
+        settings
+    }
+
+    async fn taken(&mut self) -> Vec<u64> {
+        self.lines("suite").into_iter().map(|(_, number)| number).collect()
+    }
+}
+
 /// One server for all, since it takes seconds to start.
 #[tokio::test]
 async fn real_s3_server_has_each_record_once() {
@@ -201,6 +219,7 @@ async fn real_s3_server_has_each_record_once() {
     a_wrong_bucket_or_key_is_named_at_once(&store).await;
     records_wait_for_their_time(&store).await;
     each_record_is_in_one_object_whenever_the_runner_dies(&store).await;
+    suite::run(store).await;
 }
 
 #[tokio::test]
