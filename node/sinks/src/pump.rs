@@ -37,9 +37,13 @@ const CALM: Duration = Duration::from_secs(1);
 pub(super) type Trouble = Option<(String, u64)>;
 
 /// One sink, under one definition.
+#[derive(Clone)]
 pub(super) struct Pump {
     pub(super) parts: Parts,
-    pub(super) runner: u64,
+    /// `None` without a lease.
+    pub(super) runner: Option<u64>,
+    /// The sink's note as the first shard last had it.
+    pub(super) note: watch::Sender<Option<String>>,
     pub(super) access: Access,
     pub(super) trouble: watch::Sender<Trouble>,
     /// Ends it once the batch that is under way has been committed.
@@ -53,12 +57,6 @@ struct Progress {
     rejected: Vec<Rejected>,
     /// The parts whose position has moved.
     begun: BTreeSet<u32>,
-}
-
-/// The cluster as the target of one sink sees it.
-struct Home {
-    parts: Parts,
-    runner: u64,
 }
 
 impl Pump {
@@ -174,9 +172,7 @@ impl Pump {
         let settings = serde_json::from_str::<Settings>(&definition.sink.settings);
         let settings =
             settings.map_err(|_| Problem("its settings are of a newer version than its runner".to_owned()))?;
-        let (parts, runner) = (self.parts.clone(), self.runner);
-        let home = Home { parts, runner };
-        let (note, position) = (home.note(None).await?, self.parts.position().await?);
+        let (note, position) = (self.note(None).await?, self.parts.position().await?);
         let target = heronry_sinks::open(Context {
             domain: self.parts.domain.to_string(),
             sink: definition.sink.name.clone(),
@@ -188,7 +184,7 @@ impl Pump {
             access: self.access.clone(),
             position: position.0.clone(),
             note,
-            cluster: Arc::new(home),
+            cluster: Arc::new(self.clone()),
         });
         Ok((target.await?, position, Arc::new(settings)))
     }
@@ -229,16 +225,21 @@ impl Pump {
         let since = former.map_or(now.as_micros() as u64, |(_, since)| since);
         self.trouble.send_replace(problem.map(|problem| (problem, since)));
     }
-}
 
-impl Home {
+    /// Reads the sink's note, or replaces it.
     async fn note(&self, text: Option<String>) -> Result<String, Problem> {
-        let (sink, runner) = (self.parts.definition.sink.name.clone(), self.runner);
-        Ok(self.parts.ask(0, What::Note(Note { sink, runner, text })).await?.note)
+        let Some(runner) = self.runner else {
+            let known = self.note.borrow().clone().filter(|_| text.is_none());
+            return known.ok_or_else(|| Problem("the first shard does not answer".to_owned()));
+        };
+        let (sink, saved) = (self.parts.definition.sink.name.clone(), text.clone());
+        let answer = self.parts.ask(0, What::Note(Note { sink, runner, text })).await?;
+        self.note.send_replace(saved.or_else(|| Some(answer.note.clone())));
+        Ok(answer.note)
     }
 }
 
-impl Cluster for Home {
+impl Cluster for Pump {
     fn restores(&self) -> Vec<u64> {
         self.parts.definition.stream.restores.clone()
     }
@@ -398,7 +399,8 @@ mod tests {
                     ..SinkDefinition::default()
                 }),
             },
-            runner: 1,
+            runner: Some(1),
+            note: watch::Sender::new(None),
             access: crate::access(&Config::default(), false),
             trouble: watch::Sender::new(None),
             stop: CancellationToken::new(),

@@ -2,27 +2,27 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, OptionFuture, join_all};
 use heronry_broker::link::streams::{LEASE, Lease, Renewal, SinkDefinition, SinkState, What};
 use heronry_node_config::Config;
 use heronry_sinks::{Access, Problem};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep_until, timeout, timeout_at},
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::{
-    Shards, metrics,
-    parts::Parts,
-    pump::{Pump, Trouble},
-};
+use super::{Shards, metrics, parts::Parts, pump::Pump};
 
 /// The time between two renewals, and so how soon a change or a free sink is noticed.
 const RENEW_EVERY: Duration = Duration::from_millis(500);
 
 /// How long a pump that is to stop may take to finish its batch.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long the first shard has to stay silent after the end of a lease, until the sink goes on without one. By then it
+/// has no majority, and gives the sink to nobody else.
+const SILENCE: Duration = Duration::from_secs(10);
 
 /// How long a runner that leaves waits for the first shard. Without its answer the leases run out.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,8 +44,7 @@ pub struct Runner {
 /// A pump, which ends at once when this is dropped.
 struct Running {
     revision: u64,
-    trouble: watch::Receiver<Trouble>,
-    stop: CancellationToken,
+    pump: Pump,
     task: AbortOnDropHandle<()>,
 }
 
@@ -91,11 +90,8 @@ impl Runner {
         // A pump ends by itself only by a panic. It is not named, so its definition comes again.
         self.running.retain(|_, running| !running.task.is_finished());
         let asked = Instant::now();
-        let deadline = if self.running.is_empty() {
-            asked + LEASE
-        } else {
-            self.expires
-        };
+        let has_leases = self.running.values().any(Running::has_lease);
+        let deadline = if has_leases { self.expires } else { asked + LEASE };
         let answer = timeout_at(deadline, self.shards.request("", 0, self.renewal(false))).await;
         let answer = answer.unwrap_or_else(|_| Err(Problem("the first shard does not answer".to_owned())));
         self.contact
@@ -105,17 +101,24 @@ impl Runner {
                 self.expires = asked + LEASE;
                 self.adopt(answer.leases);
             }
-            Err(problem) if !self.running.is_empty() && Instant::now() + RENEW_EVERY >= self.expires => {
+            Err(problem) if has_leases && Instant::now() + RENEW_EVERY >= self.expires => {
                 tracing::warn!(%problem, "sinks stop here, because their leases cannot be renewed");
-                self.running.clear();
+                for running in self.running.values_mut() {
+                    let pump = Pump {
+                        runner: None,
+                        ..running.pump.clone()
+                    };
+                    *running = Running::after(sleep(SILENCE), running.revision, pump);
+                }
             }
             Err(_) => {}
         }
     }
 
     fn renewal(&self, is_leaving: bool) -> What {
-        let states = self.running.iter().map(|((domain, name), running)| {
-            let (problem, since) = running.trouble.borrow().clone().unwrap_or_default();
+        let leased = self.running.iter().filter(|(_, running)| running.has_lease());
+        let states = leased.map(|((domain, name), running)| {
+            let (problem, since) = running.pump.trouble.borrow().clone().unwrap_or_default();
             SinkState {
                 domain: domain.clone(),
                 name: name.clone(),
@@ -141,7 +144,7 @@ impl Runner {
             let key = (lease.domain, lease.name);
             let running = match (lease.definition, former.remove(&key)) {
                 (Some(definition), former) => Some(self.start(&key.0, lease.revision, definition, former)),
-                (None, running) => running,
+                (None, running) => running.filter(Running::has_lease),
             };
             self.running.extend(running.map(|running| (key, running)));
         }
@@ -157,7 +160,6 @@ impl Runner {
 
     fn start(&self, domain: &str, revision: u64, definition: SinkDefinition, former: Option<Running>) -> Running {
         tracing::info!(domain, sink = definition.sink.name, "a sink starts here");
-        let ((reports, trouble), stop) = (watch::channel(None), CancellationToken::new());
         let pump = Pump {
             access: Access {
                 is_trusted: definition.sink.is_trusted,
@@ -168,28 +170,35 @@ impl Runner {
                 domain: domain.into(),
                 definition: Arc::new(definition),
             },
-            runner: self.id,
-            trouble: reports,
-            stop: stop.clone(),
+            runner: Some(self.id),
+            note: watch::Sender::new(None),
+            trouble: watch::Sender::new(None),
+            stop: CancellationToken::new(),
         };
-        let task = AbortOnDropHandle::new(tokio::spawn(async move {
-            if let Some(former) = former {
-                former.finish().await;
-            }
-            pump.run().await;
-        }));
-        Running {
-            revision,
-            trouble,
-            stop,
-            task,
-        }
+        Running::after(OptionFuture::from(former.map(Running::finish)), revision, pump)
     }
 }
 
 impl Running {
+    /// Starts a pump when `event` has happened.
+    fn after(event: impl Future + Send + 'static, revision: u64, pump: Pump) -> Self {
+        let started = pump.clone();
+        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+            started.stop.run_until_cancelled(event).await;
+            started.run().await;
+        }));
+        Self { revision, pump, task }
+    }
+
+    const fn has_lease(&self) -> bool {
+        self.pump.runner.is_some()
+    }
+
     async fn finish(self) {
-        self.stop.cancel();
+        self.pump.stop.cancel();
         let _ = timeout(FINISH_TIMEOUT, self.task).await;
     }
 }
+
+#[cfg(test)]
+mod tests;
