@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::faults::{leader_fails, take_steps};
 use super::*;
-use heronry_broker::testkit::Seed;
+use heronry_broker::testkit::{Fault, Seed};
 
 const JOBS: &str = "$share/g/jobs";
 
@@ -50,6 +50,50 @@ fn what_a_departed_member_has_not_acknowledged_goes_to_another() {
         world.calm();
         assert_eq!(BTreeSet::from_iter(world.got(good)).len(), 20, "seed {seed}");
         assert_eq!(world.rows_in(Table::MqttQueue), 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_member_gets_what_a_failed_leader_was_about_to_hand_on() {
+    for seed in 0..200 {
+        let (mut world, mut draw) = (world_of(Topology::Apart, seed), Seed::new(seed));
+        let (good, publisher) = (world.subscriber("bob/w", JOBS, 1), world.client("ann/c"));
+        let properties = [Property::SessionExpiry(99), Property::ReceiveMaximum(1)]
+            .into_iter()
+            .collect();
+        let slow = world.client_with(
+            "cy/w",
+            Connect {
+                properties,
+                ..Connect::default()
+            },
+        );
+        for filter in [JOBS, "own"] {
+            world.subscribe(slow, filter, options(1));
+        }
+        world.clients[slow].is_stalled = true;
+        jobs(&mut world, publisher, 0..6, 1);
+        world.publish(publisher, message("own", "x", 2));
+        let is_handing_on = (0..20).any(|_| {
+            world.drain();
+            world.pass(std::time::Duration::from_millis(250));
+            world.is_deleting(Table::MqttQueue)
+        });
+        assert!(is_handing_on);
+
+        world.clients[slow].is_stalled = false;
+        let id = world.clients[slow].messages[0].id;
+        world.mqtt_send(slow, Packet::PubAck(heronry_mqtt::Ack::new(id)));
+        take_steps(&mut world, &mut draw, 8);
+        let shard = world.shard_of(&desk("cy").bare());
+        world.fault(Fault::Leader {
+            shard,
+            keep_messages: true,
+            keep_batches: false,
+        });
+        world.calm();
+        let got = BTreeSet::from_iter([world.got(good), world.got(slow)].concat());
+        assert_eq!(got.len(), 7, "seed {seed}: {got:?}");
     }
 }
 

@@ -57,6 +57,8 @@ struct BackEnd {
     filter: &'static str,
     /// It keeps a connection for as long as that answers.
     stays: bool,
+    /// Its window has one message, and it pauses now and then, so that its messages are handed on.
+    is_slow: bool,
     random: fastrand::Rng,
     devices: Arc<Devices>,
     all: BackEnds,
@@ -70,12 +72,14 @@ impl BackEnds {
         let address = |name: &String| BareJid::new(Some(name), "localhost").expect("an address");
         world.add_accounts(names.iter().map(address).collect());
         let (all, stays) = (Self::default(), !world.has("members that leave", 2));
+        let are_slow = world.has("slow members", 2);
         for (name, filter) in names.into_iter().zip(FILTERS.into_iter().cycle()) {
             let (random, devices, all) = (world.random.fork(), Arc::clone(&world.devices), all.clone());
             let back_end = BackEnd {
                 name,
                 filter,
                 stays,
+                is_slow: are_slow && filter == FILTERS[0],
                 random,
                 devices,
                 all,
@@ -198,6 +202,9 @@ impl BackEnd {
         loop {
             let mut out = Vec::from_iter(packets.is_empty().then_some(Packet::PingReq));
             out.extend(packets.drain(..).filter_map(|packet| self.answer(packet)));
+            if self.is_slow && !self.devices.is_calm() && self.random.u8(..8) == 0 {
+                sleep(Duration::from_millis(self.random.u64(1000..3000))).await;
+            }
             link.write(&mut out).await?;
             if !self.stays && !self.devices.is_calm() && Instant::now() > leaves_at {
                 link.write(&mut vec![Packet::Disconnect(Outcome::default())]).await?;
@@ -219,7 +226,10 @@ impl BackEnd {
             client_id: "worker".into(),
             username: Some(self.name.as_str().into()),
             password: Some(PASSWORD.into()),
-            properties: [Property::SessionExpiry(u32::MAX)].into_iter().collect(),
+            properties: [Property::SessionExpiry(u32::MAX)]
+                .into_iter()
+                .chain(self.is_slow.then_some(Property::ReceiveMaximum(1)))
+                .collect(),
             will: Some(Will {
                 topic: "dead".into(),
                 qos: QoS::AtLeastOnce,

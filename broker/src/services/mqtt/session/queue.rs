@@ -11,7 +11,7 @@ use super::payloads::{Batch, load_payload};
 use super::rights::Withheld;
 use super::rowless::Rowless;
 use super::{Client, Sessions, notice_to, transaction_of};
-use crate::engine::{Engine, Io, Loss, RefusalReason, Transaction};
+use crate::engine::{BatchNo, Engine, Io, Loss, RefusalReason, Transaction};
 use crate::link::mqtt::{Acknowledged, Delivery, Notice};
 use crate::mqtt::rows::{Position, QueueRow, client_key};
 use crate::mqtt::{MqttService, Task};
@@ -41,6 +41,8 @@ pub(super) struct Queue {
     /// Whether its client is among the watched members of shared subscriptions.
     pub(super) is_watched: bool,
     pub(super) reading: Reading,
+    /// Nothing is sent [before this batch is committed](MqttService::send_after_commit).
+    awaited: Option<BatchNo>,
 }
 
 /// A delivery in memory.
@@ -65,7 +67,9 @@ impl Queue {
     /// How many more deliveries may be in flight.
     pub(super) fn room(&self, window: u16) -> usize {
         match self.in_flight_bytes {
-            0..IN_FLIGHT_BYTES_MAX => usize::from(window).saturating_sub(self.in_flight.len()),
+            0..IN_FLIGHT_BYTES_MAX if self.awaited.is_none() => {
+                usize::from(window).saturating_sub(self.in_flight.len())
+            }
             _ => 0,
         }
     }
@@ -85,7 +89,7 @@ impl Queue {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.in_flight.is_empty() && self.cursor.seq >= self.last.seq
+        self.in_flight.is_empty() && self.cursor.seq >= self.last.seq && self.awaited.is_none()
     }
 
     /// No delivery with a lower `seq` is in it.
@@ -262,6 +266,36 @@ impl MqttService<'_> {
         self.send_queue_from(name, true, io);
     }
 
+    /// Sends nothing to a client until the rows that were just taken out of its queue are gone for good. A next leader
+    /// might find them there, and an edge that has had a later delivery would take them for repeats.
+    pub(super) fn send_after_commit(&mut self, name: &str, io: &mut Io<'_>) {
+        if let Some(queue) = self
+            .mqtt
+            .sessions
+            .clients
+            .get_mut(name)
+            .and_then(|it| it.queue.as_mut())
+        {
+            queue.awaited = Some(self.engine.pipeline().waits_for(None));
+        }
+        let mut transaction = Transaction::of_shard();
+        transaction.cause(Task::SendQueue(name.to_owned()));
+        self.engine.finish(transaction, io);
+    }
+
+    /// Goes on sending after a commit.
+    pub(in crate::services::mqtt) fn continue_queue(&mut self, name: &str, io: &mut Io<'_>) {
+        if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+            && let Some(queue) = &mut client.queue
+        {
+            queue
+                .awaited
+                .take_if(|batch| self.engine.pipeline().is_committed(*batch));
+            client.queue.take_if(|queue| queue.is_empty());
+        }
+        self.send_queue(name, io);
+    }
+
     /// As [`Self::send_queue`]. Unless it `may_ask` the session's actor, its first read is the shard's in any case.
     pub(super) fn send_queue_from(&mut self, name: &str, mut may_ask: bool, io: &mut Io<'_>) {
         self.check_rowless(name, io);
@@ -306,6 +340,7 @@ impl MqttService<'_> {
             return false;
         };
         let (start, mut expired, mut withheld) = (queue.cursor, Vec::new(), Vec::new());
+        let mut hands_on = false;
         for (position, mut row) in rows {
             if position.seq > queue.committed || !queue.may_send(position, client.window) {
                 break;
@@ -317,11 +352,15 @@ impl MqttService<'_> {
             {
                 let is_open = dup && row.message.as_ref().is_some_and(|message| message.qos == 2);
                 let row = std::mem::take(&mut row);
+                hands_on |= row.share.is_some() && !is_open;
                 withheld.push(Withheld { position, row, is_open });
                 if !is_open {
                     queue.cursor = position;
                     continue;
                 }
+            }
+            if hands_on {
+                break;
             }
             // §4.3.3: a message whose delivery has begun does not expire.
             let has_expired = row
@@ -351,7 +390,7 @@ impl MqttService<'_> {
             self.engine.defer(client.notice(Notice::Deliver(delivery)));
         }
         let has_moved = queue.cursor != start;
-        client.queue = Some(queue).filter(|queue| !queue.is_empty());
+        client.queue = Some(queue).filter(|queue| hands_on || !queue.is_empty());
         let goes_on = has_moved && withheld.is_empty();
         if !withheld.is_empty() {
             self.withhold(name, withheld, io);

@@ -10,8 +10,8 @@ use super::{Client, Sessions, qualified};
 use crate::engine::{Config, Engine, Io, Transaction, owners, rules};
 use crate::identity::{Identity, SessionIdentity};
 use crate::link::mqtt::{Connect, Message, client_id};
+use crate::mqtt::MqttService;
 use crate::mqtt::rows::{Position, QueueRow};
-use crate::mqtt::{MqttService, Task};
 use crate::policy::{Action, Attempt, Policy, Subject};
 use crate::pubsub::topic::index::is_bridge_state;
 use crate::pubsub::topic::peer::{Deliver, HandOn, PeerBody, Publication, Reply, Share, account_of};
@@ -247,9 +247,7 @@ impl MqttService<'_> {
             }
         }
         self.finish_batch(&mut batch, io);
-        let mut transaction = Transaction::of_shard();
-        transaction.cause(Task::SendQueue(name.to_owned()));
-        self.engine.finish(transaction, io);
+        self.send_after_commit(name, io);
     }
 }
 

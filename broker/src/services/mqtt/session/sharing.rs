@@ -123,6 +123,7 @@ impl MqttService<'_> {
         rows.retain(|(position, _)| position.seq <= committed);
         *budget = budget.saturating_sub(rows.len().max(1));
         let (mut batch, has_more) = (Batch::new(), rows.len() == ROWS.0);
+        let mut has_handed_on = false;
         for (position, row) in rows {
             let routes = &self.pubsub.topics.routes;
             if let Some(share) = row
@@ -135,6 +136,7 @@ impl MqttService<'_> {
                     break;
                 }
                 self.hand_on_row(&mut batch, name, position, row, io);
+                has_handed_on = true;
                 if cursor.seq == looked_at {
                     cursor = position;
                 }
@@ -147,9 +149,11 @@ impl MqttService<'_> {
         let queue = client.queue.as_mut()?;
         (queue.cursor, queue.reading) = (cursor, Reading::Changed);
         watch.progress.0 = (client.connection + queue.first_seq(), queue.in_flight.len());
-        client.queue.take_if(|queue| queue.is_empty());
         let is_stopped = alone_in.is_some();
         (watch.looked_at, watch.alone_in) = (if has_more || is_stopped { looked_at } else { committed }, alone_in);
+        if has_handed_on {
+            self.send_after_commit(name, io);
+        }
         (has_more && !is_stopped).then_some(())
     }
 
