@@ -57,7 +57,7 @@ pub(super) struct SessionRow {
     /// The last connection's Receive Maximum; 0 if it named none. Older programs neither set nor read it.
     #[prost(uint32, tag = "260")]
     pub(super) receive_maximum: u32,
-    /// It has come from a backup, and has had no connection since. Older programs neither set nor read it.
+    /// It has come from a backup, and its client may not know. Older programs neither set nor read it.
     #[prost(bool, tag = "14")]
     pub(super) is_restored: bool,
 }

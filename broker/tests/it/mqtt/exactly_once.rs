@@ -81,7 +81,7 @@ fn a_change_of_the_topic_does_not_drop_what_is_under_way() {
 }
 
 #[test]
-fn a_restored_session_with_qos_2_is_announced_as_new_once_and_keeps_its_subscription() {
+fn a_restored_session_with_qos_2_is_announced_as_new_until_its_client_answers() {
     use crate::operations::restored;
     for qos in [1, 2] {
         let mut original = world_of(Topology::Apart, 1);
@@ -90,6 +90,9 @@ fn a_restored_session_with_qos_2_is_announced_as_new_once_and_keeps_its_subscrip
         let mut world = restored::restore_into(empty, &restored::rows(&original));
         let (client, publisher) = (world.client_with("bob/c", lasting(1000)), world.client("ann/p"));
         assert!(matches!(&world.clients[client].answers[0], Packet::ConnAck(it) if it.session_present == (qos == 1)));
+        // That CONNACK may have been lost.
+        world.leave_silently(client);
+        assert_eq!(world.reconnect(client), qos == 1);
         world.publish(publisher, message("t", "new", qos));
         assert_eq!(world.got(client), ["t new"]);
         world.leave_silently(client);

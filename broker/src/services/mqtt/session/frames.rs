@@ -169,7 +169,10 @@ impl MqttService<'_> {
             (Action::Echo(probe), _) => self.mqtt.sessions.credits.entry(edge).or_default().echo(probe),
             (_, None) => {}
             (Action::Resume(received), _) => self.resume_client(&name, received, io),
-            (Action::Received(seq), _) => self.delivery_received(&name, seq, io),
+            (Action::Received(seq), Some(client)) => {
+                client.may_miss_restore = false;
+                self.delivery_received(&name, seq, io);
+            }
             (Action::Acknowledged(complete), _) => self.deliveries_complete(&name, &complete, io),
             (Action::Settled(receipts), _) => self.records_answered(&name, &receipts, false, io),
             (Action::Holding(receipts), _) => self.records_answered(&name, &receipts, true, io),
@@ -182,6 +185,7 @@ impl MqttService<'_> {
                 self.client_publishes(frame_ref, false, publish, io);
             }
             (action, Some(client)) => {
+                client.may_miss_restore &= matches!(action, Action::Disconnect(_));
                 let frames = client.frames.get_or_insert_default();
                 if frames.waiting.len() + frames.running.len() >= WAITING_MAX {
                     let ending = Ending::forced(Reason::QUOTA_EXCEEDED, "frames-out-of-order");

@@ -77,6 +77,7 @@ impl MqttService<'_> {
                             .subscriptions_of_client(name, "", io)
                             .iter()
                             .all(|(_, it)| it.options.qos < 2);
+                        row.is_restored = !row.was_present;
                     }
                     transaction.put(session_key(self.engine, name), &row);
                     if self.home_of(name).is_none() && !is_anonymous(&account) {
@@ -100,6 +101,7 @@ impl MqttService<'_> {
         };
         let client = self.mqtt.sessions.update(name, &row, State::Connecting);
         client.rewind(row.sent);
+        client.may_miss_restore = row.is_restored;
         if let Some(account) = known {
             client.identity = account.with(row.grant.as_deref());
         }
@@ -310,7 +312,7 @@ impl MqttService<'_> {
             client.sent()
         };
         client.state = State::Disconnected;
-        let identity = client.identity.clone();
+        let (identity, is_restored) = (client.identity.clone(), std::mem::take(&mut client.may_miss_restore));
         self.mqtt.sessions.tally.count_session(name, true, -1);
         self.mqtt.sessions.tally.count_session(name, false, 1);
         let mut transaction = transaction_of(name);
@@ -320,7 +322,7 @@ impl MqttService<'_> {
             .engine
             .row_or_log(&session_key(self.engine, name), io)
             .unwrap_or_default();
-        (row.left_at, row.sent) = (now, sent);
+        (row.left_at, row.sent, row.is_restored) = (now, sent, is_restored);
         row.will.take_if(|_| wish.discard_will || ending.wish.discard_will);
         if wish.is_outage && row.will.is_some() {
             row.will_grace = self.will_grace();

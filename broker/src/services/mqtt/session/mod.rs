@@ -146,6 +146,8 @@ pub(super) struct Client {
     shortcut: shortcut::Shortcut,
     /// Whether its edge has not answered a check in time.
     is_silent: bool,
+    /// Its restored session was announced as new, and nothing shows yet that the CONNACK has arrived.
+    may_miss_restore: bool,
     /// The identity of its account, with the grant of its last login.
     identity: SessionIdentity,
     frames: Option<Box<frames::Frames>>,
