@@ -109,10 +109,10 @@ scale-out:
 console-at-scale:
 	@exec loadtest/compare/console.py $(if $(SESSIONS),--sessions $(SESSIONS)) $(MEASURED)
 
-# Whole nodes in virtual time: SEEDS=5000 FIRST=1 TROUBLES=Killed,Mute (all: everything).
+# Whole nodes in virtual time: SEEDS=5000 FIRST=1 TROUBLES=Killed,Mute (all: everything) PROFILE=incremental.
 simulate: setup
 	@export HERON_SEEDS=$(or $(SEEDS),1000) HERON_FIRST=$(or $(FIRST),1) $(if $(TROUBLES),HERON_TROUBLES=$(TROUBLES)); \
-	  $(CARGO) test --quiet -p heronry-node-server --lib simulation::seeds -- --nocapture --test-threads $$(nproc)
+	  $(CARGO) test --quiet --profile $(or $(PROFILE),test) -p heronry-node-server --lib simulation::seeds -- --nocapture --test-threads $$(nproc)
 
 control-plane: setup
 	@$(CARGO) test --quiet --workspace --lib controller::tests::large -- --ignored --nocapture

@@ -247,7 +247,11 @@ impl BackEnd {
                     qos: QoS::AtLeastOnce,
                     ..SubscriptionOptions::default()
                 };
-                let filters = [self.filter, "dead"].map(|filter| (filter.into(), options)).into();
+                // Messages of its own stay in its queue, between those that are handed on.
+                let filters = [self.filter, "dead"]
+                    .into_iter()
+                    .chain(self.is_slow.then_some("counter/#"));
+                let filters = filters.map(|filter| (filter.into(), options)).collect();
                 Some(Packet::Subscribe(Subscribe {
                     id: 1,
                     filters,

@@ -57,6 +57,8 @@ pub(super) struct Devices {
     pub(super) timely: AtomicBool,
     /// A machine has been cut off from the devices.
     pub(super) were_cut_off: AtomicBool,
+    /// An edge has just closed the connection of a client with unanswered publishes.
+    pub(super) was_hung_up_on: AtomicBool,
     /// Writes what devices do to the standard output.
     pub(super) aloud: bool,
 }

@@ -7,6 +7,7 @@
 //! | `HERON_SEED=n` | plays that seed and prints what happens |
 //! | `HERON_SEEDS=n` | plays n seeds, not as many as usual |
 //! | `HERON_TROUBLES=Killed,Slow` | lets nothing else go wrong ([`weather::Trouble`]) |
+//! | `HERON_FEATURE="slow members"` | gives each world what only some have ([`World::has`]) |
 //! | `HERON_LOG=filter` | prints what nodes log, too |
 //!
 //! | file | |
@@ -133,10 +134,10 @@ fn part(part: u64) {
             let text = String::from_utf8_lossy(&output.stderr);
             let mut reason = text.lines().skip_while(|line| !line.contains("panicked at"));
             let reason: Vec<_> = reason.by_ref().take(4).collect();
-            let troubles =
-                std::env::var("HERON_TROUBLES").map_or_else(|_| String::new(), |it| format!("HERON_TROUBLES={it} "));
+            let setting = |name| std::env::var(name).map_or_else(|_| String::new(), |it| format!("{name}='{it}' "));
+            let settings = ["HERON_TROUBLES", "HERON_FEATURE"].map(setting).concat();
             println!(
-                "to see it again: {troubles}HERON_SEED={seed} cargo nextest run -p heronry-node-server --lib --no-capture simulation::one_seed\n{}",
+                "to see it again: {settings}HERON_SEED={seed} cargo nextest run -p heronry-node-server --lib --no-capture simulation::one_seed\n{}",
                 reason.join("\n")
             );
             failed.push(seed);

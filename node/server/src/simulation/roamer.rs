@@ -124,7 +124,9 @@ impl Roamer {
             let edge = self.edges[self.random.usize(..self.edges.len())];
             if let Ok(Ok(link)) = timeout(PATIENCE, Link::dial(&plug, edge)).await {
                 // It comes back, whatever has ended the connection.
-                let _ = self.live(link, &settled).await;
+                if self.live(link, &settled).await.is_err() && self.unanswered.len() > 1 {
+                    self.devices.was_hung_up_on.store(true, Ordering::Release);
+                }
             }
             settled.store(false, Ordering::Release);
             sleep(Duration::from_millis(self.random.u64(20..1500))).await;

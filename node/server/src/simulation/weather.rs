@@ -148,7 +148,9 @@ impl Weather {
             world.say("the weather is fine");
             return false;
         }
-        if world.now >= self.next {
+        // Chance alone would hardly hit the milliseconds in which a shard has not heard the end of a connection.
+        let was_hung_up_on = world.devices.was_hung_up_on.swap(false, Ordering::AcqRel);
+        if world.now >= self.next || (was_hung_up_on && self.wrong.is_empty() && !self.kinds.contains(&PutBack)) {
             self.next = world.now + world.random.u64(300..5000);
             self.begin(world);
             self.cut(world);

@@ -88,6 +88,7 @@ impl World {
                 over: AtomicBool::new(false),
                 timely: AtomicBool::new(true),
                 were_cut_off: AtomicBool::new(false),
+                was_hung_up_on: AtomicBool::new(false),
                 aloud,
             }),
             now: 0,
@@ -175,7 +176,8 @@ impl World {
 
     /// Draws whether it has a feature, as one world in so many does.
     pub(super) fn has(&mut self, feature: &'static str, one_in: u8) -> bool {
-        let has = self.random.u8(..one_in) == 0;
+        let is_wanted = std::env::var("HERON_FEATURE").is_ok_and(|wanted| wanted == feature);
+        let has = self.random.u8(..one_in) == 0 || is_wanted;
         self.features.extend(has.then_some(feature));
         has
     }
