@@ -189,4 +189,9 @@ fn a_retry_sends_only_the_dead_letters_and_a_rehearsal_sends_nothing() {
     run(&copy, "sink resume out");
     state(&copy, |state| state["lag"] == 0);
     assert_eq!(receiver.numbers(), [1, 3, 2, 4]);
+
+    run(&copy, "sink pause out");
+    run(&copy, r#"publish air {"n":5,"m":5}"#);
+    state(&copy, |state| state["paused"] == true && state["lag"] == 1);
+    assert_eq!(receiver.numbers(), [1, 3, 2, 4]);
 }

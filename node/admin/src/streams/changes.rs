@@ -52,7 +52,12 @@ impl AdminService {
         if !matches!(edit, Edit::AddStream(_) | Edit::AddConsumer(_) | Edit::AddSink(_)) {
             self.broker().open_reserves().await;
         }
-        let is_resumed = matches!(edit, Edit::ResumeSink { .. } | Edit::RetrySink { .. });
+        // A runner has stopped by then, or has taken the sink and is named in the answer.
+        let runners_time = match edit {
+            Edit::PauseSink { .. } => Some(LEASE),
+            Edit::ResumeSink { .. } | Edit::RetrySink { .. } => Some(LEASE / 4),
+            _ => None,
+        };
         let retried = if let Edit::RetrySink { name } = &edit {
             Some(name.clone())
         } else {
@@ -67,9 +72,8 @@ impl AdminService {
             }
         })
         .await?;
-        if is_resumed {
-            // The answer names the runner that takes it meanwhile.
-            tokio::time::sleep(LEASE / 4).await;
+        if let Some(time) = runners_time {
+            tokio::time::sleep(time).await;
         }
         match stream.as_str() {
             "" => Ok(Survey::default()),
