@@ -211,10 +211,12 @@ impl Role {
             if topic.is_empty() || !topic::is_filter(&format!("/{topic}")) {
                 return Err(place.invalid(format_args!("{topic:?} is not a topic filter")));
             }
-            if *allow && topic.split('/').any(|level| level == "%c") {
-                report(&format!(
-                    "in {topic}, `%c` is the client's identifier, as since mosquitto 2.1"
-                ));
+            for (pattern, meaning) in [("%c", "client's identifier"), ("%u", "user's name")] {
+                if topic.split('/').any(|level| level == pattern) {
+                    report(&format!(
+                        "in {topic}, `{pattern}` is the {meaning}, as since mosquitto 2.1"
+                    ));
+                }
             }
             if let Some(why) =
                 obstacle(topic).or_else(|| topic.starts_with("$share").then_some("rules name no `$share/GROUP/`"))

@@ -434,6 +434,7 @@ fn roles_of_dynamic_security_decide_in_their_order() {
     "##]]
     .assert_eq(translated.policy.split_once("keep = 0\n\n").unwrap().1);
     expect![[r#"
+        DIR/d.json: the role "pump": in pumps/%u/#, `%u` is the user's name, as since mosquitto 2.1
         DIR/d.json: the role "pump": in cmd/%c, `%c` is the client's identifier, as since mosquitto 2.1
         DIR/d.json: `clientid`: an account may log in with any identifier; `%c` stays the one in the file
         DIR/d.json: the user "gone" is left out: it is disabled"#]]
