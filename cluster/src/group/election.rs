@@ -48,6 +48,9 @@ const TAKE_OVER_PAUSE: Duration = Duration::from_millis(20);
 /// then.
 const TAKE_OVER_PATIENCE: Duration = Duration::from_millis(100);
 
+/// How long after a restart the election is left to a replica that has more entries. It may be unable to stand.
+const RESTART_PATIENCE: Duration = Duration::from_secs(3);
+
 /// How long a node may be waited for that keeps its promises as a leader's while Raft knows of no leader, in leases.
 const UNKNOWN_LEASES: u32 = 2;
 
@@ -282,7 +285,13 @@ impl Group {
             let of = |set: &Vec<NodeId>| set.iter().filter(|node| is_for(node)).count() > set.len() / 2;
             !voters.is_empty() && voters.iter().all(of)
         };
-        while !is_majority(&|node| granted.contains(node)) {
+        let former = inner.state.guard.leader().map(|(leader, _)| leader.node);
+        let leaderless = lock(&inner.state.election).leaderless;
+        let has_time = handed_over.is_none() && leaderless.is_some_and(|since| since.elapsed() < RESTART_PATIENCE);
+        // A former leader that has restarted, or this node, may have come from a snapshot of its disk. Its vote then does
+        // not show that the candidate has all that was committed, so all replicas are heard.
+        let hears_all = |granted: &[NodeId]| has_time && former.is_none_or(|former| granted.contains(&former));
+        while !is_majority(&|node| granted.contains(node)) || (hears_all(&granted) && !answers.is_empty()) {
             // Who has not answered yet may be dead, and need not be waited for when it would change nothing.
             let is_possible = is_majority(&|node| !refused.contains(node));
             let next = if is_possible { answers.next().await } else { None };
@@ -304,7 +313,11 @@ impl Group {
                 false => refused.push(node),
             }
         }
-        Ok(())
+        if hears_all(&granted) && ahead.is_some() {
+            Err(ahead)
+        } else {
+            Ok(())
+        }
     }
 
     /// Lets this node's own vote through, unless that would break a promise, or another was let go first.

@@ -109,7 +109,7 @@ impl Town {
         self.0.lock().unwrap()
     }
 
-    async fn start_on(&self, node: NodeId, store: MemoryStore) {
+    pub(crate) async fn start_on(&self, node: NodeId, store: MemoryStore) {
         let start = {
             let mut streets = self.streets();
             streets.starts += 1;

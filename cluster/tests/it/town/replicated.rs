@@ -464,3 +464,21 @@ async fn a_refused_proposal_takes_the_later_ones_of_its_round_with_it() {
     assert!(matches!(late, Err(ProposeError::Fenced { .. })), "{late:?}");
     assert_eq!(read(&group, "a"), Some(2));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_returns_from_a_snapshot_of_its_disk_elects_nobody_who_lacks_a_commit() {
+    for (behind, restarted) in [(2, 1..=1), (3, 1..=1), (2, 1..=3), (3, 1..=3)] {
+        let town = Town::new(3).await;
+        town.found(SHARD, &[1, 2, 3]).await;
+        let ((_, group, term), snapshot) = (town.leader(SHARD).await, town.store(1).copy());
+        town.cut(1, behind);
+        group.propose(term, vec![put("a", 1)]).await.unwrap();
+        restarted.clone().for_each(|node| town.kill(node));
+        town.heal();
+        town.start_on(id(1), snapshot).await;
+        for node in restarted.skip(1) {
+            town.revive(node).await;
+        }
+        assert_eq!(read(&town.leader(SHARD).await.1, "a"), Some(1), "{behind} is behind");
+    }
+}
