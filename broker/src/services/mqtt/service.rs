@@ -93,7 +93,10 @@ impl Service for MqttService<'_> {
             Task::Connected(frame_ref, connected) => self.client_connected(&frame_ref, connected, io),
             Task::Step(frame_ref, reason) => self.frame_step(&frame_ref, 0, reason, io),
             Task::Queued(queued) => self.queue_row_committed(*queued, io),
-            Task::SendQueue(client) => self.continue_queue(&client, io),
+            Task::SendQueue(client) => {
+                self.mqtt.sessions.release_queue(&client, self.engine);
+                self.send_queue(&client, io);
+            }
             Task::DeliverOnce(deliver, slice, origin) => {
                 self.deliver_after_waiting(&deliver, slice.as_ref(), origin, io);
             }

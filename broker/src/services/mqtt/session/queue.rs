@@ -41,7 +41,7 @@ pub(super) struct Queue {
     /// Whether its client is among the watched members of shared subscriptions.
     pub(super) is_watched: bool,
     pub(super) reading: Reading,
-    /// Nothing is sent [before this batch is committed](MqttService::send_after_commit).
+    /// Nothing is sent [before this batch is committed](Sessions::hold_queue).
     awaited: Option<BatchNo>,
 }
 
@@ -182,6 +182,27 @@ impl Client {
 }
 
 impl Sessions {
+    /// Sends nothing to a client until the rows that were just taken out of its queue are gone for good. A next leader
+    /// might find them there, and an edge that has had a later delivery would take them for repeats.
+    pub(super) fn hold_queue(&mut self, name: &str, engine: &mut Engine, io: &mut Io<'_>) {
+        if let Some(queue) = self.clients.get_mut(name).and_then(|client| client.queue.as_mut()) {
+            queue.awaited = Some(engine.pipeline().waits_for(None));
+        }
+        let mut transaction = Transaction::of_shard();
+        transaction.cause(Task::SendQueue(name.to_owned()));
+        engine.finish(transaction, io);
+    }
+
+    /// Ends [`Self::hold_queue`] if its batch is committed.
+    pub(in crate::services::mqtt) fn release_queue(&mut self, name: &str, engine: &Engine) {
+        if let Some(client) = self.clients.get_mut(name)
+            && let Some(queue) = &mut client.queue
+        {
+            queue.awaited.take_if(|batch| engine.pipeline().is_committed(*batch));
+            client.queue.take_if(|queue| queue.is_empty());
+        }
+    }
+
     /// Takes a row of a queue, in a new term or from a backup. The first and the last one are enough.
     pub(in crate::services::mqtt) fn load_queued(&mut self, name: &str, position: Position) {
         let Some(client) = self.clients.get_mut(name) else {
@@ -264,36 +285,6 @@ impl MqttService<'_> {
     /// Sends waiting deliveries, as far as the client's window allows.
     pub(in crate::services::mqtt) fn send_queue(&mut self, name: &str, io: &mut Io<'_>) {
         self.send_queue_from(name, true, io);
-    }
-
-    /// Sends nothing to a client until the rows that were just taken out of its queue are gone for good. A next leader
-    /// might find them there, and an edge that has had a later delivery would take them for repeats.
-    pub(super) fn send_after_commit(&mut self, name: &str, io: &mut Io<'_>) {
-        if let Some(queue) = self
-            .mqtt
-            .sessions
-            .clients
-            .get_mut(name)
-            .and_then(|it| it.queue.as_mut())
-        {
-            queue.awaited = Some(self.engine.pipeline().waits_for(None));
-        }
-        let mut transaction = Transaction::of_shard();
-        transaction.cause(Task::SendQueue(name.to_owned()));
-        self.engine.finish(transaction, io);
-    }
-
-    /// Goes on sending after a commit.
-    pub(in crate::services::mqtt) fn continue_queue(&mut self, name: &str, io: &mut Io<'_>) {
-        if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
-            && let Some(queue) = &mut client.queue
-        {
-            queue
-                .awaited
-                .take_if(|batch| self.engine.pipeline().is_committed(*batch));
-            client.queue.take_if(|queue| queue.is_empty());
-        }
-        self.send_queue(name, io);
     }
 
     /// As [`Self::send_queue`]. Unless it `may_ask` the session's actor, its first read is the shard's in any case.

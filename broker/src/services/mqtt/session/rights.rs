@@ -247,7 +247,7 @@ impl MqttService<'_> {
             }
         }
         self.finish_batch(&mut batch, io);
-        self.send_after_commit(name, io);
+        self.mqtt.sessions.hold_queue(name, self.engine, io);
     }
 }
 

@@ -152,7 +152,7 @@ impl MqttService<'_> {
         let is_stopped = alone_in.is_some();
         (watch.looked_at, watch.alone_in) = (if has_more || is_stopped { looked_at } else { committed }, alone_in);
         if has_handed_on {
-            self.send_after_commit(name, io);
+            self.mqtt.sessions.hold_queue(name, self.engine, io);
         }
         (has_more && !is_stopped).then_some(())
     }
