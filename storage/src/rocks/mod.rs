@@ -31,7 +31,7 @@ use self::{
     layout::{CurrentLayout, Layout},
     open_stores::OpenStore,
     pressure::Pressure,
-    reclaimer::Reclaimer,
+    reclaimer::{Job, Reclaimer},
     reserve::Reserve,
     writer::{Op, Pending, Writer},
 };
@@ -55,6 +55,7 @@ const META: &str = "meta";
 const WRITE_STOPPED: &str = "rocksdb.is-write-stopped";
 const DELAYED_WRITE_RATE: &str = "rocksdb.actual-delayed-write-rate";
 const BACKGROUND_ERRORS: &str = "rocksdb.background-errors";
+const UNFLUSHED: &str = "rocksdb.cur-size-all-mem-tables";
 const LEVEL0_FILES: &str = "rocksdb.num-files-at-level0";
 
 /// A [`Store`] in a directory.
@@ -210,7 +211,7 @@ impl Shared {
     /// The bytes of memtables that are in no sorted file yet.
     fn unflushed(&self) -> u64 {
         [LOG, ROWS]
-            .map(|family| self.family_number(family, "rocksdb.cur-size-all-mem-tables"))
+            .map(|family| self.family_number(family, UNFLUSHED))
             .iter()
             .sum()
     }
@@ -513,7 +514,12 @@ impl Store for RocksStore {
     }
 
     fn open_reserve(&self) {
-        self.shared.reserve.open(self.shared.unflushed());
+        let (shared, unflushed) = (&*self.shared, self.shared.unflushed());
+        if shared.reserve.is_touched(unflushed) {
+            tracing::info!("the disk's reserve is opened, so that data can be deleted");
+            shared.reserve.open(unflushed);
+            shared.reclaimer.ask(Job::MakeRoom);
+        }
     }
 
     fn health(&self) -> Health {

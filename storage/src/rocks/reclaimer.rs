@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{ROWS, Shared, lock::io_error};
+use super::{LOG, META, RAFT, ROWS, Shared, UNFLUSHED, lock::io_error};
 use crate::StoreError;
 
 /// How long deletions are collected before their room is measured.
@@ -31,6 +31,13 @@ const RANGES_MAX: usize = 4096;
 /// The first key of a range and the key after it, as they are on the disk.
 pub(super) type Range = (Vec<u8>, Vec<u8>);
 
+/// What the thread is told.
+pub(super) enum Job {
+    Deleted(Range),
+    /// The disk's reserve is opened.
+    MakeRoom,
+}
+
 /// The way to the thread.
 #[derive(Default)]
 pub(super) struct Reclaimer(Mutex<State>);
@@ -38,7 +45,7 @@ pub(super) struct Reclaimer(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// `None` once the store closes.
-    running: Option<(mpsc::SyncSender<Range>, thread::JoinHandle<()>)>,
+    running: Option<(mpsc::SyncSender<Job>, thread::JoinHandle<()>)>,
     is_compacting: bool,
 }
 
@@ -58,8 +65,12 @@ impl Reclaimer {
 
     /// Takes a range whose deletion is applied.
     pub(super) fn note(&self, range: Range) {
+        self.ask(Job::Deleted(range));
+    }
+
+    pub(super) fn ask(&self, job: Job) {
         if let Some((sender, _)) = &self.state().running {
-            let _ = sender.try_send(range);
+            let _ = sender.try_send(job);
         }
     }
 
@@ -88,7 +99,7 @@ impl Reclaimer {
     }
 }
 
-fn run(shared: &Shared, queue: &mpsc::Receiver<Range>) {
+fn run(shared: &Shared, queue: &mpsc::Receiver<Job>) {
     let (mut deleted, mut due, mut rests_until) = (Deleted::default(), None::<Instant>, Instant::now());
     loop {
         let next = match due.map(|due| due.saturating_duration_since(Instant::now())) {
@@ -97,7 +108,11 @@ fn run(shared: &Shared, queue: &mpsc::Receiver<Range>) {
             None => queue.recv().map_err(RecvTimeoutError::from),
         };
         match next {
-            Ok(range) => {
+            Ok(Job::MakeRoom) => {
+                free_write_ahead_log(shared);
+                shared.reserve.open(shared.unflushed());
+            }
+            Ok(Job::Deleted(range)) => {
                 deleted.add(range);
                 due.get_or_insert_with(|| rests_until.max(Instant::now() + PAUSE));
             }
@@ -108,6 +123,17 @@ fn run(shared: &Shared, queue: &mpsc::Receiver<Range>) {
                 due = (!is_done).then_some(rests_until);
             }
             Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+/// Flushes the memtables that the disk has room for. The small ones go first: they keep the oldest files of the log.
+fn free_write_ahead_log(shared: &Shared) {
+    for family in [META, RAFT, LOG, ROWS] {
+        if shared.reserve.holds(shared.family_number(family, UNFLUSHED))
+            && let Err(error) = shared.db.rocks.flush_cf(&shared.family(family))
+        {
+            tracing::warn!(family, %error, "a full store cannot flush its memtable");
         }
     }
 }
@@ -146,6 +172,9 @@ impl Deleted {
         let least = worth / 2 / (self.0.len() as u64).max(1);
         while let Some((end, first)) = self.0.pop_first() {
             // A compaction needs room of its own.
+            if shared.full() && shared.reserve.kept().is_some() {
+                free_write_ahead_log(shared);
+            }
             if (shared.full() && !shared.reserve.is_open(shared.unflushed())) || shared.would_delay() {
                 self.0.insert(end, first);
                 return false;
@@ -208,6 +237,26 @@ mod tests {
             }
         });
         assert_eq!((left.len(), &left[0]), (48, &key(2000)));
+    }
+
+    #[test]
+    fn the_write_ahead_log_gives_its_room_for_deleting() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = RocksStore::open(directory.path(), Options::default()).unwrap();
+        let on_disk = || -> u64 {
+            let files = std::fs::read_dir(directory.path().join("store")).unwrap();
+            files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
+        };
+        apply(&store, vec![Write::Put(key(0), vec![0; 1 << 20].into()); 8]);
+        store.shared.db.rocks.flush_wal(true).unwrap();
+        assert!(on_disk() > 8 << 20);
+
+        store.shared.reclaimer.ask(Job::MakeRoom);
+        let began = Instant::now();
+        while store.shared.reserve.kept().is_none() || on_disk() > 2 << 20 {
+            assert!(began.elapsed() < Duration::from_secs(60), "the log stays");
+            thread::sleep(Duration::from_millis(50));
+        }
     }
 
     #[test]

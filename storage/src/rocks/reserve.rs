@@ -33,14 +33,20 @@ impl Reserve {
             .is_none_or(|(free, reserve)| free >= self.kept().unwrap_or(reserve))
     }
 
+    /// Whether less than the whole reserve is free.
+    pub(super) fn is_touched(&self, unflushed: u64) -> bool {
+        self.room(unflushed).is_some_and(|(free, reserve)| free < reserve)
+    }
+
+    /// Whether a file of so many bytes leaves any room.
+    pub(super) fn holds(&self, bytes: u64) -> bool {
+        self.room(bytes).is_none_or(|(free, _)| free > 0)
+    }
+
     /// See [`Store::open_reserve`](crate::Store::open_reserve). The last eighth is never given.
     pub(super) fn open(&self, unflushed: u64) {
-        if let Some((free, reserve)) = self.room(unflushed).filter(|(free, reserve)| free < reserve) {
-            tracing::info!(
-                free_bytes = free,
-                "the disk's reserve is opened, so that data can be deleted"
-            );
-            let kept = (free - free / 4).max(reserve / 8);
+        if let Some((free, reserve)) = self.room(unflushed) {
+            let kept = (free - free / 4).clamp(reserve / 8, reserve);
             *self.opened.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), kept));
         }
     }
@@ -49,7 +55,8 @@ impl Reserve {
         self.kept().is_some() && self.room(unflushed).is_none_or(|(free, reserve)| free >= reserve / 8)
     }
 
-    fn kept(&self) -> Option<u64> {
+    /// The bytes that stay in reserve while it is open.
+    pub(super) fn kept(&self) -> Option<u64> {
         let (at, kept) = (*self.opened.lock().unwrap_or_else(PoisonError::into_inner))?;
         (at.elapsed() < OPEN_FOR).then_some(kept)
     }
