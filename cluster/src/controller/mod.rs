@@ -463,7 +463,9 @@ fn leaving(view: &View<'_>, now: Instant) -> Vec<Command> {
         let is_in_use = |report: &NodeReport| {
             report.accepts_streams || (report.alive && (!report.holds.is_empty() || report.streams > 0))
         };
-        let has_nothing = || view.map.shards_of(*node).is_empty() && !report.is_some_and(is_in_use);
+        // The map may not have a new learner yet.
+        let is_learner = || view.shards.values().any(|group| group.learners.contains(node));
+        let has_nothing = || view.map.shards_of(*node).is_empty() && !is_learner() && !report.is_some_and(is_in_use);
         let dead_for = report
             .filter(|_| !is_alive)
             .map(|report| now.duration_since(report.since));

@@ -710,6 +710,16 @@ proptest! {
     }
 }
 
+#[test]
+fn a_draining_node_that_dies_as_a_new_learner_leaves_after_its_groups() {
+    use Event::{Die, Drain, Go, Join};
+    let mut colony = Colony::new(1, 4);
+    for event in [Join, Join, Go(5), Drain(3), Go(1), Die(3), Go(1)] {
+        happen(&mut colony, event);
+    }
+    assert_eq!(colony.state(3), MemberState::Draining);
+}
+
 fn happen(colony: &mut Colony, event: Event) {
     match event {
         Event::Join => {
