@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{LOG, META, RAFT, ROWS, Shared, UNFLUSHED, lock::io_error};
+use super::{BACKGROUND_ERRORS, LOG, META, RAFT, ROWS, Shared, UNFLUSHED, lock::io_error};
 use crate::StoreError;
 
 /// How long deletions are collected before their room is measured.
@@ -181,8 +181,17 @@ impl Deleted {
             }
             // One for a range before may have taken the same files.
             if bytes_in(&first, &end) > least && shared.reclaimer.set_compacting(true) {
-                shared.db.rocks.compact_range_cf(&rows, Some(first), Some(end));
+                shared.db.rocks.compact_range_cf(&rows, Some(&first), Some(&end));
                 shared.reclaimer.set_compacting(false);
+                // After one compaction has filled the disk, RocksDB refuses each whose input is larger than the free room.
+                if shared.reserve.kept().is_some()
+                    && shared.number(BACKGROUND_ERRORS) > 0
+                    && bytes_in(&first, &end) > least
+                {
+                    tracing::warn!(
+                        "deleted data keeps its room, since a compaction has filled the disk: restart this node"
+                    );
+                }
             }
         }
         true
