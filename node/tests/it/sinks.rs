@@ -183,8 +183,12 @@ fn a_retry_sends_only_the_dead_letters_and_a_rehearsal_sends_nothing() {
     state(&copy, |state| {
         state["paused"] == true && state["lag"] == 1 && state["runner"].is_null()
     });
-    let status = copy.run(&["status"]).stdout;
-    assert!(status.contains("paused"), "{status}");
+    // The shards report the end of the restore with their next figures.
+    let began = Instant::now();
+    while !copy.run(&["status"]).stdout.contains("paused") {
+        assert!(began.elapsed() < PATIENCE, "status names no paused sink");
+        std::thread::sleep(Duration::from_millis(50));
+    }
     assert_eq!(receiver.numbers(), [1, 3, 2]);
     run(&copy, "sink resume out");
     state(&copy, |state| state["lag"] == 0);

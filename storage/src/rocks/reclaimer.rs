@@ -254,15 +254,21 @@ mod tests {
         let store = RocksStore::open(directory.path(), Options::default()).unwrap();
         let on_disk = || -> u64 {
             let files = std::fs::read_dir(directory.path().join("store")).unwrap();
-            files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
+            let logs = files
+                .flatten()
+                .filter(|file| file.path().extension().is_some_and(|it| it == "log"));
+            logs.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
         };
-        apply(&store, vec![Write::Put(key(0), vec![0; 1 << 20].into()); 8]);
-        store.shared.db.rocks.flush_wal(true).unwrap();
-        assert!(on_disk() > 8 << 20);
+        for number in 0..12 {
+            apply(&store, vec![Write::Put(key(number), vec![0; 1 << 20].into())]);
+            store.shared.db.rocks.flush_cf(&store.shared.family(ROWS)).unwrap();
+        }
+        assert!(on_disk() > 12 << 20);
 
+        // A few files stay, to be written over.
         store.shared.reclaimer.ask(Job::MakeRoom);
         let began = Instant::now();
-        while store.shared.reserve.kept().is_none() || on_disk() > 2 << 20 {
+        while store.shared.reserve.kept().is_none() || on_disk() > 7 << 20 {
             assert!(began.elapsed() < Duration::from_secs(60), "the log stays");
             thread::sleep(Duration::from_millis(50));
         }
