@@ -20,8 +20,8 @@ const RENEW_EVERY: Duration = Duration::from_millis(500);
 /// How long a pump that is to stop may take to finish its batch.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long the first shard has to stay silent after the end of a lease, until the sink goes on without one. By then it
-/// has no majority, and gives the sink to nobody else.
+/// How long the first shard has to stay silent after the end of a lease, until the sink goes on without one. Across a
+/// split of the network, another runner may have the sink meanwhile.
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// How long a runner that leaves waits for the first shard. Without its answer the leases run out.
