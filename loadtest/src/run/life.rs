@@ -48,6 +48,18 @@ pub(super) trait Session: Default {
     /// Writes a message, for the first time or again, and sets its id. Gives the size of its payload.
     fn publish(&mut self, device: &mut Device, message: &mut Message) -> usize;
 
+    /// Writes the oldest message in flight that the server lacks, and says whether there was one.
+    fn resend(&mut self, device: &mut Device) -> bool {
+        let Some(mut message) = device.in_flight.get(device.written).copied() else {
+            return false;
+        };
+        self.publish(device, &mut message);
+        device.in_flight[device.written] = message;
+        device.written += 1;
+        device.count(|counts| counts.resent += 1);
+        true
+    }
+
     /// Writes a sign of life, and says whether the server answers it.
     fn ping(&mut self, device: &mut Device) -> bool;
 
@@ -245,11 +257,7 @@ impl<S: Session> Life<S> {
     fn send(&mut self, now: u64) {
         while self.has_room() {
             let device = &mut self.device;
-            if let Some(mut message) = device.in_flight.get(device.written).copied() {
-                self.session.publish(device, &mut message);
-                device.in_flight[device.written] = message;
-                device.written += 1;
-                device.count(|counts| counts.resent += 1);
+            if self.session.resend(device) {
                 continue;
             }
             let Some(mut message) = device.take_due(now) else { break };

@@ -193,12 +193,9 @@ impl Xmpp {
             .iter()
             .take_while(|it| (1..=handled).contains(&it.id))
             .count();
-        device
-            .in_flight
-            .iter_mut()
-            .skip(device.written)
-            .for_each(|message| message.id = 0);
         confirm(device, handled);
+        // Before anything is read: an answer may overtake the count, and its request is owed all the same.
+        while self.resend(device) {}
     }
 
     fn follow(&mut self, device: &mut Device, element: &[u8]) -> Result<(), Setback> {
