@@ -232,12 +232,18 @@ impl<H: Hooks> Router<'_, H> {
         self.finish(transaction, io);
     }
 
-    /// Takes stanzas that an edge still holds for a session that has ended without it. Those not noted as executed are
-    /// treated as undelivered.
+    /// Takes stanzas that an edge still holds for a session that has ended without it. They are treated as undelivered,
+    /// unless they are noted as executed, or their sender has repeated them to a later session.
     pub(super) fn left_at_edge(&mut self, full: &FullJid, unreleased: Vec<Delivery>, io: &mut Io<'_>) {
         let account = full.bare();
+        let sessions = &self.engine.sessions;
+        let is_repeated = |origin| {
+            let mut others = sessions.of_account(account.as_str()).iter();
+            others.any(|index| sessions.is(*index, |session| session.has_had(origin)))
+        };
         let unattended: Vec<Delivery> = unreleased
             .into_iter()
+            .filter(|delivery| !is_repeated(delivery.origin))
             .filter(|delivery| match delivery.origin {
                 Origin::Frame { session, frame } => self.engine.executed(&account, session, frame, io).is_none(),
                 // An answer is only for the ended session, a stanza with a row is delivered from that row, and a

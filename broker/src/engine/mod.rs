@@ -19,7 +19,7 @@
 //!   a failover; [`executed`] recognizes repeated frames.
 //! - Sessions: [`session`] is the record and [`sessions`] the table. [`negotiation`] binds and resumes, [`drain`]
 //!   delivers queued rows, [`detach`] and [`endings`] end sessions, [`displacement`] makes room for new ones, and
-//!   [`handover`] passes unconfirmed messages on.
+//!   [`handover`] passes unconfirmed messages on. [`resumptions`] wait for open frames.
 //! - Accounts: [`account`] has roster, presence and extensions; [`consequences`] turns the results of a feature into
 //!   effects; [`departing`] makes services forget a removed account.
 //! - Rights: [`policies`] keeps the policies of domains, and [`rules`] asks their access rules.
@@ -88,6 +88,7 @@ pub(crate) mod readers;
 mod refusals;
 mod restore;
 mod results;
+mod resumptions;
 mod revocations;
 mod router;
 mod routine;
@@ -219,6 +220,7 @@ pub(crate) struct Engine {
     restoring: bool,
     /// Sessions whose accepted prefix grew since the last [`Router::flush`].
     accepted: Vec<SessionIndex>,
+    resumptions: resumptions::Resumptions,
     /// The notification interests of devices (XEP-0115).
     capabilities: Capabilities,
     /// How stanzas are spread over the connections of components.
@@ -283,6 +285,7 @@ impl Engine {
             sessions_bound: 0,
             peers: Peers::default(),
             accepted: Vec::new(),
+            resumptions: resumptions::Resumptions::default(),
             capabilities: Capabilities::default(),
             components: Components::default(),
             commands: Commands::default(),

@@ -312,7 +312,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// The session an SM-ID names, if it is this account's and may be resumed, or could be if it were not lost.
-    fn resumable(&self, resumption: &Resumption, io: &Io<'_>) -> Result<SessionIndex, ResumeRefused> {
+    pub(super) fn resumable(&self, resumption: &Resumption, io: &Io<'_>) -> Result<SessionIndex, ResumeRefused> {
         let Resumption { account, previd, .. } = resumption;
         self.check_version(account, resumption.version, io).map_err(refusal)?;
         let is_proven = |managed: &ManagedRow| {

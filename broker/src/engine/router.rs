@@ -15,6 +15,7 @@ use super::lost::Resumption;
 use super::negotiation::Wanted;
 use super::overload::Overload;
 use super::pipeline::Pipeline;
+use super::resumptions::Resumptions;
 use super::revocations::Revocations;
 use super::scans::Scans;
 use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Role, Service, Sessions, split, streams};
@@ -147,7 +148,7 @@ impl<H: Hooks> Router<'_, H> {
                     h,
                     grant,
                 };
-                self.resume(resumption, io);
+                self.resume_when_settled(resumption, io);
             }
             ToShard::Enable {
                 conn,
@@ -338,6 +339,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             Role::Leading => {
                 self.engine.federation.edge_died(edge);
+                self.engine.resumptions.edge_died(edge);
                 self.clients().edge_died(edge);
                 let lost = |(session, conn)| (Subject::Session(session), Ending::EdgeLost(session, edge, conn));
                 self.end_in_slices(self.engine.sessions.of_edge(edge).into_iter().map(lost), io);
@@ -361,6 +363,7 @@ impl<H: Hooks> Router<'_, H> {
                 split::cutting::announce_to_edges(self.engine, io);
                 split::copying::copy_slice(self.engine, io);
                 self.expire_forwards(io);
+                self.resume_overdue(io);
                 self.engine.tick_federation(io);
                 self.commit_overdue_notifications(io);
                 if self.engine.peers.should_remove_done(io.elapsed) {
@@ -400,6 +403,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         self.report_done(io);
         self.perform_ready(io);
+        self.resume_settled(io);
         if self.engine.accepted.is_empty() {
             return;
         }
@@ -448,6 +452,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.components = Components::default();
         self.engine.push_deadlines = Deadlines::default();
         self.engine.accepted.clear();
+        self.engine.resumptions = Resumptions::default();
         self.engine.departing.clear();
         self.engine.paused.clear();
         self.engine.commands = Commands::default();

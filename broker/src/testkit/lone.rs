@@ -10,7 +10,7 @@ use super::disk::Disk;
 use super::{Seed, step};
 use crate::edge::{self, Attach, Connection, Shards, mqtt};
 use crate::federation::{Pair, Report};
-use crate::link::{Conn, EdgeId, ShardId, Term, ToEdge, ToShard};
+use crate::link::{Conn, Delivery, EdgeId, ShardId, Term, ToEdge, ToShard};
 use crate::shard::{self, Account, Administer, BatchNo, Config, Event, Output, Scan, Shard};
 use crate::tables::SHARD_SLOTS;
 use heronry_rows::{Batch, Key, Timestamp};
@@ -185,6 +185,20 @@ impl Lone {
     /// An operator wants this done.
     pub fn administer(&mut self, request: Administer) {
         self.with_shard(|shard, io| shard.administer(0, request, io));
+        self.run();
+    }
+
+    /// An edge that was given up returns. It holds an ended session, with the deliveries that `conn` has not confirmed.
+    pub fn attach_late_like(&mut self, conn: Conn, change: impl FnOnce(&mut Vec<Delivery>)) {
+        let connection = &mut self.strangers.get_mut(&conn).expect("a connection").connection;
+        let Attach::Session(mut ended) = connection.attach(&(0..SHARD_SLOTS)) else {
+            panic!("it has no session");
+        };
+        (ended.session.term, ended.conn) = (0, Conn(u64::MAX));
+        change(&mut ended.unreleased);
+        let (sessions, asking, last) = (vec![*ended], Vec::new(), true);
+        self.to_shard
+            .push_back((self.roster_relation.term, ToShard::Attach { sessions, asking, last }));
         self.run();
     }
 

@@ -76,6 +76,11 @@ impl Inbound {
         self.accepted
     }
 
+    /// Whether a frame has come that is not accepted yet.
+    pub(crate) fn has_open(&self) -> bool {
+        self.last > self.accepted
+    }
+
     /// Takes a frame's number.
     pub(crate) fn number(&mut self, frame: u64) -> Numbered {
         if frame <= self.last {

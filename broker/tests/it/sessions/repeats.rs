@@ -108,7 +108,9 @@ fn run(setup: fn(&mut World, &str), request: &str, repeat: Option<(Repeat, usize
                 world.devices[device].roams += 1;
             }
             world.devices[device].comes(How::Resuming);
-            // The request is still under way when it comes again.
+            // The request is still under way when it comes again: the resumption has waited for it in vain.
+            world.run_with_stalled_peers();
+            world.pass(std::time::Duration::from_secs(3));
             world.run_with_stalled_peers();
             assert_eq!(world.devices[device].log.resumed, 1);
         }

@@ -199,6 +199,52 @@ fn counting_goes_on_over_a_resumption() {
     assert!(heard.contains("h='7' send-count='6'"), "{heard}");
 }
 
+/// Against §5, a client may not send a request again whose answer it has.
+#[test]
+fn a_resumption_counts_what_was_under_way_so_that_nothing_new_is_taken_for_its_repeat() {
+    let add = |name| {
+        format!(
+            "<iq type='set' id='{name}'><query xmlns='jabber:iq:roster'><item jid='{name}@example.org'/></query></iq>"
+        )
+    };
+    let mut broker = broker(|_| ());
+    let (first, id) = managed(&mut broker, "juliet");
+    let (second, _) = broker.connect(OPEN);
+    broker.say(second, &format!("{}{OPEN}", plain("juliet", "juliet")));
+    broker.hold_commits();
+    broker.say(first, &add("romeo"));
+    broker.cut(first);
+    let mut exchange = |xml: &str| {
+        let heard = broker.say(second, xml);
+        while broker.commit(1) > 0 {}
+        heard + &broker.heard(second)
+    };
+    let resumed = exchange(&format!("<resume xmlns='urn:xmpp:sm:3' previd='{id}' h='0'/>"));
+    let next = exchange(&add("nurse"));
+    assert!(
+        resumed.contains("id='romeo'") && next.contains("id='nurse'"),
+        "{resumed}\n{next}"
+    );
+    assert!(resumed.contains(" h='1'/>"), "{resumed}");
+}
+
+/// The sender has repeated it to the device's next session.
+#[test]
+fn what_a_late_edge_still_holds_comes_only_if_no_session_has_had_it() {
+    let mut broker = broker(|_| ());
+    let (juliet, _) = managed(&mut broker, "juliet");
+    broker.say(juliet, "<presence/>");
+    let (romeo, _) = session(&mut broker, &plain("romeo", "romeo"));
+    broker.say(romeo, &["repeated", "left"].map(chat).concat());
+    broker.forget_heard();
+    broker.attach_late_like(juliet, |held| {
+        if let heronry_broker::link::Origin::Frame { frame, .. } = &mut held.last_mut().unwrap().origin {
+            *frame += 1;
+        }
+    });
+    assert_eq!(bodies(&broker.heard(juliet)), ["left"]);
+}
+
 /// §6: an error in a resumption can be recovered from.
 #[test]
 fn who_resumes_with_more_than_was_sent_may_bind() {
