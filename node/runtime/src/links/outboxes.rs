@@ -56,8 +56,8 @@ struct Pending {
     frame: Writer,
     /// A thread is going to send it.
     told: bool,
-    /// Shards led here when the link came back, and the terms they were in: those were interrupted, and say nothing
-    /// more.
+    /// The last term of each shard that had been led here when the link came back: those were interrupted, and say
+    /// nothing more.
     muted: BTreeMap<ShardId, Term>,
 }
 

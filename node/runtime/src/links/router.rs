@@ -27,6 +27,9 @@ pub struct Router {
     /// The shards this node leads. Locked while something is said to all nodes, and while a link comes up, so that no
     /// node hears of a term too late or never.
     led: Mutex<BTreeMap<ShardId, Led>>,
+    /// The term in which each shard has last resigned. One that only lacks its lease still speaks in that term when the
+    /// lease returns. Locked under `led`.
+    resigned: Mutex<BTreeMap<ShardId, Term>>,
     leaders: ByShard<Leader>,
     /// Of each node the process heard of last.
     lives: Mutex<BTreeMap<NodeId, Life>>,
@@ -82,6 +85,7 @@ impl Router {
             inboxes,
             outboxes,
             led: Mutex::default(),
+            resigned: Mutex::default(),
             leaders: ByShard::default(),
             lives: Mutex::default(),
             alone: AtomicBool::new(true),
@@ -217,6 +221,7 @@ impl Router {
         let Some(Led { term, .. }) = led.remove(&shard) else {
             return;
         };
+        lock(&self.resigned).insert(shard, term);
         self.outboxes.send_to_all(true, &Item::Resigned { shard, term });
         drop(led);
         self.registry.resigned(shard, term);
@@ -384,7 +389,9 @@ impl Router {
         let led = lock(&self.led);
         let again = again || self.outboxes.connected(peer.node) == Some(peer);
         let muted = if again {
-            led.iter().map(|(shard, led)| (*shard, led.term)).collect()
+            let mut terms = lock(&self.resigned).clone();
+            terms.extend(led.iter().map(|(shard, led)| (*shard, led.term)));
+            terms
         } else {
             BTreeMap::new()
         };

@@ -186,6 +186,22 @@ fn a_node_hears_first_who_leads_and_nothing_of_before_when_it_comes_back() {
     assert!(links.said().is_empty(), "it leads nothing");
 }
 
+/// An edge would take the deliveries that were lost with the link for repeats, once it has had a later one.
+#[test]
+fn a_shard_that_had_no_lease_when_a_link_came_back_says_nothing_more_in_that_round() {
+    let Stand { links, router, .. } = stand();
+    router.announce(SHARD, term(5, 0), 0, true);
+    router.up(THERE, false);
+    links.items();
+    router.down(THERE);
+    router.resigns(SHARD);
+    router.up(THERE, true);
+    let conn = Conn(1);
+    router.to_edge(THERE, SHARD, term(5, 0), ToEdge::Detached { conn }, &mut Vec::new());
+    router.announce(SHARD, term(5, 1), 0, false);
+    assert_eq!(links.said(), ["lead 5.1"]);
+}
+
 #[test]
 fn a_shard_that_pauses_is_announced_to_shards_and_not_to_edges() {
     let Stand { links, router, .. } = stand();

@@ -230,3 +230,21 @@ fn an_edge_that_dies_beside_a_cut_is_dead() {
         plant.world.hosts.get_mut(&4).expect("an edge").start();
     });
 }
+
+/// What the leader says when its lease returns must not overtake what was lost with the link.
+#[test]
+fn a_link_breaks_and_returns_while_a_leader_has_no_lease() {
+    for (layout, edge) in [(APART, 4), (Layout::Together, 2)] {
+        play(layout, move |plant| {
+            plant.cut(1, edge, Dropped::Forth);
+            plant.pass(700);
+            plant.world.hosts[&1].withhold_leases(true);
+            plant.pass(3_500);
+            plant.world.network.reset(1, edge);
+            plant.world.network.heal();
+            plant.pass(1_000);
+            plant.world.hosts[&1].withhold_leases(false);
+            plant.flows_after(HEALS_WITHIN);
+        });
+    }
+}

@@ -249,6 +249,13 @@ impl Host {
         run_for(&process.runtime, millis.saturating_add_signed(extra));
     }
 
+    /// Its leaders act as if their leases had run out, or do so no longer.
+    pub(super) fn withhold_leases(&self, withhold: bool) {
+        if let Some(node) = self.node() {
+            node.broker.router.withhold_leases(withhold);
+        }
+    }
+
     /// Goes on after it was stopped: its clock has not.
     pub(super) fn go_on(&mut self) {
         let Some(stopped) = self.stopped.take() else { return };

@@ -66,14 +66,16 @@ pub(super) enum Trouble {
     Split,
     /// The disk is copied, and in the end put back to that. Meanwhile and for a while afterwards nothing else goes wrong.
     PutBack,
+    /// Its leaders have no lease, and nobody else is elected: as when most other cores are stopped.
+    Unleased,
 }
 
 use Trouble::{
     Broken, Dark, Deaf, Drained, Drift, FullDisk, HungDisk, Isolated, Killed, Mute, Parted, PartedOneWay, PutBack,
-    Slow, Split, Stopped, Upgraded, WrongClock,
+    Slow, Split, Stopped, Unleased, Upgraded, WrongClock,
 };
 
-const ALL: [Trouble; 18] = [
+const ALL: [Trouble; 19] = [
     Killed,
     Dark,
     Isolated,
@@ -92,6 +94,7 @@ const ALL: [Trouble; 18] = [
     Drained,
     Split,
     PutBack,
+    Unleased,
 ];
 
 /// What is wrong just now.
@@ -218,6 +221,7 @@ impl Weather {
             Broken => world.network.reset(wrong.host, wrong.other),
             HungDisk => host.hung_disk = Some(now),
             FullDisk => host.store().fill(true),
+            Unleased => host.withhold_leases(true),
             Stopped => host.stopped = Some(0),
             WrongClock => {
                 let by = random.i64(1_000_000..BELIEVED) << random.u8(..12);
@@ -280,6 +284,7 @@ fn end(wrong: &Wrong, copy: Option<MemoryStore>, world: &mut World) {
         Drained => host.replace(),
         HungDisk => host.hung_disk = None,
         FullDisk => host.store().fill(false),
+        Unleased => host.withhold_leases(false),
         Stopped => host.go_on(),
         WrongClock => host.skew = 0,
         Drift => host.drift = 0,
