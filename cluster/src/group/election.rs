@@ -48,7 +48,7 @@ const TAKE_OVER_PAUSE: Duration = Duration::from_millis(20);
 /// then.
 const TAKE_OVER_PATIENCE: Duration = Duration::from_millis(100);
 
-/// How long after a restart the election is left to a replica that has more entries. It may be unable to stand.
+/// How long, after a restart, a replica that would be elected yields to one with more entries. That may be unable to stand.
 const RESTART_PATIENCE: Duration = Duration::from_secs(3);
 
 /// How long a node may be waited for that keeps its promises as a leader's while Raft knows of no leader, in leases.
@@ -59,6 +59,8 @@ const UNKNOWN_LEASES: u32 = 2;
 pub(super) struct Election {
     /// Since when no promise to a leader holds.
     leaderless: Option<Instant>,
+    /// Since when it has yielded to a replica with more entries.
+    yields: Option<Instant>,
     /// Since when Raft has known of no leader, whatever was promised.
     unknown: Option<Instant>,
     pub(super) backoff: Backoff,
@@ -71,9 +73,14 @@ pub(super) struct Election {
 }
 
 impl Election {
+    /// Whether a replica with more entries would be let go first.
+    fn may_yield(&self) -> bool {
+        self.leaderless.is_some() && self.yields.is_none_or(|since| since.elapsed() < RESTART_PATIENCE)
+    }
+
     /// No election is needed: the next one begins in order again.
     fn is_led(&mut self) {
-        self.leaderless = None;
+        (self.leaderless, self.yields) = (None, None);
         self.backoff = Backoff::default();
     }
 }
@@ -286,8 +293,7 @@ impl Group {
             !voters.is_empty() && voters.iter().all(of)
         };
         let former = inner.state.guard.leader().map(|(leader, _)| leader.node);
-        let leaderless = lock(&inner.state.election).leaderless;
-        let has_time = handed_over.is_none() && leaderless.is_some_and(|since| since.elapsed() < RESTART_PATIENCE);
+        let has_time = handed_over.is_none() && lock(&inner.state.election).may_yield();
         // A former leader that has restarted, or this node, may have come from a snapshot of its disk. Its vote then does
         // not show that the candidate has all that was committed, so all replicas are heard.
         let hears_all = |granted: &[NodeId]| has_time && former.is_none_or(|former| granted.contains(&former));
@@ -314,6 +320,7 @@ impl Group {
             }
         }
         if hears_all(&granted) && ahead.is_some() {
+            lock(&inner.state.election).yields.get_or_insert_with(Instant::now);
             Err(ahead)
         } else {
             Ok(())

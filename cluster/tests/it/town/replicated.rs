@@ -482,3 +482,25 @@ async fn a_leader_that_returns_from_a_snapshot_of_its_disk_elects_nobody_who_lac
         assert_eq!(read(&town.leader(SHARD).await.1, "a"), Some(1), "{behind} is behind");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_has_long_been_alone_leaves_the_election_to_one_with_more() {
+    for (behind, ahead) in [(2, 3), (3, 2)] {
+        for pause in (10_000..11_000).step_by(250) {
+            let town = Town::new(3).await;
+            town.found(SHARD, &[1, 2, 3]).await;
+            let ((_, group, term), snapshot) = (town.leader(SHARD).await, town.store(1).copy());
+            town.cut(1, behind);
+            group.propose(term, vec![put("a", 1)]).await.unwrap();
+            town.kill(1);
+            town.kill(ahead);
+            town.heal();
+            tokio::time::sleep(Duration::from_millis(pause)).await;
+            // A node that has just started neither votes nor stands, so the one that is behind gets its chance first.
+            town.start_on(id(1), snapshot).await;
+            tokio::time::sleep(Duration::from_millis(600)).await;
+            town.revive(ahead).await;
+            assert_eq!(read(&town.leader(SHARD).await.1, "a"), Some(1), "{behind}, {pause}");
+        }
+    }
+}
