@@ -13,6 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rocksdb::{BottommostLevelCompaction, CompactOptions};
+
 use super::{BACKGROUND_ERRORS, LOG, META, RAFT, ROWS, Shared, UNFLUSHED, lock::io_error};
 use crate::StoreError;
 
@@ -27,6 +29,9 @@ const WORTH_BYTES: (u64, u64) = (1 << 20, 256 << 20);
 
 /// Ranges that wait for the thread, and ranges that it remembers. Full: RocksDB finds further ones in its own time.
 const RANGES_MAX: usize = 4096;
+
+/// Rounds in a row in which a refused compaction is tried again. RocksDB looks at the free room every five seconds.
+const REFUSALS_MAX: u32 = 4;
 
 /// The first key of a range and the key after it, as they are on the disk.
 pub(super) type Range = (Vec<u8>, Vec<u8>);
@@ -49,9 +54,13 @@ struct State {
     is_compacting: bool,
 }
 
-/// Deleted ranges that may still take room: the first key of each by its end.
+/// Deleted ranges that may still take room.
 #[derive(Default)]
-struct Deleted(BTreeMap<Vec<u8>, Vec<u8>>);
+struct Deleted {
+    /// The first key of each by its end.
+    ranges: BTreeMap<Vec<u8>, Vec<u8>>,
+    refusals: u32,
+}
 
 impl Reclaimer {
     /// Starts the thread of a store.
@@ -138,12 +147,21 @@ fn free_write_ahead_log(shared: &Shared) {
     }
 }
 
+/// After a compaction has filled the disk, RocksDB refuses large ones, even if they would only drop rows, until as much room
+/// is free as the last one that it began has needed. This makes a tiny one the last.
+fn readmit_compactions(shared: &Shared) {
+    let mut options = CompactOptions::default();
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+    let (meta, all) = (shared.family(META), None::<&[u8]>);
+    shared.db.rocks.compact_range_cf_opt(&meta, all, all, &options);
+}
+
 impl Deleted {
     /// A range that begins where another one ends becomes one with it.
     fn add(&mut self, (first, end): Range) {
-        let first = self.0.remove(&first).unwrap_or(first);
-        if self.0.len() < RANGES_MAX {
-            self.0.insert(end, first);
+        let first = self.ranges.remove(&first).unwrap_or(first);
+        if self.ranges.len() < RANGES_MAX {
+            self.ranges.insert(end, first);
         }
     }
 
@@ -158,42 +176,50 @@ impl Deleted {
             shared.db.rocks.get_approximate_sizes_cf(&rows, &range).iter().sum()
         };
         let mut bytes = 0;
-        self.0.retain(|end, first| {
+        self.ranges.retain(|end, first| {
             let held = bytes_in(first, end);
             bytes += held;
             held > 0
         });
         let worth =
             (shared.family_number(ROWS, "rocksdb.live-sst-files-size") / 16).clamp(WORTH_BYTES.0, WORTH_BYTES.1);
-        if bytes < worth && self.0.len() < RANGES_MAX / 2 {
+        if bytes < worth && self.ranges.len() < RANGES_MAX / 2 {
             return true;
         }
         // The ranges that are left alone hold less than half of that together.
-        let least = worth / 2 / (self.0.len() as u64).max(1);
-        while let Some((end, first)) = self.0.pop_first() {
+        let least = worth / 2 / (self.ranges.len() as u64).max(1);
+        while let Some((end, first)) = self.ranges.pop_first() {
             // A compaction needs room of its own.
             if shared.full() && shared.reserve.kept().is_some() {
                 free_write_ahead_log(shared);
             }
             if (shared.full() && !shared.reserve.is_open(shared.unflushed())) || shared.would_delay() {
-                self.0.insert(end, first);
+                self.ranges.insert(end, first);
                 return false;
             }
             // One for a range before may have taken the same files.
-            if bytes_in(&first, &end) > least && shared.reclaimer.set_compacting(true) {
-                shared.db.rocks.compact_range_cf(&rows, Some(&first), Some(&end));
-                shared.reclaimer.set_compacting(false);
-                // After one compaction has filled the disk, RocksDB refuses each whose input is larger than the free room.
-                if shared.reserve.kept().is_some()
-                    && shared.number(BACKGROUND_ERRORS) > 0
-                    && bytes_in(&first, &end) > least
-                {
-                    tracing::warn!(
-                        "deleted data keeps its room, since a compaction has filled the disk: restart this node"
-                    );
+            let held = bytes_in(&first, &end);
+            if held <= least || !shared.reclaimer.set_compacting(true) {
+                continue;
+            }
+            shared.db.rocks.compact_range_cf(&rows, Some(&first), Some(&end));
+            let is_open = shared.reclaimer.set_compacting(false);
+            if is_open && shared.number(BACKGROUND_ERRORS) > 0 && bytes_in(&first, &end) > held / 2 {
+                self.refusals += 1;
+                // Only once: a compaction that is really too large fills the disk again.
+                if self.refusals == 1 {
+                    readmit_compactions(shared);
                 }
+                if self.refusals <= REFUSALS_MAX {
+                    self.ranges.insert(end, first);
+                    return false;
+                }
+                tracing::warn!(
+                    "deleted data stays on a disk that is too full to compact it: restart this node, or enlarge the disk"
+                );
             }
         }
+        self.refusals = 0;
         true
     }
 }

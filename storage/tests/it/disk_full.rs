@@ -90,3 +90,40 @@ fn a_disk_without_any_room_is_said_at_the_start() {
     );
     assert!(error.to_string().contains("the disk is full"), "{error}");
 }
+
+#[test]
+fn deleted_rows_give_their_room_back_after_a_compaction_has_filled_the_disk() {
+    let (disk, key) = (SmallDisk::mount("128m"), |number: u32| {
+        row_key(1, &format!("{number:04}"))
+    });
+    let row = |number| {
+        let mut row = vec![0; 4096];
+        getrandom::fill(&mut row).unwrap();
+        Write::Put(key(number), row.into())
+    };
+    let store = RocksStore::open(disk.path(), options()).unwrap();
+    store.apply(SHARD, &[batch((0..6000).map(row))], text("1")).unwrap();
+    drop(store);
+    // Now one file has all rows, and a second one like it does not fit.
+    let store = RocksStore::open(disk.path(), options()).unwrap();
+    let used_mib = || {
+        let found = rustix::fs::statvfs(disk.path()).unwrap();
+        ((found.f_blocks - found.f_bavail) * found.f_frsize) >> 20
+    };
+    let before = used_mib();
+    disk.grow(&format!("{}m", before + 12));
+    let delete_and_await = |rows, what, is_true: &dyn Fn() -> bool| {
+        let (deletion, began) = (Write::DeleteRange(key(0), key(rows)), std::time::Instant::now());
+        store.apply(SHARD, &[batch([deletion])], text("2")).unwrap();
+        while !is_true() {
+            assert!(began.elapsed() < PATIENCE, "{what}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    };
+    let log = || std::fs::read_to_string(disk.path().join("store/LOG")).unwrap();
+    delete_and_await(1000, "a compaction fails", &|| {
+        log().contains("No space") && used_mib() < before + 6
+    });
+    delete_and_await(5999, "the room returns", &|| used_mib() + 16 < before);
+    assert!(store.rows(SHARD).row(&key(5999)).unwrap().is_some() && !store.health().failed);
+}
