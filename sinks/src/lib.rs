@@ -34,6 +34,8 @@ mod target;
 mod testing;
 mod value;
 mod verdict;
+#[cfg(any(feature = "kafka", feature = "postgres", feature = "s3"))]
+mod writers;
 
 pub use self::{
     access::Access,

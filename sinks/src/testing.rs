@@ -106,3 +106,37 @@ pub(crate) async fn settle(target: &mut dyn Target, batch: &Batch) -> Result<Wri
     }
     Ok(written)
 }
+
+/// Has an original, its restored copy and an unrelated cluster write in turns, and checks who is warned.
+pub(crate) async fn two_writers_are_reported(sink: impl Fn(&Arc<Memory>) -> Context) {
+    let mut at = 0;
+    let mut is_warned = async |target: &mut Box<dyn Target>| {
+        at += 20;
+        let records = (at..at + 20).map(|at| record(at, "a", at.to_string()));
+        assert!(!target.write(&batch(records)).await.unwrap().through.is_empty());
+        target.warning().is_some()
+    };
+    let mut original = crate::open(sink(&Arc::default())).await.unwrap();
+    assert!(!is_warned(&mut original).await && !is_warned(&mut original).await);
+
+    let restores = vec![crate::writers::now()];
+    let mut copy = crate::open(sink(&Arc::new(Memory {
+        restores,
+        ..Memory::default()
+    })))
+    .await
+    .unwrap();
+    assert!(
+        !is_warned(&mut copy).await && !is_warned(&mut copy).await,
+        "the original may be gone"
+    );
+    assert!(is_warned(&mut original).await && is_warned(&mut copy).await);
+
+    let mut unrelated = crate::open(Context {
+        stream_id: 2,
+        ..sink(&Arc::default())
+    })
+    .await
+    .unwrap();
+    assert!(!is_warned(&mut unrelated).await && is_warned(&mut copy).await && !is_warned(&mut unrelated).await);
+}

@@ -3,6 +3,7 @@
 //!
 //! A partition has one request under way at a time, so the records of a key stay in order.
 
+mod neighbours;
 mod partitioner;
 #[cfg(test)]
 mod tests;
@@ -17,7 +18,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use url::Url;
 
-use self::topic::{Refusals, Topic};
+use self::{
+    neighbours::Neighbours,
+    topic::{Refusals, Topic},
+};
 use crate::{
     Access, Batch, Context, Position, Problem, Record, RecordId, Rejected, Settings, Source, Type, Value,
     kinds::Kind,
@@ -25,6 +29,7 @@ use crate::{
     network,
     source::Reading,
     verdict::{Answers, Transport},
+    writers::Writers,
 };
 
 /// Partitions that are written at a time.
@@ -71,6 +76,8 @@ struct Kafka {
     /// A connection to the leader of each partition, made when it is needed.
     leaders: Vec<Option<PartitionClient>>,
     counted: Instant,
+    neighbours: Neighbours,
+    writers: Writers,
 }
 
 fn check(settings: &Settings, access: &Access) -> Result<Vec<String>, String> {
@@ -96,6 +103,8 @@ async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
     let partitions = topic.partitions_on_demand().await?;
     Ok(Box::new(Kafka {
         ahead: serde_json::from_str(&topic.context.note).unwrap_or_default(),
+        neighbours: Neighbours::default(),
+        writers: Writers::of(&topic.context),
         topic,
         messages,
         leaders: (0..partitions).map(|_| None).collect(),
@@ -173,6 +182,10 @@ impl Kafka {
         }
         let outcomes: BTreeMap<_, _> = stream::iter(producing)
             .buffer_unordered(PARTITIONS_AT_ONCE)
+            .map(|(partition, outcome)| {
+                let outcome = outcome.inspect(|(offsets, _)| self.neighbours.produced(partition, offsets));
+                (partition, outcome.map(|(_, refusals)| refusals))
+            })
             .collect()
             .await;
         if outcomes.values().any(Result::is_err) {
@@ -236,7 +249,14 @@ impl Transport for Kafka {
             if has_taken {
                 answers.taken();
             }
+            if let Some(mark) = self.neighbours.mark(&self.leaders).await {
+                self.writers.found(&self.topic.context, &mark);
+            }
             Ok(batch.through.clone())
         })
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.writers.warning()
     }
 }

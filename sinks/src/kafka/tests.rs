@@ -167,3 +167,9 @@ impl Stand for Mock {
 async fn real_mock_passes_the_suite() {
     suite::run(Mock::start()).await;
 }
+
+#[tokio::test]
+async fn real_mock_shows_two_writers_to_both() {
+    let mock = Mock::start();
+    crate::testing::two_writers_are_reported(|cluster| context(mock.sink("readings").settings, cluster)).await;
+}

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use url::Url;
 
 use super::Place;
-use crate::{Context, Problem, RecordId, Rejected, Sasl, network};
+use crate::{Context, Problem, RecordId, Rejected, Sasl, network, writers};
 
 const PORT: u16 = 9092;
 
@@ -86,13 +86,14 @@ impl Topic {
         self.partitions().await
     }
 
-    /// Writes messages to one partition, in order, and returns those that the topic does not take.
+    /// Writes messages to one partition, in order. Returns the offsets of those that the topic takes, and the others.
     pub(super) async fn produce(
         &self,
         partition: usize,
         leader: &mut Option<PartitionClient>,
         mut rest: &[(RecordId, Message)],
-    ) -> Result<Refusals, Problem> {
+    ) -> Result<(Vec<i64>, Refusals), Problem> {
+        let mut taken = Vec::new();
         let (mut bytes_max, mut pauses, mut rejected) = (REQUEST_BYTES, PAUSES.into_iter(), Vec::new());
         while let Some((id, first)) = rest.first() {
             let (mut messages, mut bytes) = (vec![first.clone()], first.approximate_size());
@@ -103,8 +104,11 @@ impl Topic {
                 messages.push(message.clone());
             }
             let count = messages.len();
+            let mark = writers::mark(&self.context).into_bytes();
+            messages[count - 1].headers.insert(writers::MARK.to_owned(), mark);
             match self.context.within(self.send(partition, leader, messages)).await? {
-                Ok(()) => {
+                Ok(offsets) => {
+                    taken.extend(offsets);
                     rest = &rest[count..];
                     // KIP-219: the messages are stored, and the next ones are to wait.
                     if let Some(pause) = leader
@@ -131,7 +135,7 @@ impl Topic {
                 },
             }
         }
-        Ok(rejected)
+        Ok((taken, rejected))
     }
 
     async fn send(
@@ -139,12 +143,12 @@ impl Topic {
         partition: usize,
         leader: &mut Option<PartitionClient>,
         messages: Vec<Message>,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<i64>, Error> {
         let leader = match leader {
             Some(leader) => leader,
             None => leader.insert(self.leader(partition).await?),
         };
-        leader.produce(messages, Compression::NoCompression).await.map(drop)
+        leader.produce(messages, Compression::NoCompression).await
     }
 
     async fn leader(&self, partition: usize) -> Result<PartitionClient, Error> {

@@ -2,21 +2,20 @@
 //!
 //! Each copy moves only a row of its own in `heronry_positions`, and begins where the one that it descends from is.
 
-use std::{collections::BTreeMap, time::UNIX_EPOCH};
+use std::collections::BTreeMap;
 
 use super::position::State;
-use crate::Context;
-
-/// A copy counts as running for so long after it has written, in microseconds.
-const RUNS_FOR: u64 = 300_000_000;
+use crate::{
+    Context,
+    writers::{Writers, now},
+};
 
 /// A sink's place among its copies.
 pub(super) struct Lineage {
     stream_id: u64,
     /// See [`Cluster::restores`](crate::Cluster::restores).
     restores: Vec<u64>,
-    /// When another copy has last written while this one existed.
-    other_wrote_at: u64,
+    pub(super) writers: Writers,
 }
 
 impl Lineage {
@@ -24,7 +23,7 @@ impl Lineage {
         Self {
             stream_id: context.stream_id,
             restores: context.cluster.restores(),
-            other_wrote_at: 0,
+            writers: Writers::of(context),
         }
     }
 
@@ -49,20 +48,8 @@ impl Lineage {
     /// Notes in the own state that rows are written, and looks whether other copies write too.
     pub(super) fn writes(&mut self, own: &mut State, others: &BTreeMap<u64, State>) {
         own.written_at = now();
-        let began_at = self.restores.last().copied().unwrap_or_default();
-        let copies = others
-            .values()
-            .filter(|it| it.original == self.stream_id && it.written_at > began_at);
-        self.other_wrote_at = copies.fold(self.other_wrote_at, |last, it| last.max(it.written_at));
+        for copy in others.values().filter(|it| it.original == self.stream_id) {
+            self.writers.other_wrote(copy.written_at);
+        }
     }
-
-    pub(super) fn warning(&self) -> Option<String> {
-        let sentence = "it writes, and so does the same sink of another cluster, since one was restored from a backup: \
-                        `heronry sink pause` stops the one that should not";
-        (now() < self.other_wrote_at.saturating_add(RUNS_FOR)).then(|| sentence.to_owned())
-    }
-}
-
-fn now() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64
 }

@@ -283,7 +283,7 @@ impl Transport for Postgres {
     }
 
     fn warning(&self) -> Option<String> {
-        self.lineage.warning()
+        self.lineage.writers.warning()
     }
 
     fn broken(&mut self) -> BoxFuture<'_, Problem> {

@@ -1,17 +1,23 @@
 //! The bucket of an S3 target: its settings, credentials and requests. The crate's only user of `object_store`.
 
-use futures::TryStreamExt as _;
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::{
-    ClientOptions, Error, ObjectStore as _, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig,
+    Attribute, Attributes, ClientOptions, Error, GetOptions, ObjectStore as _, ObjectStoreExt as _, PutMode,
+    PutOptions, PutPayload, RetryConfig,
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum},
     client::{HttpClient, HttpConnector},
     path::Path,
 };
 
-use crate::{Access, Context, Problem, Settings, network};
+use crate::{Access, Context, Problem, Settings, network, writers};
 
 /// How often a request is repeated before it is the sink's problem. S3 fails a few on purpose, to slow a client down.
 const RETRIES: usize = 2;
+
+/// The names that a search for another writer reads, and how long it may hold up the sink.
+const SEARCH_MAX: (usize, Duration) = (1000, Duration::from_secs(5));
 
 /// A bucket, with the prefix of a sink's objects.
 pub(super) struct Bucket {
@@ -20,6 +26,7 @@ pub(super) struct Bucket {
     /// The same with checksums, which Object Lock demands and some other stores refuse. It is taken at the first demand.
     with_checksums: Option<AmazonS3Builder>,
     prefix: Path,
+    may_list: bool,
 }
 
 /// Gives the library the client that checks addresses.
@@ -78,17 +85,42 @@ impl Bucket {
         }
         let with_checksums = Some(builder.clone().with_checksum_algorithm(Checksum::SHA256));
         let store = builder.build().map_err(|error| problem(&error))?;
-        let bucket = Self {
+        let mut bucket = Self {
             context,
             store,
             with_checksums,
             prefix,
+            may_list: false,
         };
         let mut listing = bucket.store.list(Some(&bucket.path("nothing")));
         match bucket.context.within(listing.try_next()).await? {
-            Err(error) if !error.to_string().contains("<Code>AccessDenied<") => Err(problem(&error)),
-            _ => Ok(bucket),
+            Err(error) if !error.to_string().contains("<Code>AccessDenied<") => return Err(problem(&error)),
+            listed => bucket.may_list = listed.is_ok(),
         }
+        Ok(bucket)
+    }
+
+    /// The [mark](writers::mark) of the last object whose name differs from `name` by a higher number, if it can be read.
+    pub(super) async fn latest_mark(&self, name: &str) -> Option<String> {
+        let (folder, _) = name.rsplit_once('/').filter(|_| self.may_list)?;
+        let (folder, after) = (self.path(folder), self.path(name));
+        let stem = |path: &Path| Some(path.as_ref().rsplit_once('-')?.0.to_owned());
+        let search = async {
+            let later = self.store.list_with_offset(Some(&folder), &after).take(SEARCH_MAX.0);
+            let later: Vec<_> = later.map_ok(|object| object.location).try_collect().await.ok()?;
+            let last = later.iter().filter(|path| stem(path) == stem(&after)).max()?;
+            let head = self
+                .store
+                .get_opts(last, GetOptions::new().with_head(true))
+                .await
+                .ok()?;
+            Some(
+                head.attributes
+                    .get(&Attribute::Metadata(writers::MARK.into()))?
+                    .to_string(),
+            )
+        };
+        tokio::time::timeout(SEARCH_MAX.1, search).await.ok()?
     }
 
     /// Writes an object, which appears whole or not at all. A repeat leaves one alone that is there.
@@ -103,7 +135,12 @@ impl Bucket {
             }
         }
         loop {
-            let put = self.store.put_opts(&path, content.clone(), mode.clone().into());
+            let mark = (Attribute::Metadata(writers::MARK.into()), writers::mark(&self.context));
+            let options = PutOptions {
+                attributes: Attributes::from_iter([mark]),
+                ..mode.clone().into()
+            };
+            let put = self.store.put_opts(&path, content.clone(), options);
             let error = match self.context.within(put).await? {
                 Ok(_) => return Ok(()),
                 // The library has this name for a conflict too, after which there may be no object.

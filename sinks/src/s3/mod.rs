@@ -11,7 +11,7 @@ mod tests;
 use std::{
     collections::BTreeMap,
     io::{self, Write as _},
-    time::{Duration, UNIX_EPOCH},
+    time::Duration,
 };
 
 use chrono::{DateTime, Timelike as _};
@@ -26,6 +26,7 @@ use crate::{
     kinds::Kind,
     lines::JsonLines,
     verdict::{Answers, Transport},
+    writers::{self, Writers},
 };
 
 const OBJECT_BYTES: usize = 32 << 20;
@@ -90,6 +91,7 @@ struct S3 {
     gathered: Gathered,
     /// Records behind the end of a plan have been left out, so the runner has to read them again.
     has_left_out: bool,
+    writers: Writers,
 }
 
 fn check(settings: &Settings, access: &Access) -> Result<Vec<String>, String> {
@@ -110,6 +112,7 @@ async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
     Ok(Box::new(S3 {
         bucket: Bucket::open(context.clone()).await?,
         lines: JsonLines::of(&context.settings),
+        writers: Writers::of(&context),
         context,
         note,
         gathered: Gathered::default(),
@@ -143,6 +146,10 @@ impl Transport for S3 {
 
     fn due(&self) -> Option<Instant> {
         self.gathered.due.filter(|_| self.note.plan.is_none())
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.writers.warning()
     }
 }
 
@@ -184,7 +191,12 @@ impl S3 {
             let end = through.entry(*part).or_default();
             *end = (*end).max(*at);
         }
-        let now = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64);
+        if let Some(&hour) = self.gathered.hours.keys().last()
+            && let Some(mark) = self.bucket.latest_mark(&self.name(hour)).await
+        {
+            self.writers.found(&self.context, &mark);
+        }
+        let now = writers::now();
         (self.note.number, self.note.plan) = (now.max(self.note.number + 1), Some(Plan { through }));
         self.save_note().await?;
         self.upload(false).await?;

@@ -243,3 +243,9 @@ async fn wrong_settings_are_refused_in_a_sentence() {
         assert!(sentence.contains(words), "{sentence}");
     }
 }
+
+#[tokio::test]
+async fn real_store_shows_two_writers_to_both() {
+    let store = Store::start();
+    crate::testing::two_writers_are_reported(|cluster| store.sink("s3://bucket/iot", cluster)).await;
+}
