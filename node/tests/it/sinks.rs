@@ -1,6 +1,7 @@
 //! Runners of sinks, on a core and in processes of their own. The targets are tested in their crate.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -8,7 +9,10 @@ use std::{
 use axum::{Router, http::StatusCode, routing::post};
 use serde_json::Value;
 
-use crate::process::{Broker, PATIENCE, Place, heronry};
+use crate::{
+    fleet::{Fleet, until},
+    process::{Broker, PATIENCE, Place, heronry},
+};
 
 /// An HTTP target, which keeps the column `n` of its rows. It is down while that is `None`.
 struct Receiver {
@@ -56,7 +60,7 @@ fn run(place: &Place, line: &str) -> String {
 }
 
 fn add_sink(place: &Place, receiver: &Receiver) {
-    run(place, "stream add all --topics air");
+    run(place, "stream add all --topics air/#");
     run(
         place,
         &format!(
@@ -198,4 +202,58 @@ fn a_retry_sends_only_the_dead_letters_and_a_rehearsal_sends_nothing() {
     run(&copy, r#"publish air {"n":5,"m":5}"#);
     state(&copy, |state| state["paused"] == true && state["lag"] == 1);
     assert_eq!(receiver.numbers(), [1, 3, 2, 4]);
+}
+
+#[test]
+fn cores_of_the_first_shard_die_and_the_other_parts_go_on() {
+    let (mut fleet, receiver) = (Fleet::start(), Receiver::start());
+    let cores = [0, 1, 2, fleet.join(Place::new()), fleet.join(Place::new())];
+    fleet.run(&["cluster", "rebalance"]);
+    until("the new cores have shards", || {
+        cores.iter().all(|core| (9..=10).contains(&fleet.shards(*core).1))
+    });
+    fleet.are_healthy(&cores);
+    let place = &fleet.nodes[0].place;
+    add_sink(place, &receiver);
+    for n in 1..=48 {
+        run(place, &format!(r#"publish air/{n} {{"n":{n}}}"#));
+    }
+    let runner = state(place, |state| {
+        state["problem"].as_str().is_some_and(|it| it.contains("503"))
+    })["runner"]
+        .to_string();
+    let shards: Value = serde_json::from_str(&run(place, "cluster shards --json")).unwrap();
+    let votes_in = |shard: usize, id: &str| shards[shard]["voters"].to_string().contains(id);
+    let ids = cores.map(|core| (core, fleet.id(core)));
+    let doomed = Vec::from_iter(
+        ids.iter()
+            .filter(|(_, id)| votes_in(0, id) && !runner.contains(id))
+            .take(2),
+    );
+    let records = run(place, "stream read all --json");
+    let parts = records.lines().map(|line| {
+        let record: Value = serde_json::from_str(line).unwrap();
+        record["id"]
+            .as_str()
+            .unwrap()
+            .split_once('-')
+            .unwrap()
+            .1
+            .parse()
+            .unwrap()
+    });
+    let reachable = parts
+        .filter(|part| !doomed.iter().all(|(_, id)| votes_in(*part, id)))
+        .count();
+    assert!(doomed.len() == 2 && (1..48).contains(&reachable), "{shards}");
+
+    for (core, _) in &doomed {
+        fleet.end(*core, "KILL");
+    }
+    std::thread::sleep(heronry_broker::link::streams::LEASE);
+    receiver.open();
+    let written = || BTreeSet::from_iter(receiver.numbers()).len();
+    until("the parts with a majority are written", || written() == reachable);
+    fleet.restart(doomed[0].0);
+    until("all are written", || written() == 48);
 }
