@@ -21,6 +21,12 @@ pub trait Target: Send {
         None
     }
 
+    /// How far it has the records, if it is restored to a time before the sink's last seek or retry. A retry then gives
+    /// it all later records, and not only dead letters.
+    fn restored_to(&self) -> Option<Position> {
+        None
+    }
+
     /// Writes a batch, or gathers it for later. The cluster has the confirmed position, and the dead letters behind it,
     /// before the next call.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>>;
@@ -126,6 +132,18 @@ pub trait Cluster: Send + Sync {
     /// Its time of day, since the Unix epoch.
     fn now(&self) -> std::time::Duration {
         std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
+    }
+
+    /// Whether the sink has had a problem since it last wrote a whole batch. A target then begins with little at a time:
+    /// the amount may have been the cause, and what is under way at a failure is repeated.
+    fn has_failed(&self) -> bool {
+        false
+    }
+
+    /// A few of the latest records that the sink has yet to write, all later than a position. A target that refuses a
+    /// whole batch may show with them that it takes any.
+    fn newest<'a>(&'a self, _after: &'a Position) -> BoxFuture<'a, Vec<Record>> {
+        Box::pin(async { Vec::new() })
     }
 
     /// Reports that the other broker has forgotten a bridge's session, with the messages that waited in it.

@@ -14,11 +14,23 @@ pub(crate) struct Memory {
     pub(crate) published: Mutex<Vec<Publish>>,
     pub(crate) restores: Vec<u64>,
     pub(crate) lost_sessions: Mutex<usize>,
+    pub(crate) has_failed: Mutex<bool>,
+    pub(crate) newest: Mutex<Vec<Record>>,
 }
 
 impl Cluster for Memory {
     fn restores(&self) -> Vec<u64> {
         self.restores.clone()
+    }
+
+    fn has_failed(&self) -> bool {
+        *self.has_failed.lock().unwrap()
+    }
+
+    fn newest<'a>(&'a self, after: &'a Position) -> BoxFuture<'a, Vec<Record>> {
+        let mut newest = self.newest.lock().unwrap().clone();
+        newest.retain(|record| !record.id.is_behind(after));
+        Box::pin(async { newest })
     }
 
     fn has_lost_session(&self) {

@@ -1,6 +1,11 @@
 //! The parts of a sink's stream: reading them ahead of the target, and moving the sink's position in them.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::{join_all, try_join_all};
 use heronry_broker::link::streams::{self, Commit, Read, Request, Retry, SinkDefinition, What};
@@ -31,6 +36,9 @@ const TRY_AGAIN: Duration = Duration::from_millis(200);
 
 /// Dead letters in one commit.
 const REJECTED_MAX: usize = 64;
+
+/// The latest records of each part among which a target gets witnesses, and how many it gets.
+const NEWEST: (u32, usize) = (64, 8);
 
 /// Bytes of a sentence about a record or a sink. A target's own words are in it.
 const SENTENCE_BYTES_MAX: usize = 512;
@@ -108,6 +116,50 @@ impl Parts {
             next,
             _readers: readers,
         }
+    }
+
+    /// The same parts, where a retry ends at a position if not earlier.
+    pub(super) fn retrying_until(&self, position: &Position) -> Self {
+        let mut definition = SinkDefinition::clone(&self.definition);
+        if let Some(Retry { until, .. }) = &mut definition.consumer.retry {
+            let ends = position.iter().map(|(part, at)| (*part, until.of_part(*part).min(*at)));
+            let parts = ends.collect();
+            *until = streams::Position { at: 0, parts };
+        }
+        Self {
+            definition: Arc::new(definition),
+            ..self.clone()
+        }
+    }
+
+    /// See [`Cluster::newest`](heronry_sinks::Cluster::newest). The latest of each topic come first.
+    pub(super) async fn newest(&self, after: &Position) -> Vec<Record> {
+        let SinkDefinition {
+            sink, stream, consumer, ..
+        } = &*self.definition;
+        let Ok(settings) = serde_json::from_str::<Settings>(&sink.settings) else {
+            return Vec::new();
+        };
+        let mut found = Vec::new();
+        for (&part, &after) in after.range(..stream.parts) {
+            let read = Read {
+                stream: stream.name.clone(),
+                part,
+                before: u64::MAX,
+                limit: NEWEST.0,
+                topics: consumer.topics.clone(),
+                ..Read::default()
+            };
+            let page = self.ask(part, What::Read(read)).await.ok().and_then(|it| it.page);
+            let after = after.max(consumer.retry.as_ref().map_or(0, |retry| retry.until.of_part(part)));
+            let records = page.unwrap_or_default().records.into_iter().map(record);
+            found.extend(records.filter(|it| it.id.at > after && matches!(settings.unmet(it), Ok(None))));
+            found.sort_by_key(|it| Reverse(it.id));
+            let mut topics = HashSet::new();
+            let (firsts, others): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| topics.insert(it.topic.clone()));
+            found = firsts.into_iter().chain(others).take(NEWEST.1).collect();
+        }
+        found
     }
 
     /// Moves the position in some parts, and makes dead letters of the rejected records that it passes. With

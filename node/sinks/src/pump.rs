@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use heronry_broker::link::streams::{Note, What};
 use heronry_mqtt::Publish;
 use heronry_sinks::{
-    Access, Batch, Cluster, Context, Position, Problem, Rejected, Retained, Settings, Target, Written,
+    Access, Batch, Cluster, Context, Position, Problem, Record, Rejected, Retained, Settings, Target, Written,
 };
 use heronry_xmpp::backoff::Backoff;
 use tokio::{
@@ -121,7 +121,10 @@ impl Pump {
             }
             self.confirm(&mut progress, resumed).await?;
         }
-        let mut pages = self.parts.read(&batch.through, &settings);
+        let mut pages = match target.restored_to() {
+            Some(kept) => self.parts.retrying_until(&kept).read(&batch.through, &settings),
+            None => self.parts.read(&batch.through, &settings),
+        };
         let stalled = stalled.map(|why| one_line(&format!("only a part of its records is written: {why}")));
         let mut more_parts = std::pin::pin!(self.parts.more_than(batch.through.len()));
         if stalled.is_some() {
@@ -252,6 +255,14 @@ impl Cluster for Pump {
         self.parts.definition.stream.parts as usize
     }
 
+    fn has_failed(&self) -> bool {
+        self.trouble.borrow().is_some()
+    }
+
+    fn newest<'a>(&'a self, after: &'a Position) -> BoxFuture<'a, Vec<Record>> {
+        Box::pin(self.parts.newest(after))
+    }
+
     fn has_lost_session(&self) {
         let (domain, sink) = (&*self.parts.domain, &self.parts.definition.sink.name);
         metrics::session_lost();
@@ -313,7 +324,7 @@ mod tests {
 
     use heronry_broker::link::{
         mqtt::Message,
-        streams::{self, Answer, Era, Request, SinkDefinition, Stream},
+        streams::{self, Answer, Era, Request, Retry, SinkDefinition, Stream},
     };
     use tokio::sync::mpsc;
 
@@ -337,6 +348,10 @@ mod tests {
                     return Ok(Answer::default());
                 };
                 let mut later = TIMES[shard as usize].iter().filter(|at| **at > read.after);
+                let later: &mut (dyn Iterator<Item = _> + Send) = match read.before {
+                    0 => &mut later,
+                    _ => &mut later.rev(),
+                };
                 let next = later.next().map(|&at| streams::Record {
                     at,
                     part: read.part,
@@ -368,8 +383,12 @@ mod tests {
 
     impl Target for Database {
         fn resumed(&mut self) -> Option<Written> {
-            let (through, rejected) = (self.0.take()?, Vec::new());
+            let (through, rejected) = (self.0.clone()?, Vec::new());
             Some(Written { through, rejected })
+        }
+
+        fn restored_to(&self) -> Option<Position> {
+            self.0.clone()
         }
 
         fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
@@ -382,23 +401,33 @@ mod tests {
         }
     }
 
-    /// The times that the target gets, and the parts that are committed, each in their order.
-    async fn pumped(of_cluster: [u64; 4], of_target: Option<Position>) -> (Vec<u64>, Vec<u32>) {
-        let (shards, (written, mut got)) = (Arc::new(Split::default()), mpsc::unbounded_channel());
-        let stream = Stream {
-            parts: 4,
-            eras: vec![Era { parts: 1, shards: 1 }],
-            ..Stream::default()
-        };
-        let pump = Pump {
-            parts: Parts {
-                shards: shards.clone(),
-                domain: "example.org".into(),
-                definition: Arc::new(SinkDefinition {
-                    stream,
-                    ..SinkDefinition::default()
-                }),
+    /// A sink that tries its dead letters up to a time again; 0: none.
+    fn parts(shards: Arc<Split>, retried_until: u64) -> Parts {
+        let mut definition = SinkDefinition {
+            stream: Stream {
+                parts: 4,
+                eras: vec![Era { parts: 1, shards: 1 }],
+                ..Stream::default()
             },
+            ..SinkDefinition::default()
+        };
+        "{}".clone_into(&mut definition.sink.settings);
+        definition.consumer.retry = (retried_until > 0).then(|| Retry {
+            since: 1,
+            until: streams::Position::before(retried_until + 1),
+        });
+        Parts {
+            shards,
+            domain: "example.org".into(),
+            definition: Arc::new(definition),
+        }
+    }
+
+    /// The times that the target gets, and the parts that are committed, each in their order.
+    async fn pumped(of_cluster: [u64; 4], of_target: Option<Position>, retried_until: u64) -> (Vec<u64>, Vec<u32>) {
+        let (shards, (written, mut got)) = (Arc::new(Split::default()), mpsc::unbounded_channel());
+        let pump = Pump {
+            parts: parts(Arc::clone(&shards), retried_until),
             runner: Some(1),
             note: watch::Sender::new(None),
             access: crate::access(&Config::default(), false),
@@ -415,7 +444,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_parts_of_a_split_are_written_and_committed_after_their_ancestors() {
-        let (mut got, commits) = pumped([0; 4], None).await;
+        let (mut got, commits) = pumped([0; 4], None, 0).await;
         assert_eq!(got.len(), 9, "{got:?}");
         // That record is later than the split.
         got.retain(|at| *at != 20);
@@ -426,8 +455,24 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_database_that_is_restored_from_before_a_split_gets_all_of_the_new_parts() {
-        let (mut got, _) = pumped([20, 6, 0, 8], Some(Position::from([(0, 2)]))).await;
+        let (mut got, _) = pumped([20, 6, 0, 8], Some(Position::from([(0, 2)])), 0).await;
         got.sort_unstable();
         assert_eq!(got, [3, 4, 5, 6, 7, 8, 20]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_database_that_is_restored_from_before_a_retry_gets_more_than_dead_letters() {
+        let (mut got, _) = pumped([20, 6, 0, 8], Some(Position::from([(0, 2)])), 10).await;
+        got.sort_unstable();
+        assert_eq!(got, [3, 4, 5, 6, 7, 8, 20]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_newest_records_are_those_that_are_yet_to_be_written() {
+        let position = Position::from([(0, 1), (1, 6), (2, 0), (3, 0)]);
+        for (retried_until, expected) in [(0, &[20, 8][..]), (10, &[20])] {
+            let newest = parts(Arc::default(), retried_until).newest(&position).await;
+            assert_eq!(Vec::from_iter(newest.iter().map(|it| it.id.at)), expected);
+        }
     }
 }

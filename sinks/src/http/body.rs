@@ -75,8 +75,8 @@ impl Body {
     }
 
     /// The text of a record, or the reason why the record does not fit.
-    pub(super) fn text(&self, record: &Record) -> Result<String, String> {
-        match &self.text {
+    pub(super) fn text(&mut self, record: &Record) -> Result<String, String> {
+        match &mut self.text {
             Text::Json(lines) => lines.line(record),
             Text::Template(template) => template.fill(record),
             Text::Influx(points) => points.line(record),

@@ -45,6 +45,8 @@ struct Note {
     pause: Option<(SystemTime, String)>,
     /// A text that the target has taken.
     taken: Option<String>,
+    /// The records of the last request that has failed in a [slow start](super::slow_start).
+    failed_records: Option<usize>,
 }
 
 impl Endpoint {
@@ -120,6 +122,16 @@ impl Endpoint {
 
     pub(super) async fn note_taken(&mut self, text: String) -> Result<(), Problem> {
         self.note.taken = Some(text);
+        self.save_note().await
+    }
+
+    /// The count that [`Self::note_failed`] has got, perhaps from a former runner.
+    pub(super) const fn failed_records(&self) -> Option<usize> {
+        self.note.failed_records
+    }
+
+    pub(super) async fn note_failed(&mut self, records: usize) -> Result<(), Problem> {
+        self.note.failed_records = Some(records);
         self.save_note().await
     }
 

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use serde_json::Value as Json;
 
+use super::instants::Instants;
 use crate::{Column, PlainFields, Record, Settings, Source, Type, Value, json, row};
 
 const MEASUREMENT: &str = "heronry_records";
@@ -22,6 +23,7 @@ pub(super) struct Points {
     /// One for each column.
     roles: Vec<Role>,
     plain_fields: PlainFields,
+    instants: Instants,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,19 +70,22 @@ impl Points {
             columns,
             roles,
             plain_fields: settings.plain_fields.unwrap_or(PlainFields::Short),
+            instants: Instants::default(),
         })
     }
 
     /// The line for a record, or the reason why the record does not fit.
-    pub(super) fn line(&self, record: &Record) -> Result<String, String> {
+    pub(super) fn line(&mut self, record: &Record) -> Result<String, String> {
         // Points with equal tags and times replace each other. The part tells two records of one microsecond apart.
         let mut time = i128::from(record.time()) * 1000 + i128::from(record.id.part % 1000);
+        let mut has_own_time = false;
         let (mut tags, mut fields) = (BTreeMap::new(), BTreeMap::new());
         for ((column, role), value) in self.columns.iter().zip(&self.roles).zip(row(&self.columns, record)?) {
             match (role, value) {
                 (Role::Time, Value::Time(at)) if column.from != Source::Time => {
                     let nanoseconds = at.timestamp_nanos_opt();
                     time = nanoseconds.ok_or("the time is not between 1678 and 2261")?.into();
+                    has_own_time = true;
                 }
                 (Role::Time, _) | (_, Value::Null) => {}
                 (Role::Tag, value) => _ = tags.insert(column.name.as_str(), value.to_text().into_owned()),
@@ -105,6 +110,10 @@ impl Points {
         let mut line = self.measurement.clone();
         for (name, value) in tags.iter().filter(|(_, value)| !value.is_empty()) {
             let _ = write!(line, ",{}={}", escaped(name)?, escaped(value)?);
+        }
+        if has_own_time {
+            let names = Vec::from_iter(fields.keys().map(String::as_str).filter(|name| *name != "id"));
+            time = self.instants.claim(&line, &names, time, record);
         }
         for (index, (name, value)) in fields.iter().enumerate() {
             let before = if index == 0 { ' ' } else { ',' };
@@ -269,6 +278,24 @@ mod tests {
         ] {
             assert_eq!(line(columns, tags, "air/d1", payload).as_deref(), Ok(expected));
         }
+    }
+
+    #[test]
+    fn readings_with_equal_tags_and_times_do_not_replace_each_other() {
+        let columns = ["site=topic.1", "t:optional=/t", "rh:optional=/rh", "time=/at"];
+        let mut points = Points::of(&crate::testing::settings(serde_json::json!({"columns": columns}))).unwrap();
+        let mut shift = |topic: &str, field: &str, value: u32| {
+            let line = points.line(&record(7, topic, format!(r#"{{"{field}":{value},"at":1798372800}}"#)));
+            line.unwrap().rsplit(' ').next().unwrap().parse::<u64>().unwrap() - 1_798_372_800_000_000_000
+        };
+        // Many devices of one site, each with two readings in one second. A repeat replaces its own point.
+        let mut round = || Vec::from_iter((0..4000).map(|n| shift(&format!("s/{}", n / 2), "t", n % 2)));
+        let shifts = round();
+        assert_eq!(round(), shifts);
+        let distinct = std::collections::BTreeSet::from_iter(&shifts);
+        assert_eq!((shifts[0], distinct.len()), (0, 4000));
+        assert!(shifts.iter().all(|shift| *shift < 1_000_000));
+        assert_eq!((shift("s/0", "rh", 1), shift("other/0", "t", 1)), (0, 0));
     }
 
     #[test]

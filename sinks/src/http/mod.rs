@@ -6,6 +6,8 @@
 mod body;
 mod endpoint;
 mod influx;
+mod instants;
+mod slow_start;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -14,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 
-use self::{body::Body, endpoint::Endpoint};
+use self::{body::Body, endpoint::Endpoint, slow_start::SlowStart};
 use crate::{
     Access, Batch, Context, Format, Position, Problem, Record, RecordId, Rejected, Secret, Settings,
     kinds::Kind,
@@ -52,10 +54,13 @@ pub(crate) const KIND: Kind = Kind {
 };
 
 struct Http {
+    context: Context,
     endpoint: Endpoint,
     body: Body,
     /// [`REQUEST_BYTES`], or less after a 413.
     bytes_max: usize,
+    /// `None` unless the connection follows a failure.
+    slow_start: Option<SlowStart>,
     /// The text that the target has taken last.
     taken: Option<String>,
     /// When the note has last got one, with which a later connection begins.
@@ -83,8 +88,11 @@ fn check(settings: &Settings, _: &Access) -> Result<Vec<String>, String> {
 
 async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
     let body = Body::of(&context.settings).map_err(Problem)?;
-    let endpoint = Endpoint::new(context, body.content_type.clone()).await?;
+    let endpoint = Endpoint::new(context.clone(), body.content_type.clone()).await?;
+    let slow_start = SlowStart::new(context.settings.timeout(), endpoint.failed_records());
     Ok(Box::new(Http {
+        slow_start: context.cluster.has_failed().then_some(slow_start),
+        context,
         taken: endpoint.taken(),
         noted: None,
         endpoint,
@@ -119,14 +127,20 @@ impl Transport for Http {
                     Err(reason) => answers.rejected.push(Rejected { id: record.id, reason }),
                 }
             }
-            self.deliver(&ids, &texts, answers).await?;
+            self.deliver(&ids, &texts, &batch.through, answers).await?;
             Ok(batch.through.clone())
         })
     }
 }
 
 impl Http {
-    async fn deliver(&mut self, ids: &[RecordId], texts: &[String], answers: &mut Answers) -> Result<(), Problem> {
+    async fn deliver(
+        &mut self,
+        ids: &[RecordId],
+        texts: &[String],
+        through: &Position,
+        answers: &mut Answers,
+    ) -> Result<(), Problem> {
         // The sizes of the halves that are still to be sent, the next one last.
         let mut halves = Vec::new();
         let (mut next, mut suspects_max) = (0, SUSPECTS_MAX);
@@ -153,7 +167,7 @@ impl Http {
                 .doubt()
                 .filter(|_| is_last || answers.suspects() >= suspects_max)
             {
-                if self.takes_any(&texts[next..]).await? {
+                if self.takes_any(&texts[next..]).await? || (!is_last && self.takes_newest(through).await?) {
                     answers.taken();
                 } else if !is_last {
                     return Err(problem);
@@ -175,6 +189,17 @@ impl Http {
     async fn takes_any(&mut self, later: &[String]) -> Result<bool, Problem> {
         let samples = later.iter().rev().step_by(later.len() / WITNESSES_MAX + 1).cloned();
         let witnesses: Vec<_> = self.taken.take().into_iter().chain(samples).collect();
+        self.takes_one_of(witnesses).await
+    }
+
+    /// Whether the target takes a record from the end of the stream. Its refusals may fill more than a batch.
+    async fn takes_newest(&mut self, after: &Position) -> Result<bool, Problem> {
+        let newest = self.context.cluster.newest(after).await;
+        let witnesses = Vec::from_iter(newest.iter().filter_map(|record| self.body.text(record).ok()));
+        self.takes_one_of(witnesses).await
+    }
+
+    async fn takes_one_of(&mut self, witnesses: Vec<String>) -> Result<bool, Problem> {
         for text in witnesses {
             if self.post(&[text]).await?.is_none() {
                 return Ok(true);
@@ -186,18 +211,29 @@ impl Http {
     /// How many of these texts the next request has.
     fn fitting(&self, texts: &[String]) -> usize {
         let mut bytes = 0;
-        let fitting = texts.iter().take(self.body.records_max).take_while(|text| {
-            bytes += text.len() + 1;
-            bytes <= self.bytes_max
-        });
+        let allowed = self.slow_start.as_ref().map_or(usize::MAX, SlowStart::records_max);
+        let fitting = texts
+            .iter()
+            .take(self.body.records_max.min(allowed))
+            .take_while(|text| {
+                bytes += text.len() + 1;
+                bytes <= self.bytes_max
+            });
         fitting.count().max(1)
     }
 
     /// Sends texts in one request, and returns the answer if that is a refusal.
     async fn post(&mut self, texts: &[String]) -> Result<Option<String>, Problem> {
         let body = self.body.join(texts);
-        let bytes = body.len();
-        let Some(refusal) = self.endpoint.post(body).await? else {
+        let (bytes, began) = (body.len(), Instant::now());
+        let answer = self.endpoint.post(body).await;
+        match (&mut self.slow_start, &answer) {
+            (Some(slow_start), Ok(None)) => slow_start.taken(texts.len(), began.elapsed()),
+            // Without the note, the next connection only grows as fast again.
+            (Some(_), Err(_)) if texts.len() > 1 => _ = self.endpoint.note_failed(texts.len()).await,
+            _ => {}
+        }
+        let Some(refusal) = answer? else {
             self.taken = texts.last().cloned();
             return Ok(None);
         };

@@ -167,6 +167,33 @@ async fn many_bad_records_do_not_block_a_good_one() {
 }
 
 #[tokio::test]
+async fn a_backlog_of_more_than_a_batch_of_bad_records_is_passed() {
+    let receiver = Receiver::start().await;
+    receiver.answers(|body| status(if body.contains("bad") { 400 } else { 204 }));
+    *receiver.cluster.newest.lock().unwrap() = vec![record(900, "t", "bad"), record(899, "t", "a")];
+    let written = receiver.open_bare().await.write(&words(&["bad"; 40].join(" "))).await;
+    assert_eq!(written.unwrap().rejected.len(), 40);
+}
+
+#[tokio::test]
+async fn a_backlog_that_is_too_much_for_one_request_goes_in_pieces() {
+    let (receiver, records) = (Receiver::start().await, words(&["a"; 500].join(" ")).records);
+    receiver.answers(|body| status(if body.lines().count() > 50 { 504 } else { 204 }));
+    let mut position = 0;
+    // The whole fails, then a doubled request, and then they stay below that.
+    for _ in 0..3 {
+        let written = receiver
+            .open_bare()
+            .await
+            .write(&batch(records[position..].to_vec()))
+            .await;
+        position = written.map_or(position, |it| it.through[&0] as usize);
+        *receiver.cluster.has_failed.lock().unwrap() = true;
+    }
+    assert_eq!((position, receiver.lines().split(' ').count()), (500, 500));
+}
+
+#[tokio::test]
 async fn other_answers_are_the_sinks_problem() {
     let receiver = Receiver::start().await;
     for (code, end) in [

@@ -9,7 +9,10 @@ mod partitioner;
 mod tests;
 mod topic;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use chrono::DateTime;
 use futures::{StreamExt as _, future::BoxFuture, stream};
@@ -20,7 +23,7 @@ use url::Url;
 
 use self::{
     neighbours::Neighbours,
-    topic::{Refusals, Topic},
+    topic::{Produced, Refusals, Topic},
 };
 use crate::{
     Access, Batch, Context, Position, Problem, Record, RecordId, Rejected, Settings, Source, Type, Value,
@@ -37,6 +40,9 @@ const PARTITIONS_AT_ONCE: usize = 32;
 
 /// How old the number of partitions may be, as the Java client's `metadata.max.age.ms`.
 const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(300);
+
+/// Refused records that the note names. Full: a partition with further ones gets its records again.
+const AGAIN_MAX: usize = 2048;
 
 pub(crate) const KIND: Kind = Kind {
     schemes: &["kafka", "kafkas"],
@@ -61,12 +67,15 @@ struct Messages {
     lines: Option<JsonLines>,
 }
 
-/// The sink's note: how far partitions have come while another has failed. They do not get those records again.
+/// The sink's note: how far partitions have come in a batch that has failed. They do not get those records again.
 #[derive(Default, Serialize, Deserialize)]
 struct Ahead {
     /// The generation and the version of the sink, and the number of partitions, for which it holds.
     of: (u64, u64, usize),
     partitions: BTreeMap<usize, Position>,
+    /// The refused ones among them. These have to come again, to become dead letters.
+    #[serde(default)]
+    again: BTreeSet<RecordId>,
 }
 
 struct Kafka {
@@ -101,8 +110,10 @@ async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
     let messages = Messages::of(&context.settings);
     let topic = Topic::connect(context).await?;
     let partitions = topic.partitions_on_demand().await?;
+    let mut ahead: Ahead = serde_json::from_str(&topic.context.note).unwrap_or_default();
+    ahead.again.retain(|id| !id.is_behind(&topic.context.position));
     Ok(Box::new(Kafka {
-        ahead: serde_json::from_str(&topic.context.note).unwrap_or_default(),
+        ahead,
         neighbours: Neighbours::default(),
         writers: Writers::of(&topic.context),
         topic,
@@ -171,28 +182,47 @@ impl Messages {
     }
 }
 
+impl Ahead {
+    /// Whether a partition has taken a record already.
+    fn has(&self, partition: usize, id: RecordId) -> bool {
+        self.partitions.get(&partition).is_some_and(|it| id.is_behind(it)) && !self.again.contains(&id)
+    }
+
+    fn pass(&mut self, partition: usize, queue: &[(RecordId, Message)], produced: &Produced) {
+        if self.again.len() + produced.refusals.len() > AGAIN_MAX {
+            return;
+        }
+        let position = self.partitions.entry(partition).or_default();
+        for (id, _) in queue.iter().take(produced.offsets.len() + produced.refusals.len()) {
+            let at = position.entry(id.part).or_default();
+            *at = id.at.max(*at);
+            self.again.remove(id);
+        }
+        self.again
+            .extend(produced.refusals.iter().map(|(refusal, _)| refusal.id));
+    }
+}
+
 impl Kafka {
     /// Writes to all partitions, also if one fails.
     async fn produce(&mut self, queues: &BTreeMap<usize, Vec<(RecordId, Message)>>) -> Result<Refusals, Problem> {
         let (topic, mut producing) = (&self.topic, Vec::new());
         for (partition, leader) in self.leaders.iter_mut().enumerate() {
             if let Some(queue) = queues.get(&partition) {
-                producing.push(async move { (partition, topic.produce(partition, leader, queue).await) });
+                producing.push(async move {
+                    let mut produced = Produced::default();
+                    let outcome = topic.produce(partition, leader, queue, &mut produced).await;
+                    (partition, (produced, outcome))
+                });
             }
         }
         let outcomes: BTreeMap<_, _> = stream::iter(producing)
             .buffer_unordered(PARTITIONS_AT_ONCE)
-            .map(|(partition, outcome)| {
-                let outcome = outcome.inspect(|(offsets, _)| self.neighbours.produced(partition, offsets));
-                (partition, outcome.map(|(_, refusals)| refusals))
-            })
             .collect()
             .await;
-        if outcomes.values().any(Result::is_err) {
-            // A rejected record has to come again, to become a dead letter.
-            for (partition, _) in outcomes.iter().filter(|(_, it)| it.as_ref().is_ok_and(Vec::is_empty)) {
-                let written = queues[partition].iter().map(|(id, _)| (id.part, id.at));
-                self.ahead.partitions.entry(*partition).or_default().extend(written);
+        if let Some(problem) = outcomes.values().find_map(|(_, outcome)| outcome.clone().err()) {
+            for (partition, (produced, _)) in &outcomes {
+                self.ahead.pass(*partition, &queues[partition], produced);
             }
             // Without the note, records are only repeated.
             let _ = topic
@@ -200,8 +230,15 @@ impl Kafka {
                 .cluster
                 .save_note(serde_json::to_string(&self.ahead).unwrap_or_default())
                 .await;
+            return Err(problem);
         }
-        Ok(outcomes.into_values().collect::<Result<Vec<_>, _>>()?.concat())
+        for (partition, (produced, _)) in &outcomes {
+            self.neighbours.produced(*partition, &produced.offsets);
+        }
+        Ok(outcomes
+            .into_values()
+            .flat_map(|(produced, _)| produced.refusals)
+            .collect())
     }
 }
 
@@ -219,6 +256,7 @@ impl Transport for Kafka {
             );
             if std::mem::replace(&mut self.ahead.of, of) != of {
                 self.ahead.partitions.clear();
+                self.ahead.again.clear();
             }
             let mut queues = BTreeMap::<_, Vec<_>>::new();
             for record in &batch.records {
@@ -226,12 +264,7 @@ impl Transport for Kafka {
                     Ok(message) => {
                         let key = message.key.as_deref().unwrap_or_default();
                         let partition = partitioner::partition(key, self.leaders.len());
-                        if !self
-                            .ahead
-                            .partitions
-                            .get(&partition)
-                            .is_some_and(|it| record.id.is_behind(it))
-                        {
+                        if !self.ahead.has(partition, record.id) {
                             queues.entry(partition).or_default().push((record.id, message));
                         }
                     }

@@ -144,6 +144,23 @@ async fn real_mock_gets_no_record_twice_while_one_partition_fails() {
     assert_eq!(mock.read().len(), 20);
 }
 
+#[tokio::test]
+async fn real_mock_gets_no_record_twice_from_a_partition_that_has_refused_one_and_then_failed() {
+    let (mut mock, cluster) = (Mock::start(), Arc::default());
+    // Each is a request.
+    let records = batch((1..=3).map(|at| record(at, "t", at.to_string().repeat(300_000))));
+    let settings = mock.sink("readings").settings;
+    // MESSAGE_TOO_LARGE, none, and NOT_ENOUGH_REPLICAS
+    mock.server.ask("fail 10 0 19");
+    let mut target = open(context(settings.clone(), &cluster)).await.unwrap();
+    target.write(&records).await.unwrap_err();
+    mock.server.ask("fail 10");
+    let mut target = open(context(settings, &cluster)).await.unwrap();
+    let rejected = target.write(&records).await.unwrap().rejected;
+    assert_eq!(Vec::from_iter(rejected.iter().map(|it| it.id.at)), [1]);
+    assert_eq!(String::from_iter(mock.read().iter().map(|it| &it.2[..1])), "23");
+}
+
 impl Stand for Mock {
     async fn behave(&mut self, mode: Mode) -> Settings {
         // INVALID_RECORD, and NOT_ENOUGH_REPLICAS

@@ -22,6 +22,9 @@ const PORT: u16 = 9092;
 /// Bytes of messages after which a request takes no further one: half of Kafka's usual `message.max.bytes`.
 const REQUEST_BYTES: usize = 512 << 10;
 
+/// The same for the first request after a failure, which may have been one that the link is too slow for.
+const CAUTIOUS_BYTES: usize = 16 << 10;
+
 /// The library's own retries, which would go on for ever. They are enough to replace a connection that was idle.
 const BACKOFF: BackoffConfig = BackoffConfig {
     init_backoff: Duration::from_millis(10),
@@ -38,6 +41,14 @@ const THROTTLE_MAX: Duration = Duration::from_secs(60);
 
 /// The messages that a topic has not taken, each with whether it might have refused any other as well.
 pub(super) type Refusals = Vec<(Rejected, bool)>;
+
+/// What a partition has answered to the first messages of its queue.
+#[derive(Default)]
+pub(super) struct Produced {
+    /// The offsets of those that it has taken.
+    pub(super) offsets: Vec<i64>,
+    pub(super) refusals: Refusals,
+}
 
 /// The topic of one sink.
 pub(super) struct Topic {
@@ -86,15 +97,19 @@ impl Topic {
         self.partitions().await
     }
 
-    /// Writes messages to one partition, in order. Returns the offsets of those that the topic takes, and the others.
+    /// Writes messages to one partition, in order, and notes each answer in `produced`.
     pub(super) async fn produce(
         &self,
         partition: usize,
         leader: &mut Option<PartitionClient>,
         mut rest: &[(RecordId, Message)],
-    ) -> Result<(Vec<i64>, Refusals), Problem> {
-        let mut taken = Vec::new();
-        let (mut bytes_max, mut pauses, mut rejected) = (REQUEST_BYTES, PAUSES.into_iter(), Vec::new());
+        produced: &mut Produced,
+    ) -> Result<(), Problem> {
+        let has_failed = self.context.cluster.has_failed();
+        let (mut bytes_max, mut pauses) = (
+            if has_failed { CAUTIOUS_BYTES } else { REQUEST_BYTES },
+            PAUSES.into_iter(),
+        );
         while let Some((id, first)) = rest.first() {
             let (mut messages, mut bytes) = (vec![first.clone()], first.approximate_size());
             while let Some((_, message)) = rest.get(messages.len())
@@ -108,8 +123,8 @@ impl Topic {
             messages[count - 1].headers.insert(writers::MARK.to_owned(), mark);
             match self.context.within(self.send(partition, leader, messages)).await? {
                 Ok(offsets) => {
-                    taken.extend(offsets);
-                    rest = &rest[count..];
+                    produced.offsets.extend(offsets);
+                    (rest, bytes_max) = (&rest[count..], (bytes_max * 2).min(REQUEST_BYTES));
                     // KIP-219: the messages are stored, and the next ones are to wait.
                     if let Some(pause) = leader
                         .as_mut()
@@ -129,13 +144,13 @@ impl Topic {
                     _ if count > 1 => bytes_max = bytes / 2,
                     (words, is_suspect) => {
                         let reason = format!("its {bytes} bytes are {words}");
-                        rejected.push((Rejected { id: *id, reason }, is_suspect));
+                        produced.refusals.push((Rejected { id: *id, reason }, is_suspect));
                         rest = &rest[1..];
                     }
                 },
             }
         }
-        Ok((taken, rejected))
+        Ok(())
     }
 
     async fn send(

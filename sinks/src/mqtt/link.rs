@@ -36,6 +36,8 @@ const DIALECTS: [(Version, bool); 3] = [(Version::V5, false), (Version::V3_1_1, 
 pub(super) struct Link {
     pub(super) version: Version,
     pub(super) limits: Limits,
+    /// The own bound on unanswered publishes. After a failure it begins at 1, and grows with each answer.
+    pub(super) window: usize,
     /// The other broker has ended it, perhaps because of a publish.
     pub(super) has_hung_up: bool,
     /// The other broker has had its session.
@@ -109,6 +111,9 @@ impl Link {
             for (version, is_bridge) in DIALECTS {
                 let socket = dial(context).await?;
                 let mut link = Self::new(socket, version);
+                if context.cluster.has_failed() {
+                    link.window = 1;
+                }
                 link.pace = context
                     .settings
                     .rate
@@ -201,6 +206,7 @@ impl Link {
         Self {
             version,
             limits: Limits::of(&Properties::default()),
+            window: WINDOW.into(),
             has_hung_up: false,
             is_resumed: false,
             pace: None,

@@ -205,7 +205,7 @@ impl Transport for Bridge {
                     Err(reason) => answers.rejected.push(Rejected { id: record.id, reason }),
                 }
             }
-            let outcome = self.deliver_past_hang_ups().await;
+            let outcome = self.deliver_past_hang_ups(&batch.through).await;
             let witness = std::mem::take(&mut self.outward).report(answers);
             outcome?;
             if let Some(witness) = witness.filter(|_| answers.doubt().is_some())
@@ -380,6 +380,7 @@ impl Bridge {
             Packet::PubRel(ack) => self.link.send(&Packet::PubComp(Ack::new(ack.id))),
             Packet::PubAck(ack) => {
                 self.outward.acknowledged(&ack)?;
+                self.link.window = self.link.limits.window.min(self.link.window + 1);
                 self.progressed = Instant::now();
             }
             Packet::SubAck(ack) => self.subscribed(&ack)?,

@@ -33,6 +33,10 @@ pub(super) struct Outward {
     pub(super) last_taken: Option<usize>,
     /// The last record with QoS 0.
     last_unanswered: Option<usize>,
+    /// Records that were taken ahead of their turn.
+    pub(super) witnessed: HashSet<RecordId>,
+    /// For each topic, the bytes of the smallest payload that is rejected for a hang-up.
+    hung_up_at: HashMap<String, usize>,
 }
 
 impl Outward {
@@ -45,7 +49,10 @@ impl Outward {
     pub(super) fn send(&mut self, link: &mut Link) -> bool {
         let (before, window) = (
             self.sent,
-            link.limits.window.min(self.cautious_window.unwrap_or(usize::MAX)),
+            link.limits
+                .window
+                .min(link.window)
+                .min(self.cautious_window.unwrap_or(usize::MAX)),
         );
         while self.in_flight.len() < window
             && link.backlog() < BACKLOG_BYTES_MAX
@@ -135,21 +142,44 @@ impl Outward {
         was_alone.then(|| (self.ids[from], self.unsent()[0].clone()))
     }
 
-    /// Records behind the next one that are unlike it: the first of some other topics, and the smallest.
+    /// Records behind the next one that are unlike it: the first of the plainest other topics, the smallest, and the last.
     pub(super) fn witnesses(&self) -> Vec<(RecordId, Publish)> {
-        let (all, mut topics) = (self.ids[self.sent..].iter().zip(self.unsent()), HashSet::new());
-        let smallest = all
+        let mut later = self.ids[self.sent..].iter().zip(self.unsent());
+        let mut topics = HashSet::<_>::from_iter(later.next().map(|(_, it)| it.topic.as_str()));
+        let unused = later.clone().filter(|(id, _)| !self.witnessed.contains(*id));
+        let smallest = unused
             .clone()
-            .skip(1)
             .min_by_key(|(_, it)| it.topic.as_str().len() + it.payload.len());
-        let firsts = all.filter(|(_, it)| topics.insert(it.topic.as_str())).skip(1);
-        let chosen = firsts.take(WITNESSES_MAX).chain(smallest);
+        let mut firsts = Vec::from_iter(unused.filter(|(_, it)| topics.insert(it.topic.as_str())));
+        // Brokers refuse topics for unusual characters and for their depth.
+        firsts.sort_by_key(|(_, it)| {
+            let is_unusual = |c: char| !c.is_ascii_alphanumeric() && !"/-_".contains(c);
+            (
+                it.topic.as_str().contains(is_unusual),
+                it.topic.as_str().matches('/').count(),
+            )
+        });
+        let used = later.clone().rfind(|(id, _)| self.witnessed.contains(*id));
+        let chosen = firsts
+            .into_iter()
+            .take(WITNESSES_MAX)
+            .chain(smallest)
+            .chain(used)
+            .chain(later.next_back());
         chosen.map(|(id, publish)| (*id, publish.clone())).collect()
     }
 
-    /// Gives up the first unsent record.
+    /// Whether a publish with this topic, and no larger, has been rejected for a hang-up.
+    pub(super) fn has_rejected_like(&self, publish: &Publish) -> bool {
+        let smallest = self.hung_up_at.get(publish.topic.as_str());
+        smallest.is_some_and(|bytes| *bytes <= publish.payload.len())
+    }
+
+    /// Gives up the first unsent record, at which the other broker hangs up.
     pub(super) fn reject_next(&mut self, reason: String) {
-        let id = self.ids[self.sent];
+        let (id, Publish { topic, payload, .. }) = (self.ids[self.sent], &self.publishes[self.sent]);
+        let smallest = self.hung_up_at.entry(topic.as_str().to_owned()).or_insert(usize::MAX);
+        *smallest = payload.len().min(*smallest);
         self.rejected.push(Rejected { id, reason });
         self.sent += 1;
     }

@@ -256,12 +256,21 @@ async fn an_older_broker_gets_the_bit_for_bridges_if_it_takes_that() {
 }
 
 /// The times of the rejected records, and the topics that a broker has taken which hangs up at some.
+///
+/// A topic behind `|` is of the newest record, which is not in the batch.
 async fn with_hang_ups(
     topics: &str,
     qos: u8,
     mut hangs_up: impl FnMut(&str) -> bool,
 ) -> Result<(Vec<u64>, String), Problem> {
-    let ((listener, sink), mut taken) = (played("# out 1").await, std::collections::BTreeSet::new());
+    let ((listener, mut sink), mut taken) = (played("# out 1").await, std::collections::BTreeSet::new());
+    let (topics, newest) = topics.split_once('|').unwrap_or((topics, ""));
+    sink.cluster = Arc::new(Memory {
+        newest: Mutex::new(Vec::from_iter(
+            newest.split_terminator(' ').map(|topic| record(900, topic, "x")),
+        )),
+        ..Memory::default()
+    });
     let broker = async {
         loop {
             let mut peer = Peer::greeting(&listener, []).await;
@@ -306,6 +315,33 @@ async fn a_hang_up_is_a_records_fault_only_if_it_repeats_while_others_are_taken(
             assert_eq!(broken, Ok((vec![], "abc".to_owned())));
         }
     }
+}
+
+#[tokio::test]
+async fn many_records_that_end_the_connection_neither_hide_nor_multiply_a_good_one() {
+    let rooms = with_hang_ups("1. 2. 3. 4. 5. 6. cellar 6.", 1, |topic| topic.ends_with('.')).await;
+    assert_eq!(rooms, Ok((vec![1, 2, 3, 4, 5, 6, 8], "cellar".to_owned())));
+    for (topics, expected) in [("bad bad bad bad good", 2), ("bad bad bad bad|good", 1)] {
+        let mut good = 0;
+        let refused = with_hang_ups(topics, 1, |topic| {
+            good += u32::from(topic == "good");
+            topic == "bad"
+        });
+        assert_eq!((refused.await.unwrap().0, good), (vec![1, 2, 3, 4], expected));
+    }
+}
+
+#[tokio::test]
+async fn a_record_that_is_refused_for_now_is_repeated_alone() {
+    let (listener, mut sink) = played("# out").await;
+    sink.cluster = Arc::new(Memory {
+        has_failed: Mutex::new(true),
+        ..Memory::default()
+    });
+    let (target, mut peer) = join!(open(sink), Peer::greeting(&listener, []));
+    let (mut target, records) = (target.unwrap(), batch((1..=9).map(|at| record(at, "t", "x"))));
+    let (written, ()) = join!(target.write(&records), peer.acknowledge(Reason::QUOTA_EXCEEDED));
+    assert!(written.unwrap_err().0.contains("a quota is used up"));
 }
 
 #[tokio::test]

@@ -112,7 +112,11 @@ impl Postgres {
             None => {
                 let position = noted.as_ref().map_or(&context.position, |noted| &noted.position);
                 let is_empty = table::is_empty(&connection, &name).await?;
-                first_state(&context, position.clone(), former.as_ref(), &table, is_empty)
+                let mut state = first_state(&context, position.clone(), former.as_ref(), &table, is_empty);
+                if noted.is_some() {
+                    state.follow_restore(former.as_ref());
+                }
+                state
             }
         };
         if unchanged.is_none() {
@@ -261,10 +265,13 @@ impl Postgres {
             // Only a wrong clock can name a time for which nobody needs to make a partition.
             return records.iter().any(|record| self.has_wrong_time(record));
         }
+        if is_about_policy(error) {
+            return true;
+        }
         // Data exceptions but for the end of a sequence, constraints, sizes, and exceptions that triggers raise.
         let code = said.code().code();
         code != "2200H"
-            && ["22", "23", "54000", "54001", "P0001"]
+            && ["22", "23", "54000", "54001", "P0"]
                 .iter()
                 .any(|class| code.starts_with(class))
     }
@@ -276,6 +283,10 @@ impl Transport for Postgres {
             through: self.state.position.clone(),
             rejected: self.state.rejected.clone(),
         })
+    }
+
+    fn restored_to(&self) -> Option<Position> {
+        self.state.restored_to.clone()
     }
 
     fn send<'a>(&'a mut self, batch: &'a Batch, answers: &'a mut Answers) -> BoxFuture<'a, Result<Position, Problem>> {
@@ -322,12 +333,18 @@ fn first_state(
     }
 }
 
-/// Whether an error depends on more than the row and the table's layout: on partitions, another table or a function.
+/// Whether an error depends on more than the row and the layout: on partitions, a policy, another table or a function.
 fn may_hold_for_all(error: &Error) -> bool {
     let is_of_function = |said: &DbError| said.where_().is_some_and(|context| context.contains("PL/"));
     is_about_partition(error)
+        || is_about_policy(error)
         || error.code() == Some(&SqlState::FOREIGN_KEY_VIOLATION)
         || error.as_db_error().is_some_and(is_of_function)
+}
+
+/// Row-level security, or the check option of a view. The code of the first is that of a missing right.
+fn is_about_policy(error: &Error) -> bool {
+    error.as_db_error().and_then(DbError::routine) == Some("ExecWithCheckOptions")
 }
 
 /// A row that no partition takes violates a check that has no name.

@@ -30,6 +30,9 @@ pub(super) struct State {
     pub(super) rejected: Vec<Rejected>,
     /// A record up to this time may be in the table from before a seek or a removal.
     pub(super) known_until: u64,
+    /// See [`Target::restored_to`](crate::Target::restored_to).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) restored_to: Option<Position>,
     /// The types of the columns under these settings.
     pub(super) types: BTreeMap<String, Type>,
     /// The [layout](table::layout) with which rows were last written.
@@ -49,6 +52,18 @@ pub(super) struct Claim {
     turn: i64,
 }
 
+impl State {
+    /// Goes back to what a database has that is restored to a time before the last seek or retry. It has lost the
+    /// records in between too.
+    pub(super) fn follow_restore(&mut self, restored: Option<&Self>) {
+        self.restored_to = Some(restored.map(|it| it.position.clone()).unwrap_or_default());
+        let Some(restored) = restored else { return };
+        for (part, at) in &mut self.position {
+            *at = restored.position.get(part).map_or(0, |kept| (*kept).min(*at));
+        }
+    }
+}
+
 impl Claim {
     /// Locks the row, which waits for a commit that is under way, and reads it. It has no state at first.
     pub(super) async fn take(
@@ -59,9 +74,10 @@ impl Claim {
         let positions = format!("{}heronry_positions", name.schema);
         // `if not exists` would need the right to create tables.
         if !table::exists(connection, &positions).await? {
-            connection
+            let made = connection
                 .run(&format!("create table {positions} ({DEFINITION})"))
-                .await?;
+                .await;
+            made.map_err(|why| Problem(format!("the table {positions} is missing, and cannot be made: {why}")))?;
         }
         let key = (context.copy().cast_signed(), context.sink.clone(), name.whole.clone());
         let statement = format!(

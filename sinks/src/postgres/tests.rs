@@ -561,6 +561,45 @@ async fn real_postgres_has_a_position_for_each_restored_cluster() {
     }
 }
 
+#[tokio::test]
+async fn real_postgres_that_is_restored_from_before_a_seek_gets_what_it_has_lost() {
+    let server = Server::start().await;
+    let mut sink = server.sink("", "");
+    sink.run(&numbers(2)).await.unwrap();
+    server.sql("create table backup as table heronry_positions").await;
+    sink.run(&numbers(5)).await.unwrap();
+    (sink.context.generation, sink.context.position) = (9, [(0, 4)].into());
+    assert_eq!(sink.open().await.unwrap().restored_to(), None);
+
+    let restore = "delete from heronry_records where payload > '2'; delete from heronry_positions; \
+        insert into heronry_positions table backup";
+    server.sql(restore).await;
+    assert_eq!(sink.open().await.unwrap().restored_to(), Some([(0, 2)].into()));
+    sink.run(&numbers(6)).await.unwrap();
+    assert_eq!(
+        server.sql("select payload from heronry_records order by id").await,
+        "1 2 3 4 5 6"
+    );
+}
+
+#[tokio::test]
+async fn real_postgres_gets_past_rows_that_a_policy_or_a_lookup_refuses() {
+    let server = Server::start().await;
+    let tables = "create user iot password 'p'; create table t (n integer); grant all on t to iot; \
+        alter table t enable row level security; create policy own on t using (n <> 1); \
+        create function known() returns trigger language plpgsql as \
+        $$begin select new.n into strict new.n where new.n <> 2; return new; end$$; \
+        create trigger known before insert on t for each row execute function known()";
+    server.sql(tables).await;
+    let mut sink = server.sink("t", "n=payload");
+    sink.context.settings.to = sink.context.settings.to.replace("postgres@", "iot:p@");
+    server.sql("revoke create on schema public from public").await;
+    assert_has(&sink.problem(&numbers(1)).await, "heronry_positions is missing");
+    server.sql("grant create on schema public to iot").await;
+    assert_has(&sink.problem(&numbers(2)).await, "takes no record");
+    assert_eq!(sink.run(&numbers(3)).await.unwrap().len(), 2);
+}
+
 impl Stand for Server {
     async fn behave(&mut self, mode: Mode) -> Settings {
         let statement = match mode {

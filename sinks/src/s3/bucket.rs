@@ -1,6 +1,6 @@
 //! The bucket of an S3 target: its settings, credentials and requests. The crate's only user of `object_store`.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::{
@@ -15,6 +15,9 @@ use crate::{Access, Context, Problem, Settings, network, writers};
 
 /// How often a request is repeated before it is the sink's problem. S3 fails a few on purpose, to slow a client down.
 const RETRIES: usize = 2;
+
+/// Bytes for which the repeat of an upload gets the sink's time-out once more. Its object cannot be made smaller.
+const BYTES_PER_TIMEOUT: usize = 128 << 10;
 
 /// The names that a search for another writer reads, and how long it may hold up the sink.
 const SEARCH_MAX: (usize, Duration) = (1000, Duration::from_secs(5));
@@ -141,7 +144,8 @@ impl Bucket {
                 ..mode.clone().into()
             };
             let put = self.store.put_opts(&path, content.clone(), options);
-            let error = match self.context.within(put).await? {
+            let extensions = usize::from(is_repeat) * content.content_length() / BYTES_PER_TIMEOUT;
+            let error = match self.patiently(put, extensions).await? {
                 Ok(_) => return Ok(()),
                 // The library has this name for a conflict too, after which there may be no object.
                 Err(Error::AlreadyExists { source, .. })
@@ -163,6 +167,17 @@ impl Bucket {
                 return Err(problem(&error));
             }
         }
+    }
+
+    /// As [`Context::within`], with so many further time-outs.
+    async fn patiently<T>(&self, step: impl Future<Output = T>, extensions: usize) -> Result<T, Problem> {
+        let mut step = pin!(step);
+        for _ in 0..extensions {
+            if let Ok(answer) = self.context.within(&mut step).await {
+                return Ok(answer);
+            }
+        }
+        self.context.within(step).await
     }
 
     fn path(&self, name: &str) -> Path {

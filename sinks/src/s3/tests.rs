@@ -222,6 +222,30 @@ async fn real_s3_server_has_each_record_once() {
     suite::run(store).await;
 }
 
+/// The store lets the key only put, demands a checksum as with Object Lock, and takes two time-outs for an object.
+#[tokio::test]
+async fn a_repeated_upload_outlasts_the_timeout_has_a_checksum_and_overwrites_nothing() {
+    use axum::http::{HeaderMap, Method, StatusCode};
+
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+    let answer = async |method: Method, headers: HeaderMap, _: bytes::Bytes| match method {
+        Method::PUT if !headers.contains_key("x-amz-checksum-sha256") => (StatusCode::BAD_REQUEST, "Content-MD5"),
+        Method::PUT if headers.contains_key("if-none-match") => {
+            tokio::time::sleep(TIMEOUT * 2).await;
+            (StatusCode::PRECONDITION_FAILED, "")
+        }
+        _ => (StatusCode::FORBIDDEN, "<Code>AccessDenied</Code>"),
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let json = json!({"to": "s3://bucket", "endpoint": format!("http://{}", listener.local_addr().unwrap()),
+        "access_key": {"value": "key"}, "secret_key": {"value": "secret"}, "timeout": crate::Span(TIMEOUT)});
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+    let mut bucket = super::Bucket::open(context(settings(json), &Arc::default()))
+        .await
+        .unwrap();
+    bucket.put("object", vec![0; 1 << 20], true).await.unwrap();
+}
+
 #[tokio::test]
 async fn wrong_settings_are_refused_in_a_sentence() {
     for (wrong, is_trusted, words) in [

@@ -32,6 +32,10 @@ pub(crate) trait Transport: Send {
         None
     }
 
+    fn restored_to(&self) -> Option<Position> {
+        None
+    }
+
     fn due(&self) -> Option<Instant> {
         None
     }
@@ -157,6 +161,10 @@ impl Judged {
 impl Target for Judged {
     fn resumed(&mut self) -> Option<Written> {
         self.transport.resumed()
+    }
+
+    fn restored_to(&self) -> Option<Position> {
+        self.transport.restored_to()
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
