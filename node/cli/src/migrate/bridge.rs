@@ -33,7 +33,8 @@ pub(super) fn replacement(name: &str, lines: &[Line], locate: impl Fn(&str) -> S
 
     let mut flags = vec![("to", section.url())];
     let topics = section.0.iter().filter(|(option, _)| *option == "topic");
-    flags.extend(topics.map(|(_, line)| ("bridge", (*line).to_owned())));
+    let topics = Vec::from_iter(topics.map(|(_, line)| topic_words(line)));
+    flags.extend(topics.iter().map(|words| ("bridge", words.join(" "))));
     flags.push(("retained", "at-connect".to_owned()));
     flags.extend(id.map(|id| ("client-id", id.to_owned())));
     flags.extend(state.clone().filter(|_| notifies_there).map(|it| ("state-topic", it)));
@@ -60,18 +61,30 @@ pub(super) fn replacement(name: &str, lines: &[Line], locate: impl Fn(&str) -> S
             notifies_there && state.is_none(),
             "Add --state-topic if its notifications are read there",
         ),
+        (
+            topics.iter().any(|words| words.get(2) == Some(&"2")),
+            "QoS 2 crosses as QoS 1, so a message may come twice",
+        ),
         (notifies, "This broker gets no notifications"),
         (has_more_addresses, "Only the first address is used"),
     ];
     let remarks = Vec::from_iter(remarks.iter().filter(|(holds, _)| *holds).map(|(_, remark)| *remark));
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-';
-    let name = name.replace(|c| !is_allowed(c), "-").to_ascii_lowercase();
+    let name = first_word(name).0.replace(|c| !is_allowed(c), "-").to_ascii_lowercase();
     format!(
         "`connection`: a sink replaces this bridge. Add a stream of the topics that go out, and then \
          `heronry sink add {name} --stream STREAM {}`. {}",
         flags.join(" "),
         remarks.join(". ")
     )
+}
+
+/// The words of a line `topic` that mosquitto reads: five at most, and after the direction none from a `#` on.
+fn topic_words(line: &str) -> Vec<&str> {
+    let quoted = line.strip_prefix('"').and_then(|rest| rest.find('"'));
+    let (pattern, rest) = quoted.map_or_else(|| first_word(line), |end| line.split_at(end + 2));
+    let rest = rest.split_ascii_whitespace().take_while(|word| !word.starts_with('#'));
+    std::iter::once(pattern).chain(rest.take(4)).collect()
 }
 
 impl<'a> Section<'a> {

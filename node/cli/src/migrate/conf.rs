@@ -18,6 +18,9 @@ use crate::Failure;
 
 const DEFAULT_PORT: u16 = 1883;
 
+/// The setting of both listeners that a line may belong to. No option has this name, so both stay closed.
+const AMBIGUOUS: &str = "an ambiguous line";
+
 /// The value of an option.
 #[derive(Clone, Debug)]
 pub(super) struct Setting {
@@ -97,13 +100,33 @@ impl Settings {
         matches!(self.word(name), Some("true" | "1"))
     }
 
+    /// A number that is not negative. mosquitto reads it as C does: `0x10` and `020` are 16.
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
+        let word = self.word(name)?;
+        match word.strip_prefix("0x").or_else(|| word.strip_prefix("0X")) {
+            Some(digits) => u64::from_str_radix(digits, 16).ok(),
+            None => u64::from_str_radix(word, if word.starts_with('0') { 8 } else { 10 }).ok(),
+        }
+    }
+
     /// A number, unless it is one that stands for no limit.
     pub(super) fn limit(&self, name: &str) -> Option<u64> {
-        self.word(name)?.parse().ok().filter(|limit| *limit > 0)
+        self.number(name).filter(|limit| *limit > 0)
+    }
+
+    /// Whether two listeners differ only in their addresses.
+    fn is_like(&self, other: &Self) -> bool {
+        let mut names = self.0.keys().chain(other.0.keys());
+        names.all(|name| matches!(&**name, "listener" | "socket_domain") || self.text(name) == other.text(name))
     }
 }
 
 impl Listener {
+    /// Whether the configuration opens it. An unknown plugin may keep any client out.
+    pub(super) fn is_open(&self) -> bool {
+        !self.addresses.is_empty() && self.settings.get("plugin").is_none()
+    }
+
     pub(super) fn has_tls(&self) -> bool {
         self.settings.get("certfile").is_some() && self.settings.get("keyfile").is_some()
     }
@@ -137,12 +160,18 @@ impl Listener {
         } else {
             "allow_anonymous"
         };
-        self.settings.is_on(option) && self.identity().is_none()
+        let needs_name = self.settings.is_on("use_username_as_clientid") && self.checks_names();
+        self.settings.is_on(option) && self.identity().is_none() && !needs_name
     }
 
     /// Whether it admits any user name without a look at the password.
     pub(super) fn admits_any_name(&self) -> bool {
-        self.admits_anonymous() && self.settings.get("password_file").is_none() && !self.has_plugin()
+        self.admits_anonymous() && !self.checks_names()
+    }
+
+    /// Whether a user name needs its password.
+    pub(super) fn checks_names(&self) -> bool {
+        self.settings.get("password_file").is_some() || self.has_plugin()
     }
 
     /// Whether a plugin has a say in logins and rights.
@@ -200,7 +229,7 @@ fn line_of_acl(lines: &[Line]) -> Option<&Line> {
 impl Reader {
     fn take(&mut self, lines: &[Line], is_main: bool, omissions: &mut Omissions) -> Result<(), Failure> {
         // Each file begins at the default listener.
-        let mut current = None;
+        let (mut current, mut interruption) = (None, None);
         for (index, Line { place, text }) in lines.iter().enumerate() {
             let (name, value) = first_word(text);
             let kind = kind_of(name);
@@ -224,9 +253,12 @@ impl Reader {
                     bridge::replacement(&value, &lines[index + 1..], |file| self.located(file)),
                 ),
                 "listener" => {
-                    current = Some(self.named.len());
+                    (current, interruption) = (Some(self.named.len()), None);
                     self.named.push(Settings::default());
                 }
+                "port" | "bind_address" => interruption = current,
+                // mosquitto never turns it off again.
+                "per_listener_settings" if self.global.is_on(name) => continue,
                 _ => {}
             }
             let (per_listener, setting) = (
@@ -239,13 +271,25 @@ impl Reader {
             let taken = self.plugins.take(name, &setting, current, per_listener);
             taken.map_err(|problem| place.invalid(problem))?;
             let is_of_listener = kind.is_of_listener(per_listener);
+            // After `port`, mosquitto 2.1 gives options to the default listener, and 2.0 to the `listener` before it.
+            if let Some(index) = interruption.filter(|_| is_of_listener && !matches!(name, "port" | "bind_address")) {
+                self.named[index].set(AMBIGUOUS, setting.clone());
+                self.default.set(AMBIGUOUS, setting.clone());
+            }
             let settings = match current {
                 _ if matches!(name, "port" | "bind_address") => &mut self.default,
                 _ if !is_of_listener => &mut self.global,
                 Some(index) => &mut self.named[index],
                 None => &mut self.default,
             };
-            settings.set(name, setting);
+            match (name, settings.0.get_mut(name)) {
+                ("websockets_origin", Some(origins)) => origins.value.extend([" ", setting.value.as_str()]),
+                _ => settings.set(name, setting),
+            }
+            // For one listener both are one setting, and the later line counts.
+            if name == "allow_anonymous" {
+                settings.0.remove("listener_allow_anonymous");
+            }
         }
         Ok(())
     }
@@ -334,11 +378,45 @@ impl Reader {
                 None => listeners.push(listener),
             }
         }
+        if serves_both_families() {
+            keep_families_apart(&mut listeners, omissions);
+        }
+        for listener in listeners.iter().filter(|it| it.settings.get("plugin").is_some()) {
+            let sentence = "this listener is left out: a plugin may keep clients out here";
+            omissions.at(&listener.place, sentence);
+        }
         if listeners.is_empty() {
             listeners.extend(first_closed);
         }
         let global = self.global;
         Ok(Conf { listeners, global })
+    }
+}
+
+/// mosquitto's `[::]` is for IPv6 alone, and here it includes IPv4. So it replaces a listener at `0.0.0.0` with the same
+/// options, and is closed without one.
+fn keep_families_apart(listeners: &mut [Listener], omissions: &mut Omissions) {
+    for index in 0..listeners.len() {
+        let Listener {
+            place,
+            addresses,
+            settings,
+        } = &listeners[index];
+        let names_family = settings.word("socket_domain") == Some("ipv6") || endpoint(settings).1.is_some();
+        let Some(any) = addresses
+            .iter()
+            .find(|it| names_family && it.ip() == Ipv6Addr::UNSPECIFIED)
+        else {
+            continue;
+        };
+        let ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, any.port()));
+        let is_twin = |other: &Listener| other.addresses == [ipv4] && other.settings.is_like(settings);
+        let twin = listeners.iter().position(is_twin);
+        if twin.is_none() {
+            let sentence = "this listener is left out: here `[::]` takes IPv4 too; name an address of IPv6";
+            omissions.at(place, sentence);
+        }
+        listeners[twin.unwrap_or(index)].addresses.clear();
     }
 }
 
@@ -375,6 +453,13 @@ fn obstacle(listener: &Listener, open: &[Listener], global: &Settings) -> Option
         "its `protocol` is neither mqtt nor websockets"
     } else if !listener.has_tls() && ["certfile", "keyfile"].iter().any(|name| settings.get(name).is_some()) {
         "TLS needs both `certfile` and `keyfile`"
+    } else if listener.identity().is_some() && !listener.needs_certificate() {
+        "without `require_certificate` no client has a name there, so mosquitto refuses all"
+    } else if !listener.has_tls() && settings.is_on("require_certificate") && settings.is_on("use_identity_as_username")
+    {
+        "without TLS no client has a name there, so mosquitto refuses all"
+    } else if origins(listener).is_some_and(|own| open.iter().filter_map(origins).any(|other| other != own)) {
+        "all listeners share `edge.origins`, and an earlier one has others"
     } else if is_asking && settings.get("cafile").is_none() {
         "the authorities of its clients are in no `cafile`"
     } else if is_asking
@@ -390,19 +475,30 @@ fn obstacle(listener: &Listener, open: &[Listener], global: &Settings) -> Option
     Some(why.to_owned())
 }
 
+/// The only origins of pages that a listener serves, with blanks between them.
+pub(super) fn origins(listener: &Listener) -> Option<&str> {
+    let named = listener.settings.text("websockets_origin");
+    named.filter(|_| listener.is_websocket())
+}
+
+/// The port and the host that the options of a listener name.
+fn endpoint(settings: &Settings) -> (Option<&str>, Option<&str>) {
+    match settings.text("listener").map(first_word) {
+        Some((port, rest)) => (
+            Some(port),
+            Some(first_word(rest).0).filter(|host| !host.is_empty() && !host.starts_with('#')),
+        ),
+        None => (settings.word("port"), settings.word("bind_address")),
+    }
+}
+
 /// The listener with these options, and the reason if it has no addresses here.
 fn listener(settings: Settings, start: &Place) -> Result<(Listener, Option<String>), Failure> {
     let line = ["listener", "port", "bind_address"]
         .into_iter()
         .find_map(|name| settings.get(name));
     let place = line.map_or(start, |line| &line.place).clone();
-    let (port, host) = match settings.text("listener").map(first_word) {
-        Some((port, rest)) => (
-            Some(port),
-            Some(first_word(rest).0).filter(|host| !host.is_empty() && !host.starts_with('#')),
-        ),
-        None => (settings.word("port"), settings.word("bind_address")),
-    };
+    let (port, host) = endpoint(&settings);
     let port = port
         .map_or(Ok(DEFAULT_PORT), str::parse)
         .map_err(|_| place.invalid("a port is a number up to 65535"))?;
@@ -436,9 +532,13 @@ fn addresses(host: Option<&str>, port: u16, family: Option<&str>) -> Result<Vec<
     // A machine without IPv6 may still have `::1` for localhost.
     let mut found =
         Vec::from_iter(found.filter(|address| address.is_ipv4() || host.contains(':') || serves_both_families()));
+    found.retain(|address| family.is_none_or(|family| address.is_ipv6() == (family == "ipv6")));
     found.sort_unstable();
     found.dedup();
-    Ok(found)
+    match found.is_empty() {
+        true => Err(format!("{host} has no address of its `socket_domain` here")),
+        false => Ok(found),
+    }
 }
 
 /// Whether this machine has IPv6, and `[::]` includes IPv4 there.

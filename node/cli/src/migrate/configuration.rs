@@ -11,7 +11,8 @@ use heronry_node_config::text_file;
 use toml::{Table, Value};
 
 use super::{
-    conf::{Conf, Listener},
+    conf::{Conf, Listener, origins},
+    lines::first_word,
     report::{Omissions, Written},
     tls,
     users::Users,
@@ -28,6 +29,14 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The range of `limits.payload_bytes_max`.
 const PAYLOAD_BYTES: (u64, u64) = (1 << 10, 8 << 20);
+
+/// The keys of MQTT listeners, each with whether it has WebSocket, and TLS.
+const LISTENERS: [(&str, (bool, bool)); 4] = [
+    ("gateway.mqtt.listen", (false, false)),
+    ("gateway.mqtt.listen_tls", (false, true)),
+    ("gateway.mqtt.listen_websocket", (true, false)),
+    ("gateway.mqtt.listen_websocket_tls", (true, true)),
+];
 
 /// A configuration, by its sections.
 #[derive(Debug)]
@@ -52,24 +61,22 @@ impl Configuration {
 
     /// Adds what mosquitto's configuration says.
     pub(super) fn add(&mut self, conf: &Conf, users: &Users, domain: &str, omissions: &mut Omissions) {
-        let listeners = Vec::from_iter(conf.listeners.iter().filter(|listener| !listener.addresses.is_empty()));
+        let listeners = Vec::from_iter(conf.listeners.iter().filter(|listener| listener.is_open()));
+        let former = self.listening();
         self.set("gateway.mqtt.domain", domain);
         self.set("gateway.mqtt.will_on_takeover", false);
-        for (key, kind) in [
-            ("listen", (false, false)),
-            ("listen_tls", (false, true)),
-            ("listen_websocket", (true, false)),
-            ("listen_websocket_tls", (true, true)),
-        ] {
+        for (key, kind) in LISTENERS {
             let of_kind = listeners
                 .iter()
                 .filter(|listener| (listener.is_websocket(), listener.has_tls()) == kind);
-            self.set_list(&format!("gateway.mqtt.{key}"), addresses(of_kind));
+            self.set_list(key, addresses(of_kind));
         }
         self.add_logins(&listeners, users, omissions);
         let secure = Vec::from_iter(listeners.iter().copied().filter(|listener| listener.has_tls()));
         self.add_tls(&secure, omissions);
-        self.add_client_certificates(&secure, omissions);
+        self.add_client_certificates(&secure, &former, omissions);
+        self.add_origins(&listeners, omissions);
+        self.close_ways_around_certificates(&listeners, omissions);
         self.add_limits(conf, omissions);
     }
 
@@ -130,10 +137,16 @@ impl Configuration {
                 .copied()
                 .filter(|listener| users.serves_anonymous(listener)),
         );
+        // Those of the broker's own file would hold at mosquitto's listeners.
+        let was_open = self.take("gateway.mqtt.anonymous") == Some(true.into());
+        self.take("gateway.mqtt.anonymous_listeners");
+        self.take("gateway.mqtt.anonymous_unknown_users");
         if !open.is_empty() {
             self.set("gateway.mqtt.anonymous", true);
+        } else if was_open {
+            omissions.note("`gateway.mqtt.anonymous` of the broker's own file: mosquitto admits no anonymous clients");
         }
-        if open.len() < listeners.len() {
+        if addresses(&open).len() < self.listening().len() {
             self.set_list("gateway.mqtt.anonymous_listeners", addresses(&open));
         }
         let Some(trusting) = open.iter().find(|listener| listener.admits_any_name()) else {
@@ -170,19 +183,38 @@ impl Configuration {
         }
     }
 
-    fn add_client_certificates(&mut self, secure: &[&Listener], omissions: &mut Omissions) {
+    /// `former` are the MQTT listeners of the broker's own file. Its modes stay for all listeners that stay as they are.
+    fn add_client_certificates(&mut self, secure: &[&Listener], former: &[String], omissions: &mut Omissions) {
+        let (ours, listening) = (addresses(secure), self.listening());
+        let mut kept = texts(self.take("tls.client_listeners").as_ref());
+        kept.retain(|mode| {
+            let address = mode.split('=').next().unwrap_or_default().trim().to_owned();
+            !ours.contains(&address) && (listening.contains(&address) || !former.contains(&address))
+        });
+        self.set_list("tls.client_listeners", kept.clone());
         let asking = secure
             .iter()
             .copied()
             .filter(|listener| listener.asks_for_certificate());
         let asking = Vec::from_iter(asking);
-        if asking.is_empty() {
+        let own = self.get("tls.client_ca").cloned();
+        if asking.is_empty() && own.is_none() {
             return;
         }
         self.set_from_first(&asking, "cafile", "tls.client_ca", omissions);
+        if own.is_some() && own.as_ref() != self.get("tls.client_ca") {
+            omissions
+                .note("`tls.client_ca` of the broker's own file: mosquitto's `cafile` replaces it at all listeners");
+        }
         self.set_from_first(&asking, "crlfile", "tls.client_crl", omissions);
-        // mosquitto's manual makes such certificates.
-        self.set("tls.client_v1", true);
+        if asking.iter().any(|it| it.settings.get("crlfile").is_some()) {
+            // As OpenSSL does.
+            self.set("tls.client_crl_expired", "refuse");
+        }
+        if !asking.is_empty() {
+            // mosquitto's manual makes such certificates.
+            self.set("tls.client_v1", true);
+        }
         let common = asking.iter().find_map(|listener| listener.identity());
         if let Some(identity) = common {
             self.set("tls.client_identity", identity);
@@ -200,7 +232,44 @@ impl Configuration {
                 .iter()
                 .map(move |address| format!("{address}={mode}"))
         });
-        self.set_list("tls.client_listeners", modes.collect());
+        self.set_list("tls.client_listeners", kept.into_iter().chain(modes).collect());
+    }
+
+    fn add_origins(&mut self, listeners: &[&Listener], omissions: &mut Omissions) {
+        let Some(named) = listeners.iter().copied().find_map(origins) else {
+            return;
+        };
+        self.set("edge.origins", Vec::from_iter(named.split_ascii_whitespace()));
+        for other in listeners.iter().filter(|it| it.is_websocket() && origins(it).is_none()) {
+            omissions.at(
+                &other.place,
+                format!("all listeners share `edge.origins`, which is {named}"),
+            );
+        }
+    }
+
+    /// XMPP listens at all addresses by default. There a password would do that mosquitto takes only with a certificate.
+    fn close_ways_around_certificates(&mut self, listeners: &[&Listener], omissions: &mut Omissions) {
+        let with_passwords = || {
+            listeners
+                .iter()
+                .filter(|it| it.checks_names() && it.identity().is_none())
+        };
+        let is_local = |listener: &Listener| listener.addresses.iter().all(|it| it.ip().is_loopback());
+        let Some(guarded) = with_passwords().find(|it| it.needs_certificate()) else {
+            return;
+        };
+        if with_passwords().any(|it| !it.needs_certificate() && !is_local(it)) {
+            return;
+        }
+        for key in ["edge.c2s", "edge.c2s_tls"] {
+            if self.get(key).is_none() {
+                self.set(key, Vec::<String>::new());
+            }
+        }
+        let sentence = "a password needs a certificate only at this listener, so XMPP listens only where the broker's own \
+            settings say";
+        omissions.at(&guarded.place, sentence);
     }
 
     fn add_limits(&mut self, conf: &Conf, omissions: &mut Omissions) {
@@ -225,10 +294,13 @@ impl Configuration {
         {
             self.set("gateway.mqtt.keep_alive_max", format!("{seconds}s"));
         }
+        if let Some(seconds) = conf.global.number("sys_interval") {
+            self.set("gateway.mqtt.sys_interval", format!("{seconds}s"));
+        }
         let aliases = conf
             .listeners
             .iter()
-            .filter_map(|listener| listener.settings.limit("max_topic_alias"));
+            .filter_map(|listener| listener.settings.number("max_topic_alias"));
         if let Some(aliases) = aliases.max() {
             self.set("gateway.mqtt.topic_aliases_max", aliases.min(u16::MAX.into()) as i64);
         }
@@ -242,7 +314,7 @@ impl Configuration {
                 ('y', 365 * 86_400),
             ];
             let in_unit = |(unit, seconds): (char, u64)| {
-                Some(u64::from(setting.value.strip_suffix(unit)?.parse::<u32>().ok()?) * seconds)
+                Some(u64::from(first_word(&setting.value).0.strip_suffix(unit)?.parse::<u32>().ok()?) * seconds)
             };
             match units.into_iter().find_map(in_unit) {
                 Some(seconds) => self.set("limits.mqtt.session_expiry_max", format!("{seconds}s")),
@@ -267,6 +339,24 @@ impl Configuration {
         }
     }
 
+    /// The addresses of all MQTT listeners.
+    fn listening(&self) -> Vec<String> {
+        LISTENERS.iter().flat_map(|(key, _)| texts(self.get(key))).collect()
+    }
+
+    fn get(&self, key: &str) -> Option<&Value> {
+        let mut names = key.split('.');
+        let section = self.keys.get(names.next()?)?;
+        names.try_fold(section, |value, name| value.get(name))
+    }
+
+    fn take(&mut self, key: &str) -> Option<Value> {
+        let (sections, last) = key.rsplit_once('.')?;
+        let mut names = sections.split('.');
+        let table = names.try_fold(&mut self.keys, |table, name| table.get_mut(name)?.as_table_mut());
+        table?.remove(last)
+    }
+
     fn set_list(&mut self, key: &str, texts: Vec<String>) {
         if !texts.is_empty() {
             self.set(key, texts);
@@ -288,6 +378,13 @@ impl Configuration {
 fn addresses<'a>(listeners: impl IntoIterator<Item = &'a &'a Listener>) -> Vec<String> {
     let addresses = listeners.into_iter().flat_map(|listener| &listener.addresses);
     addresses.map(ToString::to_string).collect()
+}
+
+/// The texts of a key that takes one or a list.
+fn texts(value: Option<&Value>) -> Vec<String> {
+    let all = value.map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
+    let all = all.unwrap_or_default().iter().filter_map(Value::as_str);
+    all.map(str::to_owned).collect()
 }
 
 fn keys_of(file: &Path) -> io::Result<Table> {

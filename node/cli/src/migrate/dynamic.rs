@@ -1,6 +1,10 @@
 //! Reader of the JSON file of mosquitto's dynamic security plugin: clients, and the roles that each has in their order.
 
-use std::{cmp::Reverse, collections::BTreeMap, path::Path};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use heronry_mqtt::topic;
 use serde::Deserialize;
@@ -126,6 +130,9 @@ impl DynamicSecurity {
             at.invalid(error.rsplit_once(" at line ").map_or(&*error, |(problem, _)| problem))
         })?;
         for role in &mut file.roles {
+            // Of two entries for one topic the plugin loads the first, whatever their priorities are.
+            let mut seen = BTreeSet::new();
+            role.acls.retain(|acl| seen.insert((acl.acltype, acl.topic.clone())));
             role.acls.sort_by_key(|acl| (acl.acltype, Reverse(acl.priority)));
             role.check(&place, omissions)?;
         }

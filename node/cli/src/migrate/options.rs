@@ -40,6 +40,7 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "use_subject_as_username"
         | "tls_version"
         | "listener_allow_anonymous"
+        | "websockets_origin"
         | "max_topic_alias" => Kind::Listener,
         "password_file" | "acl_file" | "allow_anonymous" => Kind::Security,
         "plugin" | "auth_plugin" | "global_plugin" | "plugin_load" | "plugin_use" => Kind::Global,
@@ -58,7 +59,6 @@ pub(super) fn kind_of(option: &str) -> Kind {
             Kind::ListenerOmitted(CIPHERS)
         }
         "enable_proxy_protocol" => Kind::ListenerOmitted("see `edge.proxies` for the PROXY protocol"),
-        "websockets_origin" => Kind::ListenerOmitted("name the origins of pages in `edge.origins`"),
         "http_dir"
         | "listener_auto_id_prefix"
         | "accept_protocol_versions"
@@ -84,7 +84,9 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "per_listener_settings"
         | "message_size_limit"
         | "max_keepalive"
+        | "sys_interval"
         | "persistent_client_expiration" => Kind::Global,
+        "log_dest" => Kind::Omitted("the log is not published below `$SYS/broker/log`"),
         // The process, its log and its database.
         "user"
         | "pid_file"
@@ -95,7 +97,10 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "autosave_on_changes"
         | "check_retain_source"
         | "set_tcp_nodelay"
-        | "sys_interval"
+        | "log_facility"
+        | "log_timestamp"
+        | "log_timestamp_format"
+        | "log_type"
         | "retry_interval"
         | "store_clean_interval"
         | "websockets_log_level"
@@ -111,11 +116,13 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "bridge_insecure"
         | "bridge_max_packet_size"
         | "bridge_outgoing_retain"
+        | "bridge_protocol_version"
         | "bridge_psk"
         | "bridge_require_ocsp"
         | "bridge_session_expiry_interval"
         | "bridge_tls_version"
         | "cleansession"
+        | "keepalive_interval"
         | "local_cleansession"
         | "start_type" => Kind::Omitted("the sink that replaces the bridge has no such setting"),
         // A bridge, which is reported with its sink, and parts of a plugin, whose first line is reported.
@@ -126,8 +133,23 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "clientid"
         | "username"
         | "password"
+        | "bridge_attempt_unsubscribe"
+        | "bridge_cafile"
+        | "bridge_certfile"
+        | "bridge_keyfile"
+        | "bridge_max_topic_alias"
+        | "bridge_receive_maximum"
+        | "bridge_reload_type"
+        | "bridge_tcp_keepalive"
+        | "bridge_tcp_user_timeout"
+        | "bridge_tls_use_os_certs"
+        | "local_clientid"
+        | "local_password"
+        | "local_username"
+        | "remote_clientid"
+        | "remote_password"
+        | "remote_username"
         | "idle_timeout"
-        | "keepalive_interval"
         | "notifications"
         | "notifications_local_only"
         | "notification_topic"
@@ -136,12 +158,7 @@ pub(super) fn kind_of(option: &str) -> Kind {
         | "threshold"
         | "try_private"
         | "auth_plugin_deny_special_chars" => Kind::Global,
-        _ if ["log_", "bridge_", "remote_", "local_", "auth_opt_", "plugin_opt_"]
-            .iter()
-            .any(|start| option.starts_with(start)) =>
-        {
-            Kind::Global
-        }
+        _ if option.starts_with("auth_opt_") || option.starts_with("plugin_opt_") => Kind::Global,
         _ => Kind::Unknown,
     }
 }
@@ -164,8 +181,13 @@ impl Kind {
             }
             "max_qos" | "maximum_qos" => first_word(value).0 == "2",
             "start_type" => first_word(value).0 == "automatic",
-            // With 0 mosquitto has no bound, or no session.
-            "max_queued_messages" | "bridge_session_expiry_interval" => false,
+            "log_dest" => first_word(value).0 != "topic",
+            "bridge_protocol_version" => first_word(value).0 != "mqttv31",
+            // With 0 mosquitto has no bound, no session, or sends no aliases.
+            "max_queued_messages"
+            | "max_inflight_messages"
+            | "bridge_session_expiry_interval"
+            | "max_topic_alias_broker" => false,
             _ => matches!(first_word(value).0, "false" | "0" | "-1"),
         };
         match self {

@@ -112,6 +112,7 @@ impl SourceArgs {
                 None => listener.admits_anonymous() || listener.identity().is_some(),
             };
             [
+                self.address.is_none() && listener.addresses.is_empty(),
                 port.is_some_and(|port| listener.addresses.iter().all(|address| address.port() != port)),
                 listener.needs_certificate() != self.certificate.is_some(),
                 wants_tls && !listener.has_tls(),

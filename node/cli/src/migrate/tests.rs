@@ -19,7 +19,7 @@ struct Translated {
     omissions: String,
 }
 
-/// The first file is the configuration. `HASH` stands for a password hash, and `DIR` for their directory.
+/// The first file is the configuration, and `own.toml` is the broker's. `HASH` stands for a password hash, and `DIR` for their directory.
 fn translated(files: &[(&str, &str)]) -> Result<Translated, String> {
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir(directory.path().join("conf.d")).unwrap();
@@ -36,7 +36,8 @@ fn translated(files: &[(&str, &str)]) -> Result<Translated, String> {
             has_nodes: false,
         };
         let policy = policy::compose(&rules::translate(&users, &mut omissions), &present, false)?.text;
-        let mut configuration = Configuration::based_on(None)?;
+        let own = Some(directory.path().join("own.toml")).filter(|file| file.exists());
+        let mut configuration = Configuration::based_on(own.as_deref())?;
         configuration.add(&conf, &users, "localhost", &mut omissions);
         let (file, written) = configuration.place(Some(&directory.path().join("new.toml")))?;
         configuration.write(&file, &written.text)?;
@@ -307,6 +308,12 @@ fn what_is_not_understood_about_a_listener_leaves_it_closed() {
         "enable_proxy_protocol 2",
         "clientid_prefixes secret-",
         "certfile /c",
+        "bridge_future_guard true",
+        "plugin_load guard /usr/lib/mosquitto_auth_by_ip.so\nplugin_use guard",
+        "socket_domain ipv6",
+        "port 1885\nlistener_allow_anonymous false",
+        "certfile /c\nkeyfile /k\ncafile /ca\nuse_identity_as_username true",
+        "require_certificate true\nuse_identity_as_username true",
         &format!("{secure}\ncafile /other"),
         &format!("{secure}\ncapath /others"),
     ] {
@@ -323,6 +330,131 @@ fn what_is_not_understood_about_a_listener_leaves_it_closed() {
             "{omissions}"
         );
     }
+}
+
+#[test]
+fn anonymous_clients_stay_out_where_mosquitto_refuses_them() {
+    let listener = "listener 1883 127.0.0.1\npassword_file p";
+    let open = "[gateway.mqtt]\nanonymous = true\nanonymous_unknown_users = true";
+    for (conf, own) in [
+        (
+            format!("{listener}\nallow_anonymous true\nuse_username_as_clientid true"),
+            "",
+        ),
+        (
+            format!("per_listener_settings true\n{listener}\nlistener_allow_anonymous true\nallow_anonymous false"),
+            "",
+        ),
+        (
+            format!(
+                "per_listener_settings true\n{listener}\nper_listener_settings false\nlistener 0 /s\nallow_anonymous true"
+            ),
+            "",
+        ),
+        (listener.to_owned(), open),
+    ] {
+        let written = translated(&[("m", &conf), ("p", ""), ("own.toml", own)])
+            .unwrap()
+            .configuration;
+        assert!(
+            written.contains("1883") && !written.contains("anonymous"),
+            "{conf}\n{written}"
+        );
+    }
+}
+
+#[test]
+fn the_brokers_own_listeners_keep_their_guards_and_lend_none() {
+    let own = "[edge]\nc2s_tls = '127.0.0.1:5223'\n[gateway.mqtt]\nlisten_websocket = '127.0.0.1:8080'\nlisten_tls = '127.0.0.1:9883'\n\
+        [tls]\nclient_ca = '/own'\nclient_listeners = ['127.0.0.1:5223=required', '127.0.0.1:9883=identity']";
+    let conf = "allow_anonymous true\nlistener 8883 127.0.0.1\ncertfile /c\nkeyfile /k";
+    let written = translated(&[("m", conf), ("own.toml", own)]).unwrap().configuration;
+    for key in [
+        r#"anonymous_listeners = ["127.0.0.1:8883"]"#,
+        r#"client_listeners = ["127.0.0.1:5223=required", "127.0.0.1:8883=never"]"#,
+    ] {
+        assert!(written.contains(key), "{written}");
+    }
+}
+
+#[test]
+fn a_password_that_needs_a_certificate_opens_no_xmpp_listener() {
+    let conf =
+        "password_file p\nlistener 8883 127.0.0.1\ncertfile /c\nkeyfile /k\ncafile /ca\nrequire_certificate true";
+    let closed = |conf: &str| {
+        let written = translated(&[("m", conf), ("p", "lamp:HASH")]).unwrap().configuration;
+        written.contains("c2s = []\nc2s_tls = []")
+    };
+    assert!(closed(conf) && closed(&format!("{conf}\nlistener 1883 127.0.0.1")));
+    assert!(!closed(&format!("{conf}\nlistener 1883 0.0.0.0")));
+}
+
+#[test]
+fn a_listener_for_ipv6_takes_no_clients_of_ipv4_that_mosquitto_did_not() {
+    let listening = |conf| {
+        let keys = translated(&[("m", conf)]).unwrap().configuration;
+        keys.lines().find(|line| line.starts_with("listen ")).map(str::to_owned)
+    };
+    // Where `[::]` is for IPv6 alone, nothing differs.
+    let has_both = listening("listener 1883").unwrap().contains("[::]");
+    assert_eq!(listening("listener 1883 ::").is_none(), has_both);
+    assert_eq!(listening("listener 1883\nsocket_domain ipv6").is_none(), has_both);
+    let twins = listening("listener 1883 0.0.0.0\nlistener 1883 ::").unwrap();
+    assert!(
+        twins.contains("[::]") && twins.contains("0.0.0.0") != has_both,
+        "{twins}"
+    );
+}
+
+#[test]
+fn a_value_is_carried_over_or_reported() {
+    let secure = "certfile /c\nkeyfile /k\ncafile /ca\nrequire_certificate true";
+    let bridge = "connection up # to the centre\naddress centre";
+    for (lines, expected) in [
+        (&*format!("{secure}\ncrlfile /crl"), r#"client_crl_expired = "refuse""#),
+        (
+            "protocol websockets\nwebsockets_origin https://a.example\nwebsockets_origin https://b.example",
+            r#"origins = ["https://a.example", "https://b.example"]"#,
+        ),
+        ("max_topic_alias 0", "topic_aliases_max = 0"),
+        ("sys_interval 0", r#"sys_interval = "0s""#),
+        ("message_size_limit 0x1000", "payload_bytes_max = 4096"),
+        (
+            "persistent_client_expiration 1h # idle",
+            r#"session_expiry_max = "3600s""#,
+        ),
+        ("max_topic_alias_broker 0", "`max_topic_alias_broker`: "),
+        ("max_inflight_messages 0", "`max_inflight_messages`: "),
+        ("log_dest topic", "`log_dest`: "),
+        ("acl_file acl", "within a level too"),
+        (
+            &format!("{bridge}\nbridge_protocol_version mqttv31"),
+            "`bridge_protocol_version`: ",
+        ),
+        (&format!("{bridge}\ntopic a both 2"), "QoS 2 crosses as QoS 1"),
+        (
+            &format!("{bridge}\ntopic # out 1 # all"),
+            "add up --stream STREAM --to mqtt://centre:1883 --bridge '# out 1' ",
+        ),
+        (
+            &format!("{bridge}\ntopic \"a #\" in 1 \"\" b/ more"),
+            r#"--bridge '"a #" in 1 "" b/' "#,
+        ),
+    ] {
+        let conf = format!("listener 1883 127.0.0.1\n{lines}");
+        let translated = translated(&[("m", &conf), ("acl", "pattern dev-%u/#")]).unwrap();
+        let all = translated.configuration + &translated.omissions;
+        assert!(all.contains(expected), "{lines}\n{all}");
+    }
+}
+
+#[test]
+fn the_first_entry_of_a_role_for_a_topic_counts() {
+    let json = r#"{"clients": [{"username": "p", "roles": [{"rolename": "r"}]}], "roles": [{"rolename": "r", "acls": [
+        {"acltype": "publishClientSend", "topic": "valve", "allow": false},
+        {"acltype": "publishClientSend", "topic": "valve", "allow": true, "priority": 9}]}]}"#;
+    let policy = translated(&[("m", DYNAMIC), ("d.json", json)]).unwrap().policy;
+    assert!(!policy.contains("allow = "), "{policy}");
 }
 
 #[test]

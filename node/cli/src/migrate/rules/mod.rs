@@ -195,6 +195,11 @@ fn pattern_rules(acl: &Acl, members: &Members<'_>, omissions: &mut Omissions) ->
             String::new()
         };
     }
+    let is_partial = |level: &str| level.len() > 2 && (level.contains("%u") || level.contains("%c"));
+    for entry in patterns.iter().filter(|entry| entry.filter.split('/').any(is_partial)) {
+        let sentence = "`%u` and `%c` stand for a name within a level too, as before mosquitto 2.1";
+        omissions.at(&entry.place, sentence);
+    }
     if let Some(entry) = patterns.iter().find(|entry| entry.filter.contains("%c")) {
         omissions.at(
             &entry.place,
