@@ -35,6 +35,7 @@ use crate::{
     liveness::{
         Liveness,
         pings::{self, Pinged},
+        uptime,
     },
     message::{self, Request},
     metrics,
@@ -391,7 +392,7 @@ impl GroupsHandle {
                     start: epoch.start,
                     number: epoch.number,
                 };
-                let (epoch, wall_clock) = (Some(epoch), self.0.peers.clocks.get().map(|clocks| clocks.shown()));
+                let (epoch, wall_clock) = (Some(epoch), self.0.peers.clocks.get().map(|clocks| clocks.told()));
                 Ok(proto::Pong { epoch, wall_clock }.encode_to_vec().into())
             }
             Some(Request::Group(call)) => {
@@ -549,6 +550,10 @@ async fn watch_store(shared: Arc<Shared>, stalled: watch::Sender<bool>) {
             () = sleep_until(shared.peers.beats.next(beats)) => false,
             () = shared.closed.notified() => true,
         };
+        if let Some(clocks) = shared.peers.clocks.get() {
+            let suspended = shared.peers.liveness.now().saturating_duration_since(Instant::now());
+            clocks.look(suspended, uptime());
+        }
         let health = shared.store.health();
         *shared.answered() = Instant::now();
         if closed || health.failed {

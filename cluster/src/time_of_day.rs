@@ -2,6 +2,7 @@
 //!
 //! A clock is described by its *base*: what it shows, less what this process's monotonic clock shows. A base changes
 //! only when the clock is set or drifts, so a step of the machine's clock is seen at the first reading after it.
+//! The only core has no other clock to ask, and believes a step once it has lasted.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,6 +21,9 @@ const READING_LASTS: Duration = Duration::from_secs(15);
 
 /// Clocks that are this close to the agreed time give no reason to look at the others, in microseconds.
 const CLOSE: u64 = 500_000;
+
+/// For how long the only core goes by its former time after a step of its clock, at most.
+const STEP_WAIT_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The correction of a machine's clock. It changes nothing until the cores of a cluster have agreed.
 #[derive(Debug)]
@@ -44,6 +48,10 @@ struct Others {
     cores: BTreeSet<NodeId>,
     /// The base of each node, and when it was read.
     bases: BTreeMap<NodeId, (i64, Instant)>,
+    /// When the only core believes the step that its clock has made.
+    step_counts_at: Option<Instant>,
+    /// The microseconds for which the machine had been suspended at the last look.
+    suspended: i64,
 }
 
 impl Default for TimeOfDay {
@@ -66,6 +74,11 @@ impl TimeOfDay {
     /// The time by which this process judges deadlines.
     pub fn now() -> SystemTime {
         Self::of_process().corrected(SystemTime::now())
+    }
+
+    /// Whether most cores have confirmed a time. Until then nothing corrects the machine's clock.
+    pub fn is_agreed(&self) -> bool {
+        self.agreed.load(Relaxed) != 0
     }
 
     /// The time of day while the machine's clock shows `shown`.
@@ -108,6 +121,14 @@ impl Clocks {
         micros((self.machine)())
     }
 
+    /// What other nodes are told. The only core speaks for the cluster, so it passes no step on that it doubts.
+    pub(crate) fn told(&self) -> i64 {
+        match self.is_only_core(&self.others()) {
+            true => micros(self.now()),
+            false => self.shown(),
+        }
+    }
+
     /// The corrected time.
     pub(crate) fn now(&self) -> SystemTime {
         self.time.corrected((self.machine)())
@@ -115,10 +136,27 @@ impl Clocks {
 
     /// Names the nodes whose majority has the right time.
     pub(crate) fn set_cores(&self, cores: BTreeSet<NodeId>) {
-        if cores.iter().all(|core| *core == self.me) {
-            self.time.agreed.store(0, Relaxed);
+        let mut others = self.others();
+        others.cores = cores;
+        if self.is_only_core(&others) && !self.time.is_agreed() {
+            self.time.agreed.store(self.time.base(self.shown()), Relaxed);
         }
-        self.others().cores = cores;
+    }
+
+    /// Lets the only core follow its machine's clock: a drift and a suspension at once, a step when it has lasted. That
+    /// takes no longer than the machine's `uptime`, since one without a battery learns the time soon after it boots.
+    pub(crate) fn look(&self, suspended: Duration, uptime: Duration) {
+        let (mut others, suspended) = (self.others(), suspended.as_micros() as i64);
+        let slept = suspended - std::mem::replace(&mut others.suspended, suspended);
+        let waits_until = others.step_counts_at.take();
+        if !self.is_only_core(&others) {
+            return;
+        }
+        let (own, former) = (self.time.base(self.shown()), self.time.agreed.load(Relaxed) + slept);
+        let until = waits_until.unwrap_or_else(|| Instant::now() + uptime.min(STEP_WAIT_MAX));
+        let is_doubted = !self.time.are_near(own, former) && Instant::now() < until;
+        others.step_counts_at = is_doubted.then_some(until);
+        self.time.agreed.store(if is_doubted { former } else { own }, Relaxed);
     }
 
     /// Takes what the clock of another node has shown a moment ago.
@@ -149,6 +187,10 @@ impl Clocks {
         wrong
             .map(|(node, base)| (node, base.saturating_sub(right) as f64 / 1e6))
             .collect()
+    }
+
+    fn is_only_core(&self, others: &Others) -> bool {
+        others.cores.iter().eq([&self.me])
     }
 
     /// The recent bases, with this node's own.
@@ -223,12 +265,66 @@ mod tests {
         assert_eq!((after_noon(&clocks), clocks.wrong().len()), (601, 0));
     }
 
+    /// So many seconds pass at a machine that has been up for `uptime` seconds, with a look before and after.
+    async fn pass(clocks: &Clocks, machine: &AtomicI64, seconds: u64, uptime: u64) {
+        clocks.look(Duration::ZERO, Duration::from_secs(uptime));
+        tokio::time::advance(Duration::from_secs(seconds)).await;
+        machine.fetch_add(seconds as i64, Relaxed);
+        clocks.look(Duration::ZERO, Duration::from_secs(uptime + seconds));
+    }
+
+    const DAY: u64 = 86_400;
+
     #[tokio::test(start_paused = true)]
-    async fn the_only_core_believes_its_machine() {
-        let (clocks, machine) = cluster(3);
-        clocks.set_cores([NodeId(1)].into());
-        hear(&clocks, 2, 0);
-        machine.store(NOON + 600, Relaxed);
-        assert_eq!(after_noon(&clocks), 600);
+    async fn the_only_core_names_a_step_and_never_believes_one_that_is_taken_back() {
+        for step in [7200, -7200] {
+            let (clocks, machine) = cluster(1);
+            for passed in [600, 1200] {
+                machine.fetch_add(step, Relaxed);
+                assert_eq!(after_noon(&clocks), passed - 600);
+                pass(&clocks, &machine, 600, DAY).await;
+                assert_eq!(after_noon(&clocks), passed);
+                assert_eq!(clocks.told(), (NOON + passed) * 1_000_000);
+                assert_eq!(clocks.wrong(), [(NodeId(1), step as f64)].into());
+                machine.fetch_sub(step, Relaxed);
+                pass(&clocks, &machine, 0, DAY).await;
+                assert_eq!((after_noon(&clocks), clocks.wrong().len()), (passed, 0));
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_only_core_believes_a_step_that_lasts_and_sooner_after_a_boot() {
+        for (uptime, wait) in [(DAY, 900), (30, 30)] {
+            let (clocks, machine) = cluster(1);
+            machine.fetch_add(7200, Relaxed);
+            pass(&clocks, &machine, wait - 1, uptime).await;
+            assert_eq!(after_noon(&clocks), wait as i64 - 1);
+            pass(&clocks, &machine, 1, uptime).await;
+            assert_eq!((after_noon(&clocks), clocks.wrong().len()), (7200 + wait as i64, 0));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_only_core_follows_a_drift_and_a_suspension_at_once() {
+        let (clocks, machine) = cluster(1);
+        for _ in 0..10 {
+            machine.fetch_add(1, Relaxed);
+            pass(&clocks, &machine, 0, DAY).await;
+        }
+        assert_eq!(after_noon(&clocks), 10);
+        machine.fetch_add(7200, Relaxed);
+        clocks.look(Duration::from_secs(7200), Duration::from_secs(DAY));
+        assert_eq!((after_noon(&clocks), clocks.wrong().len()), (7210, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_hears_no_other_core_has_no_agreed_time() {
+        let clocks = Clocks::new(NodeId(1), Arc::default(), Duration::from_secs(5), SystemTime::now);
+        clocks.set_cores((1..=3).map(NodeId).collect());
+        clocks.look(Duration::ZERO, Duration::ZERO);
+        assert!(!clocks.time.is_agreed());
+        clocks.heard(NodeId(2), clocks.shown());
+        assert!(clocks.time.is_agreed());
     }
 }

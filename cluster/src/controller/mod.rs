@@ -72,6 +72,8 @@ pub struct ShardReport {
     pub learners: BTreeSet<NodeId>,
     /// Those of them who have about all of the log.
     pub caught_up: BTreeSet<NodeId>,
+    /// Those of them who need a snapshot.
+    pub behind: BTreeSet<NodeId>,
     /// A change of voters is not finished.
     pub changing: bool,
 }

@@ -53,6 +53,7 @@ impl Colony {
             voters: [founder.node].into(),
             learners: BTreeSet::new(),
             caught_up: [founder.node].into(),
+            behind: BTreeSet::new(),
             changing: false,
         };
         let mut colony = Self {

@@ -12,6 +12,7 @@ use openraft::{
 
 use super::{
     Group,
+    lease::lock,
     machine::Machine,
     type_config::{StoredMembership, Types},
 };
@@ -103,6 +104,18 @@ impl Group {
         let data = metrics.borrow_watched();
         let matched = data.replication.as_ref()?.get(&node.0)?.as_ref()?;
         Some(data.last_log.map_or(0, |last| last.index).saturating_sub(matched.index))
+    }
+
+    /// Whether that replica lacks entries which this leader's log no longer has. It confirms nothing until it has got a
+    /// snapshot.
+    pub fn needs_snapshot(&self, node: NodeId) -> bool {
+        let metrics = self.0.raft.data_metrics();
+        let data = metrics.borrow_watched();
+        match data.replication.as_ref().and_then(|all| all.get(&node.0)) {
+            Some(Some(matched)) => data.purged.is_some_and(|purged| matched.index < purged.index),
+            Some(None) => lock(&self.0.state.owed_snapshot).contains(&node),
+            None => false,
+        }
     }
 }
 

@@ -169,6 +169,8 @@ struct State {
     changed: Notify,
     /// The snapshot that is being sent.
     kept: Mutex<sending::SnapshotTransfer>,
+    /// The replicas for which a snapshot was begun, and has not arrived.
+    owed_snapshot: Mutex<BTreeSet<NodeId>>,
     lineage: cut::Lineage,
     /// Those of the whole node.
     cuts: Arc<Cuts>,

@@ -21,6 +21,7 @@ use super::{
     appends::{self, Replica},
     chunks,
     convert::{self, Applied},
+    lease::lock,
     machine::SnapshotData,
     sending::Sending,
     type_config::{Snapshot, Types, Vote},
@@ -187,9 +188,10 @@ impl RaftNetworkV2<Types> for Way {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        lock(&self.state.owed_snapshot).insert(self.to);
         let sending = self.send_snapshot(vote, snapshot);
         tokio::select! {
-            sent = sending => sent,
+            sent = sending => sent.inspect(|_| _ = lock(&self.state.owed_snapshot).remove(&self.to)),
             closed = cancel => Err(closed.into()),
         }
     }

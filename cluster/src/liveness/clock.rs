@@ -37,6 +37,11 @@ impl PromiseClock {
     }
 }
 
+/// The time since the machine has booted.
+pub(crate) fn uptime() -> Duration {
+    read(ClockId::Boottime)
+}
+
 fn read(clock: ClockId) -> Duration {
     let time = clock_gettime(clock);
     // Neither is ever negative.

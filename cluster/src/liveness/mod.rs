@@ -20,6 +20,7 @@ use heronry_storage::NodeId;
 use tokio::time::Instant;
 
 use self::clock::PromiseClock;
+pub(crate) use self::clock::uptime;
 use crate::PeerId;
 
 /// Names a run of promises without a gap: as long as it is the same, the promising process has supported no other

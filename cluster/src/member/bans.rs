@@ -27,7 +27,7 @@ impl Member {
     /// # Errors
     /// See [`CommandError`].
     pub async fn change_bans(&self, changes: &[Change]) -> Result<(), CommandError> {
-        self.await_leader().await;
+        command::await_leader(&self.0).await;
         let level = self.0.map.borrow().as_ref().map_or(0, |map| map.feature_level);
         if level < FEATURE_LEVEL {
             return change_settings(&self.0, changes, level).await;
@@ -128,6 +128,9 @@ async fn here(inner: &Inner, group: &Group, changes: &[Change]) -> Result<(), Co
 /// it.
 pub(super) async fn asked_to_change(inner: &Inner, from: NodeId, changes: &[u8]) -> Result<Bytes, String> {
     let decoded = bans::decode_changes(changes).map_err(|error| error.to_string())?;
+    if !command::has_metadata(inner, from) {
+        command::await_leader(inner).await;
+    }
     match command::leads(inner) {
         (Leads::Here, Some(group)) => {
             let refused = match here(inner, &group, &decoded).await {

@@ -44,7 +44,7 @@ pub struct GroupReport {
     pub leads: Option<Term>,
     /// Who holds replicas.
     pub membership: Membership,
-    /// Of a leader: how many entries replicas are behind.
+    /// Of a leader: how many entries replicas are behind; `u64::MAX` for one that needs a snapshot.
     pub lags: Vec<(NodeId, u64)>,
 }
 
@@ -145,7 +145,11 @@ pub(super) fn report(inner: &Inner) -> Report {
             _ => None,
         };
         let lags = membership.nodes().into_iter();
-        let lags = lags.filter_map(|node| Some((node, group.lag_of(node)?))).collect();
+        let lag_of = |node| match group.needs_snapshot(node) {
+            true => Some(u64::MAX),
+            false => group.lag_of(node),
+        };
+        let lags = lags.filter_map(|node| Some((node, lag_of(node)?))).collect();
         GroupReport {
             shard: group.shard(),
             leads,

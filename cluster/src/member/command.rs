@@ -6,7 +6,7 @@ use bytes::Bytes;
 use heronry_storage::{Batch, NodeId, ShardRows, Timestamp, Write};
 use tokio::time::{Instant, sleep_until};
 
-use super::{CommandError, Inner, Member, map};
+use super::{CommandError, Inner, Member, control, map};
 use crate::{
     Group, Leadership, Round, Term,
     joining::{Admission, Answer, Ask, Leads},
@@ -39,21 +39,21 @@ impl Member {
     /// # Errors
     /// See [`CommandError`].
     pub async fn command(&self, command: &Command) -> Result<Arc<ClusterMap>, CommandError> {
-        self.await_leader().await;
+        await_leader(&self.0).await;
         change(&self.0, command).await
     }
+}
 
-    /// Waits while the metadata group is electing a leader.
-    pub(super) async fn await_leader(&self) {
-        let is_led = || match leads(&self.0).0 {
-            Leads::Here => self.metadata_term().is_some(),
-            Leads::There(node) => self.connected(node).is_some(),
-            Leads::Nowhere => false,
-        };
-        let until = Instant::now() + CALL_TIMEOUT;
-        while !is_led() && self.has_majority(METADATA) && Instant::now() < until {
-            sleep_until(self.0.groups.beats().next(1)).await;
-        }
+/// Waits while the metadata group is electing a leader.
+pub(super) async fn await_leader(inner: &Inner) {
+    let is_led = || match leads(inner).0 {
+        Leads::Here => control::led(inner).is_some(),
+        Leads::There(node) => inner.transport.get().is_some_and(|it| it.connected(node).is_some()),
+        Leads::Nowhere => false,
+    };
+    let until = Instant::now() + CALL_TIMEOUT;
+    while !is_led() && inner.has_majority(METADATA) && Instant::now() < until {
+        sleep_until(inner.groups.beats().next(1)).await;
     }
 }
 
@@ -142,6 +142,10 @@ pub(super) async fn propose(
 /// any that has: what it asks for is passed on. Those who have one are not: each could take the other for the leader.
 pub(super) async fn asked(inner: &Inner, from: NodeId, command: &[u8]) -> Result<Bytes, String> {
     let decoded = Command::decode(command).map_err(|error| error.to_string())?;
+    // A node without a replica cannot see an election.
+    if !has_metadata(inner, from) {
+        await_leader(inner).await;
+    }
     match leads(inner) {
         (Leads::Here, Some(group)) => {
             let map = here(inner, &group, &decoded).await.map_err(|error| error.to_string())?;

@@ -131,7 +131,7 @@ async fn propose_all(inner: &Inner, commands: &[Command]) -> Result<(), CommandE
 }
 
 /// The term in which this node leads the metadata group, with its lease.
-fn led(inner: &Inner) -> Option<Term> {
+pub(super) fn led(inner: &Inner) -> Option<Term> {
     let group = inner.groups.group(METADATA)?;
     match *group.leadership().borrow() {
         Leadership::Leader { term } if group.has_lease(term) => Some(term),
@@ -194,6 +194,8 @@ async fn see(inner: &Arc<Inner>, since: &mut Since) -> Option<Seen> {
             let Some(term) = group.leads else { continue };
             let caught_up = group.lags.iter().filter(|(_, lag)| *lag <= CAUGHT_UP);
             let caught_up = caught_up.map(|(node, _)| *node).chain([node]).collect();
+            let behind = group.lags.iter().filter(|(_, lag)| *lag == u64::MAX);
+            let behind = behind.map(|(node, _)| *node).collect();
             let changing = group.membership.settled().is_none();
             let report = ShardReport {
                 leader: node,
@@ -201,6 +203,7 @@ async fn see(inner: &Arc<Inner>, since: &mut Since) -> Option<Seen> {
                 voters: group.membership.voters.iter().flatten().copied().collect(),
                 learners: group.membership.learners,
                 caught_up,
+                behind,
                 changing,
             };
             let known: Option<&ShardReport> = shards.get(&group.shard);

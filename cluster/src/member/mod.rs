@@ -61,7 +61,7 @@ use crate::{
     map::{ClusterMap, Newcomer, Refused},
     message::{self, Request},
     time_of_day::Clocks,
-    transport::{Identity, Net, Security, Transport, TransportError, TransportLimits},
+    transport::{CallError, Identity, Net, Security, Transport, TransportError, TransportLimits},
 };
 
 /// Questions of processes that are no members which wait for an answer. Full: refused. Transport bounds them too.
@@ -380,8 +380,17 @@ impl Member {
     /// A sentence: the other node's, or that it is not connected, busy, or has not answered in time. It may have done
     /// what it was asked.
     pub async fn ask(&self, node: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, String> {
+        let asked = self.try_ask(node, request, timeout).await;
+        asked.map_err(|error| error.to_string())
+    }
+
+    /// As [`ask`](Self::ask), for a caller that repeats what has not arrived.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn try_ask(&self, node: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let request = message::encode(Request::Node(request));
-        self.0.call(node, request, timeout).await
+        self.0.try_call(node, request, timeout).await
     }
 
     /// Transfers chunks to another node's [`Neighbours`], over a connection of their own and no faster than all bulk of
@@ -441,11 +450,7 @@ impl Member {
 
     /// Whether most voters of a shard answer, so that it has a leader or will have one in a moment.
     pub fn has_majority(&self, shard: ShardId) -> bool {
-        let map = self.0.map.borrow().clone();
-        let voters = map
-            .and_then(|map| Some(map.shards.get(&shard)?.voters()))
-            .unwrap_or_default();
-        voters.iter().filter(|node| self.is_alive(**node)).count() * 2 > voters.len()
+        self.0.has_majority(shard)
     }
 
     /// The linked nodes whose clocks have left the cluster's time, each with the seconds by which it is ahead.
@@ -502,6 +507,15 @@ impl Inner {
         self.transport.get().ok_or_else(|| "this node is starting".to_owned())
     }
 
+    /// See [`Member::has_majority`].
+    fn has_majority(&self, shard: ShardId) -> bool {
+        let map = self.map.borrow().clone();
+        let voters = map
+            .and_then(|map| Some(map.shards.get(&shard)?.voters()))
+            .unwrap_or_default();
+        voters.iter().filter(|node| self.is_alive(**node)).count() * 2 > voters.len()
+    }
+
     /// See [`Member::is_alive`].
     fn is_alive(&self, node: NodeId) -> bool {
         // The members that are not pinged are those with rarely used links.
@@ -517,12 +531,16 @@ impl Inner {
     /// Asks another node. While that is known to live, its control connection is waited for, within `timeout`: it may
     /// come up after the one for messages, or be on its way through a relay.
     async fn call(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, String> {
-        let (transport, deadline) = (self.transport()?, Instant::now() + timeout);
+        let called = self.try_call(to, request, timeout).await;
+        called.map_err(|error| error.to_string())
+    }
+
+    async fn try_call(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+        let (transport, deadline) = (self.transport().map_err(CallError::Failed)?, Instant::now() + timeout);
         while !transport.can_call(to) && self.is_known_to_live(to) && Instant::now() < deadline {
             tokio::time::sleep(CONNECTION_LOOK_EVERY).await;
         }
-        let called = transport.call(to, request, timeout).await;
-        called.map_err(|error| error.to_string())
+        transport.call(to, request, timeout).await
     }
 }
 

@@ -334,6 +334,7 @@ fn shard(overview: &Overview, number: ShardId, placement: &Placement) -> Cluster
         voters: voters.into_iter().map(|node| node.0).collect(),
         learners: learners.into_iter().map(|node| node.0).collect(),
         target: placement.target.iter().map(|node| node.0).collect(),
+        behind: report.iter().flat_map(|it| &it.behind).map(|node| node.0).collect(),
     }
 }
 

@@ -113,8 +113,11 @@ impl LocalBroker {
     fn shard_facts(&self, map: &ClusterMap) -> BTreeMap<ShardId, ShardFacts> {
         let due = voters_due(map);
         let shards = map.shards.iter().map(|(shard, placement)| {
+            let (group, mut behind) = (self.groups.group(*shard), placement.voters());
+            behind.retain(|node| group.as_ref().is_some_and(|group| group.needs_snapshot(*node)));
             let facts = ShardFacts {
                 voters: placement.voters(),
+                behind,
                 voters_due: due.get(shard).copied().unwrap_or_default(),
                 leadership: self.led(*shard),
             };

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use heronry_broker::shard::{Administer, Administered};
+use heronry_cluster::TimeOfDay;
 use heronry_node_config::{Config, Role, StartError};
 use heronry_node_runtime::{
     edge::http::Http,
@@ -15,6 +16,9 @@ use super::{accounts::Accounts, edge_part::EdgePart, routing::Routing};
 
 /// The pause before a shard without a leader is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
+
+/// How often it is looked whether the time of day is agreed.
+const TIME_LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Prepares the edge for its HTTP listeners.
 ///
@@ -31,10 +35,19 @@ pub(super) fn start(
         .then(|| uploads(config, routing, Arc::clone(accounts)))
         .transpose()?;
     if let Some(uploads) = &uploads {
-        edge.threads.handle()?.spawn(Arc::clone(uploads).sweep());
+        edge.threads.handle()?.spawn(sweep(Arc::clone(uploads)));
     }
     edge.edge.serve_http(Http::new(config.http(), uploads));
     Ok(())
+}
+
+/// Deletes expired files once the cores have confirmed the time. A node that starts with a wrong clock gets no link, but
+/// reaches the files of all.
+async fn sweep(uploads: Arc<Uploads>) {
+    while !TimeOfDay::of_process().is_agreed() {
+        tokio::time::sleep(TIME_LOOK_EVERY).await;
+    }
+    uploads.sweep().await;
 }
 
 fn uploads(config: &Config, routing: &Routing, accounts: Arc<Accounts>) -> Result<Arc<Uploads>, StartError> {

@@ -371,6 +371,28 @@ async fn a_snapshot_whose_way_breaks_goes_on_and_is_not_sent_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_leader_knows_that_a_voter_needs_a_snapshot_until_it_has_it() {
+    let town = Town::new(3).await;
+    town.found(SHARD, &[1, 2, 3]).await;
+    let (leader, group, term) = town.leader(SHARD).await;
+    let others = Vec::from_iter((1..=3).filter(|node| *node != leader));
+    let (next, late) = (others[0], others[1]);
+    town.kill(late);
+    write_much(&group, term, MUCH).await;
+    until("the leader's log has moved on", || group.needs_snapshot(id(late))).await;
+    assert!(!group.needs_snapshot(id(next)));
+
+    town.kill(leader);
+    town.revive(leader).await;
+    let (_, group, _) = town.leader(SHARD).await;
+    town.carry_at_most(Some(MUCH_BYTES / 10));
+    town.revive(late).await;
+    until("the next leader knows", || group.needs_snapshot(id(late))).await;
+    until("the voter has all", || group.lag_of(id(late)) == Some(0)).await;
+    assert!(!group.needs_snapshot(id(late)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_of_another_leader_begins_anew() {
     let town = Town::new(4).await;
     town.found(SHARD, &[1, 2, 3]).await;

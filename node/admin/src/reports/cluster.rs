@@ -271,12 +271,15 @@ pub fn level_known_to_all(status: &ClusterStatusReply) -> Option<u32> {
     members.map(|node| node.feature_level).min()
 }
 
-/// The shards that have a majority of live voters with that node, and none without it.
+/// The shards that have a majority of live voters with that node, and none without it. A voter that needs a snapshot
+/// does not take its place.
 pub fn stopped_without(status: &ClusterStatusReply, lost: u64) -> Vec<String> {
     let is_alive = |id: u64| status.nodes.iter().any(|node| node.node_id == id && node.alive);
     let needs_it = |shard: &&ClusterShard| {
-        let alive = shard.voters.iter().filter(|voter| is_alive(**voter)).count();
-        is_alive(lost) && shard.voters.contains(&lost) && alive == shard.voters.len() / 2 + 1
+        let alive = || shard.voters.iter().filter(|voter| is_alive(**voter));
+        let others = alive().filter(|voter| **voter != lost && !shard.behind.contains(voter));
+        let half = shard.voters.len() / 2;
+        alive().any(|voter| *voter == lost) && alive().count() > half && others.count() <= half
     };
     status.shards.iter().filter(needs_it).map(shard_name).collect()
 }
@@ -286,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_needed_by_the_shards_that_it_shares_with_a_dead_one() {
+    fn a_node_is_needed_by_the_shards_that_it_shares_with_one_that_is_dead_or_behind() {
         let node = |node_id| ClusterNode {
             node_id,
             alive: node_id != 4,
@@ -304,10 +307,14 @@ mod tests {
                 shard(1, &[2, 3, 4]),
                 shard(2, &[1, 2, 3, 4, 5]),
                 shard(3, &[5]),
+                ClusterShard {
+                    behind: vec![2],
+                    ..shard(4, &[1, 2, 5])
+                },
             ],
             ..ClusterStatusReply::default()
         };
         let stopped = [1, 2, 3, 4, 5].map(|lost| stopped_without(&status, lost).join(","));
-        assert_eq!(stopped, ["", "1", "1", "", "3"]);
+        assert_eq!(stopped, ["4", "1", "1", "", "3,4"]);
     }
 }

@@ -103,6 +103,8 @@ pub enum Life {
 pub struct ShardFacts {
     /// The replicas that vote.
     pub voters: BTreeSet<NodeId>,
+    /// Those of them that need a snapshot, which only the leader knows.
+    pub behind: BTreeSet<NodeId>,
     /// How many voters it is to have with the nodes that there are.
     pub voters_due: usize,
     /// Whether it has a leader.

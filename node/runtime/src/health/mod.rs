@@ -130,9 +130,16 @@ fn links(cluster: &ClusterFacts, verdict: &mut Verdict) {
             ahead.abs(),
             if *ahead > 0.0 { "ahead of" } else { "behind" },
         );
-        let sentence = format!(
-            "the clock of {whose} is {seconds:.0} s {side} the cluster's: it makes no new link until it is set"
-        );
+        let cores = cluster.members.iter().filter(|(_, member)| member.core);
+        let sentence = match cores.map(|(core, _)| core).eq([node]) {
+            true => format!(
+                "the clock of node {node} has stepped, and is {seconds:.0} s {side} its former time, which counts for \
+                 up to 15 minutes: set the clock back, or restart the node if it is right now"
+            ),
+            false => format!(
+                "the clock of {whose} is {seconds:.0} s {side} the cluster's: it makes no new link until it is set"
+            ),
+        };
         verdict.add_about(Kind::Clock, &node.to_string(), false, sentence);
     }
     if let Some(refusal) = &cluster.clock_refusal {
@@ -154,6 +161,7 @@ fn shards(cluster: &ClusterFacts, verdict: &mut Verdict) {
     let life = |node: &NodeId| cluster.members.get(node).map(|member| member.life);
     let is_alive = |node: &NodeId| life(node) == Some(Life::Alive);
     let mut by_kind: BTreeMap<Kind, BTreeSet<ShardId>> = BTreeMap::new();
+    let mut behind: BTreeMap<NodeId, BTreeSet<ShardId>> = BTreeMap::new();
     let mut serves = false;
     for (number, shard) in &cluster.shards {
         let all = shard.voters.len();
@@ -166,12 +174,17 @@ fn shards(cluster: &ClusterFacts, verdict: &mut Verdict) {
             Led::CatchingUp => Some(Kind::CatchingUp),
             Led::By(_) | Led::ByNobody => Some(Kind::NoLeader),
         };
-        let reduced = match (live < all, (live.saturating_sub(1)) * 2 <= all) {
+        let mut whole = live;
+        for node in shard.behind.iter().filter(|node| is_alive(node)) {
+            behind.entry(*node).or_default().insert(*number);
+            whole -= 1;
+        }
+        let reduced = match (whole < all, (whole.saturating_sub(1)) * 2 <= all) {
             (true, true) => Some(Kind::NextLoss),
             _ if all < shard.voters_due => Some(Kind::FewReplicas),
             _ => None,
         };
-        let count = match (stops, live < all || reduced.is_some()) {
+        let count = match (stops, whole < all || reduced.is_some()) {
             (Some(_), _) => &mut verdict.shards.stopped,
             (None, true) => &mut verdict.shards.reduced,
             (None, false) => &mut verdict.shards.safe,
@@ -181,6 +194,11 @@ fn shards(cluster: &ClusterFacts, verdict: &mut Verdict) {
         if let Some(kind) = stops.or(reduced) {
             by_kind.entry(kind).or_default().insert(*number);
         }
+    }
+    for (node, concerned) in behind {
+        let (address, shards) = (&cluster.members[&node].address, in_words(&concerned, &cluster.shards));
+        let sentence = format!("node {node} at {address} is far behind in {shards}: it counts once it has a snapshot");
+        verdict.add_about(Kind::FewReplicas, &node.to_string(), false, sentence);
     }
     for (kind, concerned) in by_kind {
         let (who, one) = (in_words(&concerned, &cluster.shards), concerned.len() == 1);

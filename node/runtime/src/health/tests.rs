@@ -22,6 +22,7 @@ fn cluster(nodes: u64) -> Facts {
     });
     let shard = ShardFacts {
         voters: (1..=nodes).map(NodeId).collect(),
+        behind: BTreeSet::new(),
         voters_due: nodes as usize,
         leadership: Led::By(NodeId(1)),
     };
@@ -458,4 +459,37 @@ fn every_shard_is_counted_once() {
         }
     );
     assert_eq!((verdict.members.cores_alive, verdict.members.cores_dead), (2, 1));
+}
+
+#[test]
+fn a_voter_that_needs_a_snapshot_does_not_count_for_the_next_loss() {
+    check(
+        3,
+        |facts| facts.shard(ShardId(1)).behind = [NodeId(3)].into(),
+        expect![[r#"
+            degraded, ready
+            node 0000000000000003 at 10.0.0.3:5269 is far behind in shard 1: it counts once it has a snapshot
+            shard 1 works, and would stop if one more node were lost
+        "#]],
+    );
+}
+
+#[test]
+fn a_wrong_clock_is_named_with_its_offset() {
+    check(
+        3,
+        |facts| facts.cluster().wrong_clocks = [(NodeId(2), -7200.0)].into(),
+        expect![[r#"
+            degraded, ready
+            the clock of node 0000000000000002 at 10.0.0.2:5269 is 7200 s behind the cluster's: it makes no new link until it is set
+        "#]],
+    );
+    check(
+        1,
+        |facts| facts.cluster().wrong_clocks = [(NodeId(1), 7200.0)].into(),
+        expect![[r#"
+            degraded, ready
+            the clock of node 0000000000000001 has stepped, and is 7200 s ahead of its former time, which counts for up to 15 minutes: set the clock back, or restart the node if it is right now
+        "#]],
+    );
 }
