@@ -17,6 +17,7 @@ use heronry_broker::{
 use heronry_cluster::{
     Group, Leadership, PeerId, blocking,
     member::{Member, WeakMember},
+    transport::CallError,
 };
 use heronry_node_config::Config;
 use heronry_node_control::{BrokerError, Cursor, Target, UserFilter, UserPage};
@@ -400,8 +401,13 @@ impl Accounts {
     ) -> Result<Answer, BrokerError> {
         let member = self.member()?;
         let to = heronry_cluster::NodeId(node.0);
+        let answer = member.try_ask(to, ask, timeout).await;
+        // A node that has ended counts as the leader until the next one has said that it leads.
+        if answer == Err(CallError::NotConnected) {
+            return Ok(Answer::NotLed { elsewhere: false });
+        }
         // It may have been done.
-        let answer = member.ask(to, ask, timeout).await.map_err(|error| {
+        let answer = answer.map_err(|error| {
             BrokerError::Unavailable(format!(
                 "shard {} is led by node {to}, and asking it failed: {error}",
                 shard.0
@@ -424,6 +430,8 @@ impl Accounts {
         if self.group(shard).is_none() {
             return self.not_led(shard);
         }
+        // A new leader refuses everything while it waits for the edges.
+        let is_new = self.statuses.term(shard).is_none();
         let (answer, answered) = oneshot::channel();
         inbox.control(Control::Administer {
             shards: (!matches!(request, Administer::Split(_))).then_some(shards),
@@ -431,7 +439,7 @@ impl Accounts {
             answer,
         });
         match tokio::time::timeout(timeout, answered).await {
-            Ok(Ok(Administered::Unavailable)) if self.led_here(shard).is_none() => self.not_led(shard),
+            Ok(Ok(Administered::Unavailable)) if is_new || self.led_here(shard).is_none() => self.not_led(shard),
             Ok(Ok(administered)) => Answer::Administered(administered),
             Ok(Err(_)) | Err(_) => Answer::Silent,
         }

@@ -88,3 +88,20 @@ async fn most_cores_are_gone_for_a_while_and_every_session_is_resumed() {
     assert!(seen.lost > 0, "nobody was sent away: {seen:?}");
     assert_eq!(seen.begun_anew, 0, "{seen:?}");
 }
+
+#[test]
+fn commands_wait_for_the_successor_of_a_core_that_has_ended() {
+    let mut fleet = Fleet::start();
+    for (core, signal) in ["KILL", "TERM", "KILL"].into_iter().enumerate() {
+        fleet.leads(core);
+        fleet.end(core, signal);
+        let edge = fleet.edges()[0];
+        // One asks every shard, the other the metadata group.
+        std::thread::scope(|scope| {
+            scope.spawn(|| edge.run(&["session", "list"]).ok());
+            edge.run(&["ban", "add", &format!("192.0.2.{core}")]).ok();
+        });
+        fleet.restart(core);
+        fleet.are_healthy(&[0, 1, 2]);
+    }
+}
