@@ -1,6 +1,7 @@
 //! Clients that show a certificate instead of saying a password (XEP-0178).
 
 use std::{
+    net::SocketAddr,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -18,6 +19,8 @@ use tokio_rustls::client::TlsStream;
 use crate::{
     admission::{Anybody, FEATURES, OPEN, Stranger, direct},
     broker::Broker,
+    fleet::until,
+    process::Place,
 };
 
 const EXTERNAL: &str = "<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='EXTERNAL'>=</auth>";
@@ -90,8 +93,12 @@ async fn outcome(broker: &Broker, config: &Arc<ClientConfig>) -> String {
 
 /// A device with a session that its certificate has got it; nothing when that was not good any more.
 async fn session(broker: &Broker, config: &Arc<ClientConfig>) -> Option<Stranger<TlsStream<TcpStream>>> {
+    session_at(broker.c2s_tls(), config).await
+}
+
+async fn session_at(at: SocketAddr, config: &Arc<ClientConfig>) -> Option<Stranger<TlsStream<TcpStream>>> {
     const BIND: &str = "<iq id='bind' type='set'><bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'/></iq>";
-    let mut device = Stranger::new(direct(broker.c2s_tls(), config).await.ok()?);
+    let mut device = Stranger::new(direct(at, config).await.ok()?);
     for (said, heard) in [
         (OPEN, FEATURES),
         (EXTERNAL, "<success "),
@@ -126,6 +133,36 @@ fn list_until(authority: &Issuer<'_, KeyPair>, revoked: &[u64], year: i32) -> St
         key_identifier_method: KeyIdMethod::Sha256,
     };
     list.signed_by(authority).unwrap().pem().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_of_the_clock_of_a_lone_node_is_named_and_ends_no_certificate() {
+    let (mut place, (ours, pem)) = (Place::new(), authority("ours"));
+    let files = tempfile::tempdir().unwrap();
+    let [ca, clock, next] = ["ca.pem", "clock", "next"].map(|name| files.path().join(name));
+    std::fs::write(&ca, pem).unwrap();
+    std::fs::write(&clock, "+0\n").unwrap();
+    place.through = vec![
+        "env".to_owned(),
+        "LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1".to_owned(),
+        format!("FAKETIME_TIMESTAMP_FILE={}", clock.display()),
+        "FAKETIME_CACHE_DURATION=1".to_owned(),
+        "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),
+        "NO_FAKE_STAT=1".to_owned(),
+    ];
+    let _broker = place.start_with(&[&format!("--set=tls.client_ca={}", ca.display())]);
+    place.run(&["user", "add", "juliet@localhost", "--password", "pw"]).ok();
+    let mut for_an_hour = CertificateParams::default();
+    for_an_hour.not_after = (SystemTime::now() + Duration::from_secs(3600)).into();
+    let juliet = certified(&ours, 1, vec![address("juliet@localhost")], for_an_hour);
+
+    std::fs::write(&next, "+7200\n").unwrap();
+    std::fs::rename(next, clock).unwrap();
+    until("the step is named; tools/setup.sh installs libfaketime", || {
+        let said = place.run(&["status"]).stdout;
+        said.contains("has stepped, and is 7200 s ahead")
+    });
+    assert!(session_at((place.ip, 5223).into(), &juliet).await.is_some());
 }
 
 /// RFC 6120 §13.7.2.3

@@ -5,9 +5,10 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
+use heronry_cluster::TimeOfDay;
 use heronry_gateway::ListenerTls;
 use heronry_node_config::{
     self as config, Config, ExpiredList, StartError, TlsVersion,
@@ -20,6 +21,7 @@ use rustls::{
         ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier, danger::ClientCertVerifier,
     },
     sign::{CertifiedKey, SingleCertAndKey},
+    time_provider::TimeProvider,
     version,
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
@@ -109,8 +111,23 @@ fn expired_list_warning(good_until: Option<i64>, config: &config::Tls) -> Option
 
 /// How long it is until then; less than nothing once it is over.
 fn seconds_until(unix_seconds: i64) -> f64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = TimeOfDay::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     unix_seconds as f64 - now.as_secs_f64()
+}
+
+/// The node's time of day, by which the certificates of clients are judged. A wrong clock does not move it.
+pub fn now() -> UnixTime {
+    UnixTime::since_unix_epoch(TimeOfDay::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+/// [`now`], for handshakes.
+#[derive(Debug)]
+struct NodeTime;
+
+impl TimeProvider for NodeTime {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(now())
+    }
 }
 
 /// What the listeners need to speak TLS.
@@ -280,8 +297,8 @@ impl TlsMaterial {
     pub fn of_gateway(&self, local: Option<SocketAddr>) -> ListenerTls {
         let mode = self.identities.mode_at(|| local);
         let mut config = self.with_mode(&self.https, mode);
-        if mode == Some(&Mode::Required) {
-            // No edge sees these certificates, so a resumed session could outlast one.
+        if mode.is_some_and(Mode::is_required) {
+            // No edge sees the certificate of a client that logs in with a password, so a resumed session could outlast one.
             Arc::make_mut(&mut config).session_storage = Arc::new(NoServerSessionStorage {});
         }
         ListenerTls {
@@ -304,7 +321,7 @@ impl TlsMaterial {
     /// Whether the certificate of a client, which comes first in its chain, would still be accepted.
     pub fn accepts(&self, chain: &[CertificateDer<'_>]) -> bool {
         let verified = |(client, others): (&CertificateDer<'_>, &[CertificateDer<'_>])| {
-            self.clients.verify_client_cert(client, others, UnixTime::now()).is_ok()
+            self.clients.verify_client_cert(client, others, now()).is_ok()
         };
         self.clients.offer_client_auth() && chain.split_first().is_some_and(verified)
     }
@@ -382,7 +399,7 @@ fn by_mode(
 
 /// The beginning of a listener's TLS settings.
 fn builder(config: &Config) -> Result<ConfigBuilder<ServerConfig, WantsVerifier>, StartError> {
-    ServerConfig::builder_with_provider(crypto_provider())
+    ServerConfig::builder_with_details(crypto_provider(), Arc::new(NodeTime))
         .with_protocol_versions(&versions(config.tls.min_version))
         .map_err(|error| StartError::Tls(format!("TLS cannot be set up: {error}")))
 }

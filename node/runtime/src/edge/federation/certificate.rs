@@ -5,7 +5,7 @@ use std::time::Duration;
 use heronry_node_config::client_identity::XMPP_ADDR;
 use heronry_node_tls::{ascii, covers, crypto_provider};
 use heronry_xmpp::jid::BareJid;
-use rustls_pki_types::{CertificateDer, TrustAnchor, UnixTime};
+use rustls_pki_types::{CertificateDer, TrustAnchor};
 use sha2::{Digest as _, Sha256, Sha512};
 use webpki::{EndEntityCert, Error, KeyUsage};
 use x509_parser::asn1_rs::{Any, Oid, oid};
@@ -96,7 +96,7 @@ impl<'a> Chain<'a> {
     pub(super) fn verify(&self, authorities: &[TrustAnchor<'_>], host: Option<&str>) -> Result<(), String> {
         let algorithms = crypto_provider().signature_verification_algorithms.all;
         let verified = EndEntityCert::try_from(self.der).and_then(|leaf| {
-            let (now, usage) = (UnixTime::now(), KeyUsage::server_auth());
+            let (now, usage) = (heronry_node_tls::now(), KeyUsage::server_auth());
             leaf.verify_for_usage(algorithms, authorities, self.issuers, now, usage, None, None)
                 .map(drop)
         });
