@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::{Error, Gateway, Origin, link::NOT_READING, lock, retry::Backoff};
+use crate::{Error, Gateway, Origin, clock, link::NOT_READING, lock, retry::Backoff};
 
 /// How long another process may take to answer.
 pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -95,6 +95,9 @@ impl Gateway {
         {
             return;
         }
+        // Before any record is read, and judged by its deadline.
+        clock::ask(&client, &self.0.service_account).await;
+        let mut times = std::pin::pin!(clock::keep_asking(&client, &self.0.service_account));
         let _connected = Connected::new(self, &client);
         let mut scans = std::pin::pin!(self.scan_claims());
         loop {
@@ -106,6 +109,7 @@ impl Gateway {
                 },
                 Some(request) = requests.next() => self.spawn(self.clone().answer_peer(request)),
                 () = &mut scans => return,
+                () = &mut times => return,
             }
         }
     }

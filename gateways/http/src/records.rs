@@ -150,7 +150,8 @@ fn start(text: &str) -> Start {
         // The `+` of a time zone arrives as a space unless it was escaped.
         return Start::parse(&text.replace(' ', "+"));
     };
-    let time = UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(ago);
+    let now = heronry_gateway::clock::now().duration_since(UNIX_EPOCH);
+    let time = now.unwrap_or_default().saturating_sub(ago);
     Start::Time(u64::try_from(time.as_micros()).unwrap_or(u64::MAX))
 }
 
