@@ -55,7 +55,10 @@ impl Endpoint {
         let note = serde_json::from_str::<Note>(&context.note).ok();
         let mut note = note.filter(|note| note.version == context.version).unwrap_or_default();
         note.version = context.version;
-        if let Some((_, sentence)) = note.pause.take().filter(|(until, _)| SystemTime::now() < *until) {
+        // A later end than any pause can have was noted under a wrong clock.
+        let now = UNIX_EPOCH + context.cluster.now();
+        let lasts = |(until, _): &(SystemTime, String)| now < *until && *until <= now + PAUSE_MAX + PAUSE_MAX;
+        if let Some((_, sentence)) = note.pause.take().filter(lasts) {
             return Err(Problem(sentence));
         }
         let mut url = network::parse(&context.settings.to).map_err(Problem)?;
@@ -143,7 +146,7 @@ impl Endpoint {
     async fn pause(&mut self, status: StatusCode, length: Duration) -> Problem {
         let seconds = length.as_secs();
         let sentence = format!("the target answers {status} and asks for a pause of {seconds}s");
-        self.note.pause = Some((SystemTime::now() + length, sentence.clone()));
+        self.note.pause = Some((UNIX_EPOCH + self.context.cluster.now() + length, sentence.clone()));
         self.save_note().await.err().unwrap_or(Problem(sentence))
     }
 }

@@ -229,6 +229,17 @@ async fn a_rate_limit_keeps_what_has_arrived_and_is_obeyed_by_the_next_runner() 
 }
 
 #[tokio::test]
+async fn a_pause_that_was_noted_under_a_wrong_clock_holds_no_sink() {
+    let receiver = Receiver::start().await;
+    let mut next = context(settings(json!({"to": receiver.url})), &receiver.cluster);
+    for (seconds, opens) in [(900, false), (365 * 86_400, true)] {
+        let until = std::time::SystemTime::now() + std::time::Duration::from_secs(seconds);
+        next.note = json!({"version": next.version, "pause": [until, "a pause"]}).to_string();
+        assert_eq!(open(next.clone()).await.is_ok(), opens);
+    }
+}
+
+#[tokio::test]
 async fn a_tenant_does_not_reach_a_closed_address() {
     let receiver = Receiver::start().await;
     let mut tenant = context(settings(json!({"to": receiver.url})), &receiver.cluster);
@@ -253,6 +264,22 @@ async fn wrong_settings_are_refused_in_a_sentence() {
         let sentence = check(&settings(wrong), &access(true)).await.unwrap_err();
         assert!(sentence.contains(words), "{sentence}");
     }
+}
+
+#[tokio::test]
+async fn a_reading_does_not_replace_one_that_an_earlier_connection_has_written() {
+    let receiver = Receiver::start().await;
+    let settings = json!({"format": "influx", "columns": ["site=topic.1", "t=/t", "time=/at"]});
+    for (at, topic) in [(1, "site/a"), (2, "site/b")] {
+        let reading = record(at, topic, r#"{"t":21,"at":1798372800}"#);
+        let mut target = receiver.open(settings.clone()).await;
+        target.write(&batch([reading.clone()])).await.unwrap();
+        receiver.cluster.passed.lock().unwrap().push(reading);
+    }
+    let taken = receiver.taken.lock().unwrap();
+    assert_eq!(taken[0].1, "heronry_records,site=site t=21 1798372800000000000\n");
+    assert!(taken[1].1.starts_with("heronry_records,site=site t=21 1798372800000"));
+    assert_ne!(taken[1].1, taken[0].1);
 }
 
 #[tokio::test]
