@@ -1,11 +1,11 @@
 //! `heronry self-test`: a temporary account logs in as a device does, and sends itself a message.
 
-use std::net::SocketAddr;
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use clap::Args;
-use heronry_node_admin::self_test::{Protocol, SelfTest, listeners};
+use heronry_node_admin::self_test::{NO_LISTENER, Protocol, SelfTest, listeners};
 use heronry_node_config::Config;
-use heronry_proto::admin::StatusRequest;
+use heronry_proto::admin::{ConfigurationRequest, StatusRequest};
 
 use super::{Failure, client, say};
 
@@ -23,6 +23,12 @@ pub(super) struct SelfTestArgs {
 }
 
 pub(super) fn run(args: &SelfTestArgs, config: &Config) -> Result<(), Failure> {
+    // A key that may not read the configuration can still test.
+    let keys = client::ask(config, async |admin| {
+        let reply = admin.configuration(ConfigurationRequest {}).await;
+        Ok(reply.map(|reply| reply.into_inner().keys).unwrap_or_default())
+    })?;
+    let config = &with_listeners_of_broker(config, &keys);
     let listener = listeners(config).find(|(protocol, _)| args.protocol.is_none_or(|chosen| chosen == *protocol));
     let (protocol, server) = match (args.server, listener, args.protocol) {
         (Some(server), _, chosen) => (chosen.unwrap_or(Protocol::Xmpp), server),
@@ -38,10 +44,38 @@ pub(super) fn run(args: &SelfTestArgs, config: &Config) -> Result<(), Failure> {
         admin.user_delete(test.deleting()).await?;
         Ok(outcome)
     })?;
-    let times = outcome.map_err(|sentence| Failure::new(1, sentence))?;
+    let times = outcome.map_err(|sentence| match args.server.is_none() && listener.is_none() {
+        true => Failure::new(1, format!("{NO_LISTENER}, and {sentence}")),
+        false => Failure::new(1, sentence),
+    })?;
     say(format_args!("logged in at {server} in {:.1?}", times.login));
     say(format_args!("a message was delivered in {:.1?}", times.message));
     Ok(())
+}
+
+/// A broker that has closed `edge.c2s` says which listeners it has instead, for those that the command is not told.
+fn with_listeners_of_broker(config: &Config, keys: &BTreeMap<String, String>) -> Config {
+    let at_broker = |key: &str| serde_json::from_str::<Vec<SocketAddr>>(keys.get(key)?).ok();
+    let (mut config, usual) = (config.clone(), Config::default());
+    if at_broker("edge.c2s").is_none_or(|addresses| !addresses.is_empty()) {
+        return config;
+    }
+    let (edge, mqtt) = (&mut config.edge, &mut config.gateway.mqtt);
+    for (key, own, usual) in [
+        ("edge.c2s", &mut edge.c2s, &usual.edge.c2s),
+        ("edge.c2s_tls", &mut edge.c2s_tls, &usual.edge.c2s_tls),
+        ("gateway.mqtt.listen", &mut mqtt.listen, &usual.gateway.mqtt.listen),
+        (
+            "gateway.mqtt.listen_tls",
+            &mut mqtt.listen_tls,
+            &usual.gateway.mqtt.listen_tls,
+        ),
+    ] {
+        if let Some(addresses) = at_broker(key).filter(|_| own == usual) {
+            *own = addresses;
+        }
+    }
+    config
 }
 
 /// Where a command reaches the configuration's broker with STARTTLS.

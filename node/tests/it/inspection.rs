@@ -240,6 +240,11 @@ fn a_self_test_speaks_what_is_switched_on() {
         assert!(ran.ok().stdout.starts_with(&format!("logged in at {ip}:{port}")));
     }
     refused(&place.run(&["self-test", "--protocol=xmpp"]), 2, "no such listener");
+
+    // A command that knows only the admin port asks the broker.
+    let (data, admin) = (place.flags[0].as_str(), place.flags[1].as_str());
+    let ran = ended(heronry(&["self-test", data, admin]).output().unwrap());
+    assert!(ran.ok().stdout.starts_with(&format!("logged in at {ip}:1883")));
 }
 
 #[test]
