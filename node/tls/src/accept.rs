@@ -9,14 +9,14 @@ use std::{fmt, io};
 use heronry_gateway::tls::{Hello, align_records};
 use heronry_xmpp::sasl::ChannelBindings;
 use rustls::{
-    CertificateError, ContentType, HandshakeKind, KeyLog, NamedGroup, ProtocolVersion, ServerConfig, ServerConnection,
-    crypto::tls13::OkmBlock, server::Acceptor,
+    ContentType, HandshakeKind, KeyLog, NamedGroup, ProtocolVersion, ServerConfig, ServerConnection,
+    crypto::tls13::OkmBlock,
+    server::{Acceptor, danger::ClientCertVerifier},
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
-    clients::has_expired,
-    key_exchange,
+    TlsMaterial, key_exchange,
     record::{self, Keys},
     stream::{FATAL, Stream, Wire, alert_error, consume},
     unique::{self, Finished},
@@ -52,6 +52,8 @@ struct Handshake {
     groups: Vec<NamedGroup>,
     secrets: Arc<TrafficSecrets>,
     unique: Option<Finished>,
+    /// Verifies the chain of a session that is resumed.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
 }
 
 impl<S> Accept<S> {
@@ -71,8 +73,18 @@ impl<S> Accept<S> {
             groups: Vec::new(),
             secrets: Arc::default(),
             unique: None,
+            clients: None,
         };
         Self(Some((wire, handshake)))
+    }
+
+    /// Has a resumed session's certificates verified by `tls`. Without this, a session that has any is not resumed.
+    #[must_use]
+    pub fn resuming_by(mut self, tls: &TlsMaterial) -> Self {
+        if let Some((_, handshake)) = &mut self.0 {
+            handshake.clients = Some(Arc::clone(&tls.clients));
+        }
+        self
     }
 
     /// `None` once the handshake is done.
@@ -125,17 +137,17 @@ impl Handshake {
         }
     }
 
-    /// A client that resumes a session is not asked for its certificate again, which may have expired since. Sessions
-    /// are forgotten when the authorities or their lists change.
+    /// A client that resumes a session is not asked for its chain again. A certificate of that, or a revocation list, may
+    /// have expired since, and each resumption gives a ticket for the next.
     fn check_resumed(&self) -> io::Result<()> {
         let is_resumed = |connection: &&ServerConnection| connection.handshake_kind() == Some(HandshakeKind::Resumed);
         let resumed = self.connection.as_ref().filter(is_resumed);
-        match resumed.and_then(|connection| connection.peer_certificates()?.first()) {
-            Some(certificate) if has_expired(certificate) => {
-                Err(io::Error::other(rustls::Error::from(CertificateError::Expired)))
-            }
-            _ => Ok(()),
-        }
+        let Some((own, others)) = resumed.and_then(|connection| connection.peer_certificates()?.split_first()) else {
+            return Ok(());
+        };
+        let clients = self.clients.as_ref().ok_or(io::ErrorKind::PermissionDenied)?;
+        let verdict = clients.verify_client_cert(own, others, super::now());
+        verdict.map(drop).map_err(io::Error::other)
     }
 
     /// The version, once the handshake is complete.

@@ -13,7 +13,6 @@ use rustls::{
     },
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
-use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
 use super::{
     certificate::read_file,
@@ -179,11 +178,6 @@ impl std::fmt::Debug for Version1Refused {
     }
 }
 
-/// Whether the time of a certificate is over.
-pub(super) fn has_expired(certificate: &CertificateDer<'_>) -> bool {
-    X509Certificate::from_der(certificate).is_ok_and(|(_, certificate)| !certificate.validity().is_valid())
-}
-
 /// The authorities in a file, which vouch for `whom`.
 pub fn roots(file: &Path, whom: &str) -> Result<RootCertStore, StartError> {
     store(&read_certificates(file)?, file, whom)
@@ -203,23 +197,4 @@ fn store(authorities: &[CertificateDer<'_>], file: &Path, whom: &str) -> Result<
             .map_err(|error| StartError::Tls(format!("{} cannot vouch for {whom}: {error}", file.display())))?;
     }
     Ok(roots)
-}
-
-#[cfg(test)]
-mod tests {
-    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
-
-    use super::*;
-
-    fn certificate_until(year: i32) -> CertificateDer<'static> {
-        let mut params = CertificateParams::default();
-        params.not_after = date_time_ymd(year, 1, 1);
-        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
-    }
-
-    #[test]
-    fn a_certificate_expires() {
-        assert!(has_expired(&certificate_until(2020)));
-        assert!(!has_expired(&certificate_until(4096)));
-    }
 }

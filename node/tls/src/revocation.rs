@@ -123,13 +123,19 @@ fn scope(list: &CertificateRevocationList<'_>) -> Vec<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use heronry_node_config::{ExpiredList, Tls};
+    use std::sync::Arc;
+
+    use heronry_node_config::{Config, ExpiredList, Tls};
     use rcgen::{
         BasicConstraints, Certificate, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
         KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
     };
-    use rustls::server::danger::ClientCertVerifier as _;
-    use rustls_pki_types::UnixTime;
+    use rustls::{ClientConfig, HandshakeKind, server::danger::ClientCertVerifier as _};
+    use rustls_pki_types::{PrivatePkcs8KeyDer, UnixTime};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio_rustls::TlsConnector;
+
+    use crate::{Accept, TlsMaterial};
 
     struct Party(u64, Certificate, Issuer<'static, KeyPair>);
 
@@ -192,6 +198,47 @@ mod tests {
             assert!(!gets_in(&[&root], &lists, &[&stolen]));
             assert!(gets_in(&[&root], &lists, &[&found]));
         }
+    }
+
+    #[tokio::test]
+    async fn a_session_is_not_resumed_with_a_chain_that_no_longer_counts() {
+        let (root, directory) = (party(1, None), tempfile::tempdir().unwrap());
+        let pump = party(10, Some(&root));
+        let file = |name, text: String| {
+            std::fs::write(directory.path().join(name), text).unwrap();
+            Some(directory.path().join(name))
+        };
+        let mut config = Config::default();
+        config.tls.client_ca = file("ca.pem", root.1.pem());
+        config.tls.client_crl = file("crl.pem", list(&root, 0, &[]));
+        config.tls.client_listeners = vec!["127.0.0.1:8443=identity".to_owned()];
+        let before = TlsMaterial::load(&config, directory.path()).unwrap();
+        config.tls.client_crl_expired = ExpiredList::Refuse;
+        let run_out = TlsMaterial::load(&config, directory.path()).unwrap();
+        let own = crate::self_signed::certificate_file(directory.path());
+        let key = PrivatePkcs8KeyDer::from(pump.2.key().serialize_der());
+        let client = ClientConfig::builder_with_provider(crate::crypto_provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(crate::roots(&own, "the server").unwrap())
+            .with_client_auth_cert(vec![pump.1.der().clone()], key.into());
+        let connector = TlsConnector::from(Arc::new(client.unwrap()));
+        let handshake = async |now: &TlsMaterial| {
+            let (near, far) = tokio::io::duplex(1 << 14);
+            let accept = Accept::new(Arc::clone(&before.mqtt), far).resuming_by(now);
+            let (client, server) = tokio::join!(connector.connect("localhost".try_into().unwrap(), near), accept);
+            let (mut client, mut server) = (client.ok()?, server.ok()?.stream);
+            // The ticket comes with whatever is read.
+            server.write_all(b"x").await.unwrap();
+            server.flush().await.unwrap();
+            client.read_exact(&mut [0]).await.unwrap();
+            client.get_ref().1.handshake_kind()
+        };
+        assert_eq!(handshake(&before).await, Some(HandshakeKind::Full));
+        assert_eq!(handshake(&before).await, Some(HandshakeKind::Resumed));
+        assert_eq!(handshake(&run_out).await, None);
+        let gateway = before.of_gateway("127.0.0.1:8443".parse().ok());
+        assert!(!gateway.config.session_storage.can_cache());
     }
 
     #[test]

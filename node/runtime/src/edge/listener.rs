@@ -285,7 +285,7 @@ pub(super) async fn handshake(
     begins: Begins,
 ) -> Option<Accepted<Tcp>> {
     let began = edge.clock.elapsed();
-    let accept = Box::new(Accept::new(config, Tcp::from(stream)));
+    let accept = Box::new(Accept::new(config, Tcp::from(stream)).resuming_by(&edge.tls.current()));
     edge.phases.enter(Phase::Handshake);
     let handshake = tokio::time::timeout(edge.limits.tls_timeout, accept).await;
     edge.phases.leave(Phase::Handshake);

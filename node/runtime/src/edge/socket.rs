@@ -57,7 +57,7 @@ impl Socket {
         let shown = Arc::clone(tls.shown(domain));
         let config = tls.with_mode(&shown.starttls, tls.identities.mode_at(|| self.local()));
         if let Self::Plain(stream) = std::mem::replace(self, Self::Gone) {
-            let accept = Accept::new(config, stream);
+            let accept = Accept::new(config, stream).resuming_by(tls);
             *self = Self::Handshake(Box::new(Handshake { accept, shown }));
         }
     }
