@@ -382,7 +382,11 @@ fn addresses<'a>(listeners: impl IntoIterator<Item = &'a &'a Listener>) -> Vec<S
 
 /// The texts of a key that takes one or a list.
 fn texts(value: Option<&Value>) -> Vec<String> {
-    let all = value.map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
+    let all = value.map(|value| {
+        value
+            .as_array()
+            .map_or_else(|| std::slice::from_ref(value), Vec::as_slice)
+    });
     let all = all.unwrap_or_default().iter().filter_map(Value::as_str);
     all.map(str::to_owned).collect()
 }
