@@ -41,6 +41,8 @@ pub struct Rules {
     pub(super) depth: usize,
     /// Whether an entry of `to` has a placeholder.
     has_recipient_templates: bool,
+    /// Whether a rule about `subscribe` has `${client}` or a claim, by which the clients of one account differ.
+    pub(crate) reads_by_client: bool,
     /// Whether a rule has an entry with `thing:`, and where the filters of such rules have the thing, each once.
     pub(super) names_things: bool,
     pub(super) places: Vec<Place>,
@@ -69,6 +71,7 @@ impl Rules {
             entries: Vec::new(),
             depth: 0,
             has_recipient_templates: false,
+            reads_by_client: rows.iter().any(reads_by_client),
             names_things: rows.iter().any(RuleRow::names_things),
             places: Vec::new(),
         };
@@ -280,6 +283,13 @@ impl Rules {
 /// The parts of a template that was checked when its file was read.
 fn checked_parts(template: &str) -> Vec<Part<'_>> {
     parts(template).unwrap_or_else(|_| vec![Part::Text(template)])
+}
+
+/// See [`Rules::reads_by_client`].
+fn reads_by_client(row: &RuleRow) -> bool {
+    let mut filters = row.topics.iter().chain(&row.except_topics);
+    row.actions.contains(&Action::Subscribe.into())
+        && filters.any(|filter| filter.contains("${client}") || filter.contains("${claim."))
 }
 
 /// A party's client and identity with all values prepared as user names are, because addresses are compared in that

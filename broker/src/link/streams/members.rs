@@ -93,7 +93,8 @@ pub struct Pull {
     /// The member is gone. Other members get its records, also those that are on their way to it.
     #[prost(bool, tag = "3")]
     pub leaves: bool,
-    /// The member's account. Older programs neither set nor read it.
+    /// The member's account, and what else decides its rights: members with equal texts may read the same records. It has
+    /// a `/` if rules tell the account's clients apart. Older programs neither set nor read it.
     #[prost(string, tag = "4")]
     pub account: String,
 }

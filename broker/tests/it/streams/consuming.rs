@@ -1,5 +1,7 @@
 //! Consumers whose members are MQTT clients: windows, tries, dead letters, order and rights.
 
+use std::collections::BTreeSet;
+
 use super::catalog::consumer_of;
 use super::*;
 use crate::mqtt::rules::{apply, give_role};
@@ -462,6 +464,46 @@ fn a_record_waits_for_a_member_that_may_read_it() {
         assert_eq!(world.got(allowed), [0, 2, 3, 4].map(|n| format!("t/secret {n}")));
         assert_eq!([world.consumed(|it| it.skipped), world.consumed(|it| it.lag)], [0, 0]);
     }
+}
+
+#[test]
+fn a_record_waits_for_the_client_of_an_account_that_may_read_it() {
+    for account in ["", "bob@example.org"] {
+        let mut world = queue(|consumer| account.clone_into(&mut consumer.account));
+        let rules = "allow publish who=ann topics=#
+                     allow subscribe who=bob topics=t/${client},$queue/s/q";
+        apply(&mut world, rules);
+        let (publisher, one) = (world.client("ann/p"), world.subscriber("bob/one", QUEUE, 1));
+        world.publish(publisher, message("t/two", "0", 1));
+        world.sleep(200);
+        let two = world.subscriber("bob/two", QUEUE, 1);
+        for (topic, n) in [("t/two", "1"), ("t/two", "2"), ("t/one", "3"), ("t/one", "4")] {
+            world.publish(publisher, message(topic, n, 1));
+        }
+        world.sleep(500);
+        let got = [one, two].map(|member| BTreeSet::from_iter(world.got(member)));
+        assert_eq!(Vec::from_iter(&got[0]), ["t/one 3", "t/one 4"]);
+        assert_eq!(Vec::from_iter(&got[1]), ["t/two 0", "t/two 1", "t/two 2"]);
+        assert_eq!([world.consumed(|it| it.skipped), world.consumed(|it| it.lag)], [0, 0]);
+    }
+}
+
+#[test]
+fn members_that_have_gone_bar_no_later_one() {
+    let mut world = queue(|_| {});
+    let rules = "allow publish who=ann topics=#
+                 allow subscribe who=bob topics=t/${client},$queue/s/q";
+    apply(&mut world, rules);
+    let publisher = world.client("ann/p");
+    world.publish(publisher, message("t/last", "0", 1));
+    for n in 0..40 {
+        let barred = world.subscriber(&format!("bob/m{n}"), QUEUE, 1);
+        world.sleep(100);
+        world.leave_silently(barred);
+    }
+    let allowed = world.subscriber("bob/last", QUEUE, 1);
+    world.sleep(500);
+    assert_eq!(world.got(allowed), ["t/last 0"]);
 }
 
 #[test]

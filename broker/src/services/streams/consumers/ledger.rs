@@ -9,8 +9,8 @@ use crate::link::ShardId;
 /// A member as a part knows it: its shard, and its number there.
 pub(super) type Holder = (ShardId, u64);
 
-/// A set of the accounts of members, a bit for each.
-pub(super) type Accounts = u32;
+/// A set of readers, a bit for each. A reader stands for the members that have the same rights.
+pub(super) type Readers = u32;
 
 /// A record that is not done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) struct Entry {
     /// Whether a member may have had it.
     pub(super) is_repeat: bool,
     /// Those that may not read it.
-    pub(super) barred: Accounts,
+    pub(super) barred: Readers,
     pub(super) place: Place,
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Ledger {
     /// By publisher, if the consumer is ordered.
     lanes: Option<BTreeMap<u32, Lane>>,
     held: usize,
-    /// The records from which any account is barred.
+    /// The records from which any reader is barred.
     barred: BTreeSet<u64>,
     /// No record times out or ends its rest before.
     next_deadline: Option<Duration>,
@@ -174,17 +174,32 @@ impl Ledger {
         }
     }
 
-    /// From how many records an account is barred.
+    /// From how many records a reader is barred.
     pub(super) fn barred(&self) -> usize {
         self.barred.len()
     }
 
-    /// Makes the withheld records due that an account has not been asked about.
-    pub(super) fn offer_withheld_to(&mut self, account: Accounts) {
-        let is_new = |entry: Entry| matches!(entry.place, Place::Withheld(_)) && entry.barred & account == 0;
+    /// Makes the withheld records due that a reader has not been asked about.
+    pub(super) fn offer_withheld_to(&mut self, reader: Readers) {
+        let is_new = |entry: Entry| matches!(entry.place, Place::Withheld(_)) && entry.barred & reader == 0;
         let new = self.barred.iter().filter(|at| self.entry(**at).is_some_and(is_new));
         for at in Vec::from_iter(new.copied()) {
             self.move_to(at, Place::Due(None));
+        }
+    }
+
+    /// Lifts the bars of a reader, whose bit another one has got.
+    pub(super) fn forget(&mut self, reader: Readers) {
+        for at in Vec::from_iter(self.barred.iter().copied()) {
+            if let Some(entry) = self.entry(at).filter(|entry| entry.barred & reader != 0) {
+                let barred = entry.barred & !reader;
+                let place = match entry.place {
+                    Place::Withheld(_) => Place::Due(None),
+                    place => place,
+                };
+                self.remove(at);
+                self.insert(at, Entry { barred, place, ..entry });
+            }
         }
     }
 

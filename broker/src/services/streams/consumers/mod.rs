@@ -184,9 +184,7 @@ impl StreamsService<'_> {
                 return failed;
             }
         };
-        if let Some(account) = cursor.seats.enter(holder, term, &pull.account) {
-            cursor.ledger.offer_withheld_to(account);
-        }
+        cursor.seats.enter(holder, term, &pull.account, &mut cursor.ledger);
         for settlement in &pull.settled {
             cursor.settle(Some(holder), settlement, io.elapsed, &mut settled);
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::ledger::{Accounts, Holder, Takers};
+use super::ledger::{Holder, Ledger, Readers, Takers};
 use crate::link::streams::{Credit, Handed, Offer};
 use crate::link::{ShardId, Term};
 
@@ -11,10 +11,11 @@ const OFFER_BYTES_MAX: u32 = 128 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Seats {
-    /// Each member with the term of its shard, its credit and its account.
-    all: BTreeMap<Holder, (Term, Credit, Accounts)>,
-    /// The accounts that have had members, by their bits. Full: further ones share the last bit.
-    accounts: Vec<Box<str>>,
+    /// Each member with the term of its shard, its credit and its reader.
+    all: BTreeMap<Holder, (Term, Credit, Readers)>,
+    /// The readers that have had members, by their bits. Full: a new one replaces one without members, or else shares the
+    /// last bit.
+    readers: Vec<Box<str>>,
     /// Those with credit, the next one first.
     turns: VecDeque<Holder>,
     /// The offers that are not sent, with the bytes of the last one.
@@ -30,26 +31,48 @@ impl Seats {
         !self.turns.is_empty()
     }
 
-    /// Takes a member, and returns its account if it is new.
-    pub(super) fn enter(&mut self, holder: Holder, term: Term, account: &str) -> Option<Accounts> {
-        if self.all.contains_key(&holder) {
-            return None;
+    /// Takes a member, or its new [rights](crate::link::streams::Pull::account), and offers it what has been withheld.
+    pub(super) fn enter(&mut self, holder: Holder, term: Term, reader: &str, ledger: &mut Ledger) {
+        // A member that leaves names no reader.
+        if reader.is_empty() && self.all.contains_key(&holder) {
+            return;
         }
-        let bit = self.accounts.iter().take_while(|known| ***known != *account).count();
-        if bit == self.accounts.len() && bit + 1 < Accounts::BITS as usize {
-            self.accounts.push(account.into());
+        let known = self.readers.iter().position(|known| **known == *reader);
+        let bit = 1 << known.unwrap_or_else(|| self.add_reader(reader, ledger));
+        let seat = self.all.entry(holder).or_insert_with(|| (term, Credit::default(), 0));
+        if std::mem::replace(&mut seat.2, bit) != bit {
+            ledger.offer_withheld_to(bit);
         }
-        self.all.insert(holder, (term, Credit::default(), 1 << bit));
-        Some(1 << bit)
     }
 
-    pub(super) fn account_of(&self, holder: Holder) -> Accounts {
+    /// Returns the number of its bit.
+    fn add_reader(&mut self, reader: &str, ledger: &mut Ledger) -> usize {
+        let (count, seated) = (self.readers.len(), self.all.values().fold(0, |all, seat| all | seat.2));
+        if count < Readers::BITS as usize {
+            self.readers.push(reader.into());
+            return count;
+        }
+        let free = Readers::trailing_ones(seated) as usize;
+        let Some(former) = self.readers.get_mut(free) else {
+            return count - 1;
+        };
+        *former = reader.into();
+        ledger.forget(1 << free);
+        free
+    }
+
+    /// Whether the members of one account may differ in their rights: rules tell them apart, or some have differed.
+    pub(super) fn may_differ(&self) -> bool {
+        self.readers.len() > 1 || self.readers.iter().any(|reader| reader.contains('/'))
+    }
+
+    pub(super) fn reader_of(&self, holder: Holder) -> Readers {
         self.all.get(&holder).map_or(0, |seat| seat.2)
     }
 
-    /// Whether any member is of none of these accounts.
-    pub(super) fn has_other_than(&self, accounts: Accounts) -> bool {
-        self.all.values().any(|seat| seat.2 & accounts == 0)
+    /// Whether any member is of none of these readers.
+    pub(super) fn has_other_than(&self, readers: Readers) -> bool {
+        self.all.values().any(|seat| seat.2 & readers == 0)
     }
 
     pub(super) fn leave(&mut self, holder: Holder) {
@@ -98,7 +121,7 @@ impl Seats {
     }
 
     /// The member that gets the next record. The one that has just failed it does only if no other has credit.
-    pub(super) fn next(&mut self, takers: Takers, failed: Option<Holder>, barred: Accounts) -> Option<Holder> {
+    pub(super) fn next(&mut self, takers: Takers, failed: Option<Holder>, barred: Readers) -> Option<Holder> {
         match takers {
             Takers::None => None,
             Takers::Only(holder) => self
@@ -108,7 +131,7 @@ impl Seats {
                 .map(|_| holder),
             Takers::Any => {
                 let turns = (1..).zip(&self.turns);
-                let mut able = turns.filter(|(_, holder)| barred == 0 || self.account_of(**holder) & barred == 0);
+                let mut able = turns.filter(|(_, holder)| barred == 0 || self.reader_of(**holder) & barred == 0);
                 let first = able.next()?;
                 let (turns, _) = able.next().filter(|_| Some(*first.1) == failed).unwrap_or(first);
                 self.turns.rotate_left(turns);

@@ -9,7 +9,7 @@ use crate::link::streams::{Outcome, Rejected, Settlement};
 /// The pause before the third try. It doubles with each further one, up to the consumer's time-out.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Records of a part that wait for an account which is no member. Full: further ones are skipped, and counted.
+/// Records of a part that wait for a reader which has no member. Full: further ones are skipped, and counted.
 const WITHHELD_MAX: usize = 4096;
 
 /// Counts of the records that were settled.
@@ -75,12 +75,13 @@ impl Cursor {
         }
     }
 
-    /// Keeps a record that its member may not read, and returns whether another account can still get it.
+    /// Keeps a record that its member may not read, and returns whether another member can still get it.
     fn leave_to_others(&mut self, at: u64) -> bool {
-        let Some(entry) = self.ledger.entry(at).filter(|_| self.consumer.account.is_empty()) else {
+        let has_others = self.consumer.account.is_empty() || self.seats.may_differ();
+        let Some(entry) = self.ledger.entry(at).filter(|_| has_others) else {
             return false;
         };
-        let barred = entry.barred | entry.place.holder().map_or(0, |holder| self.seats.account_of(holder));
+        let barred = entry.barred | entry.place.holder().map_or(0, |holder| self.seats.reader_of(holder));
         let others = self.ledger.barred() - usize::from(entry.barred != 0);
         let is_kept = others < WITHHELD_MAX || self.seats.has_other_than(barred);
         if is_kept {

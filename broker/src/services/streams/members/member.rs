@@ -37,6 +37,8 @@ pub(super) struct Member {
     pub(super) owner: Owner,
     /// The bare JID.
     pub(super) account: String,
+    /// Its [rights](super::rights::reader) when it joined, or when it was last refused a record.
+    pub(super) reader: String,
     pub(super) name: ConsumerName,
     /// The consumer's id; 0 while the first shard makes it.
     pub(super) consumer: u64,
@@ -100,10 +102,11 @@ enum Stage {
 }
 
 impl Member {
-    pub(super) fn new(owner: Owner, account: &str, name: ConsumerName, now: Duration) -> Self {
+    pub(super) fn new(owner: Owner, account: &str, reader: String, name: ConsumerName, now: Duration) -> Self {
         Self {
             owner,
             account: account.to_owned(),
+            reader,
             name,
             consumer: 0,
             ack_timeout: Duration::ZERO,

@@ -86,7 +86,8 @@ impl StreamsService<'_> {
     ) -> Result<MemberId, Refusal> {
         rights::admit(self.engine, subject, &name, io)?;
         let id = self.engine.stamp(io).0;
-        let member = Member::new(owner, subject.account, name, io.elapsed);
+        let reader = rights::reader(self.engine, subject);
+        let member = Member::new(owner, subject.account, reader, name, io.elapsed);
         self.streams.members.all.insert(id, member);
         self.follow_catalog(id)?;
         self.have_made(id);

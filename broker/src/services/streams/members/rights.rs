@@ -1,5 +1,7 @@
 //! Rights to consumers and records. They are asked with the identity that a session has at that moment, for each batch.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
 use super::super::checks::{self, no_stream, quoted};
 use crate::engine::streams;
 use crate::engine::{Engine, Io, labels};
@@ -67,6 +69,19 @@ pub(super) fn is_for(consumer: &Consumer, account: &str) -> Result<(), Refusal> 
         consumer.name, consumer.stream
     );
     Err(Refusal::new(RefusalKind::Forbidden, sentence))
+}
+
+/// A text that subjects have in common only if they may read the same records, for
+/// [`Pull::account`](crate::link::streams::Pull::account).
+pub(super) fn reader(engine: &Engine, subject: &Subject<'_>) -> String {
+    let mut identity = DefaultHasher::new();
+    subject.identity.map(prost::Message::encode_to_vec).hash(&mut identity);
+    let reader = format!("{} {:x}", subject.account, identity.finish());
+    let rules = engine.config().policies.rules_of(subject.domain());
+    match subject.client.filter(|_| rules.is_some_and(|it| it.reads_by_client)) {
+        Some(client) => format!("{reader}/{client}"),
+        None => reader,
+    }
 }
 
 /// Whether a subject may have a record of its domain. A refusal by access rules or by its label is counted and traced.

@@ -107,7 +107,7 @@ impl StreamsService<'_> {
         });
         pulls
             .iter_mut()
-            .for_each(|(_, pull)| pull.account.clone_from(&member.account));
+            .for_each(|(_, pull)| pull.account.clone_from(&member.reader));
         member.is_touched = false;
         if member.needs_ticks() {
             self.streams.members.timed.insert(id);
@@ -241,6 +241,7 @@ impl StreamsService<'_> {
             withheld += 1;
         }
         if withheld > 0 {
+            member.reader = super::rights::reader(self.engine, subject);
             self.touch(id);
         }
         if let Err(refusal) = admitted {
