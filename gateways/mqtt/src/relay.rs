@@ -13,6 +13,9 @@ pub const ORIGIN_PUBLISHER: &str = "heronry-origin-publisher";
 /// A [`Hop`]. Each bridge adds one.
 pub const HOP: &str = "heronry-hop";
 
+/// In CONNACK: the broker believes this client's origins, and recognizes its repeats.
+pub const TRUSTED: &str = "heronry-relay";
+
 /// Where a record was in the stream that a bridge has read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hop {

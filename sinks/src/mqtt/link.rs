@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use heronry_mqtt::{ConnAck, Connect, Frame, Framer, Packet, Properties, Property, QoS, Reason, Version, Will};
+use heronry_mqtt::{ConnAck, Connect, Frame, Framer, Packet, Properties, Property, QoS, Reason, Version, Will, relay};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf},
     time::Instant,
@@ -61,6 +61,8 @@ pub(super) struct Limits {
     pub(super) qos_max: QoS,
     pub(super) has_retain: bool,
     pub(super) keep_alive: Duration,
+    /// It is a Heronry that recognizes this bridge's repeats.
+    pub(super) is_trusting: bool,
 }
 
 /// What a session that outlives the connection is wanted for.
@@ -273,6 +275,7 @@ impl Limits {
             qos_max: QoS::AtLeastOnce,
             has_retain: true,
             keep_alive: Duration::from_secs(KEEP_ALIVE_SECONDS.into()),
+            is_trusting: relay::values(properties, relay::TRUSTED).next().is_some(),
         };
         for property in properties.iter() {
             match property {

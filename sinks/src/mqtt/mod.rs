@@ -276,6 +276,12 @@ impl Bridge {
 
     /// The publish for a record as the other broker takes it, if it goes out, or the reason why it cannot.
     fn publish_of(&mut self, record: &Record) -> Result<Option<Publish>, String> {
+        // Only an answer shows that the centre has a record, and a repeat does no harm there.
+        let raised = (self.link.limits.is_trusting && record.qos == 0).then(|| Record {
+            qos: 1,
+            ..record.clone()
+        });
+        let record = raised.as_ref().unwrap_or(record);
         let Some(mut publish) = self.crossing.outward(record, self.context.cluster.now())? else {
             return Ok(None);
         };

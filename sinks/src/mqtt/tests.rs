@@ -165,6 +165,24 @@ async fn a_missing_right_is_a_records_fault_only_if_another_is_taken() {
 }
 
 #[tokio::test]
+async fn a_record_with_qos_0_is_answered_by_a_centre_that_trusts_the_bridge() {
+    let (listener, sink) = played("# out").await;
+    let trust = Property::User(heronry_mqtt::relay::TRUSTED.into(), "trusted".into());
+    let (target, mut peer) = join!(open(sink), Peer::greeting(&listener, [trust]));
+    let (mut target, mut records) = (target.unwrap(), batch([record(1, "t", "x")]));
+    records.records[0].qos = 0;
+    let (written, ()) = join!(target.write(&records), async {
+        let Packet::Publish(publish) = peer.packet().await else {
+            panic!()
+        };
+        let hop = heronry_mqtt::relay::Hop::all_in(&publish.properties).last().unwrap();
+        assert_eq!((publish.qos, hop.after, hop.at), (QoS::AtLeastOnce, 0, 1));
+        peer.send(Packet::PubAck(Ack::new(publish.id))).await;
+    });
+    assert_eq!(written.unwrap().through[&0], 1);
+}
+
+#[tokio::test]
 async fn a_record_with_qos_0_can_show_that_the_other_broker_takes_any() {
     let (listener, sink) = played("# out").await;
     let (target, mut peer) = join!(open(sink), Peer::greeting(&listener, []));

@@ -164,7 +164,7 @@ impl S3 {
         match self.lines.line(record) {
             Ok(_) if id.is_behind(&self.note.uploaded) => None,
             Ok(line) => {
-                let lines = gathered.hours.entry(id.at / HOUR_MICROS).or_default();
+                let lines = gathered.hours.entry(record.time() / HOUR_MICROS).or_default();
                 lines.extend_from_slice(line.as_bytes());
                 lines.push(b'\n');
                 gathered.bytes += line.len() + 1;

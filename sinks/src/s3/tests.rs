@@ -273,3 +273,17 @@ async fn real_store_shows_two_writers_to_both() {
     let store = Store::start();
     crate::testing::two_writers_are_reported(|cluster| store.sink("s3://bucket/iot", cluster)).await;
 }
+
+#[tokio::test]
+async fn real_store_has_a_relayed_record_in_the_folder_of_its_time_at_the_site() {
+    let store = Store::start();
+    let mut sink = store.sink("s3://bucket/late", &Arc::default());
+    sink.settings.object_size = serde_json::from_value(json!("1B")).unwrap();
+    let late = Record {
+        origin_at: Some(HOUR_MICROS),
+        ..record(5 * HOUR_MICROS, "t", "1")
+    };
+    let batch = crate::testing::batch([late]);
+    open(sink).await.unwrap().write(&batch).await.unwrap();
+    assert_eq!(store.lines("late"), [("date=1970-01-01/hour=01".to_owned(), 1)]);
+}

@@ -116,7 +116,9 @@ impl Terms {
         let is_shortened = granted.session_expiry != self.request.session_expiry;
         let expiry = is_shortened.then_some(Property::SessionExpiry(granted.session_expiry));
         let window = self.is_gateway.then(|| super::gateway::window(granted));
+        let trust = || Property::User(heronry_mqtt::relay::TRUSTED.into(), "trusted".into());
         let properties = self.overridden.into_iter().chain(expiry).chain(window);
+        let properties = properties.chain(granted.is_trusted_bridge.then(trust));
         ConnAck {
             session_present: granted.session_present,
             reason: Reason::SUCCESS,

@@ -339,6 +339,9 @@ pub struct Connected {
     /// How many deliveries may be in flight. Older programs neither set nor read it.
     #[prost(uint32, tag = "300")]
     pub window: u32,
+    /// Whether the client may relay records. Older programs neither set nor read it.
+    #[prost(bool, tag = "301")]
+    pub is_trusted_bridge: bool,
 }
 
 /// The answer to a frame.

@@ -7,8 +7,8 @@ use crate::mqtt::rules::ruled;
 use crate::mqtt::{lasting, message};
 use crate::world::World;
 use heronry_broker::testkit::Seed;
-use heronry_mqtt::relay::{HOP, Hop, digest};
-use heronry_mqtt::{Property, Publish, Reason};
+use heronry_mqtt::relay::{HOP, Hop, TRUSTED, digest, values};
+use heronry_mqtt::{Packet, Property, Publish, Reason};
 
 fn centre() -> World {
     let mut world = ruled("allow publish who=ann topics=t,$relay\nallow publish who=bob topics=#");
@@ -41,6 +41,10 @@ fn only_a_trusted_bridge_has_its_repeats_recognized_and_its_origins_believed() {
     ] {
         let (mut world, mut draw) = (centre(), Seed::new(1));
         let bridge = world.client_with(name, lasting(100_000));
+        let Packet::ConnAck(ack) = &world.clients[bridge].answers[0] else {
+            panic!()
+        };
+        assert_eq!(values(&ack.properties, TRUSTED).count(), usize::from(name == "ann/b"));
         for at in [1, 2, 1, 3] {
             world.publish(bridge, relayed("t", at, &[7]));
             assert_eq!(world.reason(bridge), Reason::SUCCESS);
@@ -72,4 +76,14 @@ fn a_refused_record_is_taken_later_and_an_echo_never() {
         },
     );
     assert_eq!(world.recorded("s"), ["t 1", "t 3", "t 2", "t an answer"]);
+}
+
+#[test]
+fn the_records_of_a_restored_site_make_none_of_its_original_cross_again() {
+    let mut world = centre();
+    let bridge = world.client("ann/b");
+    for (at, stream) in [(1, 7), (2, 8), (1, 7), (2, 8), (2, 7)] {
+        world.publish(bridge, relayed("t", at, &[stream]));
+    }
+    assert_eq!(world.recorded("s"), ["t 1", "t 2", "t 2"]);
 }

@@ -109,6 +109,7 @@ impl MqttService<'_> {
             session_present: row.was_present,
             session_expiry: row.expiry,
             window: row.window,
+            is_trusted_bridge: row.expiry > 0 && client.is_trusted_bridge(self.engine, name),
         };
         transaction.cause(Task::Connected(client.frame_ref(name, 0), connected));
         let identity = client.identity.clone();

@@ -31,6 +31,9 @@ struct CrossedRow {
     /// The time after which each span begins, by its last time.
     #[prost(btree_map = "uint64, uint64", tag = "4")]
     spans: std::collections::BTreeMap<u64, u64>,
+    /// The same of another copy of the stream. A restored site sends records of both, and its original may still run.
+    #[prost(message, optional, boxed, tag = "5")]
+    other: Option<Box<Self>>,
 }
 
 impl Client {
@@ -76,7 +79,8 @@ impl Client {
         true
     }
 
-    fn is_trusted_bridge(&self, engine: &Engine, name: &str) -> bool {
+    /// Whether rules let it relay records.
+    pub(super) fn is_trusted_bridge(&self, engine: &Engine, name: &str) -> bool {
         let config = engine.config();
         let is_allowed = |subject: &Subject<'_>| {
             config.policies.rules_of(subject.domain()).is_some()
@@ -100,8 +104,14 @@ fn crossed(engine: &Engine, publish: &Publish, hop: &Hop, io: &Io<'_>) -> Option
     let key = client_key(engine, Table::MqttReceived, &publish.publisher, &part.to_be_bytes());
     let mut row: CrossedRow = engine.row_or_log(&key, io).unwrap_or_default();
     if (row.stream, row.generation) != (hop.stream, hop.generation) {
-        (row.stream, row.generation) = (hop.stream, hop.generation);
-        row.spans.clear();
+        let is_meant = |it: &CrossedRow| (it.stream, it.generation) == (hop.stream, hop.generation);
+        let known = row.other.take().filter(|it| is_meant(it));
+        row = CrossedRow {
+            stream: hop.stream,
+            generation: hop.generation,
+            spans: known.map(|it| it.spans).unwrap_or_default(),
+            other: (row.generation == hop.generation).then(|| Box::new(row)),
+        };
     }
     Some((key, row))
 }
