@@ -124,6 +124,11 @@ pub trait Cluster: Send + Sync {
         Vec::new()
     }
 
+    /// Whether a reader of this cluster's stream can have come to a position. Another is that of a copy of its data.
+    fn has_position(&self, _part: u32, _at: u64) -> BoxFuture<'_, Result<bool, Problem>> {
+        Box::pin(async { Ok(true) })
+    }
+
     /// How many parts the sink's stream has; 0 if that is not known.
     fn parts(&self) -> usize {
         0
@@ -144,6 +149,11 @@ pub trait Cluster: Send + Sync {
     /// whole batch may show with them that it takes any.
     fn newest<'a>(&'a self, _after: &'a Position) -> BoxFuture<'a, Vec<Record>> {
         Box::pin(async { Vec::new() })
+    }
+
+    /// The last page of records up to a position in each part, oldest first.
+    fn passed<'a>(&'a self, _through: &'a Position) -> BoxFuture<'a, Result<Vec<Record>, Problem>> {
+        Box::pin(async { Ok(Vec::new()) })
     }
 
     /// Reports that the other broker has forgotten a bridge's session, with the messages that waited in it.

@@ -13,14 +13,21 @@ pub(crate) struct Memory {
     pub(crate) note: Mutex<String>,
     pub(crate) published: Mutex<Vec<Publish>>,
     pub(crate) restores: Vec<u64>,
+    /// The times of records that only a copy of its data has.
+    pub(crate) foreign: Vec<u64>,
     pub(crate) lost_sessions: Mutex<usize>,
     pub(crate) has_failed: Mutex<bool>,
     pub(crate) newest: Mutex<Vec<Record>>,
+    pub(crate) passed: Mutex<Vec<Record>>,
 }
 
 impl Cluster for Memory {
     fn restores(&self) -> Vec<u64> {
         self.restores.clone()
+    }
+
+    fn has_position(&self, _: u32, at: u64) -> BoxFuture<'_, Result<bool, Problem>> {
+        Box::pin(async move { Ok(!self.foreign.contains(&at)) })
     }
 
     fn has_failed(&self) -> bool {
@@ -31,6 +38,10 @@ impl Cluster for Memory {
         let mut newest = self.newest.lock().unwrap().clone();
         newest.retain(|record| !record.id.is_behind(after));
         Box::pin(async { newest })
+    }
+
+    fn passed<'a>(&'a self, _: &'a Position) -> BoxFuture<'a, Result<Vec<Record>, Problem>> {
+        Box::pin(async { Ok(self.passed.lock().unwrap().clone()) })
     }
 
     fn has_lost_session(&self) {

@@ -4,6 +4,7 @@
 
 use std::time::UNIX_EPOCH;
 
+#[cfg(any(feature = "kafka", feature = "s3"))]
 use crate::Context;
 
 /// The name of a mark, as a header or in metadata.
@@ -21,9 +22,15 @@ pub(crate) struct Writers {
 }
 
 impl Writers {
+    #[cfg(any(feature = "kafka", feature = "s3"))]
     pub(crate) fn of(context: &Context) -> Self {
+        Self::since(context.cluster.restores().pop().unwrap_or_default())
+    }
+
+    /// For a copy that has parted from the others at that time.
+    pub(crate) const fn since(restored_at: u64) -> Self {
         Self {
-            restored_at: context.cluster.restores().pop().unwrap_or_default(),
+            restored_at,
             other_wrote_at: 0,
         }
     }
@@ -48,7 +55,7 @@ impl Writers {
 
     /// See [`Target::warning`](crate::Target::warning).
     pub(crate) fn warning(&self) -> Option<String> {
-        let sentence = "it writes, and so does the same sink of another cluster, since one was restored from a backup: \
+        let sentence = "it writes, and so does the same sink of another cluster, since one is a copy of the other: \
                         `heronry sink pause` stops the one that should not";
         (now() < self.other_wrote_at.saturating_add(RUNS_FOR)).then(|| sentence.to_owned())
     }

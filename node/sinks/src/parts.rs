@@ -40,6 +40,9 @@ const REJECTED_MAX: usize = 64;
 /// The latest records of each part among which a target gets witnesses, and how many it gets.
 const NEWEST: (u32, usize) = (64, 8);
 
+/// The records of each part that [`Parts::passed`] reads at most.
+const PASSED: u32 = 1000;
+
 /// Bytes of a sentence about a record or a sink. A target's own words are in it.
 const SENTENCE_BYTES_MAX: usize = 512;
 
@@ -95,6 +98,27 @@ impl Parts {
         }
     }
 
+    /// Whether a part has a record or a dead letter of this time, or no earlier record that the time would pass over.
+    pub(super) async fn has_position(&self, part: u32, at: u64) -> Result<bool, Problem> {
+        let SinkDefinition { consumer, stream, .. } = &*self.definition;
+        let last = async |dead_letters| {
+            let read = Read {
+                stream: stream.name.clone(),
+                part,
+                before: at.saturating_add(1),
+                limit: 1,
+                dead_letters,
+                ..Read::default()
+            };
+            let page = self.ask(part, What::Read(read)).await?.page.unwrap_or_default();
+            Ok::<_, Problem>(page.records.first().map(|record| record.at))
+        };
+        // A retry passes the times of records that may be deleted, and ends where a seek may have left the sink.
+        Ok(consumer.retry.iter().any(|retry| at <= retry.until.of_part(part))
+            || last(None).await?.is_none_or(|last| last == at)
+            || last(Some(String::new())).await? == Some(at))
+    }
+
     /// Reads all parts from a position on. A part that a split has added follows the older records of its ancestors.
     pub(super) fn read(&self, position: &Position, settings: &Arc<Settings>) -> Pages {
         let ((pages, next), mut readers) = (mpsc::channel(PAGES_AHEAD), JoinSet::new());
@@ -142,17 +166,9 @@ impl Parts {
         };
         let mut found = Vec::new();
         for (&part, &after) in after.range(..stream.parts) {
-            let read = Read {
-                stream: stream.name.clone(),
-                part,
-                before: u64::MAX,
-                limit: NEWEST.0,
-                topics: consumer.topics.clone(),
-                ..Read::default()
-            };
-            let page = self.ask(part, What::Read(read)).await.ok().and_then(|it| it.page);
+            let page = self.page_before(part, u64::MAX, NEWEST.0).await;
             let after = after.max(consumer.retry.as_ref().map_or(0, |retry| retry.until.of_part(part)));
-            let records = page.unwrap_or_default().records.into_iter().map(record);
+            let records = page.unwrap_or_default().into_iter();
             found.extend(records.filter(|it| it.id.at > after && matches!(settings.unmet(it), Ok(None))));
             found.sort_by_key(|it| Reverse(it.id));
             let mut topics = HashSet::new();
@@ -160,6 +176,30 @@ impl Parts {
             found = firsts.into_iter().chain(others).take(NEWEST.1).collect();
         }
         found
+    }
+
+    /// See [`Cluster::passed`](heronry_sinks::Cluster::passed).
+    pub(super) async fn passed(&self, through: &Position) -> Result<Vec<Record>, Problem> {
+        let mut found = Vec::new();
+        for (&part, &at) in through.range(..self.definition.stream.parts) {
+            found.extend(self.page_before(part, at.saturating_add(1), PASSED).await?);
+        }
+        found.sort_by_key(|it| it.id);
+        Ok(found)
+    }
+
+    /// At most `limit` records of the sink's topics from before a time, the latest first.
+    async fn page_before(&self, part: u32, before: u64, limit: u32) -> Result<Vec<Record>, Problem> {
+        let read = Read {
+            stream: self.definition.stream.name.clone(),
+            part,
+            before,
+            limit,
+            topics: self.definition.consumer.topics.clone(),
+            ..Read::default()
+        };
+        let page = self.ask(part, What::Read(read)).await?.page.unwrap_or_default();
+        Ok(page.records.into_iter().map(record).collect())
     }
 
     /// Moves the position in some parts, and makes dead letters of the rejected records that it passes. With

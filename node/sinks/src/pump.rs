@@ -247,6 +247,10 @@ impl Cluster for Pump {
         self.parts.definition.stream.restores.clone()
     }
 
+    fn has_position(&self, part: u32, at: u64) -> BoxFuture<'_, Result<bool, Problem>> {
+        Box::pin(self.parts.has_position(part, at))
+    }
+
     fn now(&self) -> Duration {
         heronry_node_clock::unix_time()
     }
@@ -261,6 +265,10 @@ impl Cluster for Pump {
 
     fn newest<'a>(&'a self, after: &'a Position) -> BoxFuture<'a, Vec<Record>> {
         Box::pin(self.parts.newest(after))
+    }
+
+    fn passed<'a>(&'a self, through: &'a Position) -> BoxFuture<'a, Result<Vec<Record>, Problem>> {
+        Box::pin(self.parts.passed(through))
     }
 
     fn has_lost_session(&self) {
@@ -347,7 +355,8 @@ mod tests {
                     self.0.lock().unwrap().push(shard);
                     return Ok(Answer::default());
                 };
-                let mut later = TIMES[shard as usize].iter().filter(|at| **at > read.after);
+                let is_meant = |at: &&u64| **at > read.after && **at <= read.before.wrapping_sub(1);
+                let mut later = TIMES[shard as usize].iter().filter(is_meant);
                 let later: &mut (dyn Iterator<Item = _> + Send) = match read.before {
                     0 => &mut later,
                     _ => &mut later.rev(),
@@ -465,6 +474,13 @@ mod tests {
         let (mut got, _) = pumped([20, 6, 0, 8], Some(Position::from([(0, 2)])), 10).await;
         got.sort_unstable();
         assert_eq!(got, [3, 4, 5, 6, 7, 8, 20]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_passed_records_end_at_the_position() {
+        let position = Position::from([(0, 3), (1, 5), (2, 0), (3, 0)]);
+        let passed = parts(Arc::default(), 0).passed(&position).await.unwrap();
+        assert_eq!(Vec::from_iter(passed.iter().map(|it| it.id.at)), [3, 5]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -21,7 +21,7 @@ use tokio_postgres::{
 
 use self::{
     connection::{Address, Connection, sentence},
-    copies::Lineage,
+    copies::{Fork, Lineage, MOVED},
     position::{Claim, State},
     table::{Name, Table},
 };
@@ -61,11 +61,21 @@ struct Postgres {
 }
 
 /// The sink's note: where it began in a table. A database that is restored to an earlier time has no row that says so.
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
 struct Beginning {
     place: String,
     generation: u64,
     position: Position,
+    /// They outlive a change and a seek.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    forks: Vec<Fork>,
+}
+
+impl Beginning {
+    async fn save(&self, context: &Context) -> Result<(), Problem> {
+        let note = serde_json::to_string(self).map_err(|error| Problem(error.to_string()))?;
+        context.cluster.save_note(note).await
+    }
 }
 
 /// The rows of a batch, as an array for each column.
@@ -79,11 +89,17 @@ impl Postgres {
         let name = Name::of(&context.settings).map_err(Problem)?;
         let connection = Connection::open(&context).await?;
         connection.begin().await?;
-        let (mut claim, former) = Claim::take(&connection, &name, &context).await?;
-        let (lineage, copies) = (
-            Lineage::of(&context),
-            claim.copies(&connection, context.stream_id).await?,
-        );
+        let mut note = serde_json::from_str::<Beginning>(&context.note).unwrap_or_default();
+        let lineage = Lineage::of(&context, &note.forks);
+        let (mut claim, former) = Claim::take(&connection, &name, &context, lineage.copy()).await?;
+        if let Some(former) = &former
+            && let Some(fork) = lineage.fork(&context, former).await?
+        {
+            note.forks.push(fork);
+            note.save(&context).await?;
+            return Err(Problem(format!("{MOVED}, so it takes one of its own")));
+        }
+        let copies = claim.copies(&connection, context.stream_id).await?;
         let former = former.or_else(|| lineage.inherited(&copies));
         // It is later than the cluster's if that was restored to a time before a seek.
         let current = former.as_ref().filter(|state| state.generation >= context.generation);
@@ -102,8 +118,7 @@ impl Postgres {
         let layout = table::layout(&connection, &name).await?;
 
         let place = format!("{} {}", context.settings.shown().to, name.whole);
-        let noted = serde_json::from_str::<Beginning>(&context.note).ok();
-        let noted = noted.filter(|noted| noted.place == place && noted.generation == context.generation);
+        let noted = Some(&note).filter(|noted| noted.place == place && noted.generation == context.generation);
         let mut state = match current {
             Some(state) => state.clone(),
             None if noted.is_none() && context.position.len() < context.cluster.parts() => {
@@ -130,9 +145,9 @@ impl Postgres {
                 place,
                 generation: context.generation,
                 position: state.position.clone(),
+                forks: note.forks,
             };
-            let note = serde_json::to_string(&beginning).map_err(|error| Problem(error.to_string()))?;
-            context.cluster.save_note(note).await?;
+            beginning.save(&context).await?;
         }
         Ok(Self {
             connection,
@@ -164,6 +179,11 @@ impl Postgres {
             }
         }
         self.connection.begin().await?;
+        let copies = match records.is_empty() {
+            true => BTreeMap::new(),
+            false => self.claim.copies(&self.connection, self.state.original).await?,
+        };
+        self.lineage.shares(&mut self.state, &copies);
         let has_taken = self.insert(&Rows { records, columns }, answers).await?;
         // The lock of the insert keeps the table as it is now until the commit. The next opening judges a new layout.
         let table = &self.name.whole;
@@ -174,7 +194,6 @@ impl Postgres {
         if has_taken {
             answers.taken();
             self.state.layout = self.layout;
-            let copies = self.claim.copies(&self.connection, self.state.original).await?;
             self.lineage.writes(&mut self.state, &copies);
         } else if answers.doubt().is_some() {
             // The position stays before the suspects.

@@ -70,6 +70,7 @@ impl Claim {
         connection: &Connection,
         name: &Name,
         context: &Context,
+        copy: u64,
     ) -> Result<(Self, Option<State>), Problem> {
         let positions = format!("{}heronry_positions", name.schema);
         // `if not exists` would need the right to create tables.
@@ -79,7 +80,7 @@ impl Claim {
                 .await;
             made.map_err(|why| Problem(format!("the table {positions} is missing, and cannot be made: {why}")))?;
         }
-        let key = (context.copy().cast_signed(), context.sink.clone(), name.whole.clone());
+        let key = (copy.cast_signed(), context.sink.clone(), name.whole.clone());
         let statement = format!(
             "insert into {positions} (stream_id, sink, table_name, domain, stream, turn, state) \
              values ($1, $2, $3, $4, $5, txid_current(), '') \

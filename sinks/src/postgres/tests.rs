@@ -562,6 +562,52 @@ async fn real_postgres_has_a_position_for_each_restored_cluster() {
 }
 
 #[tokio::test]
+async fn real_postgres_gets_each_record_once_from_a_cluster_and_a_copy_of_its_disk() {
+    let server = Server::start().await;
+    let stream = |times: &[u64]| Vec::from_iter(times.iter().map(|at| record(*at, "t", at.to_string())));
+    let first = server.sink("", "");
+    first.run(&stream(&[2])).await.unwrap();
+    let copy_with = |foreign: &[u64]| {
+        let cluster = Arc::new(Memory {
+            note: first.cluster.note.lock().unwrap().clone().into(),
+            foreign: foreign.to_vec(),
+            ..Memory::default()
+        });
+        let mut context = context(first.context.settings.clone(), &cluster);
+        context.position = [(0, 2)].into();
+        Sink { context, cluster }
+    };
+    // The disk is copied while the record 3 waits.
+    let (original, copy) = (copy_with(&[20, 40]), copy_with(&[10, 30]));
+    copy.run(&stream(&[2, 3, 20])).await.unwrap();
+    assert!(original.problem(&stream(&[2, 3, 10])).await.contains("one of its own"));
+    original.run(&stream(&[2, 3, 10])).await.unwrap();
+    for (sink, at) in [(&copy, 40), (&original, 30)] {
+        let mut target = sink.open().await.unwrap();
+        target.write(&batch(stream(&[at]))).await.unwrap();
+        assert!(target.warning().is_some(), "{at}");
+    }
+    let rows = server.sql("select payload from heronry_records order by id").await;
+    assert_eq!(rows, "2 3 10 20 30 40");
+}
+
+#[tokio::test]
+async fn real_postgres_gets_a_backlog_once_that_a_restored_cluster_has_written_first() {
+    let server = Server::start().await;
+    let original = server.sink("", "");
+    original.run(&numbers(1)).await.unwrap();
+    let cluster = Arc::new(Memory {
+        restores: vec![10],
+        ..Memory::default()
+    });
+    let context = context(original.context.settings.clone(), &cluster);
+    Sink { context, cluster }.run(&numbers(3)).await.unwrap();
+    original.run(&numbers(4)).await.unwrap();
+    let rows = server.sql("select payload from heronry_records order by id").await;
+    assert_eq!(rows, "1 2 3 4");
+}
+
+#[tokio::test]
 async fn real_postgres_that_is_restored_from_before_a_seek_gets_what_it_has_lost() {
     let server = Server::start().await;
     let mut sink = server.sink("", "");
