@@ -45,6 +45,14 @@ pub(super) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
         );
         let _ = writeln!(io::stderr(), "{what}: {all}");
     }
+    let configured = outward_keys(config);
+    if !configured.is_empty() {
+        let all = configured.join(", ");
+        let _ = writeln!(
+            io::stderr(),
+            "acts on other systems also in a rehearsal, unless it is unset: {all}"
+        );
+    }
     if args.how.check {
         report(args, &manifest, &outward, RestoreOutcome::Checked, began.elapsed());
         return Ok(());
@@ -56,6 +64,18 @@ pub(super) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
     bar.finish_and_clear();
     report(args, &manifest, &outward, restored?, began.elapsed());
     Ok(())
+}
+
+/// The keys by which a cluster reaches other systems, whatever its backup has.
+fn outward_keys(config: &Config) -> Vec<&'static str> {
+    let keys = [
+        ("federation.enabled", config.federation.enabled),
+        ("gateway.omi.partners", !config.gateway.omi.partners.0.is_empty()),
+        ("gateway.onem2m.remote", !config.gateway.onem2m.remote.url.is_empty()),
+    ];
+    keys.into_iter()
+        .filter_map(|(key, is_set)| is_set.then_some(key))
+        .collect()
 }
 
 fn report(args: &RestoreArgs, manifest: &Manifest, outward: &[String], outcome: RestoreOutcome, took: Duration) {
@@ -84,4 +104,18 @@ fn report(args: &RestoreArgs, manifest: &Manifest, outward: &[String], outcome: 
         manifest.name, manifest.cluster
     ));
     note_left_out();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_that_reach_other_systems_are_named() {
+        let mut config = Config::default();
+        assert!(outward_keys(&config).is_empty());
+        config.federation.enabled = true;
+        config.gateway.onem2m.remote.url = "https://cse.example.net".to_owned();
+        assert_eq!(outward_keys(&config), ["federation.enabled", "gateway.onem2m.remote"]);
+    }
 }
