@@ -213,12 +213,20 @@ pub(super) fn search(conditions: &[String]) -> Result<Search, Status> {
     Ok(search)
 }
 
-/// Whether a condition asks for the texts before or after one such as `1.9` or `v2.0.1-rc1`.
+/// Whether a condition asks for the texts before or after one such as `1.9` or `v2.0.1-rc1`, or a version such as `2`.
 pub(super) fn orders_versions(condition: &str) -> bool {
     let (name, test) = condition.split_at(condition.find(['<', '>', '=', '~']).unwrap_or_default());
-    let is_version = test
+    let value = test.trim_start_matches(['<', '>', '=', ' ']);
+    let number = value.trim_start_matches(['v', 'V']);
+    let names_version = ["FIRMWARE", "VERSION"]
+        .iter()
+        .any(|it| name.to_uppercase().contains(it));
+    // A date, or a number with leading zeros, has a fixed width.
+    let is_short = !number.starts_with('0') && (1..4).contains(&number.bytes().take_while(u8::is_ascii_digit).count());
+    let is_dotted = test
         .as_bytes()
         .windows(3)
         .any(|it| matches!(it, [b'0'..=b'9', b'.', b'0'..=b'9']));
+    let is_version = is_dotted || (is_short && (names_version || number != value));
     is_version && test.starts_with(['<', '>']) && !test.starts_with("<>") && !tag_name(name.trim()).1
 }

@@ -361,11 +361,17 @@ fn what_would_not_do_as_it_reads_is_refused() {
         ("thing rule pump deny control role:guest", "cannot name a role"),
         ("rollout add a FIRMWARE<1.9.0 --document {}", "1.10 is before 1.9"),
         ("rollout add a FIRMWARE>=v1.9 --document {}", "1.10 is before 1.9"),
+        ("rollout add a FIRMWARE<2 --document {}", "1.10 is before 1.9"),
+        ("rollout add a FW<=v9 --document {}", "1.10 is before 1.9"),
         ("backup s3://bucket/monday", "no URL"),
         ("restore s3://bucket/monday", "no URL"),
     ] {
         let ended = run(&place, line);
         assert!(ended.code != Some(0) && ended.stderr.contains(advice), "{ended:?}");
     }
-    run(&place, "rollout add a FIRMWARE<>1.9.0 V<1.5 --document {}").ok();
+    run(
+        &place,
+        "rollout add a FIRMWARE<>1.9.0 V<1.5 SN<500 VERSION<2026-01 --document {}",
+    )
+    .ok();
 }
