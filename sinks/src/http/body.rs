@@ -74,6 +74,11 @@ impl Body {
         })
     }
 
+    /// Whether the text of a record depends on the records before it.
+    pub(super) fn has_memory(&self) -> bool {
+        matches!(&self.text, Text::Influx(points) if points.has_own_times())
+    }
+
     /// The text of a record, or the reason why the record does not fit.
     pub(super) fn text(&mut self, record: &Record) -> Result<String, String> {
         match &mut self.text {

@@ -74,6 +74,11 @@ impl Points {
         })
     }
 
+    /// Whether a point has a time from its record's content, which other records may have too.
+    pub(super) fn has_own_times(&self) -> bool {
+        self.columns.iter().any(|it| it.name == TIME && it.from != Source::Time)
+    }
+
     /// The line for a record, or the reason why the record does not fit.
     pub(super) fn line(&mut self, record: &Record) -> Result<String, String> {
         // Points with equal tags and times replace each other. The part tells two records of one microsecond apart.

@@ -87,7 +87,12 @@ fn check(settings: &Settings, _: &Access) -> Result<Vec<String>, String> {
 }
 
 async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
-    let body = Body::of(&context.settings).map_err(Problem)?;
+    let mut body = Body::of(&context.settings).map_err(Problem)?;
+    if body.has_memory() {
+        for record in context.cluster.passed(&context.position).await? {
+            let _ = body.text(&record);
+        }
+    }
     let endpoint = Endpoint::new(context.clone(), body.content_type.clone()).await?;
     let slow_start = SlowStart::new(context.settings.timeout(), endpoint.failed_records());
     Ok(Box::new(Http {
