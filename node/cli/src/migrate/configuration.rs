@@ -248,7 +248,8 @@ impl Configuration {
         }
     }
 
-    /// XMPP listens at all addresses by default. There a password would do that mosquitto takes only with a certificate.
+    /// XMPP listens at all addresses by default. There a password would do that mosquitto takes only with a certificate,
+    /// or only from its own machine.
     fn close_ways_around_certificates(&mut self, listeners: &[&Listener], omissions: &mut Omissions) {
         let with_passwords = || {
             listeners
@@ -256,16 +257,24 @@ impl Configuration {
                 .filter(|it| it.checks_names() && it.identity().is_none())
         };
         let is_local = |listener: &Listener| listener.addresses.iter().all(|it| it.ip().is_loopback());
-        let Some(guarded) = with_passwords().find(|it| it.needs_certificate()) else {
-            return;
-        };
         if with_passwords().any(|it| !it.needs_certificate() && !is_local(it)) {
             return;
         }
-        for key in ["edge.c2s", "edge.c2s_tls"] {
-            if self.get(key).is_none() {
-                self.set(key, Vec::<String>::new());
+        let unset = Vec::from_iter(
+            ["edge.c2s", "edge.c2s_tls"]
+                .into_iter()
+                .filter(|key| self.get(key).is_none()),
+        );
+        let Some(guarded) = with_passwords().find(|it| it.needs_certificate()) else {
+            if let Some(local) = with_passwords().next().filter(|_| !unset.is_empty()) {
+                let sentence = "passwords count only on this machine: XMPP takes them from others, unless `edge.c2s` and \
+                    `edge.c2s_tls` are set";
+                omissions.at(&local.place, sentence);
             }
+            return;
+        };
+        for key in unset {
+            self.set(key, Vec::<String>::new());
         }
         let sentence = "a password needs a certificate only at this listener, so XMPP listens only where the broker's own \
             settings say";

@@ -170,18 +170,21 @@ fn users_that_no_account_can_stand_for_are_listed_and_lend_no_rights() {
     let translated = with(passwords, "user bob\ntopic of/bob\nuser plain\nuser meter\ntopic m\n").unwrap();
     assert_eq!(translated.accounts, ["Bob", "meter"]);
     assert!(!translated.policy.contains("of/bob") && !translated.omissions.contains("wherefore"));
-    expect![[r##"
+    expect![[r#"
         DIR/passwords line 2: the user "bob" is left out: the name differs from "Bob" (DIR/passwords line 1) only in letter case or form, so both mean one account
         DIR/passwords line 3: the user "plain" is left out: the hash is none of mosquitto's, which begin with $6$, $7$ or $argon2id$
         DIR/passwords line 4: this line is not NAME:HASH
         DIR/passwords line 5: the user "+" is left out: the name is a wildcard of MQTT
-        DIR/acl line 1: the user "bob" is left out: the name differs from "Bob" (DIR/passwords line 1) only in letter case or form, so both mean one account"##]].assert_eq(&translated.omissions);
+        DIR/acl line 1: the user "bob" is left out: the name differs from "Bob" (DIR/passwords line 1) only in letter case or form, so both mean one account
+        DIR/mosquitto.conf line 1: passwords count only on this machine: XMPP takes them from others, unless `edge.c2s` and `edge.c2s_tls` are set"#]].assert_eq(&translated.omissions);
 }
 
 #[test]
 fn the_last_line_of_a_user_has_the_password() {
     let translated = with(&format!("ann:{}\nann:HASH\nann:HASH", HASH.replace("c2Fs", "b3Ro")), "").unwrap();
-    expect![[r#"DIR/passwords line 1: the user "ann" has the password of DIR/passwords line 2, not this one"#]]
+    expect![[r#"
+        DIR/passwords line 1: the user "ann" has the password of DIR/passwords line 2, not this one
+        DIR/mosquitto.conf line 1: passwords count only on this machine: XMPP takes them from others, unless `edge.c2s` and `edge.c2s_tls` are set"#]]
         .assert_eq(&translated.omissions);
 }
 
@@ -390,6 +393,19 @@ fn a_password_that_needs_a_certificate_opens_no_xmpp_listener() {
 }
 
 #[test]
+fn passwords_that_xmpp_would_take_from_other_machines_are_reported() {
+    let is_reported = |address: &str, own| {
+        let conf = format!("password_file p\nlistener 1883 {address}");
+        let translated = translated(&[("m", &conf), ("p", "lamp:HASH"), ("own.toml", own)]).unwrap();
+        translated
+            .omissions
+            .contains("m line 2: passwords count only on this machine")
+    };
+    assert!(is_reported("127.0.0.1", "") && is_reported("127.0.0.1", "edge.c2s = []"));
+    assert!(!is_reported("0.0.0.0", "") && !is_reported("127.0.0.1", "edge.c2s = []\nedge.c2s_tls = []"));
+}
+
+#[test]
 fn a_listener_for_ipv6_takes_no_clients_of_ipv4_that_mosquitto_did_not() {
     let listening = |conf| {
         let keys = translated(&[("m", conf)]).unwrap().configuration;
@@ -466,10 +482,10 @@ fn the_plugins_for_files_are_as_the_older_options() {
     ] {
         let conf = format!(
             "{first} /usr/lib/mosquitto_password_file.so\nplugin_opt_password_file passwords\n\
-             {second} mosquitto_acl_file.so\nauth_opt_acl_file acl\nlistener 1883 127.0.0.1\n{uses}"
+             {second} mosquitto_acl_file.so\nauth_opt_acl_file acl\nlistener 1883 0.0.0.0\n{uses}"
         );
-        let files = [("m", &*conf), ("passwords", passwords), ("acl", acl)];
-        assert_eq!(translated(&files).unwrap(), with(passwords, acl).unwrap());
+        let of = |conf: &str| translated(&[("m", conf), ("passwords", passwords), ("acl", acl)]).unwrap();
+        assert_eq!(of(&conf), of(&CONF.replace("127.0.0.1", "0.0.0.0")));
     }
 }
 
@@ -569,7 +585,8 @@ fn roles_of_dynamic_security_decide_in_their_order() {
         DIR/d.json: the role "pump": in pumps/%u/#, `%u` is the user's name, as since mosquitto 2.1
         DIR/d.json: the role "pump": in cmd/%c, `%c` is the client's identifier, as since mosquitto 2.1
         DIR/d.json: `clientid`: an account may log in with any identifier; `%c` stays the one in the file
-        DIR/d.json: the user "gone" is left out: it is disabled"#]]
+        DIR/d.json: the user "gone" is left out: it is disabled
+        DIR/m line 1: passwords count only on this machine: XMPP takes them from others, unless `edge.c2s` and `edge.c2s_tls` are set"#]]
     .assert_eq(&translated.omissions);
 }
 

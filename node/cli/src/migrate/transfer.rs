@@ -93,6 +93,10 @@ pub(super) async fn accounts(
             );
         }
     }
+    if counts.kept > 0 {
+        omissions
+            .note("accounts that were there keep their passwords, and stay if mosquitto has removed or disabled them");
+    }
     Ok(())
 }
 

@@ -65,6 +65,7 @@ def check_a_second_run_keeps_what_is_newer(bench: Bench) -> None:
     writer.publish(Message("lamp/b", b"there", retain=True))
     second = migrate(node, mosquitto.conf, *flags)
     assert (second["accounts"]["kept"], second["retained"]["kept"], second["retained"]["stored"]) == (2, 2, 1), second
+    assert "keep their passwords" in omitted(second) and "keep their passwords" not in omitted(first)
     assert not second["policy"]["changed"] and not second["configuration"]["changed"]
     values = Raw(bench, 1884, "lamp", password="new").subscribe("lamp/#").take(3)
     assert [value.payload for value in sorted(values)] == [b"here", b"there", b"old"]

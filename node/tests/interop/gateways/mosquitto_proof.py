@@ -175,7 +175,8 @@ def check_a_fleet_moves_unchanged(bench: Bench) -> None:
     assert len(before["Sparkplug"]) == 13 and "refused 135" in before["MQTT.js"][0]
 
     report = migrate(node.ready(), mosquitto.conf, *login(bench, "backend"))
-    assert report["not_carried_over"] == [] and report["retained"]["stored"] == len(RETAINED), report["not_carried_over"]
+    [loopback] = report["not_carried_over"]
+    assert "passwords count only on this machine" in loopback["what"] and report["retained"]["stored"] == len(RETAINED), report
     file = str(bench.directory / report["configuration"]["file"])
     node.command("config", "check", file)
 
