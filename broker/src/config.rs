@@ -311,6 +311,7 @@ pub struct Limits {
     #[serde(with = "units::U32")]
     pub durables_under_way_max: u64,
     /// How long a stanza may wait for another shard. Then its sender gets `recipient-unavailable` of type `wait`.
+    /// The stanza may still take effect. Later messages of that session to the same account get the error with it.
     #[serde(with = "units::Time")]
     pub forward_timeout: Duration,
     /// How long a commit may take under lasting load; where disks or links are slow, twice the time of a commit without a queue. When a

@@ -2,7 +2,7 @@
 //! until that shard answers; when it gets a new leader, all unanswered messages are sent again, in order. Effects that
 //! must happen exactly once are in [outboxes](super::durable).
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,6 +53,23 @@ pub(super) struct Peer {
     pub(super) inbox: Inbox,
 }
 
+impl Peer {
+    /// Removes what has waited since before `oldest`, and the later message stanzas of the same conversations. A sender
+    /// that loses the error with its session repeats them all, so none may arrive without the first (RFC 6120 §10.1).
+    fn take_expired(&mut self, oldest: Duration) -> Vec<Unanswered> {
+        let overdue = self.forwards.iter().take_while(|it| it.since < oldest).count();
+        let mut expired: Vec<Unanswered> = self.forwards.drain(..overdue).collect();
+        let interrupted: BTreeSet<_> = expired.iter().filter_map(Unanswered::conversation).collect();
+        if !interrupted.is_empty() {
+            let follows = |later: &Unanswered| later.conversation().is_some_and(|it| interrupted.contains(&it));
+            let (following, others): (VecDeque<_>, _) = self.forwards.drain(..).partition(follows);
+            self.forwards = others;
+            expired.extend(following);
+        }
+        expired
+    }
+}
+
 #[derive(Debug)]
 struct Unanswered {
     message: Ephemeral,
@@ -63,6 +80,15 @@ impl Unanswered {
     /// Whether it is the stanza in that frame.
     fn is_of(&self, session: SessionId, frame: u64) -> bool {
         matches!(&self.message, Ephemeral::Forward(forward) if forward.session == session && forward.frame == frame)
+    }
+
+    /// The session, the sender and the recipient's bare JID, if it is a message stanza.
+    fn conversation(&self) -> Option<(SessionId, &str, &str)> {
+        let Ephemeral::Forward(Forward { session, stanza, .. }) = &self.message else {
+            return None;
+        };
+        let (from, to) = (stanza.from.as_ref()?.as_str(), stanza.to.as_ref()?.bare_str());
+        stanza.kind.is_message().then_some((*session, from, to))
     }
 }
 
@@ -272,13 +298,9 @@ impl<H: Hooks> Router<'_, H> {
     /// Gives up messages that a shard, for example one without a leader, has not answered within `forward_timeout`.
     pub(super) fn expire_forwards(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.config.limits.forward_timeout);
-        let mut expired = Vec::new();
-        for peer in self.engine.peers.known.values_mut() {
-            while let Some(unanswered) = peer.forwards.pop_front_if(|unanswered| unanswered.since < oldest) {
-                expired.push(unanswered.message);
-            }
-        }
-        for message in expired {
+        let peers = self.engine.peers.known.values_mut();
+        let expired: Vec<Unanswered> = peers.flat_map(|peer| peer.take_expired(oldest)).collect();
+        for Unanswered { message, .. } in expired {
             io.count_refusal(RefusalReason::ForwardTimeout);
             match message {
                 Ephemeral::Forward(forward) => {

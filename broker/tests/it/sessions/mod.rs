@@ -4,3 +4,4 @@ mod lost;
 pub(crate) mod promises;
 pub(crate) mod repeats;
 mod restarts;
+mod timeouts;
