@@ -1,6 +1,6 @@
 //! Relayed records: the user properties with which a record crosses a bridge (`docs/sink-targets.md`).
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use crate::{Properties, Property, Text};
 
@@ -15,13 +15,18 @@ pub const HOP: &str = "heronry-hop";
 
 /// In CONNACK: the broker believes this client's origins, and recognizes its repeats.
 pub const TRUSTED: &str = "heronry-relay";
+/// In CONNACK: what has [`Crossed`] in this client's session.
+pub const CROSSED: &str = "heronry-crossed";
+
+/// The parts in one [`Crossed`], whose text has to fit into a property.
+pub const CROSSED_PARTS_MAX: usize = 1024;
 
 /// Where a record was in the stream that a bridge has read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hop {
     /// Names the stream among those of all clusters.
     pub stream: u64,
-    /// Names the sink, until that is moved.
+    /// Names the sink, until that is moved or parts from a copy of its disks.
     pub generation: u64,
     /// The part of the stream.
     pub part: u32,
@@ -63,6 +68,46 @@ impl fmt::Display for Hop {
             digest,
         } = self;
         write!(f, "{stream:x} {generation:x} {part:x} {after:x} {at:x} {digest:x}")
+    }
+}
+
+/// The last records that have crossed with one stream and generation in their hops.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Crossed {
+    /// See [`Hop::stream`].
+    pub stream: u64,
+    /// See [`Hop::generation`].
+    pub generation: u64,
+    /// Their times, by part.
+    pub last: BTreeMap<u32, u64>,
+}
+
+impl Crossed {
+    /// Those that a CONNACK names. Several may have the same stream and generation.
+    pub fn all_in(properties: &Properties) -> impl Iterator<Item = Self> {
+        values(properties, CROSSED).filter_map(|text| Self::parse(text.as_str()))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
+        let (stream, generation, mut last) = (numbers.next()??, numbers.next()??, BTreeMap::new());
+        while let Some(part) = numbers.next() {
+            last.insert(part?.try_into().ok()?, numbers.next()??);
+        }
+        Some(Self {
+            stream,
+            generation,
+            last,
+        })
+    }
+}
+
+impl fmt::Display for Crossed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x} {:x}", self.stream, self.generation)?;
+        self.last
+            .iter()
+            .try_for_each(|(part, at)| write!(f, " {part:x} {at:x}"))
     }
 }
 

@@ -81,7 +81,9 @@ impl Bridge {
     }
 
     async fn reconnect(&mut self) -> Result<(), Problem> {
-        let new = super::open((*self.context).clone()).await?;
+        let mut new = super::open((*self.context).clone()).await?;
+        // A copy may have taken the session over.
+        new.part_from_copy(&self.outward.ids).await?;
         let outward = std::mem::take(&mut self.outward);
         let last_sent = std::mem::take(&mut self.last_sent);
         *self = Self {

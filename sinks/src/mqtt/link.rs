@@ -1,6 +1,6 @@
 //! The link to the other broker: the login in the newest dialect that it speaks, and packets in both directions.
 
-use std::{io, time::Duration};
+use std::{collections::BTreeMap, io, time::Duration};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use heronry_mqtt::{ConnAck, Connect, Frame, Framer, Packet, Properties, Property, QoS, Reason, Version, Will, relay};
@@ -42,6 +42,8 @@ pub(super) struct Link {
     pub(super) has_hung_up: bool,
     /// The other broker has had its session.
     pub(super) is_resumed: bool,
+    /// The last records that have crossed in that session, by the stream, the generation and the part in their hops.
+    pub(super) crossed: BTreeMap<(u64, u64, u32), u64>,
     /// When the rate allows the next publish, and the time between two.
     pace: Option<(Instant, Duration)>,
     /// That time, if a publish waits for it.
@@ -211,6 +213,7 @@ impl Link {
             window: WINDOW.into(),
             has_hung_up: false,
             is_resumed: false,
+            crossed: BTreeMap::new(),
             pace: None,
             paced_until: None,
             reader,
@@ -250,6 +253,10 @@ impl Link {
             return Err(Problem("the other broker does not answer the login".to_owned()));
         };
         (self.limits, self.is_resumed) = (Limits::of(&properties), session_present);
+        for it in relay::Crossed::all_in(&properties) {
+            let key = |part| (it.stream, it.generation, part);
+            self.crossed.extend(it.last.iter().map(|(part, at)| (key(*part), *at)));
+        }
         let refused = refusal("refuses the login", reason, &properties);
         match reason {
             Reason::SUCCESS if spoken == version => Ok(Login::Accepted),

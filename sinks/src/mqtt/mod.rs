@@ -2,6 +2,7 @@
 //!
 //! The bridge has no task. It runs while the runner waits for [`Transport::send`] or [`Transport::broken`].
 
+mod copies;
 mod crossing;
 mod hang_ups;
 mod inward;
@@ -27,6 +28,7 @@ use tokio::time::{Instant, sleep_until};
 
 pub(crate) use self::rules::outward_filters;
 use self::{
+    copies::Fork,
     crossing::Crossing,
     inward::Inward,
     link::{Link, Session, refusal},
@@ -65,7 +67,7 @@ pub(crate) const KIND: Kind = Kind {
 };
 
 /// The sink's note.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Note {
     /// The bridge's mark on messages, and its usual client identifier. Sites have equal names, so it has a time too.
     mark: String,
@@ -74,10 +76,21 @@ struct Note {
     /// The other broker has confirmed those subscriptions.
     #[serde(default)]
     is_subscribed: bool,
+    /// Its last parting from a copy of the cluster's disks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    fork: Option<Fork>,
+}
+
+impl Note {
+    async fn save(&self, context: &Context) -> Result<(), Problem> {
+        let text = serde_json::to_string(self).unwrap_or_default();
+        context.cluster.save_note(text).await
+    }
 }
 
 struct Bridge {
     context: Arc<Context>,
+    note: Note,
     crossing: Arc<Crossing>,
     link: Link,
     inward: Inward,
@@ -123,17 +136,13 @@ async fn open(context: Context) -> Result<Bridge, Problem> {
     let new_mark = || format!("heronry-{}-{:x}", context.sink, context.generation);
     let mut note = Note {
         is_subscribed: false,
+        fork: former.as_ref().and_then(|note| note.fork),
         mark: former.as_ref().map_or_else(new_mark, |note| note.mark.clone()),
         filters: rules.subscriptions().map(|(filter, _)| filter.to_owned()).collect(),
     };
-    let save = |note: &Note| {
-        context
-            .cluster
-            .save_note(serde_json::to_string(note).unwrap_or_default())
-    };
     if former.is_none() {
         // The mark is durable before a message has it.
-        save(&note).await?;
+        note.save(&context).await?;
     }
     let client_id = context.settings.client_id.as_ref().unwrap_or(&note.mark);
     let session = if note.filters.is_empty() {
@@ -148,7 +157,7 @@ async fn open(context: Context) -> Result<Bridge, Problem> {
         context.cluster.has_lost_session();
     }
     let mark = note.mark.as_str().into();
-    let mut bridge = Bridge::new(context.clone(), Crossing { rules, mark }, link);
+    let mut bridge = Bridge::new(context.clone(), note.clone(), Crossing { rules, mark }, link);
     let filters = former.as_ref().map_or(&note.filters, |former| &former.filters);
     bridge.subscribe(filters.iter().filter(|filter| !note.filters.contains(filter)));
     if let Some(topic) = context.settings.state_topic.as_deref() {
@@ -166,7 +175,7 @@ async fn open(context: Context) -> Result<Bridge, Problem> {
         bridge.turn().await?;
     }
     if *filters != note.filters || was_subscribed != note.is_subscribed {
-        save(&note).await?;
+        note.save(&context).await?;
     }
     Ok(bridge)
 }
@@ -198,6 +207,8 @@ async fn probe(mut context: Context) -> Result<Settings, Problem> {
 impl Transport for Bridge {
     fn send<'a>(&'a mut self, batch: &'a Batch, answers: &'a mut Answers) -> BoxFuture<'a, Result<Position, Problem>> {
         Box::pin(async move {
+            let ids = Vec::from_iter(batch.records.iter().map(|record| record.id));
+            self.part_from_copy(&ids).await?;
             for record in &batch.records {
                 match self.publish_of(record) {
                     Ok(Some(publish)) => self.outward.push(record.id, publish),
@@ -229,10 +240,11 @@ impl Transport for Bridge {
 }
 
 impl Bridge {
-    fn new(context: Context, crossing: Crossing, link: Link) -> Self {
+    fn new(context: Context, note: Note, crossing: Crossing, link: Link) -> Self {
         Self {
             last_sent: context.position.clone(),
             context: Arc::new(context),
+            note,
             crossing: Arc::new(crossing),
             link,
             inward: Inward::default(),
@@ -301,7 +313,7 @@ impl Bridge {
             .restores()
             .into_iter()
             .rfind(|restored_at| *restored_at <= at);
-        let (stream, generation) = (copy.unwrap_or(self.context.stream_id), self.context.generation);
+        let (stream, generation) = (copy.unwrap_or(self.context.stream_id), self.generation());
         let hop = Hop {
             stream,
             generation,

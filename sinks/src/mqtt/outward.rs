@@ -16,7 +16,7 @@ const WITNESSES_MAX: usize = 4;
 /// The records of a batch that go out.
 #[derive(Default)]
 pub(super) struct Outward {
-    ids: Vec<RecordId>,
+    pub(super) ids: Vec<RecordId>,
     publishes: Vec<Publish>,
     /// How many of `ids` are sent.
     sent: usize,

@@ -12,6 +12,7 @@ use std::{
 use futures::{FutureExt as _, future::BoxFuture};
 use heronry_mqtt::{
     Ack, ConnAck, Dialect, Frame, Framer, Packet, Properties, Property, Publish, QoS, Reason, SubAck, Version,
+    relay::{CROSSED, Crossed, Hop},
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -175,11 +176,73 @@ async fn a_record_with_qos_0_is_answered_by_a_centre_that_trusts_the_bridge() {
         let Packet::Publish(publish) = peer.packet().await else {
             panic!()
         };
-        let hop = heronry_mqtt::relay::Hop::all_in(&publish.properties).last().unwrap();
+        let hop = Hop::all_in(&publish.properties).last().unwrap();
         assert_eq!((publish.qos, hop.after, hop.at), (QoS::AtLeastOnce, 0, 1));
         peer.send(Packet::PubAck(Ack::new(publish.id))).await;
     });
     assert_eq!(written.unwrap().through[&0], 1);
+}
+
+/// The hop with which the record of the time 10 crosses; `None` after a problem. The centre names one of `lasts` at each
+/// connection, as that of the hops' first generation, and hangs up at the record on all connections but the last.
+async fn hop_behind(lasts: &[u64], generation: u64, cluster: &Arc<Memory>) -> Option<Hop> {
+    let (listener, sink) = played("# out").await;
+    let (sink, mut hop) = (context(sink.settings, cluster), None);
+    let centre = async {
+        for (index, last) in lasts.iter().enumerate() {
+            let crossed = Crossed {
+                stream: 1,
+                generation: 1,
+                last: [(0, *last)].into(),
+            };
+            let mut peer =
+                Peer::greeting(&listener, [Property::User(CROSSED.into(), crossed.to_string().into())]).await;
+            if peer.socket.peek(&mut [0]).await.is_ok_and(|bytes| bytes > 0)
+                && let Packet::Publish(publish) = peer.packet().await
+                && index + 1 == lasts.len()
+            {
+                hop = Hop::all_in(&publish.properties).last();
+                peer.send(Packet::PubAck(Ack::new(publish.id))).await;
+            }
+        }
+    };
+    let site = async {
+        let mut target = open(Context { generation, ..sink }).await.unwrap();
+        target.write(&batch([record(10, "t", "x")])).await
+    };
+    let (written, ()) = join!(site, centre);
+    assert_eq!(written.is_ok(), hop.is_some());
+    hop
+}
+
+/// A site that lacks the records of the times 5 and 20.
+fn original(restores: Vec<u64>) -> Arc<Memory> {
+    Arc::new(Memory {
+        foreign: vec![5, 20],
+        restores,
+        ..Memory::default()
+    })
+}
+
+#[tokio::test]
+async fn a_record_behind_that_of_a_copy_crosses_under_a_new_generation() {
+    for lasts in [&[20][..], &[1, 20]] {
+        let site = original(Vec::new());
+        assert_eq!(hop_behind(lasts, 1, &site).await, None);
+        let hop = hop_behind(&[20], 1, &site).await.unwrap();
+        assert!(hop.stream == 1 && hop.generation > 2, "{hop:?}");
+        assert_eq!(hop_behind(&[20], 1, &site).await, Some(hop));
+        // A seek ends the fork.
+        assert_eq!(hop_behind(&[20], 2, &site).await.unwrap().generation, 2);
+    }
+}
+
+#[tokio::test]
+async fn a_repeat_keeps_its_generation_and_so_does_a_record_that_no_copy_covers() {
+    for (last, restores) in [(10, vec![]), (15, vec![]), (5, vec![]), (20, vec![30])] {
+        let hop = hop_behind(&[last], 1, &original(restores)).await.unwrap();
+        assert_eq!((hop.stream, hop.generation), (1, 1));
+    }
 }
 
 #[tokio::test]

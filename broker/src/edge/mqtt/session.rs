@@ -273,6 +273,11 @@ impl Session {
                 let terms = self.transition.as_mut().and_then(|it| it.connect.as_mut());
                 terms.into_iter().for_each(|terms| terms.request.not_before = stamp);
             }
+            Notice::Crossed(crossed) => {
+                if let Some(terms) = self.transition.as_mut().and_then(|it| it.connect.as_mut()) {
+                    terms.names_crossed(crossed);
+                }
+            }
             Notice::Elsewhere(_) => self.move_to_host(cx),
             _ if !cx.writer.is_connected() => {}
             Notice::Deliver(delivery) => self.deliver(delivery, cx),

@@ -12,7 +12,7 @@ use crate::link::mqtt as link;
 use crate::link::mqtt::{Connected, Delivery, Disconnect, Filter, Filters, Message, Options, RECEIVE_MAX};
 use heronry_mqtt::{
     ConnAck, Connect, Dialect, Error, Outcome, Properties, Property, Publish, QoS, Reason, Subscribe, Text,
-    Unsubscribe, Version, topic,
+    Unsubscribe, Version, relay, topic,
 };
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::random::token;
@@ -96,6 +96,20 @@ impl Terms {
         self.method = Some(method);
     }
 
+    /// Has CONNACK tell a bridge what has crossed.
+    pub(super) fn names_crossed(&mut self, crossed: link::Crossed) {
+        let crossed = relay::Crossed {
+            stream: crossed.stream,
+            generation: crossed.generation,
+            last: crossed.last,
+        };
+        let property = Property::User(relay::CROSSED.into(), crossed.to_string().into());
+        // A new leader names them again.
+        if !self.overridden.contains(&property) {
+            self.overridden.push(property);
+        }
+    }
+
     /// The request to the shard at this time.
     pub(super) fn action(&self, yields: bool, now: Duration) -> link::Action {
         let age = u64::try_from(now.saturating_sub(self.since).as_micros()).unwrap_or(u64::MAX);
@@ -116,7 +130,7 @@ impl Terms {
         let is_shortened = granted.session_expiry != self.request.session_expiry;
         let expiry = is_shortened.then_some(Property::SessionExpiry(granted.session_expiry));
         let window = self.is_gateway.then(|| super::gateway::window(granted));
-        let trust = || Property::User(heronry_mqtt::relay::TRUSTED.into(), "trusted".into());
+        let trust = || Property::User(relay::TRUSTED.into(), "trusted".into());
         let properties = self.overridden.into_iter().chain(expiry).chain(window);
         let properties = properties.chain(granted.is_trusted_bridge.then(trust));
         ConnAck {

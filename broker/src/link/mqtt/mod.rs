@@ -317,13 +317,30 @@ pub enum Notice {
     /// Records of a consumer for the client. Not below feature level 14.
     #[prost(message, tag = "260")]
     Records(queue::Records),
+    /// Precedes [`Notice::Connected`] for a trusted bridge, as often as its parts need. Not below feature level 18.
+    #[prost(message, tag = "301")]
+    Crossed(Crossed),
+}
+
+/// The last records that a bridge has relayed in its session, as in [`heronry_mqtt::relay::Crossed`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Crossed {
+    /// The stream in their hops.
+    #[prost(uint64, tag = "1")]
+    pub stream: u64,
+    /// The generation in their hops.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// Their times, by part.
+    #[prost(btree_map = "uint32, uint64", tag = "3")]
+    pub last: std::collections::BTreeMap<u32, u64>,
 }
 
 /// A [`Notice`] as a message of its own.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Envelope {
     /// `None` if it is of a newer program.
-    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6, 7, 8, 30, 260, 270")]
+    #[prost(oneof = "Notice", tags = "1, 2, 3, 4, 5, 6, 7, 8, 30, 260, 270, 301")]
     pub notice: Option<Notice>,
 }
 

@@ -7,7 +7,7 @@ use crate::mqtt::rules::ruled;
 use crate::mqtt::{lasting, message};
 use crate::world::World;
 use heronry_broker::testkit::Seed;
-use heronry_mqtt::relay::{HOP, Hop, TRUSTED, digest, values};
+use heronry_mqtt::relay::{Crossed, HOP, Hop, TRUSTED, digest, values};
 use heronry_mqtt::{Packet, Property, Publish, Reason};
 
 fn centre() -> World {
@@ -86,4 +86,57 @@ fn the_records_of_a_restored_site_make_none_of_its_original_cross_again() {
         world.publish(bridge, relayed("t", at, &[stream]));
     }
     assert_eq!(world.recorded("s"), ["t 1", "t 2", "t 2"]);
+}
+
+/// The first record of a part of the stream 7, as a sink of this generation sends it.
+fn first_of(generation: u64, part: u32, at: u64) -> Publish {
+    let hop = Hop {
+        stream: 7,
+        generation,
+        part,
+        at,
+        ..Hop::default()
+    };
+    Publish {
+        properties: [Property::User(HOP.into(), hop.to_string().into())]
+            .into_iter()
+            .collect(),
+        ..message("t", &at.to_string(), 1)
+    }
+}
+
+/// What the CONNACK of the next connection of the bridge names.
+fn named(world: &mut World) -> Vec<Crossed> {
+    let bridge = world.client_with("ann/b", lasting(100_000));
+    let Packet::ConnAck(ack) = &world.clients[bridge].answers[0] else {
+        panic!()
+    };
+    Crossed::all_in(&ack.properties).collect()
+}
+
+#[test]
+fn a_site_and_its_copy_are_told_what_has_crossed_and_each_has_its_repeats_recognized() {
+    let mut world = centre();
+    let bridge = world.client_with("ann/b", lasting(100_000));
+    for (generation, part, at) in [(1, 0, 5), (1, 3, 6), (2, 0, 4), (1, 0, 5), (2, 0, 4)] {
+        world.publish(bridge, first_of(generation, part, at));
+    }
+    assert_eq!(world.recorded("s"), ["t 5", "t 6", "t 4"]);
+    let named = named(&mut world).into_iter();
+    assert_eq!(
+        Vec::from_iter(named.map(|it| (it.stream, it.generation, Vec::from_iter(it.last)))),
+        [(7, 1, vec![(0, 5), (3, 6)]), (7, 2, vec![(0, 4)])]
+    );
+}
+
+#[test]
+fn more_parts_than_fit_into_a_property_are_all_named() {
+    let (mut world, parts) = (centre(), heronry_mqtt::relay::CROSSED_PARTS_MAX as u32 + 1);
+    let bridge = world.client_with("ann/b", lasting(100_000));
+    for part in 0..parts {
+        world.publish(bridge, first_of(1, part, u64::MAX));
+    }
+    let named = named(&mut world);
+    assert_eq!(named.len(), 2);
+    assert!(named.into_iter().flat_map(|it| it.last.into_keys()).eq(0..parts));
 }

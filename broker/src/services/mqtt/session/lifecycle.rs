@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::resources::is_client_barred;
-use super::{FrameRef, State, notice_to, transaction_of};
+use super::{FrameRef, State, notice_to, relayed, transaction_of};
 use crate::devices::{self, events::Arrival};
 use crate::engine::account::anonymous::is_admitted;
 use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
@@ -264,6 +264,15 @@ impl MqttService<'_> {
         if let Some(client) = self.mqtt.sessions.holder(frame_ref)
             && client.state == State::Connecting
         {
+            if connected.is_trusted_bridge {
+                let Some(crossed) = relayed::last_crossed(self.engine, &frame_ref.client, io) else {
+                    let ending = Ending::forced(Reason::SERVER_UNAVAILABLE, "lost");
+                    return self.disconnect_client(&frame_ref.client, ending, io);
+                };
+                for crossed in crossed {
+                    self.engine.defer(client.notice(Notice::Crossed(crossed)));
+                }
+            }
             client.state = State::Connected;
             self.engine.defer(client.notice(Notice::Connected(connected)));
             self.send_queue(&frame_ref.client, io);

@@ -1,19 +1,24 @@
 //! Relayed records: what the bridge of another Heronry sends (`docs/decisions/0053-bad-days.md`).
 //!
 //! The session of a trusted bridge notes the spans of the other stream that have crossed, in the transaction that
-//! publishes a record. A refused record leaves a gap, so its repeat is taken.
+//! publishes a record. A refused record leaves a gap, so its repeat is taken. CONNACK names the end of each part's last
+//! span, by which a site finds out that a copy of its disks has used the session.
+
+use std::collections::BTreeMap;
 
 use super::rights::as_subject;
 use super::{Client, qualified};
 use crate::engine::{Engine, Io, Transaction, streams};
 use crate::levels;
-use crate::mqtt::rows::client_key;
+use crate::link::mqtt::Crossed;
+use crate::mqtt::rows::{client_key, split_key};
 use crate::policy::{Action, Subject};
 use crate::pubsub::topic::peer::Publish;
 use crate::tables::{SHARD_SLOTS, Table};
 use heronry_mqtt::Properties;
-use heronry_mqtt::relay::{Hop, digest};
-use heronry_rows::Key;
+use heronry_mqtt::relay::{CROSSED_PARTS_MAX, Hop, digest};
+use heronry_rows::{Key, Rows as _};
+use prost::Message as _;
 
 /// A bridge is trusted if an access rule lets it publish to this topic, which `#` does not match.
 const RIGHT: &str = "$relay";
@@ -30,8 +35,9 @@ struct CrossedRow {
     generation: u64,
     /// The time after which each span begins, by its last time.
     #[prost(btree_map = "uint64, uint64", tag = "4")]
-    spans: std::collections::BTreeMap<u64, u64>,
-    /// The same of another copy of the stream. A restored site sends records of both, and its original may still run.
+    spans: BTreeMap<u64, u64>,
+    /// The same of the former stream or generation. A restored site sends records of two streams, and the original of
+    /// a copy may still run.
     #[prost(message, optional, boxed, tag = "5")]
     other: Option<Box<Self>>,
 }
@@ -91,6 +97,35 @@ impl Client {
     }
 }
 
+/// The last records that have crossed in a session; `None` if its rows cannot be read.
+pub(super) fn last_crossed(engine: &Engine, name: &str, io: &Io<'_>) -> Option<Vec<Crossed>> {
+    let prefix = client_key(engine, Table::MqttReceived, name, &[]);
+    // The table has the packet identifiers of QoS 2 too.
+    let rows_max = usize::from(SHARD_SLOTS) + usize::from(u16::MAX);
+    let rows = engine.rows(io).scan(&prefix, &prefix, rows_max);
+    let rows = rows.inspect_err(|error| tracing::error!(%error, "rows cannot be read"));
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for (key, row) in rows.ok()? {
+        let part = split_key(&key).and_then(|(_, rest)| rest.try_into().ok());
+        let Some(part) = part.map(u16::from_be_bytes) else {
+            continue;
+        };
+        let row = CrossedRow::decode(row).unwrap_or_default();
+        for it in std::iter::once(&row).chain(row.other.as_deref()) {
+            let last = it.spans.last_key_value().map(|(at, _)| (u32::from(part), *at));
+            all.entry((it.stream, it.generation)).or_default().extend(last);
+        }
+    }
+    let named = all.iter().flat_map(|(&(stream, generation), last)| {
+        last.chunks(CROSSED_PARTS_MAX).map(move |last| Crossed {
+            stream,
+            generation,
+            last: last.iter().copied().collect(),
+        })
+    });
+    Some(named.collect())
+}
+
 fn hops_of(publish: &Publish) -> Vec<Hop> {
     Hop::all_in(&Properties::new(publish.message.properties.clone()).unwrap_or_default()).collect()
 }
@@ -110,7 +145,7 @@ fn crossed(engine: &Engine, publish: &Publish, hop: &Hop, io: &Io<'_>) -> Option
             stream: hop.stream,
             generation: hop.generation,
             spans: known.map(|it| it.spans).unwrap_or_default(),
-            other: (row.generation == hop.generation).then(|| Box::new(row)),
+            other: (!row.spans.is_empty()).then(|| Box::new(row)),
         };
     }
     Some((key, row))
