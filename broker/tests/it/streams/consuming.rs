@@ -133,6 +133,21 @@ fn the_first_member_makes_a_consumer_of_its_account_and_gets_records_under_their
 }
 
 #[test]
+fn a_shared_subscription_to_a_consumer_is_refused_with_advice() {
+    let mut world = queue(|_| {});
+    let member = world.client("bob/m");
+    for filter in ["$share/g/$queue/s/q", "$share/g/$queue/s/q/#"] {
+        world.send_subscribe(member, filter, options(1), &[]);
+        world.drain();
+        let refusal = format!("{:?}", world.clients[member].answers);
+        assert!(refusal.contains("/# without $share/GROUP/"), "{refusal}");
+        assert_eq!(world.reason(member), Reason::TOPIC_FILTER_INVALID);
+    }
+    let without_stream = world.subscribe(member, "$share/g/$queue/other/q", options(1));
+    assert_eq!(without_stream, Reason::GRANTED_QOS_1);
+}
+
+#[test]
 fn a_subscription_is_ordinary_without_its_stream_and_a_member_with_it() {
     let mut world = world_of(Topology::Apart, 1);
     let (here, away) = (

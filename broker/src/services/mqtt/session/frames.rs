@@ -227,12 +227,13 @@ impl MqttService<'_> {
         {
             if frames.turns.is_due() {
                 self.take_turns(name, io);
-            } else if let Some((frame, _, done)) = frames.running.pop_front_if(|(.., running)| running.steps == 0) {
+            } else if let Some((frame, lane, done)) = frames.running.pop_front_if(|(.., running)| running.steps == 0) {
                 if done.granted.is_empty() {
+                    let refusals = &mut self.mqtt.sessions.consuming.refusals;
                     let answer = client.notice(Notice::Done(Done {
                         frame,
                         reasons: done.reasons,
-                        explanation: None,
+                        explanation: (lane == Lane::Subscribe).then(|| refusals.remove(name)).flatten(),
                     }));
                     self.engine.defer_all((frame != 0).then_some(answer));
                 } else {

@@ -27,6 +27,10 @@ use heronry_rows::{Key, Value};
 /// With more frames than these behind it, a SUBACK does not wait for retained values: each would cost a round trip.
 const POSTPONED_MAX: usize = 16;
 
+/// Why `$share/GROUP/$queue/…` is refused.
+const SHARED_QUEUE: &str =
+    "write $queue/STREAM/CONSUMER/# without $share/GROUP/: a consumer's members share its records";
+
 /// A subscription whose SUBACK is not sent yet.
 #[derive(Debug)]
 pub(super) struct Granted {
@@ -110,7 +114,7 @@ impl MqttService<'_> {
                     io.count_refusal(RefusalReason::MqttSubscribe);
                     // Access rules report their own refusals, with the rule.
                     if reason != Reason::NOT_AUTHORIZED {
-                        io.report(Incident::of_mqtt_refusal(&frame_ref.client, &filter, reason));
+                        self.report_refused_filter(&frame_ref.client, &filter, reason, io);
                     }
                     reasons.push(reason.0);
                 }
@@ -140,12 +144,16 @@ impl MqttService<'_> {
             return Err(Reason::NOT_AUTHORIZED);
         }
         let scope = Scope::of(self.engine.config(), name, filter)?;
-        let asked = match self.queue_in(name, filter) {
+        let consumer = self.queue_in(name, unqualified(&scope.filter));
+        let asked = match consumer {
             Some(_) => super::consuming::without_wildcard(&scope.filter),
             None => &scope.filter,
         };
         if !self.may_subscribe(name, asked, io) {
             return Err(Reason::NOT_AUTHORIZED);
+        }
+        if consumer.is_some() && scope.group.is_some() {
+            return Err(Reason::TOPIC_FILTER_INVALID);
         }
         let is_new = !self.is_subscribed(name, filter, io);
         if is_new && !self.mqtt.sessions.is(name, |client| client.subscriptions < max) {
@@ -173,6 +181,18 @@ impl MqttService<'_> {
         }
         self.set_subscription(name, filter, Some(row), io);
         Ok((scope, row))
+    }
+
+    /// Tells operators that a filter is refused. For a shared subscription to a consumer they and the client get advice.
+    fn report_refused_filter(&mut self, name: &str, filter: &str, reason: Reason, io: &mut Io<'_>) {
+        let mut incident = Incident::of_mqtt_refusal(name, filter, reason);
+        let consumer = topic::shared(filter).and_then(|(_, levels)| self.queue_in(name, levels));
+        if consumer.is_some() && reason == Reason::TOPIC_FILTER_INVALID {
+            incident = incident.with_detail(SHARED_QUEUE);
+            let refusals = &mut self.mqtt.sessions.consuming.refusals;
+            refusals.insert(name.into(), SHARED_QUEUE.to_owned());
+        }
+        io.report(incident);
     }
 
     /// Has a frame wait for the shards of a filter. Returns the number of steps.
