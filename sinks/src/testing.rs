@@ -40,8 +40,11 @@ impl Cluster for Memory {
         Box::pin(async { newest })
     }
 
-    fn passed<'a>(&'a self, _: &'a Position) -> BoxFuture<'a, Result<Vec<Record>, Problem>> {
-        Box::pin(async { Ok(self.passed.lock().unwrap().clone()) })
+    fn passed<'a>(&'a self, through: &'a Position) -> BoxFuture<'a, Result<Vec<Record>, Problem>> {
+        let all = self.passed.lock().unwrap();
+        let passed = &all[..all.partition_point(|record| record.id.is_behind(through))];
+        let page = passed[passed.len().saturating_sub(1000)..].to_vec();
+        Box::pin(async { Ok(page) })
     }
 
     fn has_lost_session(&self) {

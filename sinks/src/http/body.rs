@@ -4,6 +4,7 @@ use reqwest::header::HeaderValue;
 
 use super::{
     influx::Points,
+    instants::{Instants, Recalled},
     template::{Escape, Template},
 };
 use crate::{Format, Record, Settings, lines::JsonLines};
@@ -28,7 +29,7 @@ enum Joint {
 enum Text {
     Json(JsonLines),
     Template(Template),
-    Influx(Points),
+    Influx(Box<Points>),
 }
 
 impl Body {
@@ -50,7 +51,7 @@ impl Body {
         let text = match (&settings.template, settings.format, escape) {
             (Some(template), None, _) => Text::Template(Template::parse(template, &settings.columns, escape)?),
             (Some(_), Some(_), _) => return Err("a sink has either a `format` or a `template`".to_owned()),
-            (None, Some(Format::Influx), Escape::Text) => Text::Influx(Points::of(settings)?),
+            (None, Some(Format::Influx), Escape::Text) => Text::Influx(Box::new(Points::of(settings)?)),
             (None, None | Some(Format::Json), Escape::Json | Escape::Text) => Text::Json(JsonLines::of(settings)),
             (None, ..) => return Err(format!("{essence} needs a `template`")),
         };
@@ -76,7 +77,26 @@ impl Body {
 
     /// Whether the text of a record depends on the records before it.
     pub(super) fn has_memory(&self) -> bool {
-        matches!(&self.text, Text::Influx(points) if points.has_own_times())
+        matches!(&self.text, Text::Influx(points) if points.instants.is_some())
+    }
+
+    /// Fills that memory with the records of earlier connections.
+    pub(super) async fn recall(&mut self, recalled: Recalled) {
+        let Text::Influx(points) = &mut self.text else { return };
+        points.instants = Some(Instants::after(recalled.missing_until));
+        for record in &recalled.records {
+            let _ = points.line(record);
+            tokio::task::coop::consume_budget().await;
+        }
+        if let Some(instants) = &mut points.instants {
+            instants.dismiss_doubt();
+        }
+    }
+
+    /// See [`Target::warning`](crate::Target::warning).
+    pub(super) fn warning(&self) -> Option<String> {
+        let Text::Influx(points) = &self.text else { return None };
+        points.instants.as_ref()?.warning()
     }
 
     /// The text of a record, or the reason why the record does not fit.

@@ -10,7 +10,7 @@ use reqwest::{
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-use crate::{Context, Problem, network};
+use crate::{Context, Position, Problem, RecordId, network};
 
 /// Bytes of an answer after which the rest is not read.
 const ANSWER_BYTES_MAX: usize = 16 << 10;
@@ -47,6 +47,9 @@ struct Note {
     taken: Option<String>,
     /// The records of the last request that has failed in a [slow start](super::slow_start).
     failed_records: Option<usize>,
+    /// The first record of each part that the sink is known to have sent, if its texts depend on earlier ones.
+    #[serde(default, skip_serializing_if = "Position::is_empty")]
+    began: Position,
 }
 
 impl Endpoint {
@@ -136,6 +139,20 @@ impl Endpoint {
     pub(super) async fn note_failed(&mut self, records: usize) -> Result<(), Problem> {
         self.note.failed_records = Some(records);
         self.save_note().await
+    }
+
+    /// The first record of each part that [`Self::count_as_sent`] has got, perhaps from a former runner.
+    pub(super) const fn began(&self) -> &Position {
+        &self.note.began
+    }
+
+    /// Has the next note keep the first of these records in each part that has none. Returns whether one had none.
+    pub(super) fn count_as_sent(&mut self, ids: impl Iterator<Item = RecordId>) -> bool {
+        let parts = self.note.began.len();
+        for id in ids {
+            self.note.began.entry(id.part).or_insert(id.at);
+        }
+        self.note.began.len() > parts
     }
 
     async fn save_note(&self) -> Result<(), Problem> {

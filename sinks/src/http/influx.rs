@@ -23,7 +23,8 @@ pub(super) struct Points {
     /// One for each column.
     roles: Vec<Role>,
     plain_fields: PlainFields,
-    instants: Instants,
+    /// `None` if the times of points tell records apart, or their tags do.
+    pub(super) instants: Option<Instants>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,32 +66,28 @@ impl Points {
         if measurement.starts_with('#') || measurement.contains('=') {
             return Err("the name of a measurement has no = and does not begin with #".to_owned());
         }
+        let has_own_times = columns.iter().any(|it| it.name == TIME && it.from != Source::Time);
+        let has_id_tag = (columns.iter().zip(&roles)).any(|(it, role)| it.from == Source::Id && *role == Role::Tag);
         Ok(Self {
             measurement: escaped(measurement)?,
             columns,
             roles,
             plain_fields: settings.plain_fields.unwrap_or(PlainFields::Short),
-            instants: Instants::default(),
+            instants: (has_own_times && !has_id_tag).then(Instants::default),
         })
-    }
-
-    /// Whether a point has a time from its record's content, which other records may have too.
-    pub(super) fn has_own_times(&self) -> bool {
-        self.columns.iter().any(|it| it.name == TIME && it.from != Source::Time)
     }
 
     /// The line for a record, or the reason why the record does not fit.
     pub(super) fn line(&mut self, record: &Record) -> Result<String, String> {
         // Points with equal tags and times replace each other. The part tells two records of one microsecond apart.
         let mut time = i128::from(record.time()) * 1000 + i128::from(record.id.part % 1000);
-        let mut has_own_time = false;
+        let mut own_time = None;
         let (mut tags, mut fields) = (BTreeMap::new(), BTreeMap::new());
         for ((column, role), value) in self.columns.iter().zip(&self.roles).zip(row(&self.columns, record)?) {
             match (role, value) {
                 (Role::Time, Value::Time(at)) if column.from != Source::Time => {
                     let nanoseconds = at.timestamp_nanos_opt();
-                    time = nanoseconds.ok_or("the time is not between 1678 and 2261")?.into();
-                    has_own_time = true;
+                    own_time = Some(nanoseconds.ok_or("the time is not between 1678 and 2261")?);
                 }
                 (Role::Time, _) | (_, Value::Null) => {}
                 (Role::Tag, value) => _ = tags.insert(column.name.as_str(), value.to_text().into_owned()),
@@ -116,9 +113,10 @@ impl Points {
         for (name, value) in tags.iter().filter(|(_, value)| !value.is_empty()) {
             let _ = write!(line, ",{}={}", escaped(name)?, escaped(value)?);
         }
-        if has_own_time {
+        if let Some(own) = own_time {
             let names = Vec::from_iter(fields.keys().map(String::as_str).filter(|name| *name != "id"));
-            time = self.instants.claim(&line, &names, time, record);
+            let claim = |instants: &mut Instants| instants.claim(&line, &names, own, record);
+            time = self.instants.as_mut().map_or_else(|| own.into(), claim);
         }
         for (index, (name, value)) in fields.iter().enumerate() {
             let before = if index == 0 { ' ' } else { ',' };
@@ -279,6 +277,7 @@ mod tests {
                 &[][..],
                 "m,topic=air/d1 t=21 1798372800000000000",
             ),
+            ("id t=/t time=/at", &["id"][..], "m,id=ID t=21 1798372800000000000"),
             ("topic=/t", &[][..], "m,heronry_topic=air/d1 topic=21 7000"),
         ] {
             assert_eq!(line(columns, tags, "air/d1", payload).as_deref(), Ok(expected));

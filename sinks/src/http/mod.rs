@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 
-use self::{body::Body, endpoint::Endpoint, slow_start::SlowStart};
+use self::{body::Body, endpoint::Endpoint, instants::Recalled, slow_start::SlowStart};
 use crate::{
     Access, Batch, Context, Format, Position, Problem, Record, RecordId, Rejected, Secret, Settings,
     kinds::Kind,
@@ -88,12 +88,12 @@ fn check(settings: &Settings, _: &Access) -> Result<Vec<String>, String> {
 
 async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
     let mut body = Body::of(&context.settings).map_err(Problem)?;
+    let mut endpoint = Endpoint::new(context.clone(), body.content_type.clone()).await?;
     if body.has_memory() {
-        for record in context.cluster.passed(&context.position).await? {
-            let _ = body.text(&record);
-        }
+        let recalled = Recalled::read(&context, endpoint.began()).await?;
+        endpoint.count_as_sent(recalled.records.iter().map(|record| record.id));
+        body.recall(recalled).await;
     }
-    let endpoint = Endpoint::new(context.clone(), body.content_type.clone()).await?;
     let slow_start = SlowStart::new(context.settings.timeout(), endpoint.failed_records());
     Ok(Box::new(Http {
         slow_start: context.cluster.has_failed().then_some(slow_start),
@@ -132,9 +132,17 @@ impl Transport for Http {
                     Err(reason) => answers.rejected.push(Rejected { id: record.id, reason }),
                 }
             }
+            if self.body.has_memory() && self.endpoint.count_as_sent(ids.iter().copied()) {
+                // The note is due again.
+                self.noted = None;
+            }
             self.deliver(&ids, &texts, &batch.through, answers).await?;
             Ok(batch.through.clone())
         })
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.body.warning()
     }
 }
 

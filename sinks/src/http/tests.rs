@@ -56,7 +56,10 @@ impl Receiver {
 
     async fn open(&self, mut more: Value) -> Box<dyn Target> {
         more["to"] = self.url.as_str().into();
-        open(context(settings(more), &self.cluster)).await.unwrap()
+        let mut context = context(settings(more), &self.cluster);
+        let last = self.cluster.passed.lock().unwrap().last().map(|record| record.id);
+        context.position.extend(last.map(|id| (id.part, id.at)));
+        open(context).await.unwrap()
     }
 
     /// A sink that sends bare payloads.
@@ -280,6 +283,36 @@ async fn a_reading_does_not_replace_one_that_an_earlier_connection_has_written()
     assert_eq!(taken[0].1, "heronry_records,site=site t=21 1798372800000000000\n");
     assert!(taken[1].1.starts_with("heronry_records,site=site t=21 1798372800000"));
     assert_ne!(taken[1].1, taken[0].1);
+}
+
+#[tokio::test]
+async fn a_reading_far_behind_its_twin_keeps_its_point_or_is_warned_of() {
+    let receiver = Receiver::start().await;
+    let settings = json!({"format": "influx", "columns": ["site=topic.1", "t=/t", "time=/at"]});
+    let reading = |n: u64, topic: &str, second: u64| {
+        let payload = json!({"t": 21, "at": 1_798_372_800 + second});
+        record((1_798_372_800 + n) * 1_000_000, topic, payload.to_string())
+    };
+    let earlier = Vec::from_iter((0..2500).map(|n| reading(n, "site/a", n)));
+    let mut first = receiver.open(settings.clone()).await;
+    first.write(&batch(earlier.clone())).await.unwrap();
+    *receiver.cluster.passed.lock().unwrap() = earlier;
+    let after_restart = async |twin: Record| {
+        let mut target = receiver.open(settings.clone()).await;
+        target.write(&batch([twin])).await.unwrap();
+        (receiver.taken.lock().unwrap().pop().unwrap().1, target.warning())
+    };
+
+    let (point, warning) = after_restart(reading(2500, "site/b", 0)).await;
+    assert!(point.contains(" 1798372800000") && !point.contains(" 1798372800000000000"));
+    assert_eq!(warning, None);
+    assert_eq!(after_restart(reading(2500, "site/b", 0)).await, (point, None));
+
+    // The stream deletes the first reading.
+    receiver.cluster.passed.lock().unwrap().remove(0);
+    let warning = after_restart(reading(2500, "site/b", 0)).await.1.unwrap();
+    assert!(warning.contains("record 1798375300000000-0000"), "{warning}");
+    assert_eq!(after_restart(reading(2500, "site/b", 2500)).await.1, None);
 }
 
 #[tokio::test]
