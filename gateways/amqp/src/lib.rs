@@ -71,6 +71,7 @@ pub fn start<'a>(config: &'a Config, gateway: &'a Gateway) -> BoxFuture<'a, Resu
 async fn serve_tls(gateway: Gateway, socket: TcpStream, peer: SocketAddr) {
     if let Ok(Ok(socket)) = timeout(connection::OPEN_TIMEOUT, gateway.accept_tls(&[], socket)).await {
         let certificate = gateway.certificate(&socket);
-        connection::serve(gateway, Box::new(socket), peer.ip().to_canonical(), certificate).await;
+        let socket = Box::new(gateway.watched(socket));
+        connection::serve(gateway, socket, peer.ip().to_canonical(), certificate).await;
     }
 }

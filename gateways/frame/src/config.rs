@@ -1,9 +1,10 @@
 //! Configuration that all gateways of a process share.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
 use heronry_client::Server;
 use heronry_xmpp::stream::AddedDomains;
+use rustls::pki_types::CertificateDer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +13,12 @@ use crate::{Network, Secret, targets, units};
 /// Returns the current TLS of the listener that has a connection to this address, so that a renewed certificate is used
 /// without a restart.
 pub type TlsSource = Arc<dyn Fn(Option<SocketAddr>) -> ListenerTls + Send + Sync>;
+
+/// Waits until a client's certificate would not be accepted any more. Cancel safe.
+pub type Lapse = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
+
+/// Returns the [`Lapse`] of a chain that a client has shown at this address, if its listener needs a certificate.
+pub type LapseSource = Arc<dyn Fn(Option<SocketAddr>, &[CertificateDer<'static>]) -> Option<Lapse> + Send + Sync>;
 
 /// TLS at one listener.
 pub struct ListenerTls {
@@ -43,6 +50,8 @@ pub struct Config {
     pub outside: heronry_xmpp::sasl::OutsideMethods,
     /// The certificate of TLS listeners.
     pub tls: Option<TlsSource>,
+    /// What ends connections when the certificates of their clients expire or are revoked.
+    pub lapses: Option<LapseSource>,
     /// Reverse proxies whose `X-Forwarded-For` is trusted.
     pub proxies: Vec<Network>,
     /// Outgoing HTTP requests.
@@ -64,6 +73,7 @@ impl Config {
             secret,
             outside: Default::default(),
             tls: None,
+            lapses: None,
             proxies: Vec::new(),
             callbacks: Callbacks::default(),
             limits: Limits::default(),

@@ -100,7 +100,7 @@ impl Gateway {
         let handshake = self.accept_tls(&[b"http/1.1"], stream);
         let stream = timeout(self.limits().request_timeout, handshake).await.ok()?.ok()?;
         let certificate = self.certificate(&stream).and_then(|it| it.to_header());
-        Some((Either::Right(Box::new(stream)), certificate))
+        Some((Either::Right(Box::new(self.watched(stream))), certificate))
     }
 
     /// Returns when the socket is dropped, so that an upgraded connection keeps its slot.

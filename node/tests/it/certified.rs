@@ -20,7 +20,7 @@ use crate::{
     admission::{Anybody, FEATURES, OPEN, Stranger, direct},
     broker::Broker,
     fleet::until,
-    process::Place,
+    process::{Place, own_address},
 };
 
 const EXTERNAL: &str = "<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='EXTERNAL'>=</auth>";
@@ -202,6 +202,52 @@ async fn a_session_does_not_outlast_the_certificate_that_began_it() {
         .say("<iq type='get' id='there'><ping xmlns='urn:xmpp:ping'/></iq>")
         .await;
     stays.until("id='there' type='result'").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_of_bosh_or_a_gateway_ends_with_the_certificate_that_its_listener_needs() {
+    const BOSH: &str = "<body xmlns='http://jabber.org/protocol/httpbind' rid='1' to='localhost' wait='60' hold='1' \
+                        ver='1.11' xmlns:xmpp='urn:xmpp:xbosh' xmpp:version='1.0'/>";
+    let files = tempfile::tempdir().unwrap();
+    let (ours, pem) = authority("ours");
+    let (ca, crl) = (files.path().join("ca.pem"), files.path().join("crl.pem"));
+    std::fs::write(&ca, pem).unwrap();
+    std::fs::write(&crl, list(&ours, &[])).unwrap();
+    let at = SocketAddr::from((own_address(), 0));
+    let broker = Broker::with(|config| {
+        (config.edge.https, config.gateway.http.listen_tls) = (vec![at], vec![at]);
+        (config.tls.client_ca, config.tls.client_crl) = (Some(ca), Some(crl.clone()));
+        config.tls.client_listeners = vec![format!("{at}=required")];
+        config.tls.check_interval = Duration::from_millis(100);
+        // Silence is not to end a connection.
+        config.limits.gateway.request_timeout = Duration::from_secs(600);
+        config.limits.http.idle_timeout = Duration::from_secs(600);
+    })
+    .await;
+    broker.user("juliet").await;
+    let listeners = [broker.node.http(), &broker.node.gateways()].concat();
+    let length = BOSH.len();
+    let bosh = format!("POST /bosh HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{BOSH}");
+    let by_password = "GET /v1/tokens HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic anVsaWV0Omp1bGlldA==\r\n\r\n";
+    let mut connections = Vec::new();
+    for (key, request) in [("https", &*bosh), ("listen_tls", by_password)] {
+        let (_, at) = listeners.iter().find(|(name, _)| name.ends_with(key)).unwrap();
+        for serial in [666, 1] {
+            let config = client(&ours, serial, Vec::new());
+            let mut device = Stranger::new(direct(*at, &config).await.unwrap());
+            device.say(request).await;
+            device.until("HTTP/1.1 200").await;
+            connections.push((serial, request, device));
+        }
+    }
+    std::fs::write(&crl, list(&ours, &[666])).unwrap();
+    for (serial, request, mut device) in connections {
+        if serial == 1 {
+            device.say(request).await;
+        }
+        let is_answered = device.try_until("HTTP/1.1 200").await.is_some();
+        assert_eq!(is_answered, serial == 1, "{request}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

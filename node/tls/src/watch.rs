@@ -1,15 +1,18 @@
 //! Certificates that change while devices are connected: the files are looked at now and then, and at SIGHUP.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::sync::{
     Arc, Mutex, PoisonError, RwLock,
     atomic::{AtomicBool, Ordering},
 };
 use std::time::Duration;
 
-use heronry_node_config::{Config, StartError};
+use heronry_gateway::Lapse;
+use heronry_node_config::{Config, StartError, client_identity::Mode};
 use heronry_storage::Metric;
 use metrics::{counter, gauge};
+use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Notify;
 
@@ -17,6 +20,9 @@ use super::{TlsMaterial, expired_list_warning, seconds_until};
 
 /// How often it is said how long the certificate is still good, at least.
 const REPORT: Duration = Duration::from_secs(60);
+
+/// While few chains of clients are watched, one of them is verified in this time.
+const VERIFICATION_PAUSE: Duration = Duration::from_millis(500);
 
 /// The metrics of certificates.
 pub const METRICS: &[Metric] = &[
@@ -48,6 +54,8 @@ pub struct Tls {
     hurry: Notify,
     /// Whether it has been said that a revocation list has run out.
     expired_list_said: AtomicBool,
+    /// Each [`Lapse`] holds a clone, which counts them.
+    lapses: Arc<()>,
 }
 
 /// What files hold, or that they cannot be read.
@@ -80,6 +88,7 @@ impl Tls {
             broken: Mutex::new(None),
             hurry: Notify::new(),
             expired_list_said: AtomicBool::default(),
+            lapses: Arc::default(),
         };
         tls.report();
         Ok(tls)
@@ -100,6 +109,25 @@ impl Tls {
             .chain(current.uncovered.iter().cloned())
             .chain(expired_list)
             .collect()
+    }
+
+    /// The end of a chain that a client has shown at `local`, if the listener there needs a certificate. It is noticed
+    /// within half of `limits.edge.ping_after`, as on an edge's streams.
+    pub fn lapse(self: &Arc<Self>, local: Option<SocketAddr>, chain: &[CertificateDer<'static>]) -> Option<Lapse> {
+        let (material, pause_max) = (self.current(), self.config.limits.edge.ping_after / 2);
+        if pause_max.is_zero() || !material.identities.mode_at(|| local).is_some_and(Mode::is_required) {
+            return None;
+        }
+        let (tls, chain, counted) = (Arc::clone(self), chain.to_vec(), Arc::clone(&self.lapses));
+        Some(Box::pin(async move {
+            loop {
+                let watched = u32::try_from(Arc::strong_count(&counted) - 1).unwrap_or(u32::MAX);
+                tokio::time::sleep(VERIFICATION_PAUSE.saturating_mul(watched).min(pause_max)).await;
+                if !tls.current().accepts(&chain) {
+                    return;
+                }
+            }
+        }))
     }
 
     /// Has the files looked at now.

@@ -62,8 +62,13 @@ async fn serve(server: &Arc<Server>, socket: TcpStream, ip: IpAddr, tls: bool) -
         return Stream::new(server, socket, ip, None).run().await;
     }
     let handshake = server.gateway.accept_tls(&[b"coap"], socket);
-    let socket = Box::new(timeout(LOGIN_TIMEOUT, Box::pin(handshake)).await??);
-    let certificate = server.gateway.certificate(&socket);
+    let (certificate, socket) = {
+        let socket = timeout(LOGIN_TIMEOUT, Box::pin(handshake)).await??;
+        (
+            server.gateway.certificate(&socket),
+            Box::new(server.gateway.watched(socket)),
+        )
+    };
     Stream::new(server, socket, ip, certificate).run().await
 }
 

@@ -20,6 +20,7 @@ pub fn frame(
     secret: Secret,
     tls: Arc<Tls>,
 ) -> Result<Gateway, StartError> {
+    let watching = Arc::clone(&tls);
     Ok(Gateway::new(heronry_gateway::Config {
         domains: config.domains.clone(),
         added_domains,
@@ -30,6 +31,7 @@ pub fn frame(
         secret,
         outside: config.auth.outside(),
         tls: Some(Arc::new(move |local| tls.current().of_gateway(local))),
+        lapses: Some(Arc::new(move |local, chain| watching.lapse(local, chain))),
         proxies: config
             .edge
             .http_proxies

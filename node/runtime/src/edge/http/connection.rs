@@ -50,6 +50,12 @@ pub(in crate::edge) fn accept(edge: &Arc<Edge>, stream: TcpStream, address: IpAd
 
 async fn serve(peer: &Peer, site: Site, socket: Socket) -> hyper::Result<()> {
     let (edge, config) = (&peer.edge, &peer.http.config);
+    // A BOSH session has no socket whose certificate its stream could watch.
+    let lapse = edge.tls.lapse(socket.local(), socket.client_chain());
+    let has_lapsed = async {
+        lapse?.await;
+        Some(())
+    };
     let has_request = AtomicBool::new(false);
     let service = service_fn(|request| {
         has_request.store(true, Ordering::Relaxed);
@@ -68,6 +74,7 @@ async fn serve(peer: &Peer, site: Site, socket: Socket) -> hyper::Result<()> {
     };
     let parts = tokio::select! {
         parts = connection.without_shutdown() => parts?,
+        Some(()) = has_lapsed => return Ok(()),
         true = is_silent => {
             metrics::timed_out("header");
             return Ok(());
