@@ -98,7 +98,7 @@ pub enum What {
         /// Which.
         item: String,
     },
-    /// The service has refused the item: it answered with an error.
+    /// The service has refused the item: it answered with an error that is no time-out.
     Denied {
         /// Which.
         item: String,

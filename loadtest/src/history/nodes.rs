@@ -15,7 +15,8 @@ struct Item<'a> {
     /// When it was published and when it was confirmed: places in the history.
     began: usize,
     confirmed: Option<usize>,
-    denied: bool,
+    /// The condition with which it was refused.
+    denied: Option<&'a str>,
 }
 
 /// What a session has heard of a node: the first number missing is one more than the last.
@@ -95,16 +96,16 @@ fn items<'a>(history: &'a History, found: &mut Vec<Violation>) -> BTreeMap<&'a s
                     node,
                     began: place,
                     confirmed: None,
-                    denied: false,
+                    denied: None,
                 };
                 if items.insert(item, new).is_some() {
                     found.push(Violation::Nonsense(format!("item {item} is published twice")));
                 }
             }
-            What::Confirmed { item } | What::Denied { item, .. } => match items.get_mut(item.as_str()) {
-                Some(known) if matches!(event.what, What::Confirmed { .. }) => known.confirmed = Some(place),
-                Some(known) => known.denied = true,
-                None => found.push(Violation::Nonsense(format!(
+            What::Confirmed { item } | What::Denied { item, .. } => match (items.get_mut(item.as_str()), &event.what) {
+                (Some(known), What::Denied { condition, .. }) => known.denied = Some(condition),
+                (Some(known), _) => known.confirmed = Some(place),
+                (None, _) => found.push(Violation::Nonsense(format!(
                     "item {item} is answered and was not published"
                 ))),
             },
@@ -119,8 +120,14 @@ fn wanted(items: &BTreeMap<&str, Item<'_>>, node: &str, id: &str, by: &str, foun
     let why = match items.get(id) {
         None => "nobody has published it",
         Some(item) if item.node != node => "it was published to another node",
-        Some(item) if item.denied => "it was refused",
-        Some(_) => return,
+        Some(item) => {
+            return found.extend(item.denied.map(|condition| Violation::DeniedItem {
+                node: node.to_owned(),
+                item: id.to_owned(),
+                by: by.to_owned(),
+                condition: condition.to_owned(),
+            }));
+        }
     };
     found.push(Violation::Unwanted {
         node: node.to_owned(),

@@ -542,7 +542,7 @@ fn what_was_confirmed_is_kept_and_what_was_refused_is_not_told() {
          b notified t n 3 i4
          b contents n",
         &[
-            "b found item i2 of node n: it was refused",
+            "b found item i2 of node n: it was refused with forbidden",
             "b found item i3 of node n: it was published to another node",
             "b found item i4 of node n: nobody has published it",
             "node n has confirmed item i1, and does not have it",

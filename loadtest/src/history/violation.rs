@@ -97,6 +97,18 @@ pub enum Violation {
         /// What is wrong with it.
         why: &'static str,
     },
+    /// A pubsub node has, or tells of, an item that it has refused.
+    #[error("{by} found item {item} of node {node}: it was refused with {condition}")]
+    DeniedItem {
+        /// Which node.
+        node: String,
+        /// Which item.
+        item: String,
+        /// The device that found it.
+        by: String,
+        /// The condition of the error that its publisher got.
+        condition: String,
+    },
     /// A notification came again, or after a later one.
     #[error("{by} was notified of number {number} of node {node} after number {last}, in session {session}")]
     NotifiedAgain {

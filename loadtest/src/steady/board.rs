@@ -74,15 +74,9 @@ impl Board {
             item: item.to_owned(),
         });
         let payload = Element::new("reading", PAYLOAD).with_text(item);
-        let item = item.to_owned();
-        match node.publish(&Item::named(&*item, payload)).await {
-            Ok(()) => saw(What::Confirmed { item }),
-            Err(RequestError::Refused(error)) => saw(What::Denied {
-                item,
-                condition: error.condition.name().to_owned(),
-            }),
-            // Nobody knows.
-            Err(_) => {}
+        let answer = node.publish(&Item::named(item, payload)).await;
+        if let Some(what) = outcome(item.to_owned(), answer) {
+            saw(what);
         }
     }
 
@@ -105,6 +99,21 @@ impl Board {
     }
 }
 
+/// What the answer to a publish says about its item; `None` if the outcome is unknown.
+fn outcome(item: String, answer: Result<(), RequestError>) -> Option<What> {
+    let Err(error) = answer else {
+        return Some(What::Confirmed { item });
+    };
+    match error.condition()? {
+        // The broker has stopped waiting for the node's shard or server, which may still carry the publish out.
+        Condition::RecipientUnavailable | Condition::RemoteServerTimeout => None,
+        condition => Some(What::Denied {
+            item,
+            condition: condition.name().to_owned(),
+        }),
+    }
+}
+
 /// Whether the device writes down what its node has in the end.
 pub(super) fn is_first_member(index: usize) -> bool {
     index.is_multiple_of(MEMBERS)
@@ -122,4 +131,31 @@ pub(super) fn notified(message: &Stanza, session: &str) -> Option<What> {
         number,
         items: ids.collect(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refused(condition: Condition) -> Option<What> {
+        outcome("i".to_owned(), Err(RequestError::Refused(Box::new(condition.into()))))
+    }
+
+    #[test]
+    fn a_timeout_leaves_the_outcome_of_a_publish_unknown() {
+        assert_eq!(refused(Condition::RecipientUnavailable), None);
+        assert_eq!(refused(Condition::RemoteServerTimeout), None);
+        assert_eq!(outcome("i".to_owned(), Err(RequestError::Timeout)), None);
+    }
+
+    #[test]
+    fn other_errors_deny_the_item_also_under_overload() {
+        for condition in [Condition::Forbidden, Condition::ResourceConstraint] {
+            let denied = What::Denied {
+                item: "i".to_owned(),
+                condition: condition.name().to_owned(),
+            };
+            assert_eq!(refused(condition), Some(denied));
+        }
+    }
 }
