@@ -211,22 +211,12 @@ fn announce(config: &Config, node: &Node, admin: SocketAddr, flags: &str, trying
     }
     let ready = format!("{ready}, admin {admin}");
 
-    let domain = config.domains.first().map_or("localhost", String::as_str);
     let program = std::env::args().next().unwrap_or_else(|| "heronry".to_owned());
     let data = config.data().display();
-    let server = match (node.c2s().first(), node.c2s_tls().first()) {
-        (Some(address), _) => format!("port {} of this machine", address.port()),
-        (None, Some(address)) => format!("port {} of this machine, with TLS from the start", address.port()),
-        (None, None) => "no port: edge.c2s and edge.c2s_tls are empty".to_owned(),
-    };
-    let certificate = match &config.tls.certificate {
-        Some(_) => "",
-        None => " (the certificate is one we signed ourselves: accept it)",
-    };
+    let (account, login) = first_login(config, [node.c2s(), node.c2s_tls(), node.mqtt(), node.mqtt_tls()]);
     let help = format!(
         "
-  add an account   {program} user add juliet@{domain}{flags}
-  log in           with any XMPP client as juliet@{domain}, {server}{certificate}
+  add an account   {program} user add {account}{flags}{login}
   look             {program} status{flags}
                    http://{admin}/metrics
   stop             Ctrl-C; accounts and messages stay in {data}
@@ -243,6 +233,35 @@ fn announce(config: &Config, node: &Node, admin: SocketAddr, flags: &str, trying
     });
     if let Err(error) = saying {
         tracing::warn!(%error, "standard output does not say that the broker is ready: there is no thread for it");
+    }
+}
+
+/// An account to try, and the line that says how it logs in. The line is empty without a listener of XMPP or MQTT.
+fn first_login(config: &Config, [c2s, c2s_tls, mqtt, mqtt_tls]: [&[SocketAddr]; 4]) -> (String, String) {
+    let domain = config.domains.first().map_or("localhost", String::as_str);
+    let certificate = match &config.tls.certificate {
+        Some(_) => "",
+        None => " (the certificate is one we signed ourselves: accept it)",
+    };
+    let line = |client: &str, address: &SocketAddr, tls: &str, certificate: &str| {
+        let port = address.port();
+        format!("\n  log in           with any {client}, port {port} of this machine{tls}{certificate}")
+    };
+    let by_xmpp = |address, tls| {
+        let client = format!("XMPP client as juliet@{domain}");
+        (format!("juliet@{domain}"), line(&client, address, tls, certificate))
+    };
+    let by_mqtt = |address: &SocketAddr, tls, certificate| {
+        let names = config.gateway.mqtt.names_at(|| Some(*address));
+        let account = format!("juliet@{}", names.domain.as_deref().unwrap_or(domain));
+        (account, line("MQTT client as juliet", address, tls, certificate))
+    };
+    match (c2s, c2s_tls, mqtt, mqtt_tls) {
+        ([address, ..], ..) => by_xmpp(address, ""),
+        (_, [address, ..], ..) => by_xmpp(address, ", with TLS from the start"),
+        (.., [address, ..], _) => by_mqtt(address, "", ""),
+        (.., [address, ..]) => by_mqtt(address, ", with TLS", certificate),
+        _ => (format!("juliet@{domain}"), String::new()),
     }
 }
 
@@ -274,5 +293,26 @@ impl Signals {
             _ = self.terminate.recv() => "SIGTERM",
             _ = self.interrupt.recv() => "SIGINT",
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_advises_a_client_for_a_listener_that_exists() {
+        let (mut config, at) = (Config::default(), [SocketAddr::from(([127, 0, 0, 1], 7))]);
+        config.gateway.mqtt.domain = Some("plant".to_owned());
+        let (account, line) = first_login(&config, [&at, &[], &at, &[]]);
+        assert_eq!(account, "juliet@localhost");
+        assert!(line.contains("XMPP client as juliet@localhost, port 7"), "{line}");
+        let (account, line) = first_login(&config, [&[], &[], &at, &[]]);
+        assert_eq!(account, "juliet@plant");
+        assert!(
+            line.ends_with("MQTT client as juliet, port 7 of this machine"),
+            "{line}"
+        );
+        assert_eq!(first_login(&config, [&[]; 4]).1, "");
     }
 }
