@@ -81,6 +81,13 @@ impl TimeOfDay {
         self.agreed.load(Relaxed) != 0
     }
 
+    /// Takes the time that a node has told a moment ago, in a process that is no node itself.
+    pub fn follow(&self, told: SystemTime, skew_max: Duration) {
+        self.skew_max
+            .store(skew_max.as_micros().try_into().unwrap_or(u64::MAX), Relaxed);
+        self.agreed.store(self.base(micros(told)), Relaxed);
+    }
+
     /// The time of day while the machine's clock shows `shown`.
     pub fn corrected(&self, shown: SystemTime) -> SystemTime {
         match self.agreed.load(Relaxed) {
@@ -249,6 +256,16 @@ mod tests {
             assert_eq!(after_noon(&clocks), 60);
             assert_eq!(clocks.wrong(), [1, 9].map(|node| (NodeId(node), step as f64)).into());
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_process_that_is_no_node_believes_its_machine_only_near_the_told_time() {
+        let time = TimeOfDay::default();
+        let at = |after_noon: i64| UNIX_EPOCH + Duration::from_secs((NOON + after_noon) as u64);
+        time.follow(at(0), Duration::from_secs(5));
+        tokio::time::advance(Duration::from_secs(60)).await;
+        let believed = [-7200, 63, 7200].map(|shown| time.corrected(at(shown)));
+        assert_eq!(believed, [60, 63, 60].map(at));
     }
 
     #[tokio::test(start_paused = true)]

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use axum::{Router, http::StatusCode, routing::get};
@@ -11,6 +11,7 @@ use heronry_broker::link::{
     mqtt::Message,
     streams::{Answer, Request, What},
 };
+use heronry_cluster::TimeOfDay;
 use heronry_node_admin::AdminAddress;
 use heronry_node_config::{Config, Loaded, StartError};
 use heronry_node_sinks::{Runner, Shards};
@@ -178,6 +179,11 @@ impl Shards for Ports {
             let reply = self
                 .relay(relayed, if is_renewal { RENEWAL_TIMEOUT } else { TIMEOUT })
                 .await?;
+            // Only the answer to a renewal is sure to be recent. The first precedes all sinks.
+            if is_renewal && reply.time != 0 {
+                let told = UNIX_EPOCH + Duration::from_micros(reply.time);
+                TimeOfDay::of_process().follow(told, self.config.limits.link.clock_skew_max);
+            }
             Answer::decode(reply.answer).map_err(|error| Problem(format!("the broker's answer is damaged: {error}")))
         })
     }

@@ -102,6 +102,7 @@ pub async fn relay(
         let messages = messages.map_err(|_| unknown())?;
         reply.refusals = publish(broker, config, (&relayed.domain, &relayed.sink), messages).await?;
     }
+    reply.time = heronry_node_clock::unix_micros();
     Ok(reply)
 }
 
