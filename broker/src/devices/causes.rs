@@ -6,7 +6,7 @@ use heronry_xmpp::stream::{StreamCondition, StreamError};
 
 use crate::engine::Loss;
 use crate::link::mqtt::LABEL_DENIED;
-use crate::policy::Denial;
+use crate::policy::LabelDenial;
 use crate::quotas::Quota;
 
 /// Declares each cause with its name and its words, which are also its documentation. A new one goes to the end:
@@ -128,7 +128,7 @@ impl Cause {
     pub fn of_stanza_error(error: &StanzaError) -> Self {
         match error.condition {
             _ if error.application.iter().any(|it| it.name() == "payload-too-big") => Self::TooLarge,
-            _ if Denial::has_caused(error) => Self::DeniedLabel,
+            _ if LabelDenial::has_caused(error) => Self::DeniedLabel,
             _ if Quota::of_error(error).is_some() => Self::Quota,
             Condition::ResourceConstraint | Condition::PolicyViolation => Self::Quota,
             Condition::Forbidden | Condition::NotAllowed | Condition::NotAuthorized => Self::NotAuthorized,

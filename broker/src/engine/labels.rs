@@ -14,7 +14,7 @@ use crate::devices::{Cause, Incident, IncidentKind};
 use crate::identity::Identity;
 use crate::link::Origin;
 use crate::link::mqtt::Message;
-use crate::policy::{Action, Denial, Holder, Label, Question, Subject};
+use crate::policy::{Action, Holder, Label, LabelDenial, Question, Subject};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::security_labels::{SecurityLabel, is_label};
@@ -143,7 +143,7 @@ pub(super) fn withholds(
 
 /// Counts, reports, traces and audits the refusal of what a full JID has sent to a bare JID or a qualified topic.
 #[cold]
-pub(crate) fn refuse(engine: &Engine, from: &str, to: &str, denial: &Denial, io: &mut Io<'_>) {
+pub(crate) fn refuse(engine: &Engine, from: &str, to: &str, denial: &LabelDenial, io: &mut Io<'_>) {
     io.count_refusal(match denial.holder {
         None => RefusalReason::LabelUnknown,
         Some(Holder::Sender) => RefusalReason::LabelSender,
@@ -170,7 +170,12 @@ pub(crate) fn refuse(engine: &Engine, from: &str, to: &str, denial: &Denial, io:
 
 /// What the labels of a domain's policy have against the attempt in a question. Nothing is counted, and the settings of
 /// a node itself are in another shard.
-pub(super) fn explain(config: &Config, domain: &str, subject: &Subject<'_>, question: &Question) -> Option<Denial> {
+pub(super) fn explain(
+    config: &Config,
+    domain: &str,
+    subject: &Subject<'_>,
+    question: &Question,
+) -> Option<LabelDenial> {
     let own = config
         .catalogue_at(subject.domain())
         .filter(|_| question.action() == Action::Message);

@@ -90,6 +90,7 @@ mod restore;
 mod results;
 mod resumptions;
 mod revocations;
+pub(crate) mod rights;
 mod router;
 mod routine;
 pub(crate) mod rules;

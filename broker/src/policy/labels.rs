@@ -79,7 +79,7 @@ pub(crate) enum Holder {
 
 /// A label that is above a clearance, or unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Denial {
+pub(crate) struct LabelDenial {
     /// The name of the label.
     pub(crate) label: Box<str>,
     /// `None` for an unknown label.
@@ -151,12 +151,12 @@ impl Catalogue {
     ///
     /// # Errors
     /// The label is above it.
-    pub(crate) fn check(&self, level: &Level, holder: Holder, clearance: &Level) -> Result<(), Denial> {
+    pub(crate) fn check(&self, level: &Level, holder: Holder, clearance: &Level) -> Result<(), LabelDenial> {
         let is_known = matches!(level, Level::Known(_));
         if is_known && level <= clearance {
             return Ok(());
         }
-        Err(Denial {
+        Err(LabelDenial {
             label: self.name(level).into(),
             holder: is_known.then_some(holder),
         })
@@ -268,7 +268,7 @@ impl Label {
     ///
     /// # Errors
     /// It is above that.
-    pub(crate) fn check(&self, holder: Holder, subject: &Subject<'_>) -> Result<(), Denial> {
+    pub(crate) fn check(&self, holder: Holder, subject: &Subject<'_>) -> Result<(), LabelDenial> {
         self.catalogue
             .check(&self.level, holder, &self.catalogue.clearance(subject))
     }
@@ -278,7 +278,7 @@ impl Label {
     ///
     /// # Errors
     /// It is above the lowest, and the address is another.
-    pub(crate) fn check_destination(&self, to: &Jid, config: &Config) -> Result<(), Denial> {
+    pub(crate) fn check_destination(&self, to: &Jid, config: &Config) -> Result<(), LabelDenial> {
         let own = Some(self.catalogue.domain());
         let is_service = |label: &str| config.domain_below(label, to.domain()) == own;
         match Some(to.domain()) == own || is_service(&config.pubsub_label) || is_service(&config.muc.label) {
@@ -297,7 +297,7 @@ impl Bounds {
     ///
     /// # Errors
     /// It is above the clearance.
-    pub(crate) fn admit(&self, given: Option<Level>) -> Result<Option<Level>, Denial> {
+    pub(crate) fn admit(&self, given: Option<Level>) -> Result<Option<Level>, LabelDenial> {
         let level = given.or_else(|| self.default.clone());
         let check = |level| {
             self.catalogue
@@ -313,7 +313,7 @@ impl Bounds {
     }
 }
 
-impl Denial {
+impl LabelDenial {
     /// A clause for people. It names no clearance, which is not for the other party to know.
     pub(crate) fn clause(&self) -> String {
         let problem = match self.holder {

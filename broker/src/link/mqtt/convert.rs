@@ -1,7 +1,7 @@
 //! Conversions between MQTT and XMPP: messages and payloads, reason codes and stanza errors.
 
 use super::Message;
-use crate::policy::Denial;
+use crate::policy::LabelDenial;
 use crate::sizes::Bound;
 use heronry_mqtt::{Properties, Property, Reason, topic};
 use heronry_xmpp::stanza::{Condition, StanzaError};
@@ -118,7 +118,7 @@ pub(crate) fn reason_of(error: &StanzaError) -> Reason {
         return quota.reason();
     }
     match error.condition {
-        _ if Denial::has_caused(error) => LABEL_DENIED,
+        _ if LabelDenial::has_caused(error) => LABEL_DENIED,
         // A publisher that may not create a node gets `item-not-found`.
         Condition::Forbidden | Condition::NotAuthorized | Condition::NotAllowed | Condition::ItemNotFound => {
             Reason::NOT_AUTHORIZED

@@ -10,7 +10,7 @@ use super::config::Config;
 use super::payload::NewItem;
 use super::{Answer, Evaluation, ItemRow, Node, Waiver, attachments};
 use crate::identity::SessionIdentity;
-use crate::policy::{Bounds, Catalogue, Denial, Level, Subject};
+use crate::policy::{Bounds, Catalogue, LabelDenial, Level, Subject};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::data_forms::{Field, FieldType, Form, Kind};
@@ -38,7 +38,7 @@ pub(crate) struct AsLabelled {
     /// The highest label in the request.
     given: Option<Level>,
     /// Why a publish was refused, for the records.
-    pub(crate) denial: Option<Denial>,
+    pub(crate) denial: Option<LabelDenial>,
     /// The labels of the removed items that had one, by id.
     removed: BTreeMap<String, String>,
 }

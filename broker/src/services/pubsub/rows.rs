@@ -5,6 +5,7 @@ use super::chaining::ChainRow;
 use super::config::Config;
 use super::options::Options;
 use crate::census::{self, Census};
+pub(crate) use crate::engine::rights::Affiliation;
 use crate::identity::Identity;
 use crate::link::ShardId;
 use crate::pubsub::collection_nodes::rows::ParentRow;
@@ -212,24 +213,6 @@ impl StateRow {
             self.census = None;
         }
     }
-}
-
-/// An entity's affiliation with a node (§4.1).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
-#[repr(i32)]
-pub(crate) enum Affiliation {
-    /// Nothing: there is no row.
-    None = 0,
-    /// May do everything.
-    Owner = 1,
-    /// May publish, subscribe and retrieve.
-    Publisher = 2,
-    /// May publish, and nothing else.
-    PublishOnly = 3,
-    /// May subscribe and retrieve.
-    Member = 4,
-    /// May do nothing.
-    Outcast = 5,
 }
 
 /// An affiliation.

@@ -3,10 +3,10 @@
 
 use super::labels;
 use super::payloads::Batch;
-use super::permits::Asked;
 use super::publishing::{Target, target_of};
 use super::queue::Open;
 use super::{Client, Sessions, qualified};
+use crate::engine::rights::Asked;
 use crate::engine::{Config, Engine, Io, Transaction, owners, rules};
 use crate::identity::{Identity, SessionIdentity};
 use crate::link::mqtt::{Connect, Message, client_id};
@@ -152,7 +152,7 @@ impl MqttService<'_> {
             topic,
             policies: policies.changes() + owners::changes(self.engine),
         };
-        self.mqtt.sessions.permits.allow(&asked, ask)
+        self.mqtt.sessions.verdicts.allow(&asked, ask)
     }
 
     /// The answer to a publish that rules or labels refuse for this reason. `is_strict`: an error would end the connection.

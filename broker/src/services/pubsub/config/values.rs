@@ -1,6 +1,7 @@
 //! Configuration values: the kinds of value that a field may hold, and their conversion to and from forms.
 
 use super::super::limits::Limits;
+pub(crate) use crate::engine::rights::{AccessModel, PublishModel};
 use crate::pubsub::aggregator::Function;
 use crate::pubsub::node_search::area::GeoPoint;
 use heronry_xmpp::jid::Jid;
@@ -41,6 +42,13 @@ macro_rules! choices {
         #[repr(i32)]
         pub(crate) enum $name { $($(#[$of])* $variant = $number,)* }
 
+        words!($name { $($variant $word,)* });
+    };
+}
+
+/// Gives the values of an enumeration their words in forms.
+macro_rules! words {
+    ($name:ident { $($variant:ident $word:literal,)* }) => {
         impl Value for $name {
             type Stored = i32;
             const TYPE: FieldType = FieldType::ListSingle;
@@ -58,33 +66,8 @@ macro_rules! choices {
     };
 }
 
-choices! {
-    /// The entities that may subscribe and retrieve items (§4.5).
-    AccessModel {
-        /// All entities.
-        Open = 0 "open",
-        /// Subscribers to an owner's presence.
-        Presence = 1 "presence",
-        /// Contacts in certain groups of an owner's roster.
-        Roster = 2 "roster",
-        /// Entities that an owner approves.
-        Authorize = 3 "authorize",
-        /// Entities that an owner has listed.
-        Whitelist = 4 "whitelist",
-    }
-}
-
-choices! {
-    /// The entities that may publish.
-    PublishModel {
-        /// Publishers and owners.
-        Publishers = 0 "publishers",
-        /// Subscribers, too.
-        Subscribers = 1 "subscribers",
-        /// All entities.
-        Open = 2 "open",
-    }
-}
+words!(AccessModel { Open "open", Presence "presence", Roster "roster", Authorize "authorize", Whitelist "whitelist", });
+words!(PublishModel { Publishers "publishers", Subscribers "subscribers", Open "open", });
 
 choices! {
     /// The effect of a publish to a full node (§7.1.2.5).

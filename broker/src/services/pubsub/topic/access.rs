@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use prost::Message;
-use sha2::{Digest, Sha256};
 
 use super::rows::fleet_key;
 use super::usage::LastPassed;
-use crate::engine::{Config, Creators};
+use crate::engine::Creators;
+use crate::engine::rights::Accounts;
 use crate::link::ShardId;
 use crate::link::mqtt::fleet::FleetRow;
 use crate::policy::Bounds;
@@ -17,67 +16,7 @@ use crate::pubsub::labels;
 use crate::pubsub::rows::{AffiliationRow, affiliations_prefix};
 use crate::pubsub::{AccessModel, Affiliation, Evaluation, Node};
 use crate::tables::{Table, shard_key};
-use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
-
-const DIGEST_BYTES: usize = 16;
-
-/// A set of accounts: all but the listed ones, or only those. Administrators are in it, unless it is of a shadow.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Accounts {
-    #[prost(bool, tag = "1")]
-    only: bool,
-    /// Sorted digests of bare JIDs: their size does not depend on the names that an owner chooses.
-    #[prost(bytes = "bytes", tag = "2")]
-    listed: Bytes,
-    /// They are the readers of a shadow at one moment, so only their connected clients count. Not below feature level 16.
-    #[prost(bool, tag = "96")]
-    pub(crate) are_of_shadow: bool,
-}
-
-impl Accounts {
-    fn new<'a>(only: bool, listed: impl IntoIterator<Item = &'a str>) -> Self {
-        let mut digests: Vec<_> = listed.into_iter().map(digest).collect();
-        digests.sort_unstable();
-        let listed = digests.concat().into();
-        Self {
-            only,
-            listed,
-            are_of_shadow: false,
-        }
-    }
-
-    /// The readers of a message of a shadow.
-    pub(crate) fn of_shadow<'a>(only: bool, listed: impl IntoIterator<Item = &'a str>) -> Self {
-        Self {
-            are_of_shadow: true,
-            ..Self::new(only, listed)
-        }
-    }
-
-    /// Whether it is limited to listed accounts other than this one.
-    pub(super) fn is_of_others(&self, account: &str) -> bool {
-        self.only && !self.listed.is_empty() && !self.lists(account)
-    }
-
-    pub(super) fn is_everybody(&self) -> bool {
-        !self.only && self.listed.is_empty()
-    }
-
-    pub(crate) fn contains(&self, account: &str, config: &Config) -> bool {
-        self.lists(account) == self.only
-            || (!self.are_of_shadow && Jid::parse(account).is_ok_and(|account| config.administers_own(&account)))
-    }
-
-    fn lists(&self, account: &str) -> bool {
-        let (digests, _) = self.listed.as_chunks::<DIGEST_BYTES>();
-        !digests.is_empty() && digests.binary_search(&digest(account)).is_ok()
-    }
-}
-
-fn digest(account: &str) -> [u8; DIGEST_BYTES] {
-    Sha256::digest(account).first_chunk().copied().unwrap_or_default()
-}
 
 /// Which accounts of its domain may do what at a topic.
 #[derive(Debug, Default)]
@@ -136,7 +75,7 @@ impl Access {
     /// Bytes of its lists.
     pub(super) fn size(&self) -> usize {
         let sets = self.readers.0.values().chain([&self.readers.1, &self.publishers]);
-        sets.map(|accounts| accounts.listed.len()).sum()
+        sets.map(Accounts::size).sum()
     }
 }
 

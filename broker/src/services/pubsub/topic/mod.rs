@@ -38,7 +38,6 @@ mod watch;
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::link::ShardId;
-pub(crate) use access::Accounts;
 use credit::Credit;
 pub(crate) use node::AsTopic;
 

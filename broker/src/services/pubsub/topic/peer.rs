@@ -6,8 +6,8 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::Accounts;
 use super::things::{Screened, Subscribed};
+use crate::engine::rights::Accounts;
 use crate::engine::streams::Inheritance;
 use crate::engine::{Effect, Io, Transaction};
 use crate::link::mqtt::fleet::FleetEffect;

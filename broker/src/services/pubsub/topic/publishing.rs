@@ -10,7 +10,7 @@ use crate::devices::{Cause, Incident, IncidentKind};
 use crate::engine::{Io, Loss, Pressure, RefusalReason, Transaction};
 use crate::link::mqtt::{FRAMES_MAX, LABEL_DENIED, reason_of};
 use crate::link::{FrameId, ShardId};
-use crate::policy::Denial;
+use crate::policy::LabelDenial;
 use crate::pubsub::payload::NewItem;
 use crate::pubsub::{NodeAddress, PubsubService, Refusal, Waiver};
 use heronry_mqtt::Reason;
@@ -264,7 +264,7 @@ impl PubsubService<'_> {
             (Err(Refusal::AskQuota), _) => Err(Reason::SERVER_BUSY),
             (Err(_), _) if is_strained => Err(Reason::SERVER_BUSY),
             // That is recorded already.
-            (Err(Refusal::Error(error)), _) if Denial::has_caused(&error) => Err(LABEL_DENIED),
+            (Err(Refusal::Error(error)), _) if LabelDenial::has_caused(&error) => Err(LABEL_DENIED),
             (Err(refusal), _) => {
                 io.count_refusal(RefusalReason::MqttPublish);
                 let incident = match &refusal {

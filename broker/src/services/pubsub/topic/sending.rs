@@ -2,9 +2,9 @@
 
 use prost::Message;
 
-use super::Accounts;
 use super::credit::DELIVERY_BYTES;
 use super::peer::{Audience, Deliver, EffectBody, Member, PeerBody, Publication, Publish, Routing};
+use crate::engine::rights::Accounts;
 use crate::engine::{Io, RefusalReason, Transaction};
 use crate::link::{Durable, ShardId};
 use crate::pubsub::{PubsubService, event_key};

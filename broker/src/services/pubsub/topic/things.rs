@@ -4,10 +4,10 @@
 //! The topics of a thing's shadow have no node. The things service publishes to them along their routes, and names the
 //! readers of each message. Only the thing's shard knows whether a name is a thing's, so all else passes that shard first.
 
-use super::Accounts;
 use super::access::Access;
 use super::index::unqualified;
 use super::peer::{Audience, Deliver, EffectBody, Publication, account_of};
+use crate::engine::rights::Accounts;
 use crate::engine::{Config, Engine, Io, RefusalReason, Transaction};
 use crate::levels;
 use crate::link::mqtt::Message;

@@ -9,8 +9,8 @@ use serde_json::{Map, Value as Json, json};
 
 use super::{control, gateway, shadow, twin};
 use crate::engine::Activity;
+use crate::engine::rights::Accounts;
 use crate::link::mqtt::Message;
-use crate::pubsub::topic::Accounts;
 use crate::pubsub::topic::peer::Deliver;
 use crate::pubsub::topic::things::{CLAIM, EVENTS, PUBLISHED, THINGS, TOLD};
 use crate::things::calls::{self, CallRow, Purpose};

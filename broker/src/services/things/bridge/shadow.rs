@@ -9,7 +9,7 @@ use super::document::{self, Leaf, State};
 use super::twin::TwinRow;
 use super::{json, sox, state, twin};
 use crate::engine::Activity;
-use crate::pubsub::topic::Accounts;
+use crate::engine::rights::Accounts;
 use crate::pubsub::topic::peer::Deliver;
 use crate::pubsub::topic::things::{ShadowTopic, below_prefix};
 use crate::things::evaluation::{Evaluation, Reply};

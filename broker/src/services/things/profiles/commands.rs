@@ -3,8 +3,8 @@
 use super::template::Bindings;
 use super::{BRIDGE, Command, descriptions, nodes, of_thing, values};
 use crate::engine::Activity;
+use crate::engine::rights::Accounts;
 use crate::link::mqtt::Message;
-use crate::pubsub::topic::Accounts;
 use crate::pubsub::topic::peer::Deliver;
 use crate::things::Result;
 use crate::things::bridge::{asleep, control, twin};
