@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use super::hooks::Nodes;
-use super::{Effect, Engine, Hooks, Io, Loss, RefusalReason, Router, SessionIndex, Transaction, labels};
+use super::rights::{Asking, Denial, Revealed, SessionPermit};
+use super::{Effect, Engine, Hooks, Io, Loss, RefusalReason, Router, SessionIndex, Transaction};
 use crate::engine::account::gateway_inbox::is_for_inbox;
 use crate::engine::account::stored::{is_storable, stored_count_key};
 use crate::engine::session::{Drain, Item, QueueRow, Receipt, WAITING, queue_key};
@@ -13,12 +14,12 @@ use crate::link::{Addressee, Origin, ToEdge};
 use crate::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
-use heronry_xmpp::stanza::{Stanza, StanzaError};
+use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::stream::StreamError;
 
 impl Engine {
-    /// Gives a session a stanza. `awaited` is the receipt to answer when the stanza is safe, with the number up to
-    /// which the sender's frames are settled.
+    /// Gives a session a stanza, if it may read that. `awaited` is the receipt to answer when the stanza is safe, with the
+    /// number up to which the sender's frames are settled.
     pub(crate) fn enqueue(
         &mut self,
         transaction: &mut Transaction,
@@ -28,11 +29,23 @@ impl Engine {
         awaited: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
-        if self.config.policies.have_labels()
-            && labels::withholds(self, transaction, (index, origin), &stanza, awaited, io)
-        {
-            return;
+        match self.may_deliver(index, &Revealed::by(&stanza, &self.config), Asking::First, io) {
+            Ok(permit) => self.enqueue_permitted(transaction, &permit, origin, Arc::clone(&stanza), awaited, io),
+            Err(denial) => self.withhold(transaction, (index, origin), (&stanza, &denial), awaited, io),
         }
+    }
+
+    /// As [`Self::enqueue`], for a session that has been asked about.
+    pub(crate) fn enqueue_permitted(
+        &mut self,
+        transaction: &mut Transaction,
+        permit: &SessionPermit<'_>,
+        origin: Origin,
+        stanza: Arc<Stanza>,
+        awaited: Option<(Receipt, u64)>,
+        io: &mut Io<'_>,
+    ) {
+        let index = permit.account();
         if self.sessions.is(index, |session| is_for_inbox(session, &stanza)) {
             return self.put_into_inbox(transaction, index, &stanza, awaited, io);
         }
@@ -45,41 +58,70 @@ impl Engine {
         // One stanza may exceed the credit, so that every stanza that may be sent can also be delivered.
         session.queue_beyond(session.credit(&self.config.limits));
         if session.drain.is_some() {
-            return self.wait_in_row(transaction, index, &Item { origin, at, stanza }, awaited, io);
+            return self.wait_in_row(transaction, permit, &Item { origin, at, stanza }, awaited, io);
         }
         let Some((receipt, settled)) = awaited else {
-            return self.deliver(transaction, index, Item { origin, at, stanza }, None, None);
+            return self.deliver(transaction, permit, Item { origin, at, stanza }, None, None);
         };
         let edge_is_elsewhere = session.edge.node != self.config.node;
         if self.alone && !is_pushed {
-            self.deliver(transaction, index, Item { origin, at, stanza }, None, None);
+            self.deliver(transaction, permit, Item { origin, at, stanza }, None, None);
             transaction.answer(receipt, Vec::new());
         } else if edge_is_elsewhere && !is_pushed {
             // The stanza is safe once two machines have it: this one, and the edge's when it confirms.
-            self.deliver(transaction, index, Item { origin, at, stanza }, None, Some(receipt));
+            self.deliver(transaction, permit, Item { origin, at, stanza }, None, Some(receipt));
         } else {
-            self.deliver_from_row(transaction, index, Item { origin, at, stanza });
+            self.deliver_from_row(transaction, permit, Item { origin, at, stanza });
             self.safe_in_row(transaction, index, receipt, settled, io);
         }
     }
 
-    /// As [`Self::enqueue`], but only the newest notification of a pubsub node waits while the session cannot take it.
+    /// Answers for a stanza that is kept from a session: a sender that waits gets an error, and so does a session that
+    /// waits for this result.
+    #[cold]
+    fn withhold(
+        &mut self,
+        transaction: &mut Transaction,
+        (index, origin): (SessionIndex, Origin),
+        (stanza, denial): (&Stanza, &Denial),
+        awaited: Option<(Receipt, u64)>,
+        io: &mut Io<'_>,
+    ) {
+        let mut error = match denial {
+            // The session is gone.
+            Denial::Unreadable => return,
+            Denial::Label(_) => denial.error(),
+            _ => Denial::Blocked.error(),
+        };
+        if let Some((receipt, _)) = awaited {
+            transaction.reply(receipt, stanza.error(&error));
+        }
+        if stanza.kind == Kind::Iq(IqType::Result) {
+            // The text names the label, which only its sender is to know.
+            error.text = None;
+            let mut refusal = stanza.with_payload(&error.to_element());
+            refusal.kind = Kind::Iq(IqType::Error);
+            self.enqueue(transaction, index, origin, Arc::new(refusal), None, io);
+        }
+    }
+
+    /// As [`Self::enqueue_permitted`], but only the newest notification of a pubsub node waits while the session cannot take it.
     pub(crate) fn enqueue_newest(
         &mut self,
         transaction: &mut Transaction,
-        index: SessionIndex,
+        permit: &SessionPermit<'_>,
         node: &NodeAddress,
         origin: Origin,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let at = self.stamp(io);
+        let (index, at) = (permit.account(), self.stamp(io));
         let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
         session.queue_beyond(session.credit(&self.config.limits));
         let Some(drain) = &mut session.drain else {
-            return self.enqueue(transaction, index, origin, stanza, None, io);
+            return self.enqueue_permitted(transaction, permit, origin, stanza, None, io);
         };
         let newest = (queue_key(&session.full, session.id, WAITING | at.0), stanza.size());
         if let Some((former, bytes)) = drain.newest.insert(node.clone(), newest)
@@ -92,7 +134,7 @@ impl Engine {
             self.count_loss(Loss::Superseded, full.as_str(), 1, io);
         }
         self.pushes().wake_session(transaction, index, &stanza, io);
-        self.wait_in_row(transaction, index, &Item { origin, at, stanza }, None, io);
+        self.wait_in_row(transaction, permit, &Item { origin, at, stanza }, None, io);
     }
 
     /// Whether the session already has a stanza that is marked as a possible repeat. If so, `awaited` is answered as
@@ -135,7 +177,7 @@ impl Engine {
         true
     }
 
-    /// Gives a session a stanza that is committed before it leaves, wherever its edge is.
+    /// Gives a session a stanza that is committed before it leaves, wherever its edge is, if it may read that.
     pub(crate) fn enqueue_durably(
         &mut self,
         transaction: &mut Transaction,
@@ -143,41 +185,51 @@ impl Engine {
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        if self.config.policies.have_labels()
-            && labels::withholds(self, transaction, (index, Origin::None), &stanza, None, io)
-        {
-            return;
+        match self.may_deliver(index, &Revealed::by(&stanza, &self.config), Asking::First, io) {
+            Ok(permit) => self.enqueue_permitted_durably(transaction, &permit, Arc::clone(&stanza), io),
+            Err(denial) => self.withhold(transaction, (index, Origin::None), (&stanza, &denial), None, io),
         }
+    }
+
+    /// As [`Self::enqueue_durably`], for a session that has been asked about.
+    pub(super) fn enqueue_permitted_durably(
+        &mut self,
+        transaction: &mut Transaction,
+        permit: &SessionPermit<'_>,
+        stanza: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
+        let index = permit.account();
         let Some(session) = self.sessions.get(index) else {
             return;
         };
         if session.drain.is_some() || !session.has_credit(&self.config.limits) || is_for_inbox(session, &stanza) {
-            self.enqueue(transaction, index, Origin::None, stanza, None, io);
+            self.enqueue_permitted(transaction, permit, Origin::None, stanza, None, io);
         } else {
             let at = self.stamp(io);
             self.pushes().wake_session(transaction, index, &stanza, io);
             let origin = Origin::None;
-            self.deliver_from_row(transaction, index, Item { origin, at, stanza });
+            self.deliver_from_row(transaction, permit, Item { origin, at, stanza });
         }
     }
 
     pub(super) fn deliver(
         &mut self,
         transaction: &mut Transaction,
-        index: SessionIndex,
+        permit: &SessionPermit<'_>,
         item: Item,
         row: Option<Key>,
         receipt: Option<Receipt>,
     ) {
-        let Some(session) = self.sessions.get_mut(index) else {
+        let Some(session) = self.sessions.get_mut(permit.account()) else {
             return;
         };
-        let (conn, delivery) = (session.conn, session.outbound.push(item, row, receipt));
+        let (conn, delivery) = (session.conn, session.outbound.push(permit, item, row, receipt));
         transaction.to_edge(session.edge, ToEdge::Deliver { conn, delivery });
     }
 
-    fn deliver_from_row(&mut self, transaction: &mut Transaction, index: SessionIndex, mut item: Item) {
-        let Some(session) = self.sessions.get(index) else {
+    fn deliver_from_row(&mut self, transaction: &mut Transaction, permit: &SessionPermit<'_>, mut item: Item) {
+        let Some(session) = self.sessions.get(permit.account()) else {
             return;
         };
         let order = match session.outbound.has_waited() {
@@ -190,19 +242,19 @@ impl Engine {
         if item.origin == Origin::None {
             item.origin = Origin::Stored { stamp: item.at.0 };
         }
-        self.deliver(transaction, index, item, Some(key), None);
+        self.deliver(transaction, permit, item, Some(key), None);
     }
 
     /// Queues a stanza as a row, because the session is detached or earlier stanzas wait in rows.
     pub(crate) fn wait_in_row(
         &mut self,
         transaction: &mut Transaction,
-        index: SessionIndex,
+        permit: &SessionPermit<'_>,
         item: &Item,
         awaited: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
-        let stanza = &item.stanza;
+        let (index, stanza) = (permit.account(), &item.stanza);
         let large = Drain::if_large(stanza.size());
         let max = self.queue_bytes_max(index, large);
         let Some(session) = self.sessions.get_mut(index) else {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::readers::Revealed;
+use super::rights::{Asking, Revealed};
 use super::{Effect, Engine, Io, SessionIndex, Transaction};
 use crate::actors::session_actor::{Content, Entry, Page, PageRequest, Source};
 use crate::actors::{Entity, Request, successor};
@@ -196,14 +196,14 @@ impl Engine {
             // A former leader gave it to the device and had no time to remove the row.
             return self.remove_keys(transaction, &account, &[key], io);
         }
-        // The addresses behind a component were checked before its queue.
-        let is_of_account = !session.is_domain();
-        let is_unwanted = stage != Stage::UnderWay
-            && (self.is_of_blocked(&account, &item.stanza, io)
-                || (is_of_account && !Revealed::by(&item.stanza, &self.config).may_reach_session(self, index, io))
-                || message_has_expired(&item.stanza, io.now.0.saturating_sub(item.at.0))
-                || self.is_expired_by_rule(transaction, &item.stanza, io));
-        if is_unwanted {
+        let stanza = Arc::clone(&item.stanza);
+        let Ok(permit) = self.may_deliver(index, &Revealed::by(&stanza, &self.config), Asking::Again, io) else {
+            return self.remove_keys(transaction, &account, &[key], io);
+        };
+        let has_expired = stage != Stage::UnderWay
+            && (message_has_expired(&stanza, io.now.0.saturating_sub(item.at.0))
+                || self.is_expired_by_rule(transaction, &stanza, io));
+        if has_expired {
             return self.remove_keys(transaction, &account, &[key], io);
         }
         let Some(session) = self.sessions.get_mut(index) else {
@@ -221,9 +221,9 @@ impl Engine {
             let moved = queue_key(&session.full, session.id, seq);
             transaction.delete(key);
             transaction.put_bytes(moved.clone(), value);
-            return self.deliver(transaction, index, item, Some(moved), None);
+            return self.deliver(transaction, &permit, item, Some(moved), None);
         }
-        self.deliver(transaction, index, item, Some(key), None);
+        self.deliver(transaction, &permit, item, Some(key), None);
     }
 }
 

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use super::hooks::{Archives, Nodes};
-use super::{Effect, Engine, Hooks, Io, RefusalReason, Router, Service, SessionIndex, Transaction, labels};
+use super::rights::Party;
+use super::{Effect, Engine, Hooks, Io, RefusalReason, Router, Service, SessionIndex, Transaction};
 use crate::component::relay;
 use crate::engine::account::registration::by_owner;
 use crate::engine::account::subscription::states::Verb;
-use crate::engine::account::{amp, anonymous, blocking, commands, multicast, roster};
+use crate::engine::account::{amp, anonymous, commands, multicast, roster};
 use crate::engine::session::{Numbered, Receipt};
 use crate::extensions;
 use crate::feature::{self, Consequence, Target};
@@ -80,21 +81,10 @@ impl<H: Hooks> Router<'_, H> {
         if let Some(error) = anonymous::refusal(&self.engine.config, &session.full, &stanza) {
             return self.engine.bounce(index, frame, &stanza, error, io);
         }
-        if let Some(reason) = self.engine.config.bars(&stanza) {
-            io.count_refusal(reason);
-            let error = StanzaError::not_allowed();
-            return self.engine.bounce(index, frame, &stanza, error, io);
-        }
-        if session.blocks
-            && let Some(to) = &stanza.to
-            && self.engine.blocks(&session.full.bare(), to, io)
-        {
-            return self.engine.bounce(index, frame, &stanza, blocking::blocked(), io);
-        }
-        if self.engine.config.policies.have_labels()
-            && let Err(error) = labels::admit(self.engine, &mut stanza, session.identity.as_deref(), io)
-        {
-            return self.engine.bounce(index, frame, &stanza, error, io);
+        match self.engine.may_send(&Party::of_session(session), &stanza, io) {
+            Ok(Some(label)) => stanza = label.mark(&stanza),
+            Ok(None) => {}
+            Err(error) => return self.engine.bounce(index, frame, &stanza, error, io),
         }
         if !repeat && let Some(error) = self.refusal_to_send(session, &stanza, io) {
             return self.engine.bounce(index, frame, &stanza, error, io);

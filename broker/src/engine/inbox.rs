@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::hooks::{Clients, Nodes};
+use super::rights::{Denial, WritePermit};
 use super::{
     Effect, Engine, Event, Hooks, Io, IqFromStrangers, Output, RefusalReason, Router, Service, SessionIndex,
     Transaction,
@@ -35,21 +36,22 @@ impl<H: Hooks> Router<'_, H> {
             return self.perform_ready(io);
         }
         let Some(to) = forward.stanza.to.clone() else { return };
-        if self.engine.config.isolation_stops(&forward.stanza) && !self.engine.config.is_account(&to) {
-            // An account answers as it answers a sender that it blocks.
-            let refusal = forward.stanza.error(&StanzaError::not_allowed());
-            return self.engine.reply(receipt, refusal, io);
-        }
-        if extensions::is_service(&self.engine.config, &to) {
-            return self.services().forwarded(receipt, forward, io);
-        }
-        if let Some(refusal) = super::senders::refusal(self.engine, &forward, &to, io) {
-            self.engine
-                .defer(Effect::Answer(receipt, error(&forward.stanza, &refusal)));
-            return self.perform_ready(io);
-        }
-        if let Some(bare) = super::senders::bare_error(self.engine, &forward, &to, io) {
+        let is_for_service = extensions::is_service(&self.engine.config, &to);
+        if !is_for_service && let Some(bare) = self.engine.bare_error(&forward, &to, io) {
             forward.stanza = Arc::new(bare);
+        }
+        let permit = match self.engine.may_arrive(&forward, (&to, is_for_service), io) {
+            Ok(permit) => Some(permit),
+            // An account answers a sender that it has no contact with as if there were no such account.
+            Err(Denial::Barred | Denial::Isolated | Denial::Blocked) if self.engine.config.is_account(&to) => None,
+            Err(denial) => {
+                self.engine
+                    .defer(Effect::Answer(receipt, error(&forward.stanza, &denial.error())));
+                return self.perform_ready(io);
+            }
+        };
+        if is_for_service {
+            return self.services().forwarded(receipt, forward, io);
         }
         if !self.engine.config.serves(to.domain()) {
             return self.foreign_forwarded(receipt, &to, forward, io);
@@ -70,14 +72,12 @@ impl<H: Hooks> Router<'_, H> {
             self.foreign_subscription(&mut transaction, &account, verb, &forward, receipt, io);
             return self.finish(transaction, io);
         }
-        if let Some(from) = &forward.stanza.from
-            && self.engine.blocks(&account, from, io)
-            && !gateway_store::is_request(&self.engine.config, &forward.stanza)
-        {
+        let Some(permit) = permit else {
+            let from = forward.stanza.from.as_ref().unwrap_or(&to);
             let replies = self.answer_blocked(&mut transaction, from, &to, &forward.stanza, io);
             transaction.answer(receipt, replies);
             return self.finish(transaction, io);
-        }
+        };
         if let Some(delegated) = delegation::wrap(&self.engine.config, &forward.stanza) {
             self.engine.durably(&mut transaction, delegated, io);
             self.engine
@@ -89,9 +89,9 @@ impl<H: Hooks> Router<'_, H> {
             return self.account_forwarded(receipt, forward, io);
         }
         match forward.stanza.kind {
-            Kind::Message(kind) => self.message(&mut transaction, kind, &to, &forward, receipt, io),
-            Kind::Presence(kind) => self.presence(&mut transaction, kind, &to, &forward, receipt, io),
-            Kind::Iq(kind) => self.iq(&mut transaction, kind, &to, &forward, receipt, io),
+            Kind::Message(kind) => self.message(&mut transaction, kind, &to, &permit, receipt, io),
+            Kind::Presence(kind) => self.presence(&mut transaction, kind, &to, &permit, receipt, io),
+            Kind::Iq(kind) => self.iq(&mut transaction, kind, &to, &permit, receipt, io),
         }
         self.finish(transaction, io);
     }
@@ -101,10 +101,11 @@ impl<H: Hooks> Router<'_, H> {
         transaction: &mut Transaction,
         kind: MessageType,
         to: &Jid,
-        forward: &Forward,
+        permit: &WritePermit<'_, &Forward>,
         receipt: Receipt,
         io: &mut Io<'_>,
     ) {
+        let forward = *permit.object();
         let stanza = &forward.stanza;
         let account = to.to_bare();
         let disposition = self.engine.destination(kind, to, stanza, io);
@@ -215,10 +216,11 @@ impl<H: Hooks> Router<'_, H> {
         transaction: &mut Transaction,
         kind: PresenceType,
         to: &Jid,
-        forward: &Forward,
+        permit: &WritePermit<'_, &Forward>,
         receipt: Receipt,
         io: &mut Io<'_>,
     ) {
+        let forward = *permit.object();
         let sender = forward.stanza.from.as_ref();
         let foreign = sender.filter(|from| self.engine.config.is_foreign(from));
         if foreign.is_some() {
@@ -256,10 +258,11 @@ impl<H: Hooks> Router<'_, H> {
         transaction: &mut Transaction,
         kind: IqType,
         to: &Jid,
-        forward: &Forward,
+        permit: &WritePermit<'_, &Forward>,
         receipt: Receipt,
         io: &mut Io<'_>,
     ) {
+        let forward = *permit.object();
         let stanza = &forward.stanza;
         let account = to.to_bare();
         let request = matches!(kind, IqType::Get | IqType::Set);

@@ -30,10 +30,7 @@ impl Io<'_> {
 
     /// Reports what access rules refuse. A message concerns both its sender and its recipient.
     pub(super) fn report_denial(&mut self, subject: &Subject<'_>, attempt: Attempt<'_>, verdict: Verdict) {
-        let rule = match verdict {
-            Verdict::Denied(line) => format!("the rule in line {line} denies it"),
-            _ => "no rule allows it".to_owned(),
-        };
+        let rule = verdict.clause();
         let (kind, cause) = match (attempt, attempt.action()) {
             (Attempt::Message(to), _) => {
                 let incident = |kind| Incident::new(kind, Cause::DeniedMessage);

@@ -22,9 +22,8 @@
 //!   [`handover`] passes unconfirmed messages on. [`resumptions`] wait for open frames.
 //! - Accounts: [`account`] has roster, presence and extensions; [`consequences`] turns the results of a feature into
 //!   effects; [`departing`] makes services forget a removed account.
-//! - Rights: [`policies`] keeps the policies of domains, and [`rules`] asks their access rules.
-//! - Access rules: [`readers`] applies them to notifications, and [`senders`] to 1:1 messages. [`owners`] tells all
-//!   shards who owns a thing. [`labels`] enforces security labels.
+//! - Rights: [`rights`] decides all of them. [`policies`] keeps the policies of domains, [`rules`] has their dry runs, and
+//!   [`owners`] tells all shards who owns a thing.
 //! - The admin port: [`admin_access`] keeps its keys, sessions and audit entries.
 //! - Other shards: [`peers`] keeps unanswered messages, [`durable`] has exactly-once effects, [`gathering`] collects
 //!   the answers of several shards, and [`revocations`] holds answers until a roster change is applied.
@@ -70,7 +69,6 @@ mod inbox;
 mod incidents;
 mod inspection;
 mod io;
-pub(crate) mod labels;
 mod losses;
 mod lost;
 mod metering;
@@ -84,7 +82,6 @@ mod pipeline;
 mod policies;
 #[cfg(feature = "testkit")]
 mod probes;
-pub(crate) mod readers;
 mod refusals;
 mod restore;
 mod results;
@@ -93,9 +90,8 @@ mod revocations;
 pub(crate) mod rights;
 mod router;
 mod routine;
-pub(crate) mod rules;
+mod rules;
 pub(crate) mod scans;
-mod senders;
 mod service;
 pub(crate) mod session;
 mod sessions;
@@ -193,7 +189,8 @@ pub(crate) struct Engine {
     traces: Vec<trace::Trace>,
     /// Dry runs of access rules.
     trials: Vec<rules::DryRun>,
-    labels_audited: labels::Audited,
+    labels_audited: rights::Audited,
+    verdicts: rights::VerdictCache,
     losses: losses::Losses,
     meter: crate::quotas::Meter,
     sessions: Sessions,
@@ -280,7 +277,8 @@ impl Engine {
             performing: false,
             traces: Vec::new(),
             trials: Vec::new(),
-            labels_audited: labels::Audited::default(),
+            labels_audited: rights::Audited::default(),
+            verdicts: rights::VerdictCache::default(),
             losses: losses::Losses::default(),
             sessions: Sessions::default(),
             sessions_bound: 0,

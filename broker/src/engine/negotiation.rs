@@ -10,6 +10,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use super::lost::{Resumption, refusal};
+use super::rights::{Asking, Revealed};
 use super::{Conflict, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction, connections};
 use crate::devices::Cause;
 use crate::devices::events::Arrival;
@@ -400,7 +401,7 @@ impl<H: Hooks> Router<'_, H> {
         for (order, _) in done {
             transaction.delete(queue_key(&full, id, order));
         }
-        self.resend(&mut transaction, index, under_way, handled);
+        self.resend(&mut transaction, index, under_way, handled, io);
         connections::session_connected(self.engine, &mut transaction, index, Arrival::Resumed, io);
         self.engine.take_back_stored(&mut transaction, index, io);
         self.engine.pushes().note_awake(&mut transaction, index, io);
@@ -436,16 +437,18 @@ impl<H: Hooks> Router<'_, H> {
         Ok(rows.take_while(|(order, _)| *order < WAITING).collect())
     }
 
-    /// Drops the first `handled` of the counted deliveries, and sends the rest again.
+    /// Drops the first `handled` of the counted deliveries, and sends the rest again as far as the session may still read
+    /// them.
     fn resend(
         &mut self,
         transaction: &mut Transaction,
         index: SessionIndex,
         under_way: Vec<(u64, QueueRow)>,
         mut handled: u32,
+        io: &mut Io<'_>,
     ) {
         for (order, row) in under_way {
-            let Some(session) = self.engine.sessions.get_mut(index) else {
+            let Some(session) = self.engine.sessions.get(index) else {
                 return;
             };
             transaction.delete(queue_key(&session.full, session.id, order));
@@ -454,10 +457,15 @@ impl<H: Hooks> Router<'_, H> {
                 continue;
             }
             let Some(item) = row.item() else { continue };
+            let stanza = Arc::clone(&item.stanza);
+            let revealed = Revealed::by(&stanza, &self.engine.config);
+            let Ok(permit) = self.engine.may_deliver(index, &revealed, Asking::Again, io) else {
+                continue;
+            };
             // The row of a delivery in flight is keyed by the delivery's number.
             let key = queue_key(&session.full, session.id, session.outbound.last() + 1);
             transaction.put(key.clone(), &row);
-            self.engine.deliver(transaction, index, item, Some(key), None);
+            self.engine.deliver(transaction, &permit, item, Some(key), None);
         }
     }
 }

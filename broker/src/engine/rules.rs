@@ -1,15 +1,11 @@
-//! Access rules in a shard: verdicts that are counted and traced, dry runs, and explanations for operators.
+//! Operators' requests about access rules in a shard: dry runs, and the way to explanations.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Administered, Engine, Hooks, Io, Output, RefusalReason, Router, labels, owners};
-use crate::policy::{
-    Action, Attempt, Explanation, Owners, Question, Refusal, Rules, RulesAnswer, RulesQuery, RulesRequest, Subject,
-    Tally, Trial, Verdict,
-};
-use heronry_xmpp::jid::BareJid;
+use super::{Administered, Engine, Hooks, Io, Output, Router, owners};
+use crate::policy::{Attempt, Refusal, Rules, RulesAnswer, RulesQuery, RulesRequest, Subject, Tally, Trial, Verdict};
 
 /// A dry run ends when its command has not been heard for so long.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,59 +25,16 @@ pub(super) struct DryRun {
 }
 
 impl Engine {
-    /// Whether access rules let a subject act on a qualified topic, or send a message to a JID. A refusal is counted and
-    /// traced, and so is what a dry run would refuse. Nodes of accounts and the requests of operators always pass.
-    ///
-    /// The recipient of a message has no roles here: see [`permits_message`].
-    #[inline]
-    pub(crate) fn permits(&self, subject: &Subject<'_>, action: Action, target: &str, io: &mut Io<'_>) -> bool {
-        !self.config.policies.have_rules() || permits(self, subject, Attempt::of(action, target), io)
-    }
-}
-
-/// As [`Engine::permits`], for a message to a recipient whose identity is known, which `role:` in `to` needs.
-pub(crate) fn permits_message(engine: &Engine, from: &Subject<'_>, to: &Subject<'_>, io: &mut Io<'_>) -> bool {
-    !engine.config.policies.have_rules() || permits(engine, from, Attempt::Message(*to), io)
-}
-
-/// As [`Engine::permits`]: whether a subscription to a qualified filter, with its wildcards, could ever get anything.
-pub(crate) fn permits_filter(engine: &Engine, subject: &Subject<'_>, filter: &str, io: &mut Io<'_>) -> bool {
-    !engine.config.policies.have_rules() || permits(engine, subject, Attempt::Filter(filter), io)
-}
-
-/// The verdict of the rules in force. Nothing is counted.
-pub(crate) fn verdict(engine: &Engine, subject: &Subject<'_>, attempt: Attempt<'_>, io: &Io<'_>) -> Verdict {
-    let rows = engine.rows(io);
-    let owners = Owners::new(&rows, engine.own_slot(), &engine.config);
-    engine.config.verdict_about(&subject.among(&owners), attempt)
-}
-
-fn permits(engine: &Engine, subject: &Subject<'_>, attempt: Attempt<'_>, io: &mut Io<'_>) -> bool {
-    let rows = engine.rows(io);
-    let owners = Owners::new(&rows, engine.own_slot(), &engine.config);
-    let subject = &subject.among(&owners);
-    let verdict = engine.config.verdict_about(subject, attempt);
-    if verdict.permits() {
-        for trial in &engine.trials {
+    /// Counts an attempt that the rules in force allow, and what the rules of each dry run would say.
+    pub(super) fn count_in_dry_runs(&self, subject: &Subject<'_>, attempt: Attempt<'_>) {
+        for trial in &self.trials {
             trial.count(
                 subject,
                 attempt,
-                engine.config.verdict_on_trial(&trial.domain, subject, attempt),
+                self.config.verdict_on_trial(&trial.domain, subject, attempt),
             );
         }
-        return true;
     }
-    io.count_refusal(match attempt.action() {
-        Action::Publish => RefusalReason::RulePublish,
-        Action::Retain => RefusalReason::RuleRetain,
-        Action::Subscribe => RefusalReason::RuleSubscribe,
-        Action::Message => RefusalReason::RuleMessage,
-    });
-    io.report_denial(subject, attempt, verdict);
-    for trace in &engine.traces {
-        trace.rules_refuse(subject, attempt, verdict);
-    }
-    false
 }
 
 impl DryRun {
@@ -91,21 +44,13 @@ impl DryRun {
         if !verdict.permits() {
             let refusal = Refusal {
                 line: verdict.line(),
-                action: action_of(verdict, attempt).into(),
+                action: verdict.action_for(attempt.action()).into(),
                 client: subject.address(),
                 count: 1,
                 example: attempt.target().chars().take(EXAMPLE_CHARS_MAX).collect(),
             };
             self.tally.borrow_mut().add(refusal, COUNTS_MAX);
         }
-    }
-}
-
-/// The action that a verdict is about.
-fn action_of(verdict: Verdict, attempt: Attempt<'_>) -> Action {
-    match verdict {
-        Verdict::Unmatched(action) => action,
-        _ => attempt.action(),
     }
 }
 
@@ -166,54 +111,5 @@ impl<H: Hooks> Router<'_, H> {
         let trial = self.engine.trials.remove(at);
         let policies = &mut Arc::make_mut(&mut self.engine.config).policies;
         policies.put_on_trial(&trial.domain, None);
-    }
-
-    fn explain(&self, domain: &str, question: &Question, io: &Io<'_>) -> Administered {
-        let (config, mut subject) = (&self.engine.config, Subject::at(&question.subject, None));
-        let Ok(account) = BareJid::parse(subject.account) else {
-            return Administered::Unknown;
-        };
-        let Ok(row) = self.engine.account(&account, io) else {
-            return Administered::Unavailable;
-        };
-        let identity = match &row {
-            Some(row) => row.identity.clone().unwrap_or_default().with(&question.given),
-            None => question.given.clone(),
-        };
-        subject.identity = Some(&identity);
-        let (rows, finding) = (self.engine.rows(io), RefCell::default());
-        let mut owners = Owners::new(&rows, self.engine.own_slot(), config);
-        owners.finding = Some(&finding);
-        let subject = subject.among(&owners);
-        let topic = format!("pubsub.{domain}/{}", question.target);
-        let attempt = match question.action() {
-            Action::Message => Attempt::Message(Subject::at(&question.target, question.recipient.as_ref())),
-            Action::Subscribe => Attempt::Filter(&topic),
-            action => Attempt::Topic(action, &topic),
-        };
-        let verdict = config.verdict_about(&subject, attempt);
-        let domain = match attempt {
-            Attempt::Message(to) => {
-                let of_sender = config.policies.rules_of(subject.domain());
-                let has_decided = of_sender.is_some_and(|rules| rules.decide_message(&subject, &to) == verdict);
-                if has_decided { subject.domain() } else { to.domain() }
-            }
-            _ => domain,
-        };
-        let label_denial = labels::explain(config, domain, &subject, question);
-        let explanation = Explanation {
-            label_denial: label_denial.map(|denial| denial.clause()).unwrap_or_default(),
-            permits: verdict.permits(),
-            line: verdict.line(),
-            action: action_of(verdict, attempt).into(),
-            exists: row.is_some(),
-            domain: domain.to_owned(),
-            owner_rule: finding.take(),
-            identity,
-        };
-        Administered::Rules(Box::new(RulesAnswer {
-            explanation: Some(explanation),
-            ..RulesAnswer::default()
-        }))
     }
 }

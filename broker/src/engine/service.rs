@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::rights::{Denial, Explained};
 use super::session::Receipt;
 use super::{Config, Io, Next, NotRestored, SessionIndex, Transaction};
 use crate::actors::{Answer, Entity};
@@ -122,6 +123,14 @@ pub(crate) trait Service {
     /// Answers an operator's request under this ticket if it concerns the service, and returns whether it does.
     fn browse(&mut self, _: u64, _: &Browse, _: &mut Io<'_>) -> bool {
         false
+    }
+
+    /// Asks the decision about an attempt at a topic, with the facts that the service has in this shard. Nothing changes.
+    ///
+    /// # Errors
+    /// The denial.
+    fn explain(&mut self, _: &mut Explained<'_>, _: &Io<'_>) -> Result<(), Denial> {
+        Ok(())
     }
 
     /// A session has sent initial presence or has been resumed, so its account can be reached.

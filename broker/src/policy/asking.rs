@@ -1,6 +1,6 @@
 //! Attempts: what a subject tries, and the domains whose rules have a say in it.
 //!
-//! The functions here only decide. A shard that acts on a verdict asks `engine::rules`, which also counts it.
+//! The functions here only give verdicts. `engine::rights` combines them with the other mechanisms.
 
 use super::{Action, Rules, Subject, Verdict};
 use crate::config::Config;

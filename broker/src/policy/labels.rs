@@ -1,6 +1,6 @@
 //! Security labels: a domain's catalogue of ordered levels, and what it decides (`docs/labels.md`).
 //!
-//! The functions here only decide. A shard that acts on a decision asks `engine::labels`, which also records it.
+//! The functions here only compare. `engine::rights` combines them with the other mechanisms.
 
 use std::sync::Arc;
 
@@ -131,6 +131,12 @@ impl Catalogue {
         self.position(name).map_or_else(unknown, Level::Known)
     }
 
+    /// One of its levels as a label.
+    pub(crate) fn label(self: &Arc<Self>, level: Level) -> Label {
+        let catalogue = Arc::clone(self);
+        Label { catalogue, level }
+    }
+
     /// The name of a level.
     pub(crate) fn name<'a>(&'a self, level: &'a Level) -> &'a str {
         match level {
@@ -249,19 +255,17 @@ impl Label {
     /// of its `reader`.
     pub(crate) fn of(stanza: &Stanza, reader: Option<&str>, config: &Config) -> Option<Self> {
         let catalogue = config.catalogue_at(stanza.from.as_ref().map(Jid::domain).or(reader)?)?;
-        Some(Self {
-            level: catalogue.highest(&SecurityLabel::all_in(stanza))?,
-            catalogue: Arc::clone(catalogue),
-        })
+        Some(catalogue.label(catalogue.highest(&SecurityLabel::all_in(stanza))?))
     }
 
     /// The label of a message for an MQTT client, by the catalogue of that client's domain.
-    pub(crate) fn of_message(message: &Message, client: &Subject<'_>, config: &Config) -> Option<Self> {
-        let catalogue = config.catalogue_at(client.domain())?;
-        Some(Self {
-            level: catalogue.level_of(message)?,
-            catalogue: Arc::clone(catalogue),
-        })
+    #[inline]
+    pub(crate) fn of_message(message: &Message, client: &str, config: &Config) -> Option<Self> {
+        let catalogue = config
+            .policies
+            .have_labels()
+            .then(|| config.catalogue_at(Subject::at(client, None).domain()))??;
+        Some(catalogue.label(catalogue.level_of(message)?))
     }
 
     /// Compares it with the clearance of a subject.
@@ -294,17 +298,8 @@ impl Label {
 
 impl Bounds {
     /// The label of what is published with this one, or with none.
-    ///
-    /// # Errors
-    /// It is above the clearance.
-    pub(crate) fn admit(&self, given: Option<Level>) -> Result<Option<Level>, LabelDenial> {
-        let level = given.or_else(|| self.default.clone());
-        let check = |level| {
-            self.catalogue
-                .check(&level, Holder::Node, &self.clearance)
-                .map(|()| level)
-        };
-        level.map(check).transpose()
+    pub(crate) fn label_for(&self, given: Option<Level>) -> Option<Label> {
+        Some(self.catalogue.label(given.or_else(|| self.default.clone())?))
     }
 
     /// The name of the default label.

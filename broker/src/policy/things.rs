@@ -8,7 +8,7 @@ use super::rules::Entry;
 use super::subject::Party;
 use super::template::{Part, Placeholder, parts};
 use super::trie::{Edge, NodeId};
-use super::{Action, PartyKind, RuleRow, Rules, Subject};
+use super::{PartyKind, RuleRow, Rules};
 use crate::config::Config;
 use crate::devices::events::is_event_topic;
 use crate::identity::local_account;
@@ -149,19 +149,5 @@ impl Config {
             owners.owned_since(thing.as_str())
         };
         self.policies.rules_of(domain)?.places.iter().filter_map(since).max()
-    }
-
-    /// Whether a value from the time `at` is kept from a reader of its topic: it is from before the thing's owner, and
-    /// no rule without `thing:` lets the reader have it.
-    pub(crate) fn hides(&self, owners: &Owners<'_>, reader: &Subject<'_>, qualified_topic: &str, at: u64) -> bool {
-        let alone = Subject {
-            owners: None,
-            ..*reader
-        };
-        self.policies.name_things()
-            && self
-                .owned_since(owners, qualified_topic)
-                .is_some_and(|since| at < since)
-            && !self.verdict(&alone, Action::Subscribe, qualified_topic).permits()
     }
 }

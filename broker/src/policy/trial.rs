@@ -58,7 +58,7 @@ pub struct Question {
 /// The answer to a [`Question`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Explanation {
-    /// Whether rules let the subject go on.
+    /// Whether the subject may go on, unless a label stands in the way.
     #[prost(bool, tag = "1")]
     pub permits: bool,
     /// The line of the deciding rule; 0 if there is none.
@@ -82,6 +82,12 @@ pub struct Explanation {
     /// Why the message's security label stands in the way, whatever rules say, as a clause; empty if it does not.
     #[prost(string, tag = "200")]
     pub label_denial: String,
+    /// What else than rules or a label stands in the way, as a clause; empty if nothing does.
+    #[prost(string, tag = "201")]
+    pub denial: String,
+    /// The slots of the shards that have further facts. The attempt is allowed only if each of them allows it too.
+    #[prost(uint32, repeated, tag = "202")]
+    pub further_slots: Vec<u32>,
 }
 
 /// A step of a dry run. A shard keeps the rules for as long as steps keep coming, and answers each with its new counts.
@@ -137,6 +143,14 @@ pub struct Refusal {
 pub struct Tally(BTreeMap<(u32, i32, String), (u64, String)>);
 
 impl Verdict {
+    /// The action that it is about, when this one was asked about.
+    pub(crate) const fn action_for(self, asked: Action) -> Action {
+        match self {
+            Self::Unmatched(action) => action,
+            _ => asked,
+        }
+    }
+
     /// The line of the deciding rule; 0 if there is none.
     pub const fn line(self) -> u32 {
         match self {

@@ -150,6 +150,11 @@ macro_rules! services {
                 $(self.services.$module(self.engine).browse(ticket, request, io))||*
             }
 
+            fn explain(&mut self, attempt: &mut Explained<'_>, io: &Io<'_>) -> Result<(), Denial> {
+                $(self.services.$module(self.engine).explain(attempt, io)?;)*
+                Ok(())
+            }
+
             fn account_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
                 $(self.services.$module(self.engine).account_wakes(account, io);)*
             }

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use crate::actors::{Answer, Entity};
 use crate::engine::hooks::{ClientIndex, Clients, Nodes, Streams};
+use crate::engine::rights::{Denial, Explained};
 use crate::engine::session::Receipt;
 use crate::engine::{Config, Departure, Engine, Hooks, Io, Log, Next, NotRestored, Service, SessionIndex, Transaction};
 use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};

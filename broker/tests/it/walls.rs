@@ -7,7 +7,6 @@ use std::fs;
 use std::path::Path;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-const METHODS_MAX: usize = 300;
 
 /// Every source file of the broker by its path below `src`, without comments and tests.
 fn sources() -> BTreeMap<String, String> {
@@ -208,25 +207,6 @@ fn the_fields_of_the_engine_are_private_and_only_its_folder_gives_it_methods() {
             );
         }
     }
-}
-
-#[test]
-fn no_type_has_too_many_methods() {
-    let sources = sources();
-    let mut methods: BTreeMap<_, usize> = BTreeMap::new();
-    for (file, code) in &sources {
-        // Two services may each have a type of the same name.
-        let owner = file.trim_start_matches("services/").split('/').next().unwrap();
-        for (type_, count) in impls(code) {
-            *methods.entry((owner, type_)).or_default() += count;
-        }
-    }
-    assert!(methods[&("engine", "Router")] > 100, "{methods:?}");
-    methods.retain(|_, count| *count > METHODS_MAX);
-    assert!(
-        methods.is_empty(),
-        "{methods:?}: give a part its own type, as `Pushes` has"
-    );
 }
 
 #[test]

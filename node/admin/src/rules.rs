@@ -41,7 +41,7 @@ struct DryRun {
 }
 
 impl AdminService {
-    /// The verdict of the rules in force about one attempt, with the text of the deciding rule.
+    /// The decision about one attempt, with the text of the deciding rule.
     pub(super) async fn explain_rules(&self, request: PolicyExplainRequest) -> Result<PolicyExplainReply, Status> {
         let named = self.served_domain(&request.domain)?;
         let account = subject(&request.account, &named)?;
@@ -91,7 +91,22 @@ impl AdminService {
         } else {
             question.target = topic_for(action, &request.target)?.to_owned();
         }
-        let mut found = self.ask_account(&account, &domain, question).await?;
+        let mut found = self.ask_account(&account, &domain, question.clone()).await?;
+        let is_allowed = |found: &Explanation| found.permits && found.label_denial.is_empty();
+        // Only the account's shard has its identity.
+        question.given = found.identity.clone();
+        for slot in std::mem::take(&mut found.further_slots) {
+            if !is_allowed(&found) {
+                break;
+            }
+            let further = self.ask_slot(slot as u16, &domain, question.clone()).await?;
+            if !is_allowed(&further) {
+                found = Explanation {
+                    exists: found.exists,
+                    ..further
+                };
+            }
+        }
         // One reason is named, and that of the rules comes first.
         if !found.permits {
             found.label_denial.clear();
@@ -113,6 +128,7 @@ impl AdminService {
             domain: found.domain,
             owner_rule: found.owner_rule,
             label_denial: found.label_denial,
+            denial: found.denial,
             roles: found.identity.roles,
             attributes: found.identity.attributes,
         })
@@ -239,9 +255,12 @@ impl AdminService {
     }
 
     async fn ask_account(&self, account: &BareJid, domain: &str, question: Question) -> Result<Explanation, Status> {
-        let shard = Target::Slot(jid::slot(account.as_str()));
+        self.ask_slot(jid::slot(account.as_str()), domain, question).await
+    }
+
+    async fn ask_slot(&self, slot: u16, domain: &str, question: Question) -> Result<Explanation, Status> {
         let explanation = match self
-            .ask_shard(shard, request(domain, RulesQuery::Explain(question)))
+            .ask_shard(Target::Slot(slot), request(domain, RulesQuery::Explain(question)))
             .await?
         {
             Administered::Rules(answer) => answer.explanation,

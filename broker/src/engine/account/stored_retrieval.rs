@@ -6,12 +6,10 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::amp::Rules;
-use super::blocking;
 use super::stored::{StoredCountRow, StoredRow, stored_count_key, stored_key, stored_prefix};
-use crate::engine::readers::Revealed;
+use crate::engine::rights::{Facts, Party, Revealed};
 use crate::engine::{Engine, SessionIndex};
 use crate::feature::{Context, Feature, Payload, Said, Target};
-use crate::policy::{Owners, Subject};
 use heronry_rows::{Key, Timestamp, Value};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -103,21 +101,15 @@ fn rows_of(context: &Context<'_>, nodes: &[String]) -> Result<Vec<(Key, Value)>,
     rows.collect()
 }
 
-/// Node and message of a row, unless its sender is blocked (XEP-0191 §3.3), it has expired (XEP-0079 §3.3.2), or access
-/// rules keep it from the requester.
+/// Node and message of a row, unless the requester may not read it, or it has expired (XEP-0079 §3.3.2).
 pub(super) fn deliverable(context: &Context<'_>, row: Value) -> Option<(String, Arc<Stanza>)> {
     let row = StoredRow::decode(row).ok()?;
     let age = context.now.0.saturating_sub(row.at);
     let (node, message) = (date_time_micros(row.at), row.delivered(context.account)?);
-    let is_blocked = |from| blocking::matches(&context.rows.view(), context.account, from).unwrap_or(true);
-    let owners = Owners::new(
-        context.rows.before,
-        context.config.own_slot_of(context.account.as_str()),
-        context.config,
-    );
-    let reader = Subject::at(context.origin.as_str(), context.identity.as_deref()).among(&owners);
-    let is_unwanted = message.from.as_ref().is_some_and(is_blocked)
-        || !Revealed::by(&message, context.config).are_open_to(&reader, context.config)
+    let (config, rows) = (context.config, context.rows.view());
+    let facts = Facts::new(config, &rows, config.own_slot_of(context.account.as_str()));
+    let reader = Party::at(context.origin, context.identity.as_deref()).blocking(true);
+    let is_unwanted = Revealed::by(&message, config).ask(&facts, &reader).is_err()
         || Rules::has_expired(&message, context.now)
         || message_has_expired(&message, age);
     (!is_unwanted).then_some((node, message))

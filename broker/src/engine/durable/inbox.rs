@@ -12,7 +12,7 @@ use crate::engine::account::stored::is_storable;
 use crate::engine::account::subscription::states::Verb;
 use crate::engine::foreign::Outgoing;
 use crate::engine::hooks::{Archives, AtOnce, ClientIndex, Clients, Nodes};
-use crate::engine::readers::Revealed;
+use crate::engine::rights::{Asking, Permit, Revealed};
 use crate::engine::{Engine, Hooks, Router, Service, owners};
 use crate::extensions;
 use crate::link::{Durable, ShardId, ToPeer};
@@ -155,7 +155,11 @@ impl<H: Hooks> Router<'_, H> {
         }
         let Some(to) = &stanza.to.clone() else { return };
         if self.engine.config.is_foreign(to) {
-            if Revealed::by(&stanza, &self.engine.config).may_reach_address(self.engine, to, io) {
+            if self
+                .engine
+                .may_deliver_to(to, &Revealed::by(&stanza, &self.engine.config), io)
+                .is_ok()
+            {
                 self.engine.send_foreign(transaction, Outgoing::durable(stanza), io);
             }
             return;
@@ -246,15 +250,26 @@ impl Engine {
             return false;
         }
         let mut disposition = self.dispose(kind, to, &account, io);
-        if !Revealed::by(stanza, &self.config).narrow(self, to, &mut disposition, io) {
+        let (revealed, mut permits) = (Revealed::by(stanza, &self.config), Vec::new());
+        let has_reader = match &mut disposition {
+            Disposition::Deliver(indexes) => {
+                let permit = |index: &_| self.may_deliver(*index, &revealed, Asking::First, io).ok();
+                permits.extend(indexes.iter().filter_map(permit));
+                *indexes = permits.iter().map(Permit::account).collect();
+                !permits.is_empty()
+            }
+            Disposition::Store => self.may_deliver_to(to, &revealed, io).is_ok(),
+            Disposition::Bounce(_) | Disposition::Ignore => true,
+        };
+        if !has_reader {
             return true;
         }
         let archived = self.archive_and_wake::<A>(transaction, &account, &disposition, stanza, None, io);
         let stanza = archived.as_ref().unwrap_or(stanza);
         match disposition {
-            Disposition::Deliver(indexes) => {
-                for index in indexes {
-                    self.enqueue_durably(transaction, index, Arc::clone(stanza), io);
+            Disposition::Deliver(_) => {
+                for permit in &permits {
+                    self.enqueue_permitted_durably(transaction, permit, Arc::clone(stanza), io);
                 }
             }
             Disposition::Store if is_storable(stanza) => {

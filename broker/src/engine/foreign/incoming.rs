@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Outgoing;
 use crate::engine::account::subscription::states::Verb;
 use crate::engine::account::{amp, blocking_reports, multicast};
+use crate::engine::rights::Party;
 use crate::engine::session::Receipt;
 use crate::engine::{Engine, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
 use crate::extensions;
@@ -91,21 +92,15 @@ impl<H: Hooks> Router<'_, H> {
                 Some(Ok(stanza)) => stanza,
                 Some(Err(error)) => return self.engine.bounce(index, frame, &stanza, error, io),
             };
-        if let Some(reason) = self.engine.config.bars(&stanza) {
-            io.count_refusal(reason);
-            return self
-                .engine
-                .bounce(index, frame, &stanza, StanzaError::not_allowed(), io);
-        }
         let Some((from, to)) = stanza.from.clone().zip(stanza.to.clone()) else {
             return self
                 .engine
                 .bounce(index, frame, &stanza, StanzaError::bad_request(), io);
         };
-        if config.policies.have_labels()
-            && let Err(error) = crate::engine::labels::admit(self.engine, &mut stanza, None, io)
-        {
-            return self.engine.bounce(index, frame, &stanza, error, io);
+        match self.engine.may_send(&Party::at(&from, None), &stanza, io) {
+            Ok(Some(label)) => stanza = label.mark(&stanza),
+            Ok(None) => {}
+            Err(error) => return self.engine.bounce(index, frame, &stanza, error, io),
         }
         if let Some(relayed) = self.engine.relayed(&stanza) {
             return self.engine.forward_to_address(index, frame, repeat, relayed, io);

@@ -7,9 +7,8 @@ use sha2::{Digest, Sha256};
 use super::domain_of;
 use crate::engine::account::subscription::states::Verb;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Engine, Hooks, Io, Router, Transaction, labels};
+use crate::engine::{Effect, Engine, Hooks, Io, Router, Transaction};
 use crate::link::{Forward, Origin, SessionId};
-use crate::policy::Subject;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
@@ -83,24 +82,14 @@ impl Engine {
     /// Sends a stanza to a foreign address when the transaction is committed. Outside of the shard of that address this
     /// costs a durable effect.
     pub(crate) fn send_foreign(&mut self, transaction: &mut Transaction, outgoing: Outgoing, io: &mut Io<'_>) {
-        let Some(domain) = outgoing.stanza.to.as_ref().map(Jid::domain) else {
-            return;
-        };
-        if self.config.isolation_stops(&outgoing.stanza) && !outgoing.stanza.kind.is_error() {
-            let refusal = outgoing.stanza.error(&StanzaError::not_allowed());
+        let Some(to) = &outgoing.stanza.to else { return };
+        if let Err(denial) = self.may_export(to, &outgoing.stanza, io) {
             if let Some((receipt, _)) = outgoing.owed {
-                transaction.reply(receipt, refusal);
+                transaction.reply(receipt, outgoing.stanza.error(&denial.error()));
             }
             return;
         }
-        if self.config.policies.have_labels()
-            && let Some(error) = labels::objection(self, &outgoing.stanza, &Subject::at(domain, None), io)
-        {
-            if let Some((receipt, _)) = outgoing.owed {
-                transaction.reply(receipt, outgoing.stanza.error(&error));
-            }
-            return;
-        }
+        let domain = to.domain();
         let is_of_domain = transaction.is_of(domain);
         if self.config.shard_of(domain) != self.id || (outgoing.durable && !is_of_domain) {
             self.durably(transaction, outgoing.stanza, io);

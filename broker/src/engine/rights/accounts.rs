@@ -4,6 +4,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use crate::config::Config;
+use crate::policy::Subject;
 use heronry_xmpp::jid::Jid;
 
 const DIGEST_BYTES: usize = 16;
@@ -50,9 +51,14 @@ impl Accounts {
         !self.only && self.listed.is_empty()
     }
 
-    pub(crate) fn contains(&self, account: &str, config: &Config) -> bool {
-        self.lists(account) == self.only
-            || (!self.are_of_shadow && Jid::parse(account).is_ok_and(|account| config.administers_own(&account)))
+    /// Whether it has the account of a full or bare JID.
+    #[inline]
+    pub(crate) fn contains(&self, address: &str, config: &Config) -> bool {
+        self.is_everybody() || {
+            let account = Subject::at(address, None).account;
+            self.lists(account) == self.only
+                || (!self.are_of_shadow && Jid::parse(account).is_ok_and(|account| config.administers_own(&account)))
+        }
     }
 
     /// Bytes of its list.

@@ -1,5 +1,7 @@
 //! Rights at a pubsub node: affiliations, access models and publish models. The numbers are on disk.
 
+use super::denial::NodeDenial;
+
 /// An entity's affiliation with a node (XEP-0060 §4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
@@ -44,4 +46,61 @@ pub(crate) enum PublishModel {
     Subscribers = 1,
     /// All entities.
     Open = 2,
+}
+
+/// An account at a node: its affiliation, the node's models, and what these ask about.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Standing {
+    /// The one that counts. Administrators are owners.
+    pub(crate) affiliation: Affiliation,
+    pub(crate) access_model: AccessModel,
+    pub(crate) publish_model: PublishModel,
+    /// Whether *open* includes the account's domain.
+    pub(crate) is_of_open_domain: bool,
+    /// Whether it has a subscription that is approved.
+    pub(crate) is_subscribed: bool,
+    /// Whether an owner's roster has it as the access model asks.
+    pub(crate) is_in_roster: bool,
+}
+
+impl Standing {
+    /// Whether its affiliation alone keeps it from reading.
+    pub(crate) const fn is_excluded(&self) -> bool {
+        matches!(self.affiliation, Affiliation::Outcast | Affiliation::PublishOnly)
+    }
+
+    /// Checks that the node lets it read (XEP-0060 §4.1, §4.5).
+    ///
+    /// # Errors
+    /// Its affiliation excludes it, or it has none and does not meet the access model.
+    pub(crate) const fn check_reading(&self) -> Result<(), NodeDenial> {
+        let meets_model = match self.access_model {
+            AccessModel::Open => self.is_of_open_domain,
+            AccessModel::Presence | AccessModel::Roster => self.is_in_roster,
+            AccessModel::Authorize => self.is_subscribed,
+            AccessModel::Whitelist => false,
+        };
+        match self.affiliation {
+            _ if self.is_excluded() => Err(NodeDenial::Affiliation(self.affiliation)),
+            Affiliation::None if !meets_model => Err(NodeDenial::Model(self.access_model)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the node lets it publish (XEP-0060 §4.1, §7.1.3.1).
+    ///
+    /// # Errors
+    /// It is an outcast, or neither its affiliation nor the publish model lets it.
+    pub(crate) const fn check_publishing(&self) -> Result<(), NodeDenial> {
+        let meets_model = match self.publish_model {
+            PublishModel::Publishers => false,
+            PublishModel::Subscribers => self.is_subscribed,
+            PublishModel::Open => self.is_of_open_domain,
+        };
+        match self.affiliation {
+            Affiliation::Outcast => Err(NodeDenial::Affiliation(self.affiliation)),
+            Affiliation::Member | Affiliation::None if !meets_model => Err(NodeDenial::NoPublisher),
+            _ => Ok(()),
+        }
+    }
 }

@@ -18,15 +18,15 @@ const PLACES: usize = 128;
 const BYTES_MAX: usize = 256;
 
 /// A question to the rules.
-pub(crate) struct Asked<'a> {
+pub(super) struct Asked<'a> {
     /// The client's full JID.
-    pub(crate) name: &'a str,
-    pub(crate) identity: &'a SessionIdentity,
-    pub(crate) action: Action,
+    pub(super) name: &'a str,
+    pub(super) identity: &'a SessionIdentity,
+    pub(super) action: Action,
     /// Qualified.
-    pub(crate) topic: &'a str,
+    pub(super) topic: &'a str,
     /// [`Policies::changes`](crate::policy::Policies::changes), plus those of the owners of things.
-    pub(crate) policies: u64,
+    pub(super) policies: u64,
 }
 
 /// The cache of a shard. It takes no memory until there are rules.
@@ -47,8 +47,8 @@ struct Entry {
 }
 
 impl VerdictCache {
-    /// Whether there is an entry, or else `rules` allow it.
-    pub(crate) fn allow(&self, asked: &Asked<'_>, rules: impl FnOnce() -> bool) -> bool {
+    /// Allows what has an entry, and asks `rules` about all else.
+    pub(super) fn check<E>(&self, asked: &Asked<'_>, rules: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         if asked.name.len() + asked.topic.len() > BYTES_MAX {
             return rules();
         }
@@ -59,15 +59,13 @@ impl VerdictCache {
         let place = self.hasher.hash_one((asked.name, asked.topic)) as usize % PLACES;
         let entry = &mut places[2 * place + usize::from(asked.action == Action::Subscribe)];
         if entry.is_for(asked) {
-            return true;
+            return Ok(());
         }
-        let is_allowed = rules();
-        if is_allowed {
-            asked.name.clone_into(&mut entry.name);
-            asked.topic.clone_into(&mut entry.topic);
-            (entry.identity, entry.action, entry.policies) = (asked.identity.clone(), asked.action, asked.policies);
-        }
-        is_allowed
+        rules()?;
+        asked.name.clone_into(&mut entry.name);
+        asked.topic.clone_into(&mut entry.topic);
+        (entry.identity, entry.action, entry.policies) = (asked.identity.clone(), asked.action, asked.policies);
+        Ok(())
     }
 }
 
@@ -97,8 +95,10 @@ mod tests {
             topic,
             policies,
         };
+        let allows =
+            |asked: &Asked<'_>, by_rules: bool| cache.check(asked, || by_rules.then_some(()).ok_or(())).is_ok();
         let allowed = asked("a@b/c", &plain, Action::Publish, "s/t", 1);
-        assert!(!cache.allow(&allowed, || false) && cache.allow(&allowed, || true));
+        assert!(!allows(&allowed, false) && allows(&allowed, true));
         for other in [
             asked("a@b/d", &plain, Action::Publish, "s/t", 1),
             asked("a@b/c", &granted, Action::Publish, "s/t", 1),
@@ -107,8 +107,8 @@ mod tests {
             asked("a@b/c", &plain, Action::Publish, "s/u", 1),
             asked("a@b/c", &plain, Action::Publish, "s/t", 2),
         ] {
-            assert!(!cache.allow(&other, || false));
+            assert!(!allows(&other, false));
         }
-        assert!(cache.allow(&allowed, || false));
+        assert!(allows(&allowed, false));
     }
 }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::row::is_waiting;
+use crate::engine::rights::SessionPermit;
 use crate::lazy_box::{Idle, LazyBox};
 use crate::link::{Addressee, Delivery, FrameId, Origin, Serial, SessionId, ShardId, shared};
 use heronry_rows::{Key, Timestamp};
@@ -162,7 +163,13 @@ impl Outbound {
     }
 
     /// Numbers a stanza and keeps it until it is released.
-    pub(crate) fn push(&mut self, item: Item, row: Option<Key>, receipt: Option<Receipt>) -> Delivery {
+    pub(crate) fn push(
+        &mut self,
+        _: &SessionPermit<'_>,
+        item: Item,
+        row: Option<Key>,
+        receipt: Option<Receipt>,
+    ) -> Delivery {
         let Item { origin, at, stanza } = item;
         let delivery = Delivery {
             seq: self.last + 1,
@@ -178,6 +185,7 @@ impl Outbound {
     /// Numbers a stanza that many sessions share, and keeps it until it is released. Returns its number.
     pub(crate) fn push_shared(
         &mut self,
+        _: &SessionPermit<'_>,
         stanza: &Arc<Stanza>,
         stamp: u64,
         serial: Option<Serial>,

@@ -177,10 +177,7 @@ impl Trace {
         if !(self.is_about(&client) || self.is_about(attempt.address())) || refused.len() > STEPS_MAX {
             return;
         }
-        let step = match verdict {
-            Verdict::Denied(line) => format!("refused (the rule in line {line} denies it)"),
-            _ => "refused (no rule allows it)".to_owned(),
-        };
+        let step = format!("refused ({})", verdict.clause());
         let key = if attempt.action() == Action::Message {
             "to"
         } else {

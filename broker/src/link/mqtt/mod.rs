@@ -20,6 +20,9 @@ use bytes::Bytes;
 use crate::identity::LoginGrant;
 use crate::link::Conn;
 
+/// The topics of retained Sparkplug births begin with this.
+pub(crate) const CERTIFICATES: &str = "$sparkplug/certificates/";
+
 /// The localpart of the account that a domain's anonymous MQTT clients share. It has no row, and the form that is
 /// [reserved](heronry_xmpp::sasl::is_reserved) for anonymous accounts: nobody can make it or log in to it.
 pub const ANONYMOUS: &str = "anonymous-00000000000000000000000000000000";

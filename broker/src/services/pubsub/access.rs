@@ -1,4 +1,5 @@
-//! Access control: affiliations (XEP-0060 §4.1), access models (§4.5, §6.5.1) and publish models.
+//! Access to a node: the facts about affiliations (XEP-0060 §4.1), access models (§4.5, §6.5.1) and publish models by which
+//! `engine::rights` decides, and the errors of its denials.
 
 use super::config::{AccessModel, Config, PublishModel};
 use super::errors;
@@ -6,10 +7,16 @@ use super::evaluation::{Evaluation, Node, Refusal};
 use super::rows::{Affiliation, SubscriptionRow, subscriber_of, subscription_key, subscriptions_prefix};
 use crate::engine::Creators;
 use crate::engine::account::roster::relation::RosterRelation;
+use crate::engine::rights::{
+    Audience, Content, Denial, Facts, NodeDenial, ReadPermit, Standing, Target, may_read, may_write,
+};
 use crate::rows::decode;
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
+
+/// Lets the requester read a node's items.
+pub(crate) type NodePermit<'a> = ReadPermit<'a, &'a Node>;
 
 /// The outcome of the access check for a subscription request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,31 +75,23 @@ impl Evaluation<'_> {
 
     /// Whether the requester may subscribe (§6.1.3).
     pub(crate) fn may_subscribe(&self, node: &Node) -> Result<Entry, Refusal> {
-        match self.asks_as(node)? {
-            Affiliation::Outcast | Affiliation::PublishOnly => return Err(StanzaError::forbidden().into()),
-            _ if !node.config.subscribe => return Err(errors::unsupported("subscribe").into()),
-            Affiliation::Owner | Affiliation::Publisher | Affiliation::Member => return Ok(Entry::Subscribed),
-            Affiliation::None => {}
+        let mut standing = self.standing(node)?;
+        if !node.config.subscribe && !standing.is_excluded() {
+            return Err(errors::unsupported("subscribe").into());
         }
-        match node.config.access_model() {
-            AccessModel::Open if !self.is_open_to(node, self.origin) => Err(errors::closed_node().into()),
-            AccessModel::Open => Ok(Entry::Subscribed),
-            AccessModel::Authorize => Ok(Entry::Pending),
-            AccessModel::Whitelist => Err(errors::closed_node().into()),
-            AccessModel::Presence | AccessModel::Roster => {
-                let (owner, roster_relation) = self.let_in_by(node)?;
-                Ok(Entry::Granted(owner, roster_relation))
-            }
+        let grant = self.let_in_by(node, &standing)?;
+        standing.is_in_roster = grant.is_some();
+        match (self.may_read_node(node, standing), grant) {
+            (Ok(_), Some((owner, roster_relation))) => Ok(Entry::Granted(owner, roster_relation)),
+            (Ok(_), None) => Ok(Entry::Subscribed),
+            (Err(Denial::Node(NodeDenial::Model(AccessModel::Authorize))), _) => Ok(Entry::Pending),
+            (Err(denial), _) => Err(error_of(&denial).into()),
         }
     }
 
     /// Whether the requester may retrieve items (§6.5.1, §6.5.9); `subid` is the SubID in the request.
-    pub(crate) fn may_retrieve(&self, node: &Node, subid: Option<&str>) -> Result<(), Refusal> {
-        let entity = self.origin.to_bare();
-        let affiliation = self.asks_as(node)?;
-        if matches!(affiliation, Affiliation::Outcast | Affiliation::PublishOnly) {
-            return Err(StanzaError::forbidden().into());
-        }
+    pub(crate) fn may_retrieve<'n>(&'n self, node: &'n Node, subid: Option<&str>) -> Result<NodePermit<'n>, Refusal> {
+        let (entity, mut standing) = (self.origin.to_bare(), self.standing(node)?);
         let found = self.subscriptions_of(node, &entity)?;
         let own: Vec<&Found> = found
             .iter()
@@ -100,6 +99,7 @@ impl Evaluation<'_> {
             .filter(|found| !found.row.pending)
             .collect();
         match subid {
+            _ if standing.is_excluded() => {}
             Some(subid) if !own.is_empty() && !own.iter().any(|found| found.subid == subid) => {
                 return Err(errors::invalid_subid().into());
             }
@@ -111,61 +111,68 @@ impl Evaluation<'_> {
             }
             _ => {}
         }
-        if matches!(
-            affiliation,
-            Affiliation::Owner | Affiliation::Publisher | Affiliation::Member
-        ) {
-            return Ok(());
-        }
-        match node.config.access_model() {
-            AccessModel::Open if !self.is_open_to(node, self.origin) => Err(errors::closed_node().into()),
-            AccessModel::Open => Ok(()),
-            AccessModel::Authorize if own.is_empty() => Err(errors::only_for_subscribers().into()),
-            AccessModel::Authorize => Ok(()),
-            AccessModel::Whitelist => Err(errors::closed_node().into()),
-            AccessModel::Presence | AccessModel::Roster => self.let_in_by(node).map(|_| ()),
-        }
+        (standing.is_subscribed, standing.is_in_roster) = (!own.is_empty(), self.let_in_by(node, &standing)?.is_some());
+        Ok(self.may_read_node(node, standing).map_err(|denial| error_of(&denial))?)
     }
 
     /// Checks that the requester may publish, and returns its affiliation.
     pub(crate) fn may_publish(&self, node: &Node) -> Result<Affiliation, StanzaError> {
-        let affiliation = self.asks_as(node)?;
-        match affiliation {
-            Affiliation::Owner | Affiliation::Publisher | Affiliation::PublishOnly => return Ok(affiliation),
-            Affiliation::Outcast => return Err(StanzaError::forbidden()),
-            Affiliation::Member | Affiliation::None => {}
-        }
-        let may = match node.config.publish_model() {
-            PublishModel::Publishers => false,
-            PublishModel::Open => self.is_open_to(node, self.origin),
-            PublishModel::Subscribers => {
-                let found = self.subscriptions_of(node, &self.origin.to_bare())?;
-                found.iter().any(|found| !found.row.pending)
-            }
-        };
-        match may {
+        let standing = self.publishers_standing(node)?;
+        let permit = may_write(
+            &Facts::without_rows(self.config),
+            &self.requester(),
+            node,
+            &Target::Node(standing),
+        );
+        let node = permit.map_err(|denial| denial.error())?.into_object();
+        Ok(match standing.affiliation {
             // The first to use the id of an item would otherwise keep it.
-            true if node.row.is_unowned => Ok(Affiliation::Publisher),
-            true => Ok(affiliation),
-            false => Err(StanzaError::forbidden()),
-        }
+            Affiliation::Member | Affiliation::None if node.row.is_unowned => Affiliation::Publisher,
+            affiliation => affiliation,
+        })
     }
 
-    /// The owner whose roster admits the requester, and the relation in that roster.
-    fn let_in_by(&self, node: &Node) -> Result<(BareJid, RosterRelation), Refusal> {
+    /// The requester's standing at a node, as long as neither its subscriptions nor a roster have been looked at.
+    pub(super) fn standing(&self, node: &Node) -> Result<Standing, StanzaError> {
+        let affiliation = self.asks_as(node)?;
+        Ok(Standing {
+            is_of_open_domain: affiliation == Affiliation::Owner || self.is_open_to(node, self.origin),
+            ..node.standing_of(affiliation)
+        })
+    }
+
+    /// The same, with its subscriptions if the publish model asks for them.
+    pub(super) fn publishers_standing(&self, node: &Node) -> Result<Standing, StanzaError> {
+        let mut standing = self.standing(node)?;
+        if standing.publish_model == PublishModel::Subscribers && standing.check_publishing().is_err() {
+            let found = self.subscriptions_of(node, &self.origin.to_bare())?;
+            standing.is_subscribed = found.iter().any(|found| !found.row.pending);
+        }
+        Ok(standing)
+    }
+
+    pub(super) fn may_read_node<'n>(&'n self, node: &'n Node, standing: Standing) -> Result<NodePermit<'n>, Denial> {
+        let content = Content {
+            audience: Audience::Node(standing),
+            ..Content::default()
+        };
+        may_read(&Facts::without_rows(self.config), &self.requester(), node, &content)
+    }
+
+    /// The owner whose roster admits a requester that needs this, and the relation in that roster.
+    fn let_in_by(&self, node: &Node, standing: &Standing) -> Result<Option<(BareJid, RosterRelation)>, Refusal> {
+        let asks_roster = matches!(standing.access_model, AccessModel::Presence | AccessModel::Roster);
+        if !asks_roster || standing.affiliation != Affiliation::None {
+            return Ok(None);
+        }
         let owners = node.row.owners.iter().filter_map(|owner| BareJid::parse(owner).ok());
         for owner in owners.filter(|owner| self.config.is_account(&Jid::from(owner))) {
             let roster_relation = self.roster_relation(&owner)?;
             if node.config.lets_in(&roster_relation) {
-                return Ok((owner, roster_relation));
+                return Ok(Some((owner, roster_relation)));
             }
         }
-        Err(if node.config.access_model() == AccessModel::Roster {
-            errors::not_in_roster_group()
-        } else {
-            errors::presence_subscription_required()
-        }
-        .into())
+        Ok(None)
     }
 
     /// The requester's relation in an owner's roster.
@@ -265,6 +272,31 @@ impl Evaluation<'_> {
             None if found.len() > 1 => Err(errors::subid_required()),
             None => found.pop().ok_or_else(missing),
         }
+    }
+}
+
+impl Node {
+    /// The standing of an account of an open domain that has this affiliation, no subscription, and is in no roster.
+    pub(crate) fn standing_of(&self, affiliation: Affiliation) -> Standing {
+        Standing {
+            affiliation,
+            access_model: self.config.access_model(),
+            publish_model: self.config.publish_model(),
+            is_of_open_domain: true,
+            is_subscribed: false,
+            is_in_roster: false,
+        }
+    }
+}
+
+/// The error for a reader that a node does not admit (§6.1.3, §6.5.9).
+fn error_of(denial: &Denial) -> StanzaError {
+    match denial {
+        Denial::Node(NodeDenial::Model(AccessModel::Open | AccessModel::Whitelist)) => errors::closed_node(),
+        Denial::Node(NodeDenial::Model(AccessModel::Authorize)) => errors::only_for_subscribers(),
+        Denial::Node(NodeDenial::Model(AccessModel::Presence)) => errors::presence_subscription_required(),
+        Denial::Node(NodeDenial::Model(AccessModel::Roster)) => errors::not_in_roster_group(),
+        other => other.error(),
     }
 }
 

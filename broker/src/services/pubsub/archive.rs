@@ -3,9 +3,10 @@
 //! The archive consists of the node's stored items: each item once, at the time of its last publish. An item's UID is
 //! its [`place`](super::rows::place).
 
+use super::access::NodePermit;
+use crate::engine::rights::Permit;
 use crate::pubsub::labels;
 use crate::pubsub::rows::{order_key, order_prefix, read_order};
-use crate::pubsub::rules::is_shown;
 use crate::pubsub::{Answer, Evaluation, ItemRow, Node, errors, item_element, items_event};
 use heronry_rows::Timestamp;
 use heronry_xmpp::spec::Spec;
@@ -90,12 +91,12 @@ impl Evaluation<'_> {
     /// Replies with a message for each item, and answers with `<fin/>`.
     pub(crate) fn archive(&mut self, query: &Query) -> Answer {
         let node = self.node()?;
-        self.may_retrieve_at_all(&node)?;
+        let permit = self.may_retrieve_at_all(&node)?;
         if node.config.items_max(self.limits()) == 0 {
             return Err(errors::unsupported("persistent-items").into());
         }
-        let (read, is_complete) = self.archived(&node, query)?;
-        let items: Vec<_> = read.iter().filter(|(_, item)| is_shown(self, item)).collect();
+        let (read, is_complete) = self.archived(&permit, query)?;
+        let items = Vec::from_iter(self.shown(&read).into_iter().map(Permit::into_object));
         let uid = |(_, item): &(String, ItemRow)| format!("{:016x}", item.place);
         // A page of only void items has the count 0, and still shows where the next page begins.
         let is_void = items.is_empty() && !read.is_empty();
@@ -144,7 +145,8 @@ impl Evaluation<'_> {
     }
 
     /// A page of the items in the queried period, and whether the result is complete.
-    fn archived(&self, node: &Node, query: &Query) -> Result<(Vec<(String, ItemRow)>, bool), StanzaError> {
+    fn archived(&self, permit: &NodePermit<'_>, query: &Query) -> Result<(Vec<(String, ItemRow)>, bool), StanzaError> {
+        let node = *permit.object();
         let from = match query.start {
             Some(start) => self.first_place_since(node, start)?,
             None => 0,

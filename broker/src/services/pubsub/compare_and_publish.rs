@@ -34,8 +34,8 @@ fn value(item: &ItemRow) -> String {
 }
 
 /// §3.1: the values of items that are retrieved.
-pub(crate) fn values(items: &[(String, ItemRow)]) -> Option<Element> {
-    let entry = |(id, item): &(String, ItemRow)| {
+pub(crate) fn values(items: &[&(String, ItemRow)]) -> Option<Element> {
+    let entry = |(id, item): &&(String, ItemRow)| {
         Element::new("cap-value-map-entry", NS)
             .with_attr("item-id", &**id)
             .with_attr("cap-value", value(item))

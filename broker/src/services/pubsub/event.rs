@@ -6,7 +6,6 @@ use super::config::{Config, ItemReply, NotificationType};
 use super::evaluation::{Evaluation, Node};
 use super::payload::SubscriptionState;
 use super::rows::ItemRow;
-use super::rules::hides;
 use crate::pubsub::labels;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{MessageType, Stanza};
@@ -47,7 +46,7 @@ impl Evaluation<'_> {
 
     /// Sends the last item to one address (§6.1.7).
     pub(crate) fn send_last_item_of_node(&mut self, node: &Node, to: &Jid, id: &str, item: &ItemRow) {
-        if hides(self, item, to) {
+        if self.hides(item, to) {
             return;
         }
         let mut message = self.last_item_message(node, id, item);

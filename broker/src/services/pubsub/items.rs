@@ -1,5 +1,6 @@
 //! Item retrieval (XEP-0060 §6.5): all items, the most recent, some by their ids, a page, or those that were missed.
 
+use super::access::NodePermit;
 use super::config::{Config, NodeType};
 use super::errors;
 use super::evaluation::{Answer, Evaluation, Node, Refusal};
@@ -7,8 +8,8 @@ use super::event::item_element;
 use super::limits::Limits;
 use super::payload::{ItemsQuery, Since};
 use super::rows::{ItemRow, item_key, order_key, order_prefix, read_order};
-use super::rules::is_shown;
 use crate::engine::account::disco;
+use crate::engine::rights::Permit;
 use crate::pubsub::compare_and_publish;
 use crate::pubsub::labels;
 use heronry_rows::{Key, Value};
@@ -73,7 +74,7 @@ impl Evaluation<'_> {
     /// §6.5.
     pub(crate) fn items(&self, query: &ItemsQuery) -> Answer {
         let node = self.node()?;
-        self.may_retrieve(&node, query.subid.as_deref())?;
+        let permit = self.may_retrieve(&node, query.subid.as_deref())?;
         if node.config.node_type() == NodeType::Collection {
             // XEP-0248 §6.2.3: its children are asked.
             return Err(errors::unsupported("retrieve-items").into());
@@ -81,13 +82,19 @@ impl Evaluation<'_> {
         if node.config.items_max(self.limits()) == 0 {
             return Err(errors::unsupported("persistent-items").into());
         }
-        let mut slice = self.slice(&node, query)?;
-        slice.items.retain(|(_, item)| is_shown(self, item));
-        let shown = (slice.items.iter()).map(|(id, row)| (item_element(NS, &node.config, id, row, true), row));
+        let slice = self.slice(&permit, query)?;
+        let entries = Vec::from_iter(self.shown(&slice.items).into_iter().map(Permit::into_object));
+        let shown = entries
+            .iter()
+            .map(|(id, row)| (item_element(NS, &node.config, id, row, true), row));
         let items = Element::new("items", NS)
             .with_attr("node", self.address.node.as_str())
             .with_children(labels::with_labels(self, shown));
-        let values = compare_and_publish::values(&slice.items).filter(|_| node.config.item_values);
+        let values = node
+            .config
+            .item_values
+            .then(|| compare_and_publish::values(&entries))
+            .flatten();
         let items = items.with_children(values);
         let mut pubsub = Element::new("pubsub", NS).with_child(items);
         if query.since.is_some() {
@@ -99,7 +106,8 @@ impl Evaluation<'_> {
         Ok(Some(pubsub.with_children(slice.given.map(|given| given.to_element()))))
     }
 
-    fn slice(&self, node: &Node, query: &ItemsQuery) -> Result<Slice, Refusal> {
+    fn slice(&self, permit: &NodePermit<'_>, query: &ItemsQuery) -> Result<Slice, Refusal> {
+        let node = *permit.object();
         if !query.ids.is_empty() {
             let mut fitting = Fitting::new(self.limits());
             for id in &query.ids {
@@ -134,7 +142,7 @@ impl Evaluation<'_> {
             let index = (!newest).then_some(0);
             return Ok(self.with_page(node, fitting.items, index, fitting.is_full));
         }
-        Ok(self.page(node, query.page.as_ref())?)
+        Ok(self.page(permit, query.page.as_ref())?)
     }
 
     /// The first items of a node, or the last ones, as many as fit into an answer; in their order.
@@ -199,8 +207,8 @@ impl Evaluation<'_> {
     }
 
     /// §6.5.4: a page, or the beginning of all when no page is asked for and not all fit.
-    pub(crate) fn page(&self, node: &Node, page: Option<&Page>) -> Result<Slice, StanzaError> {
-        let most = self.limits().page_entries_max;
+    fn page(&self, permit: &NodePermit<'_>, page: Option<&Page>) -> Result<Slice, StanzaError> {
+        let (node, most) = (*permit.object(), self.limits().page_entries_max);
         let requested = page.cloned().unwrap_or_default();
         let max = requested.max.unwrap_or(most).min(most);
         let prefix = order_prefix_of(self, node);
@@ -295,12 +303,12 @@ impl Evaluation<'_> {
     /// §5.5.
     pub(crate) fn disco_items(&self, page: Option<Page>) -> Answer {
         let node = self.node()?;
-        self.may_retrieve_at_all(&node)?;
+        let permit = self.may_retrieve_at_all(&node)?;
         if node.config.node_type() == NodeType::Collection {
             return self.list_children(&node, page.as_ref());
         }
-        let slice = self.page(&node, page.as_ref())?;
-        let items = slice.items.iter().filter(|(_, item)| is_shown(self, item));
+        let slice = self.page(&permit, page.as_ref())?;
+        let items = self.shown(&slice.items).into_iter().map(Permit::into_object);
         let items = labels::with_labels(
             self,
             items.map(|(id, row)| {
@@ -315,7 +323,7 @@ impl Evaluation<'_> {
     }
 
     /// Whether the requester may retrieve items under any of its subscriptions, without naming a SubID.
-    pub(crate) fn may_retrieve_at_all(&self, node: &Node) -> Result<(), Refusal> {
+    pub(crate) fn may_retrieve_at_all<'n>(&'n self, node: &'n Node) -> Result<NodePermit<'n>, Refusal> {
         let found = self.subscriptions_of(node, &self.origin.to_bare())?;
         let mut own = found
             .iter()

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use super::config::Config;
 use super::payload::NewItem;
 use super::{Answer, Evaluation, ItemRow, Node, Waiver, attachments};
+use crate::engine::rights::{Content, Denial, Facts, Target, may_read, may_write};
 use crate::identity::SessionIdentity;
-use crate::policy::{Bounds, Catalogue, LabelDenial, Level, Subject};
+use crate::policy::{Bounds, Catalogue, Label, Level, Subject};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::data_forms::{Field, FieldType, Form, Kind};
@@ -38,7 +39,7 @@ pub(crate) struct AsLabelled {
     /// The highest label in the request.
     given: Option<Level>,
     /// Why a publish was refused, for the records.
-    pub(crate) denial: Option<LabelDenial>,
+    pub(crate) denial: Option<Denial>,
     /// The labels of the removed items that had one, by id.
     removed: BTreeMap<String, String>,
 }
@@ -88,12 +89,19 @@ pub(crate) fn label_for(cx: &mut Evaluation<'_>, node: &Node, items: &[NewItem])
     };
     let payloads = items.iter().filter_map(|item| item.payload.as_ref());
     let labels = Vec::from_iter(payloads.flat_map(|payload| SecurityLabel::all_in_xml(payload.xml())));
-    let label = match bounds.admit(bounds.catalogue.highest(&labels).max(cx.labels.given.clone())) {
-        Ok(level) => level.map(|level| bounds.catalogue.name(&level).to_owned()),
-        Err(denial) if cx.waiver == Waiver::All => Some(denial.label.into()),
-        Err(denial) => return Err(cx.labels.denial.insert(denial).error()),
-    };
-    Ok(label.unwrap_or_default())
+    let label = bounds.label_for(bounds.catalogue.highest(&labels).max(cx.labels.given.clone()));
+    match may_keep(cx, label.as_ref(), &bounds.clearance) {
+        Err(denial) if cx.waiver != Waiver::All => Err(cx.labels.denial.insert(denial).error()),
+        _ => Ok(label
+            .map(|label| bounds.catalogue.name(&label.level).to_owned())
+            .unwrap_or_default()),
+    }
+}
+
+/// Asks whether something with a label may be kept where labels up to a level are.
+fn may_keep(cx: &Evaluation<'_>, label: Option<&Label>, highest: &Level) -> Result<(), Denial> {
+    let target = Target::Copy(label, highest);
+    may_write(&Facts::without_rows(cx.config), &cx.requester(), cx.address, &target).map(drop)
 }
 
 /// The name of the label of what the service itself publishes; empty for none.
@@ -114,20 +122,25 @@ pub(crate) fn takes_from_below(cx: &Evaluation<'_>, node: &Node, notification: &
             true => bounds.default.unwrap_or(Level::LOWEST),
             false => bounds.clearance,
         };
-        bounds.catalogue.highest(&SecurityLabel::all_in(notification)) <= Some(highest)
+        let level = bounds.catalogue.highest(&SecurityLabel::all_in(notification));
+        may_keep(cx, level.map(|level| bounds.catalogue.label(level)).as_ref(), &highest).is_ok()
     })
 }
 
 /// Whether the requester is cleared for an item. Operators are.
 pub(crate) fn is_cleared_for(cx: &Evaluation<'_>, item: &ItemRow) -> bool {
-    catalogue_of(cx).is_none_or(|catalogue| {
-        cx.config.is_operator(cx.origin) || level_of(catalogue, item) <= Some(clearance_of(cx, catalogue))
+    label_of(cx, item).is_none_or(|label| {
+        let content = Content {
+            label: Some(&label),
+            ..Content::default()
+        };
+        may_read(&Facts::without_rows(cx.config), &cx.requester(), item, &content).is_ok()
     })
 }
 
-/// Whether an item is above the lowest label.
+/// Whether an item is above the lowest label, and so has no form without its label.
 pub(crate) fn is_restricted(cx: &Evaluation<'_>, item: &ItemRow) -> bool {
-    catalogue_of(cx).is_some_and(|catalogue| level_of(catalogue, item) > Some(Level::LOWEST))
+    may_keep(cx, label_of(cx, item).as_ref(), &Level::LOWEST).is_err()
 }
 
 /// `<securitylabel/>` for the name of a label, unless that is empty.
@@ -259,11 +272,12 @@ pub(crate) fn stored_payload(xml: &str, label: &str) -> String {
 }
 
 /// The label of an item. One from before the catalogue has it only in its payload.
-fn level_of(catalogue: &Catalogue, item: &ItemRow) -> Option<Level> {
-    match &*item.label {
-        "" => catalogue.highest(&SecurityLabel::all_in_xml(&item.payload)),
-        name => Some(catalogue.level(name)),
-    }
+pub(super) fn label_of(cx: &Evaluation<'_>, item: &ItemRow) -> Option<Label> {
+    let catalogue = catalogue_of(cx)?;
+    Some(catalogue.label(match &*item.label {
+        "" => catalogue.highest(&SecurityLabel::all_in_xml(&item.payload))?,
+        name => catalogue.level(name),
+    }))
 }
 
 /// The default label and the clearance in a configuration.

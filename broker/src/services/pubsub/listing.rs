@@ -16,8 +16,9 @@ use super::rules::{Governed, is_enforced, opens_nodes};
 use super::subscribe::subscription_element;
 use crate::engine::Config;
 use crate::engine::account::disco;
+use crate::engine::rights::Facts;
 use crate::identity::SessionIdentity;
-use crate::policy::Owners;
+
 use crate::pubsub::node_search::area::{Area, GeoPoint};
 use crate::pubsub::node_search::{self, Search};
 use crate::pubsub::types::Types;
@@ -322,8 +323,8 @@ impl Reading<'_> {
         let request = self.request;
         let Some(governed) = &request.governed else { return true };
         let address = NodeId::new(node).map(|node| NodeAddress::new(request.service.clone(), node));
-        let owners = Owners::new(self.rows, request.slot, &request.config);
-        address.is_none_or(|address| governed.reads(&request.config, &owners, &request.origin, &address))
+        let facts = Facts::new(&request.config, self.rows, request.slot);
+        address.is_none_or(|address| governed.reads(&facts, &request.origin, &address))
     }
 
     /// Whether a node shows itself to the requester. The entry of an unowned one may be from before the rules.

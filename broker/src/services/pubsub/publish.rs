@@ -11,6 +11,7 @@ use super::items::end_of_item;
 use super::payload::NewItem;
 use super::rows::{Affiliation, ItemRow, item_key, order_key, order_prefix, order_value, place, place_in, read_order};
 use crate::engine::Creators;
+use crate::engine::rights::{Facts, Target, may_write};
 use crate::pubsub::attachments;
 use crate::pubsub::collection_nodes::Kinship;
 use crate::pubsub::labels;
@@ -188,7 +189,15 @@ impl Evaluation<'_> {
         if is_elsewhere || attachments::is_reserved(&self.address.node) {
             return Err(StanzaError::item_not_found().into());
         }
-        if !self.may_create_by_use() && self.waiver != Waiver::All {
+        let creating = Target::NewNode(self.may_create_by_use() || self.waiver == Waiver::All);
+        if may_write(
+            &Facts::without_rows(self.config),
+            &self.requester(),
+            self.address,
+            &creating,
+        )
+        .is_err()
+        {
             // §7.1.3.3.
             return Err(StanzaError::item_not_found().into());
         }

@@ -8,9 +8,10 @@ use std::borrow::Cow;
 use super::collection_nodes::Kinship;
 use super::rows::{ItemRow, ReaderRow};
 use super::{Action, Answer, Evaluation, Node, NodeAddress, NodeId, attachments, node_of_notification};
-use crate::engine::Config;
+use crate::engine::rights::{Age, Asking, Content, Denial, Facts, Party, ReadPermit, Target, may_read, may_write};
+use crate::engine::{Config, Engine, Io};
 use crate::identity::SessionIdentity;
-use crate::policy::{Action as Right, Attempt, Owners, Subject};
+use crate::policy::{Action as Right, Attempt, Owners};
 use crate::pubsub::labels;
 use crate::pubsub::topic::rows::retained_key;
 use heronry_rows::Write;
@@ -25,7 +26,7 @@ use heronry_xmpp::xml::Element;
 pub(crate) struct Governed {
     identity: SessionIdentity,
     /// The rights that its request has needed, with their qualified topics, for the counts of refusals and dry runs.
-    pub(crate) needed: Vec<(Right, String)>,
+    needed: Vec<(Right, String)>,
 }
 
 impl Governed {
@@ -38,9 +39,29 @@ impl Governed {
     }
 
     /// Whether the requester may read a node. Nothing is counted: a list is not refused, only shorter.
-    pub(crate) fn reads(&self, config: &Config, owners: &Owners<'_>, origin: &Jid, node: &NodeAddress) -> bool {
-        let subject = Subject::at(origin.as_str(), self.identity.as_deref()).among(owners);
-        config.verdict(&subject, Right::Subscribe, &topic_of(node)).permits()
+    pub(crate) fn reads(&self, facts: &Facts<'_>, origin: &Jid, node: &NodeAddress) -> bool {
+        ask(
+            facts,
+            &Party::at(origin, self.identity.as_deref()),
+            Right::Subscribe,
+            &topic_of(node),
+        )
+        .is_ok()
+    }
+
+    /// Asks again for the rights that the request has needed, so that refusals are recorded and dry runs count them.
+    pub(crate) fn record(&self, engine: &Engine, origin: &Jid, io: &mut Io<'_>) {
+        let party = Party::at(origin, self.identity.as_deref());
+        for (right, topic) in &self.needed {
+            let _ = match right {
+                Right::Subscribe => engine
+                    .may_read(&party, (), &Content::of(&[topic]), Asking::First, io)
+                    .map(drop),
+                _ => engine
+                    .may_write(&party, (), (topic, &Target::Action(*right, topic)), io)
+                    .map(drop),
+            };
+        }
     }
 }
 
@@ -130,7 +151,7 @@ impl Evaluation<'_> {
     pub(super) fn rules_show(&self, node: &NodeId) -> bool {
         self.governed.as_ref().is_none_or(|governed| {
             let node = NodeAddress::new(self.address.service.clone(), node.clone());
-            governed.reads(self.config, &owners_at(self), self.origin, &node)
+            governed.reads(&self.facts(), self.origin, &node)
         })
     }
 
@@ -152,46 +173,45 @@ impl Evaluation<'_> {
         if !is_enforced(self.config, &self.address.service) {
             return true;
         }
-        let subject = match &node.row.reader {
-            Some(reader) => Subject::at(&reader.address, reader.identity.as_ref()),
-            None => Subject::at(&node.row.creator, None),
+        let reader = match &node.row.reader {
+            Some(reader) => Party::named(&reader.address, reader.identity.as_ref()),
+            None => Party::named(&node.row.creator, None),
         };
         let source = NodeAddress::new(self.address.service.clone(), source.clone());
-        let (topic, owners) = (topic_of(&source), owners_at(self));
-        self.config
-            .verdict(&subject.among(&owners), Right::Subscribe, &topic)
-            .permits()
+        ask(&self.facts(), &reader, Right::Subscribe, &topic_of(&source)).is_ok()
     }
 
     fn needs_at(&mut self, right: Right, node: &NodeId) -> Result<(), StanzaError> {
-        let owners = owners_at(self);
+        let facts = self.facts();
         let Some(governed) = &mut self.governed else {
             return Ok(());
         };
         let topic = topic_of(&NodeAddress::new(self.address.service.clone(), node.clone())).into_owned();
-        let subject = Subject::at(self.origin.as_str(), governed.identity.as_deref()).among(&owners);
-        let is_allowed = self.config.verdict(&subject, right, &topic).permits();
+        let decision = ask(
+            &facts,
+            &Party::at(self.origin, governed.identity.as_deref()),
+            right,
+            &topic,
+        );
         governed.needed.push((right, topic));
-        match is_allowed {
-            true => Ok(()),
-            false => {
-                // Gateways tell a refused `retain` by these words.
-                let text = format!("the access rules do not allow `{}` at {node}", right.name());
-                Err(StanzaError::forbidden().with_text(text))
-            }
-        }
+        decision.map_err(|denial| denial.error())
     }
 
     fn needs_any_right(&mut self) -> Result<(), StanzaError> {
         let identity = self.governed.as_ref().and_then(|governed| governed.identity.as_deref());
-        let owners = owners_at(self);
-        let subject = Subject::at(self.origin.as_str(), identity).among(&owners);
-        let (config, topic) = (self.config, topic_of(self.address));
-        let publishing = Attempt::of(Right::Publish, &topic);
+        let (party, config, topic) = (Party::at(self.origin, identity), self.config, topic_of(self.address));
+        let may_publish = ask(&self.facts(), &party, Right::Publish, &topic).is_ok();
         // A dry run counts the request only if it would refuse both.
         let domain = config.domain_of(self.address.service.as_str()).unwrap_or_default();
-        let may_publish = config.verdict_about(&subject, publishing).permits();
-        let would_publish = config.verdict_on_trial(domain, &subject, publishing).permits();
+        let (owners, publishing) = (
+            Owners::new(self.rows.before, self.own_slot(), config),
+            Attempt::of(Right::Publish, &topic),
+        );
+        let would_publish = party.as_subject(|it| {
+            config
+                .verdict_on_trial(domain, &it.among(&owners), publishing)
+                .permits()
+        });
         match may_publish && would_publish {
             true => Ok(()),
             false => self
@@ -213,27 +233,58 @@ impl Evaluation<'_> {
     }
 }
 
-/// Whether an item is kept from a reader because it is from before the owner of the thing that its node names.
-/// Only the requester's roles are known here.
-pub(super) fn hides(cx: &Evaluation<'_>, item: &ItemRow, reader: &Jid) -> bool {
-    if !cx.config.policies.name_things() || cx.config.is_operator(reader) {
-        return false;
+impl<'a> Evaluation<'a> {
+    /// The facts that the node's shard has.
+    pub(super) fn facts(&self) -> Facts<'a> {
+        Facts::new(self.config, self.rows.before, self.own_slot())
     }
-    let requester = cx
-        .governed
-        .as_ref()
-        .filter(|_| reader.bare_str() == cx.origin.bare_str());
-    let reader = Subject::at(reader.as_str(), requester.and_then(|it| it.identity.as_deref()));
-    cx.config.hides(&owners_at(cx), &reader, &topic_of(cx.address), item.at)
+
+    /// The requester, with the identity that its request has brought.
+    pub(super) fn requester(&self) -> Party<'a, '_> {
+        Party::at(self.origin, self.labels.identity.as_deref())
+    }
+
+    /// Whether an item is kept from a reader because it is from before the owner of the thing that its node names.
+    /// Only the requester's roles are known here; the reader's shard asks about the rest.
+    pub(super) fn hides(&self, item: &ItemRow, reader: &Jid) -> bool {
+        let identity = self
+            .labels
+            .identity
+            .as_deref()
+            .filter(|_| reader.bare_str() == self.origin.bare_str());
+        let topic = topic_of(self.address);
+        let content = Content {
+            age: Age::At(&topic, item.at),
+            ..Content::default()
+        };
+        may_read(&self.facts(), &Party::at(reader, identity), item, &content).is_err()
+    }
+
+    /// The items of a page of the history that the requester gets.
+    pub(super) fn shown<'i>(&self, page: &'i [(String, ItemRow)]) -> Vec<ReadPermit<'a, &'i (String, ItemRow)>> {
+        let (facts, topic) = (self.facts(), topic_of(self.address));
+        let permit = |entry: &'i (String, ItemRow)| {
+            let label = labels::label_of(self, &entry.1);
+            let content = Content {
+                age: Age::At(&topic, entry.1.at),
+                label: label.as_ref(),
+                ..Content::default()
+            };
+            may_read(&facts, &self.requester(), entry, &content).ok()
+        };
+        page.iter()
+            .filter(|(_, item)| !self.is_void(item))
+            .filter_map(permit)
+            .collect()
+    }
 }
 
-/// Whether the requester gets an item of the history.
-pub(super) fn is_shown(cx: &Evaluation<'_>, item: &ItemRow) -> bool {
-    !cx.is_void(item) && !hides(cx, item, cx.origin) && labels::is_cleared_for(cx, item)
-}
-
-fn owners_at<'a>(cx: &Evaluation<'a>) -> Owners<'a> {
-    Owners::new(cx.rows.before, cx.own_slot(), cx.config)
+/// Asks for a right at a qualified topic, as far as it does not depend on the node.
+fn ask(facts: &Facts<'_>, party: &Party<'_, '_>, right: Right, topic: &str) -> Result<(), Denial> {
+    match right {
+        Right::Subscribe => may_read(facts, party, topic, &Content::of(&[topic])).map(drop),
+        _ => may_write(facts, party, topic, &Target::Action(right, topic)).map(drop),
+    }
 }
 
 /// Whether rules apply to the nodes at this address, or are tried on them.

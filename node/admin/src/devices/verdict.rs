@@ -130,6 +130,7 @@ fn denial(found: &WhyNotReply, device: &Device) -> Option<(Outcome, String)> {
     let (name, topic, subscribe) = (&device.address, &found.topic, found.subscribe.as_ref()?);
     let denied = |what: &str, rule: &PolicyExplainReply| {
         let why = match rule.line {
+            0 if !rule.denial.is_empty() => rule.denial.clone(),
             0 if !rule.label_denial.is_empty() => rule.label_denial.clone(),
             0 if rule.owner_rule.is_empty() => "no rule allows it".to_owned(),
             0 => format!("the rule in {}", rule.owner_rule),

@@ -93,6 +93,7 @@ fn reason(reply: &PolicyExplainReply) -> String {
     match (reply.allowed, reply.line) {
         (true, 0) => "no rule governs it".to_owned(),
         (true, line) => format!("the rule in line {line} allows it"),
+        (false, 0) if !reply.denial.is_empty() => reply.denial.clone(),
         (false, 0) if !reply.label_denial.is_empty() => reply.label_denial.clone(),
         (false, 0) => format!("no rule allows `{}`", reply.action),
         (false, line) => format!("the rule in line {line} denies it"),

@@ -11,11 +11,11 @@ use super::Pushes;
 use super::reason::Reason;
 use super::rows::{PendingRow, RegistrationRow};
 use crate::engine::hooks::Nodes;
-use crate::engine::readers::identity_at;
+use crate::engine::rights::{Party, Target};
 use crate::engine::{Config, Event, Hooks, Io, Output, Router, Transaction};
 use crate::link::address::{NodeAddress, NodeId};
 use crate::link::{Durable, ShardId};
-use crate::policy::{Action, Subject};
+use crate::policy::Action;
 use crate::tables::{Table, shard_key};
 use heronry_rows::Value;
 use heronry_xmpp::backoff::Backoff;
@@ -172,9 +172,11 @@ impl Pushes<'_> {
     /// Whether access rules let an account publish to a node. The node's shard would not know the account's roles.
     fn may_publish(&self, account: &BareJid, node: &NodeAddress, io: &mut Io<'_>) -> bool {
         !self.engine.config.policies.have_rules()
-            || identity_at(self.engine, &account.into(), io).is_some_and(|identity| {
-                let subject = Subject::at(account.as_str(), identity.as_deref());
-                self.engine.permits(&subject, Action::Publish, node.entity(), io)
+            || self.engine.identity_at(&account.into(), io).is_ok_and(|identity| {
+                let (writer, topic) = (Party::named(account.as_str(), identity.as_deref()), node.entity());
+                self.engine
+                    .may_write(&writer, node, (topic, &Target::Action(Action::Publish, topic)), io)
+                    .is_ok()
             })
     }
 

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::rights::as_subject;
 use super::{FrameRef, State};
 use crate::devices::Incident;
+use crate::engine::rights::Party;
 use crate::engine::{Io, streams};
 use crate::link::mqtt::queue::{PREFIX, Receipts, Records};
 use crate::link::mqtt::{Notice, Options};
@@ -181,7 +181,7 @@ impl MqttService<'_> {
             return Err(Refusal::new(RefusalKind::Limit, sentence));
         }
         let identity = self.mqtt.sessions.client(name).map(|client| client.identity.clone());
-        let member = as_subject(name, identity.unwrap_or_default().as_deref(), |subject| {
+        let member = Party::of_client(name, &identity.unwrap_or_default()).as_subject(|subject| {
             self.queues()
                 .join(Owner::Client(Arc::from(name)), subject, consumer.clone(), io)
         })?;
@@ -328,9 +328,10 @@ impl MqttService<'_> {
             self.room_of(name, member),
         );
         self.queues().want(member, room);
-        let mut records = as_subject(name, identity.as_deref(), |subject| {
-            self.queues().accept((member, consumer, part), offer, subject, io)
-        });
+        let screened = self
+            .queues()
+            .accept((member, consumer, part), offer, &Party::of_client(name, &identity), io);
+        let mut records = Vec::from_iter(screened.into_iter().map(|(_, handed)| handed));
         let count = u32::try_from(records.len()).ok().filter(|count| *count > 0)?;
         let sessions = &mut self.mqtt.sessions;
         if let Some(prefix) = sessions.consuming.prefix(name, member) {

@@ -9,12 +9,12 @@ use std::time::Duration;
 use super::delivering::{Recipient, merged};
 use super::{Sessions, TICK_MAX};
 use crate::engine::Io;
+use crate::engine::rights::{Audience, Content, Facts, ReadPermit, may_read};
 use crate::link::mqtt::{Message, Notice, Options, SECOND};
 use crate::mqtt::MqttService;
 use crate::pubsub::topic::index::unqualified;
 use crate::quotas::{Figure, LOAD_MINUTES, Totals, domain_of_client};
 use heronry_mqtt::topic;
-use heronry_xmpp::jid::Jid;
 
 /// What a counter shows.
 #[derive(Clone, Copy)]
@@ -152,16 +152,17 @@ impl MqttService<'_> {
             let recipient = merged(matching.map(|(_, options)| (name, *options))).pop();
             if let Some((_, recipient)) = recipient
                 && (also_unchanged || *sent != Some(value))
-                && self.may_read_counter(name, topic)
+                && let Some(permit) = self.may_read_counter(name, topic)
             {
                 *sent = Some(value);
-                self.send_counter(name, &recipient, topic, source.text(value, version));
+                self.send_counter(&permit, &recipient, source.text(value, version));
             }
         }
         self.mqtt.sessions.watchers.sent.insert(name.into(), sent);
     }
 
-    fn send_counter(&mut self, name: &str, recipient: &Recipient, topic: &str, text: String) {
+    fn send_counter(&mut self, permit: &ReadPermit<'_, &str>, recipient: &Recipient, text: String) {
+        let (name, topic) = (permit.account(), *permit.object());
         let message = Message {
             topic: topic.to_owned(),
             payload: text.into(),
@@ -170,21 +171,25 @@ impl MqttService<'_> {
         };
         if let Some(client) = self.mqtt.sessions.connected(name) {
             self.engine
-                .defer(client.notice(Notice::Deliver(recipient.gets(&message).into())));
+                .defer(client.notice(Notice::Deliver(recipient.gets(&message).into_delivery(permit))));
         }
     }
 
     /// Where a domain has rules, they decide. Elsewhere only administrators read counters.
-    fn may_read_counter(&self, name: &str, topic: &str) -> bool {
+    fn may_read_counter<'n>(&self, name: &'n str, topic: &'n str) -> Option<ReadPermit<'n, &'n str>> {
         let config = self.engine.config();
-        match domain_of_client(name).and_then(|domain| config.policies.rules_of(domain)) {
-            Some(_) => super::qualified(config, name, topic).is_some_and(|topic| {
-                self.mqtt
-                    .sessions
-                    .is(name, |client| client.reads_whoever_owns(config, name, &topic))
-            }),
-            None => Jid::parse(name).is_ok_and(|client| config.administers_own(&client)),
-        }
+        let qualified = super::qualified(config, name, topic).unwrap_or_default();
+        let content = Content {
+            audience: Audience::Administrators(&qualified),
+            ..Content::default()
+        };
+        may_read(
+            &Facts::without_rows(config),
+            &self.mqtt.sessions.client(name)?.party(name),
+            topic,
+            &content,
+        )
+        .ok()
     }
 }
 

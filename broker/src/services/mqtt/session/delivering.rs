@@ -4,19 +4,18 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use super::labels;
 use super::lines::Work;
 use super::payloads::{Batch, is_worth_sharing};
-use super::resources::is_client_barred;
 use super::{Client, Sessions, notice_to};
 use crate::actors::audience::{Member, Slice};
-use crate::engine::{Effect, Engine, Io, RefusalReason, Transaction};
+use crate::engine::rights::{Asking, Permit, Read};
+use crate::engine::{Effect, Engine, Io, Loss, RefusalReason, Transaction};
 use crate::link::mqtt::{Delivery, Fanout, Message, Notice, Options, Origin};
 use crate::link::{Conn, EdgeId, ShardId, ToEdge};
 use crate::mqtt::rows::{ProgressRow, QueueRow};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::credit::DELIVERY_BYTES;
-use crate::pubsub::topic::peer::{Deliver, Publication, Share, account_of};
+use crate::pubsub::topic::peer::{Deliver, Publication, Share};
 use crate::tables::{Table, shard_key};
 use heronry_rows::Key;
 
@@ -77,8 +76,8 @@ impl Recipient {
 }
 
 impl QueueRow {
-    /// As [`Delivery::from`], for a row that others need too.
-    pub(super) fn delivery(&self) -> Delivery {
+    /// As [`Self::into_delivery`], for a row that others need too.
+    pub(super) fn delivery<W, O>(&self, _: &Permit<'_, Read, W, O>) -> Delivery {
         Delivery {
             message: self.message.clone(),
             identifiers: self.identifiers.clone(),
@@ -86,15 +85,14 @@ impl QueueRow {
             ..Delivery::default()
         }
     }
-}
 
-impl From<QueueRow> for Delivery {
-    fn from(row: QueueRow) -> Self {
-        Self {
-            message: row.message,
-            identifiers: row.identifiers,
-            origin: row.origin,
-            ..Self::default()
+    /// What the edge of a client is sent that may read it.
+    pub(super) fn into_delivery<W, O>(self, _: &Permit<'_, Read, W, O>) -> Delivery {
+        Delivery {
+            message: self.message,
+            identifiers: self.identifiers,
+            origin: self.origin,
+            ..Delivery::default()
         }
     }
 }
@@ -179,7 +177,7 @@ impl MqttService<'_> {
             let is_left_out = (options.no_local && client == publication.publisher)
                 || (!may_open && sessions.opening.contains_key(key))
                 || (!sessions.consuming.is_empty() && self.is_to_queue(key))
-                || !deliver.readers.contains(account_of(client), self.engine.config());
+                || !deliver.readers.contains(client, self.engine.config());
             (!is_left_out).then(|| (client, Recipient::of(*options)))
         });
         let (mut recipients, slice) = (Vec::from_iter(subscriptions), whom.slice());
@@ -197,7 +195,6 @@ impl MqttService<'_> {
             }));
             recipients.sort_by_key(|(client, _)| *client);
         }
-        recipients.retain(|(client, _)| !is_client_barred(self.engine.config(), client));
         if deliver.readers.are_of_shadow {
             // A client that is away may have lost its right when it returns.
             recipients.retain(|(client, _)| sessions.is(client, Client::has_connection));
@@ -268,17 +265,17 @@ impl MqttService<'_> {
     ) -> Option<()> {
         let messages = &deliver.publication.messages;
         let qos = messages.first().map_or(0, |message| message.qos);
-        let (mut conns, mut retrieving): (Vec<((EdgeId, Recipient), Conn)>, _) = (Vec::new(), Vec::new());
+        let (mut conns, mut retrieving): (Vec<((EdgeId, Recipient), _)>, _) = (Vec::new(), Vec::new());
         let mut declined = Vec::new();
         for (name, recipient) in self.recipients_of(deliver, whom)? {
             if qos.min(recipient.qos) == 0
                 && let Some(client) = self.mqtt.sessions.clients.get(name)
                 && self.mqtt.sessions.splits.reaches(client)
             {
-                if !self.may_get(name, deliver, io) {
+                let Ok(permit) = client.may_get(self.engine, (name, deliver), Asking::First, io) else {
                     declined.extend(recipient.share.map(|share| (name.to_owned(), share)));
                     continue;
-                }
+                };
                 conns.push((
                     (
                         client.edge,
@@ -288,7 +285,7 @@ impl MqttService<'_> {
                             ..recipient
                         },
                     ),
-                    client.conn,
+                    permit.at(client.conn),
                 ));
                 retrieving.extend(client.retrieval.is_some().then(|| name.to_owned()));
             }
@@ -304,15 +301,15 @@ impl MqttService<'_> {
             .chunk_by(|one, other| one.0 == other.0)
             .flat_map(|alike| alike.chunks(FANOUT_MAX))
         {
-            let Some(((edge, recipient), _)) = alike.first() else {
+            let Some(((edge, recipient), permit)) = alike.first() else {
                 continue;
             };
             for message in messages {
                 let delivery = Delivery {
                     origin,
-                    ..recipient.gets(message).into()
+                    ..recipient.gets(message).into_delivery(permit)
                 };
-                let conns = alike.iter().map(|(_, conn)| conn.0).collect();
+                let conns = alike.iter().map(|(_, permit)| permit.account().0).collect();
                 self.fan_out_to_edge(*edge, Fanout { delivery, conns }, io);
             }
         }
@@ -373,25 +370,26 @@ impl MqttService<'_> {
         recipients.sort_by_key(|(client, _)| *client);
         let has_volatile = recipients.iter().any(|(_, recipient)| recipient.qos == 0);
         let recipients = recipients.into_iter().filter(|(_, recipient)| recipient.qos > 0);
-        let recipients = recipients.map(|(name, recipient)| {
-            let may_read = self.may_get(name, &deliver, io);
-            (name.to_owned(), recipient, may_read)
-        });
-        let recipients = Vec::from_iter(recipients);
-        let readers = || recipients.iter().filter(|(.., may_read)| *may_read);
-        self.make_way_for_rows(readers().map(|(name, ..)| &**name), io);
+        let recipients = Vec::from_iter(recipients.map(|(name, recipient)| (name.to_owned(), recipient)));
+        // There is no decision about a session that has ended.
+        let clients = Vec::from_iter(recipients.chunk_by(|one, other| one.0 == other.0).map(|of_client| {
+            let name = &*of_client[0].0;
+            let ask = |client: &Client| client.may_get(self.engine, (name, &deliver), Asking::First, io);
+            (name, of_client, self.mqtt.sessions.client(name).map(ask))
+        }));
+        let readers = || clients.iter().filter(|(.., decision)| matches!(decision, Some(Ok(_))));
+        self.make_way_for_rows(readers().map(|(name, ..)| *name), io);
         let (origin, count) = (origin_of(self.engine, source), readers().count());
         let (mut batch, mut is_split) = (Batch::new(), done.is_some());
-        for of_client in recipients.chunk_by(|one, other| one.0 == other.0) {
-            let (client, may_read) = (&of_client[0].0, of_client[0].2);
-            if may_read {
+        for (client, of_client, decision) in clients {
+            if let Some(Ok(_)) = decision {
                 self.mqtt.sessions.note_live(client, publication);
             }
             let deliveries = of_client
                 .iter()
-                .flat_map(|(_, recipient, _)| publication.messages.iter().map(move |message| (recipient, message)));
+                .flat_map(|(_, recipient)| publication.messages.iter().map(move |message| (recipient, message)));
             for (rows, (recipient, message)) in (1..).zip(deliveries) {
-                if matches!(&done, Some(done) if (client, rows) <= (&done.client, done.rows)) {
+                if matches!(&done, Some(done) if (client, rows) <= (&*done.client, done.rows)) {
                     continue;
                 }
                 // An edge takes one delivery for each origin.
@@ -400,13 +398,15 @@ impl MqttService<'_> {
                     publisher: self.mqtt.sessions.publisher_for(self.engine, client, &deliver, io),
                     ..recipient.gets(message)
                 };
-                if !may_read {
-                    self.decline(&mut batch.transaction, client, row, io);
-                } else if row.share.is_some() && !self.mqtt.sessions.contains(client) {
-                    self.hand_on(&mut batch.transaction, client, row, io);
-                } else {
-                    let for_many = origin.is_some() && is_worth_sharing(message, count);
-                    self.queue_for_client(&mut batch, client, row, for_many, io);
+                match &decision {
+                    Some(Ok(permit)) => {
+                        let for_many = origin.is_some() && is_worth_sharing(message, count);
+                        self.queue_for_client(&mut batch, permit, row, for_many, io);
+                    }
+                    Some(Err(_)) => self.decline(&mut batch.transaction, client, row, io),
+                    None if row.share.is_some() => self.hand_on(&mut batch.transaction, client, row, io),
+                    // Only the route of a shared subscription names a session that may be over.
+                    None => self.engine.count_loss(Loss::MqttSharedMember, client, 1, io),
                 }
                 if batch.is_full() {
                     self.note_progress(&mut batch.transaction, source, client, rows);
@@ -427,36 +427,40 @@ impl MqttService<'_> {
         }
     }
 
-    /// Delivers messages outside of a durable effect, each to one client, and returns whether any could be taken. Rows
+    /// Delivers messages outside of a durable effect, each to one client that may read it, and returns whether any could be taken. Rows
     /// that do not fit into the transaction go into batches before it. With QoS 0 delivery waits for no commit.
     pub(super) fn deliver_to_clients(
         &mut self,
         transaction: &mut Transaction,
-        mut deliveries: Vec<(&str, QueueRow)>,
+        deliveries: Vec<(&str, QueueRow)>,
         io: &mut Io<'_>,
     ) -> bool {
-        if self.engine.config().policies.have_labels() {
-            deliveries.retain(|(name, row)| {
-                row.message
-                    .iter()
-                    .all(|message| labels::is_cleared(self, name, message, io))
-            });
-        }
-        self.make_way_for_rows(deliveries.iter().map(|(name, _)| *name), io);
-        let clients = deliveries.chunk_by(|one, other| one.0 == other.0).count();
+        let deliveries = Vec::from_iter(deliveries.into_iter().filter_map(|(name, row)| {
+            let permit = self
+                .mqtt
+                .sessions
+                .client(name)?
+                .may_get_row(self.engine, (name, ()), &row, Asking::First, io);
+            Some((permit.ok()?, row))
+        }));
+        self.make_way_for_rows(deliveries.iter().map(|(permit, _)| permit.account()), io);
+        let clients = deliveries
+            .chunk_by(|one, other| one.0.account() == other.0.account())
+            .count();
         let may_share = self.engine.feature_level() >= crate::levels::SEQUENCER;
         let (mut batch, mut is_taken) = (Batch::new(), false);
-        for (name, row) in deliveries {
+        for (permit, row) in deliveries {
             if batch.is_full() {
                 self.finish_batch(&mut batch, io);
             }
             if let Some(message) = row.message.as_ref().filter(|message| message.qos > 0) {
                 let for_many = may_share && is_worth_sharing(message, clients);
-                is_taken |= self.queue_for_client(&mut batch, name, row, for_many, io);
-            } else if let Some(client) = self.mqtt.sessions.client(name)
+                is_taken |= self.queue_for_client(&mut batch, &permit, row, for_many, io);
+            } else if let Some(client) = self.mqtt.sessions.client(permit.account())
                 && self.mqtt.sessions.splits.reaches(client)
             {
-                self.engine.defer(client.notice(Notice::Deliver(row.into())));
+                self.engine
+                    .defer(client.notice(Notice::Deliver(row.into_delivery(&permit))));
                 is_taken = true;
             }
         }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 
 use super::delivering::{Recipient, merged};
-use super::labels;
+use super::rights::reason_for;
 use super::sequencing::shadows;
 use super::{FrameRef, things};
 use crate::engine::hooks::ClientIndex;
+use crate::engine::rights::{Party, Target};
 use crate::engine::session::Receipt;
 use crate::engine::{Collector, Effect, Engine, Gathering, Io, Transaction};
 use crate::link::mqtt::{FRAMES_MAX, Message, Publish, reason_of};
@@ -38,6 +39,12 @@ fn escaped(jid: &Jid) -> String {
 /// Reads what follows [`TO_JID`].
 pub(super) fn recipient(levels: &str) -> Option<Jid> {
     Jid::parse(&percent_decode_str(levels).decode_utf8().ok()?).ok()
+}
+
+/// The sender that a topic below [`FROM_JID`] names.
+#[inline]
+pub(super) fn sender_in(topic: &str) -> Option<Jid> {
+    recipient(topic.strip_prefix(FROM_JID)?)
 }
 
 /// The MQTT message for a stanza: its `<payload/>`, or else its body.
@@ -89,7 +96,17 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) -> Result<(ShardId, Forward), Reason> {
         let from = Jid::parse(client).map_err(|_| Reason::NOT_AUTHORIZED)?;
-        let label = labels::label_for(self, client, &to, message, io)?;
+        let identity = self
+            .mqtt
+            .sessions
+            .client(client)
+            .map(|sender| sender.identity.clone())
+            .unwrap_or_default();
+        let label = Label::of_message(message, client, self.engine.config());
+        let sender = Party::at(&from, identity.as_deref()).blocking(self.engine.has_block_list(&from.to_bare(), io));
+        let leaving = (to.bare_str(), &Target::Leaving(Some(&to), label.as_slice()));
+        let permit = self.engine.may_write(&sender, message, leaving, io);
+        let message = permit.map_err(|denial| reason_for(&denial))?.into_object();
         if message.topic.starts_with(THINGS) {
             return Ok(things::for_twin(
                 self.engine,
@@ -102,11 +119,7 @@ impl MqttService<'_> {
         if !self.engine.config().is_account(&to) && !self.engine.reaches(&to) {
             return Err(Reason::TOPIC_NAME_INVALID);
         }
-        if from.local().is_some_and(heronry_xmpp::sasl::is_reserved)
-            || self.engine.config().is_barred(&from)
-            || self.engine.config().is_barred(&to)
-            || self.engine.blocks(&from.to_bare(), &to, io)
-        {
+        if from.local().is_some_and(heronry_xmpp::sasl::is_reserved) {
             return Err(Reason::NOT_AUTHORIZED);
         }
         let payload = Payload {
@@ -137,8 +150,6 @@ impl MqttService<'_> {
             settled: 0,
         };
         let stanza = stanza.with_from(from).with_to(to).with_id(format!("{stamp:x}"));
-        let sender = self.mqtt.sessions.clients.get(client);
-        let identity = sender.map(|sender| sender.identity.clone()).unwrap_or_default();
         Ok((shard, id.forward(false, Arc::new(stanza)).by(identity)))
     }
 

@@ -7,7 +7,7 @@
 //! and `queue` has their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`.
 //! Actors help with a `fanout` to many, for which later work waits in `lines`, and with a long queue, a `backlog`.
 //! `sharing` hands deliveries on within a group, and `retained` fetches retained values, for which `flushing` keeps the
-//! order. `rights` asks access rules. `profiles` is for things that cannot be changed.
+//! order. `rights` states the facts for every decision. `profiles` is for things that cannot be changed.
 //! `resources` and `messages` are how XMPP sees clients, `things` how twins do, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 //! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
@@ -26,7 +26,6 @@ mod hooks;
 mod identities;
 mod in_turn;
 mod inspection;
-mod labels;
 mod lifecycle;
 mod lines;
 mod messages;
@@ -91,7 +90,6 @@ pub(crate) struct Sessions {
     checks: BTreeMap<Box<str>, takeover::Check>,
     wills: wills::Wills,
     resending: resent::Resending,
-    verdicts: crate::engine::rights::VerdictCache,
     fleets: fleet::Fleets,
     /// The clients whose first publish waits for room in the outbox for a shard.
     strained: BTreeMap<ShardId, VecDeque<String>>,

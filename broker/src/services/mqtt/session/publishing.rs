@@ -4,9 +4,7 @@
 //! published once however often it is repeated (§4.3.3).
 
 use super::messages::TO_JID;
-use super::resources::is_client_barred;
 use super::{FrameRef, qualified, things, transaction_of};
-use crate::devices::events::is_event_topic;
 use crate::devices::{Cause, Incident};
 use crate::engine::{Engine, Io, RefusalReason, Transaction};
 use crate::link::address::ID_BYTES_MAX;
@@ -14,7 +12,7 @@ use crate::link::mqtt as link;
 use crate::link::mqtt::Message;
 use crate::mqtt::rows::received_key;
 use crate::mqtt::{MqttService, Task};
-use crate::pubsub::topic::index::{is_certificate, is_reserved};
+use crate::pubsub::topic::index::is_reserved;
 use crate::pubsub::topic::things::is_for_service;
 use crate::quotas::Quota;
 use heronry_mqtt::Reason;
@@ -157,11 +155,10 @@ pub(super) fn target_of(engine: &Engine, client: &str, message: &Message) -> Res
     if topic.len() > ID_BYTES_MAX || !are_chars(topic) {
         return Err(Reason::TOPIC_NAME_INVALID);
     }
-    if is_for_service(topic) && !is_client_barred(engine.config(), client) {
+    if is_for_service(topic) {
         return things::own_twin(engine, client).map(Target::Jid);
     }
-    let is_of_broker = is_certificate(engine.config(), topic) || is_event_topic(topic);
-    if is_reserved(topic) || is_of_broker || is_client_barred(engine.config(), client) {
+    if is_reserved(topic) {
         return Err(Reason::NOT_AUTHORIZED);
     }
     qualified(engine.config(), client, topic)

@@ -11,6 +11,7 @@ use super::payloads::{Batch, load_payload};
 use super::rights::Withheld;
 use super::rowless::Rowless;
 use super::{Client, Sessions, notice_to, transaction_of};
+use crate::engine::rights::{Asking, ReadPermit};
 use crate::engine::{BatchNo, Engine, Io, Loss, RefusalReason, Transaction};
 use crate::link::mqtt::{Acknowledged, Delivery, Notice};
 use crate::mqtt::rows::{Position, QueueRow, client_key};
@@ -159,21 +160,30 @@ impl Client {
         (std::mem::replace(&mut queue.last, position).seq, position)
     }
 
-    /// Sends the deliveries without a row that have room in the window.
-    pub(super) fn send_rowless(&mut self, engine: &mut Engine) {
-        let Some(queue) = &mut self.queue else { return };
-        while queue
+    /// The next delivery without a row, if it has room in the window.
+    pub(super) fn next_rowless(&self) -> Option<(Position, &QueueRow)> {
+        let queue = self.queue.as_ref()?;
+        let next = queue
             .rowless
             .front()
-            .is_some_and(|next| queue.may_send(next.position, self.window))
+            .filter(|next| queue.may_send(next.position, self.window))?;
+        Some((next.position, &next.rowless.as_ref()?.row))
+    }
+
+    /// Sends [that one](Self::next_rowless).
+    pub(super) fn send_rowless<O>(&mut self, permit: &ReadPermit<'_, O>, engine: &mut Engine) {
+        if let Some(queue) = &mut self.queue
             && let Some(open) = queue.rowless.pop_front()
         {
-            let row = open.rowless.as_ref().map(|rowless| &rowless.row);
             let delivery = Delivery {
                 seq: open.position.seq,
                 id: open.position.id.into(),
                 has_no_row: true,
-                ..row.map(QueueRow::delivery).unwrap_or_default()
+                ..open
+                    .rowless
+                    .as_ref()
+                    .map(|it| it.row.delivery(permit))
+                    .unwrap_or_default()
             };
             engine.defer(notice_to(self.edge, self.conn, Notice::Deliver(delivery)));
             queue.sends(open);
@@ -227,18 +237,16 @@ pub(super) fn bytes_of(row: &QueueRow, name: &str) -> usize {
 impl MqttService<'_> {
     /// Adds a row to a session's queue, whose payload may be one `for_many`. Returns whether there is a session with
     /// room. The session has no [waiting delivery without a row](Self::make_way_for_rows).
-    pub(super) fn queue_for_client(
+    pub(super) fn queue_for_client<O>(
         &mut self,
         batch: &mut Batch,
-        name: &str,
+        permit: &ReadPermit<'_, O>,
         row: QueueRow,
         for_many: bool,
         io: &mut Io<'_>,
     ) -> bool {
-        let seq = self.engine.stamp(io).0;
+        let (name, seq) = (permit.account(), self.engine.stamp(io).0);
         let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
-            // Only the route of a shared subscription names a session that may be over.
-            self.engine.count_loss(Loss::MqttSharedMember, name, 1, io);
             return false;
         };
         let backlog = client.queue.as_ref().map_or(0, |queue| queue.backlog().1);
@@ -289,9 +297,15 @@ impl MqttService<'_> {
 
     /// As [`Self::send_queue`]. Unless it `may_ask` the session's actor, its first read is the shard's in any case.
     pub(super) fn send_queue_from(&mut self, name: &str, mut may_ask: bool, io: &mut Io<'_>) {
-        self.check_rowless(name, io);
         if let Some(client) = self.mqtt.sessions.connected(name) {
-            client.send_rowless(self.engine);
+            while let Some((position, row)) = client.next_rowless() {
+                let Ok(permit) = client.may_get_row(self.engine, (name, position), row, Asking::Ahead, io) else {
+                    // Only rows can be withheld.
+                    self.keep_in_rows([name], io);
+                    break;
+                };
+                client.send_rowless(&permit, self.engine);
+            }
         }
         while let Some(client) = self.mqtt.sessions.connected(name)
             && let Some(queue) = client.queue.as_mut().filter(|queue| queue.cursor.seq < queue.committed)
@@ -323,7 +337,6 @@ impl MqttService<'_> {
         rows: impl IntoIterator<Item = (Position, QueueRow)>,
         io: &mut Io<'_>,
     ) -> bool {
-        let has_profile = self.mqtt.sessions.has_profile(self.engine, name, io);
         let Some(client) = self.mqtt.sessions.connected(name) else {
             return false;
         };
@@ -337,10 +350,16 @@ impl MqttService<'_> {
                 break;
             }
             let dup = position.seq <= queue.sent_before;
-            if client.has_lost_right(self.engine, name, &row, io)
-                || (position.seq < client.connection && super::things::is_momentary(&row))
-                || (has_profile && !super::profiles::still_hears(self.engine, name, &row, io))
-            {
+            // A row without a message stands for a PUBREL.
+            let has_message = row.message.is_some();
+            let is_outdated = position.seq < client.connection && super::things::is_momentary(&row);
+            let ask = || {
+                client
+                    .may_get_row(self.engine, (name, position), &row, Asking::Again, io)
+                    .ok()
+            };
+            let permit = (has_message && !is_outdated).then(ask).flatten();
+            if has_message && permit.is_none() {
                 let is_open = dup && row.message.as_ref().is_some_and(|message| message.qos == 2);
                 let row = std::mem::take(&mut row);
                 hands_on |= row.share.is_some() && !is_open;
@@ -376,7 +395,7 @@ impl MqttService<'_> {
                 seq: position.seq,
                 id: position.id.into(),
                 dup,
-                ..row.into()
+                ..permit.map(|permit| row.into_delivery(&permit)).unwrap_or_default()
             };
             self.engine.defer(client.notice(Notice::Deliver(delivery)));
         }

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::rights::as_subject;
 use super::{Client, qualified};
+use crate::engine::rights::{Facts, Target, may_write};
 use crate::engine::{Engine, Io, Transaction, streams};
 use crate::levels;
 use crate::link::mqtt::Crossed;
@@ -88,12 +88,19 @@ impl Client {
     /// Whether rules let it relay records.
     pub(super) fn is_trusted_bridge(&self, engine: &Engine, name: &str) -> bool {
         let config = engine.config();
-        let is_allowed = |subject: &Subject<'_>| {
-            config.policies.rules_of(subject.domain()).is_some()
-                && qualified(config, name, RIGHT)
-                    .is_some_and(|right| config.verdict(subject, Action::Publish, &right).permits())
+        let party = self.party(name);
+        let is_allowed = |right: String| {
+            may_write(
+                &Facts::without_rows(config),
+                &party,
+                (),
+                &Target::Action(Action::Publish, &right),
+            )
+            .is_ok()
         };
-        engine.feature_level() >= levels::RELAYS && as_subject(name, self.identity.as_deref(), is_allowed)
+        engine.feature_level() >= levels::RELAYS
+            && config.policies.rules_of(party.domain()).is_some()
+            && qualified(config, name, RIGHT).is_some_and(is_allowed)
     }
 }
 

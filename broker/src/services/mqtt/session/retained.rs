@@ -302,16 +302,7 @@ impl MqttService<'_> {
         if answers {
             self.answer_first_frame(name);
         }
-        for (page, mut rows) in pages.iter().zip(rows).filter(|(_, rows)| !rows.is_empty()) {
-            let sessions = &self.mqtt.sessions;
-            if self.engine.config().policies.have_rules() || sessions.has_profile(self.engine, name, io) {
-                rows.retain(|row| {
-                    row.message.iter().all(|value| {
-                        let topic = [account_of(&page.filter), "/", &value.topic].concat();
-                        self.may_read(name, &topic, io) && sessions.hears(self.engine, name, (None, &topic), io)
-                    })
-                });
-            }
+        for (page, rows) in pages.iter().zip(rows).filter(|(_, rows)| !rows.is_empty()) {
             // Later messages with QoS 0 wait for these rows.
             let mut transaction = transaction_of_service(&page.filter);
             self.deliver_to_clients(&mut transaction, rows.into_iter().map(|row| (name, row)).collect(), io);

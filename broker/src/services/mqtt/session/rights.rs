@@ -1,42 +1,26 @@
-//! Access rules for MQTT clients (`docs/decisions/0035-access-rules.md`). A client's own shard asks them, with the
-//! identity that it has in that moment: when it publishes or subscribes, and again for each message that it is sent.
+//! Rights of MQTT clients: the facts with which a client's own shard asks `engine::rights`. It does so with the identity that
+//! the client has in that moment: when it publishes or subscribes, and again for each message that it is sent.
 
-use super::labels;
+use super::messages::sender_in;
 use super::payloads::Batch;
+use super::profiles::unwanted_command;
 use super::publishing::{Target, target_of};
-use super::queue::Open;
 use super::{Client, Sessions, qualified};
-use crate::engine::rights::Asked;
-use crate::engine::{Config, Engine, Io, Transaction, owners, rules};
+use crate::engine::rights::{self, Age, Asking, Audience, Content, Denial, Facts, Party, ReadPermit, WritePermit};
+use crate::engine::{Config, Engine, Io, Transaction};
 use crate::identity::{Identity, SessionIdentity};
-use crate::link::mqtt::{Connect, Message, client_id};
+use crate::link::mqtt::{Connect, LABEL_DENIED, Message};
 use crate::mqtt::MqttService;
 use crate::mqtt::rows::{Position, QueueRow};
-use crate::policy::{Action, Attempt, Policy, Subject};
-use crate::pubsub::topic::index::is_bridge_state;
+use crate::policy::{Action, Label, Level, Policy, Subject};
+use crate::pubsub::topic::index::{is_bridge_state, is_private};
 use crate::pubsub::topic::peer::{Deliver, HandOn, PeerBody, Publication, Reply, Share, account_of};
+use crate::pubsub::topic::things::ShadowTopic;
 use heronry_mqtt::Reason;
+use heronry_xmpp::jid::{BareJid, Jid};
 
 /// The answer to a publish that is acknowledged and dropped. MQTT 3.1.1 has no reason codes, so no client sees it.
 pub(super) const IGNORED: Reason = Reason::NO_MATCHING_SUBSCRIBERS;
-
-/// Asks about the client at a full JID.
-pub(super) fn as_subject<T>(name: &str, identity: Option<&Identity>, ask: impl FnOnce(&Subject<'_>) -> T) -> T {
-    let subject = Subject::at(name, identity);
-    let id = subject.client.map(client_id);
-    ask(&Subject {
-        client: id.as_deref(),
-        ..subject
-    })
-}
-
-fn action_of(message: &Message) -> Action {
-    if message.retain {
-        Action::Retain
-    } else {
-        Action::Publish
-    }
-}
 
 /// Whether a client keeps its connection when rules refuse this message: its domain's policy has
 /// `denied_publish = "ignore"`, or it is the state that a bridge sends unasked, and that `#` does not match.
@@ -45,31 +29,170 @@ pub(super) fn ignores_denied(config: &Config, name: &str, message: &Message) -> 
     is_bridge_state(&message.topic) || policy.is_some_and(Policy::ignores_denied_publish)
 }
 
+/// Whether a denial is one of the policy, and [ignored](ignores_denied).
+fn is_ignored(config: &Config, name: &str, message: &Message, denial: &Denial) -> bool {
+    matches!(denial, Denial::Rule(_) | Denial::Label(_)) && ignores_denied(config, name, message)
+}
+
+/// The reason code for a denial.
+pub(super) const fn reason_for(denial: &Denial) -> Reason {
+    match denial {
+        Denial::Label(_) => LABEL_DENIED,
+        _ => Reason::NOT_AUTHORIZED,
+    }
+}
+
+/// A message on its way to a client.
+#[derive(Clone, Copy, Default)]
+struct Offer<'a> {
+    /// Qualified; `None` if it is private to the client's account, or no mechanism asks for it.
+    topic: Option<&'a str>,
+    /// The messages of a publication have one label.
+    message: Option<&'a Message>,
+    /// Empty for the things service; `None` for a retained value, or one that is handed on.
+    publisher: Option<&'a str>,
+    audience: Audience<'a>,
+    /// It is from before the owner of the thing that its topic names.
+    is_former: bool,
+    /// The address that has sent it as a 1:1 message.
+    sender: Option<&'a Jid>,
+}
+
 impl Client {
-    /// Whether rules or its label keep a message from it that was allowed when it was queued. Nothing is counted.
-    pub(super) fn has_lost_right(&self, engine: &Engine, name: &str, row: &QueueRow, io: &Io<'_>) -> bool {
-        let config = engine.config();
-        let message = row.message.as_ref().filter(|_| config.policies.have_rules());
-        let topic = message.and_then(|message| qualified(config, name, &message.topic));
-        topic.is_some_and(|topic| self.is_denied(engine, name, &topic, io))
-            || row
-                .message
-                .iter()
-                .any(|message| self.lacks_clearance(engine, name, message))
+    /// The client as a party.
+    #[inline]
+    pub(super) fn party<'n>(&self, name: &'n str) -> Party<'n, '_> {
+        Party::of_client(name, &self.identity)
     }
 
-    /// The opposite of [`MqttService::may_read`], and nothing is counted.
-    pub(super) fn is_denied(&self, engine: &Engine, name: &str, topic: &str, io: &Io<'_>) -> bool {
-        let reading = Attempt::Topic(Action::Subscribe, topic);
-        let is_denied = |subject: &Subject<'_>| !rules::verdict(engine, subject, reading, io).permits();
-        engine.config().policies.have_rules() && as_subject(name, self.identity.as_deref(), is_denied)
+    /// Asks whether it may be given a publication.
+    #[inline]
+    pub(super) fn may_get<'n, 'd>(
+        &self,
+        engine: &Engine,
+        (name, deliver): (&'n str, &'d Deliver),
+        asking: Asking,
+        io: &mut Io<'_>,
+    ) -> Result<ReadPermit<'n, &'d Publication>, Denial> {
+        let publication = &deliver.publication;
+        let mut shares = deliver.members.iter().filter_map(|member| member.share.as_ref());
+        let offer = Offer {
+            topic: Some(&publication.topic),
+            message: publication.messages.first(),
+            // A message that is handed on names the former member, not its publisher.
+            publisher: (!deliver.is_for_members).then_some(&publication.publisher),
+            audience: Audience::Accounts(&deliver.readers),
+            is_former: deliver.is_for_members && shares.any(|share| share.is_former),
+            sender: None,
+        };
+        self.may_read(engine, (name, publication), &offer, asking, io)
     }
 
-    /// Whether a rule without `thing:` lets it read a qualified topic. Nothing is counted.
-    pub(super) fn reads_whoever_owns(&self, config: &Config, name: &str, topic: &str) -> bool {
-        let permits = |subject: &Subject<'_>| config.verdict(subject, Action::Subscribe, topic).permits();
-        as_subject(name, self.identity.as_deref(), permits)
+    /// Asks whether it may be given a delivery that has no publication: one that leaves its queue, a retained value, a 1:1
+    /// message or an event.
+    #[inline]
+    pub(super) fn may_get_row<'n, O>(
+        &self,
+        engine: &Engine,
+        (name, object): (&'n str, O),
+        row: &QueueRow,
+        asking: Asking,
+        io: &mut Io<'_>,
+    ) -> Result<ReadPermit<'n, O>, Denial> {
+        let (config, written) = (
+            engine.config(),
+            row.message.as_ref().map_or("", |message| &message.topic),
+        );
+        let is_named =
+            config.policies.have_rules() || config.policies.have_labels() || self.has_profile(engine, name, io);
+        let topic = (is_named && !is_private(written))
+            .then(|| qualified(config, name, written))
+            .flatten();
+        let sender = sender_in(written);
+        let offer = Offer {
+            topic: topic.as_deref(),
+            message: row.message.as_ref(),
+            publisher: row.publisher.as_deref(),
+            sender: sender.as_ref(),
+            ..Offer::default()
+        };
+        self.may_read(engine, (name, object), &offer, asking, io)
     }
+
+    #[inline]
+    fn may_read<'n, O>(
+        &self,
+        engine: &Engine,
+        (name, object): (&'n str, O),
+        offer: &Offer<'_>,
+        asking: Asking,
+        io: &mut Io<'_>,
+    ) -> Result<ReadPermit<'n, O>, Denial> {
+        let label = offer
+            .message
+            .and_then(|message| Label::of_message(message, name, engine.config()));
+        let command = offer.topic.filter(|_| self.has_profile(engine, name, io));
+        let content = Content {
+            source: offer.topic.or_else(|| offer.sender.map(Jid::bare_str)).unwrap_or(name),
+            sender: offer.sender,
+            audience: offer.audience,
+            topics: offer.topic.as_slice(),
+            age: offer.topic.filter(|_| offer.is_former).map_or(Age::Live, Age::Former),
+            label: label.as_ref(),
+            unwanted_command_of: command.and_then(|topic| unwanted_command(engine, name, (offer.publisher, topic), io)),
+            ..Content::default()
+        };
+        let may_block = offer.sender.is_some() && has_block_list(engine, name, io);
+        engine.may_read(&self.party(name).blocking(may_block), object, &content, asking, io)
+    }
+}
+
+/// Whether the account of a client is of this shard, and blocks any address.
+fn has_block_list(engine: &Engine, name: &str, io: &Io<'_>) -> bool {
+    BareJid::parse(account_of(name)).is_ok_and(|account| engine.has_block_list(&account, io))
+}
+
+/// Asks whether a client may publish a message to its qualified topic. A denial is recorded.
+#[inline]
+fn may_publish<'n, 'm>(
+    engine: &Engine,
+    (name, identity): (&'n str, &SessionIdentity),
+    topic: &str,
+    message: &'m Message,
+    io: &mut Io<'_>,
+) -> Result<WritePermit<'n, &'m Message>, Denial> {
+    let (writer, config) = (Party::of_client(name, identity), engine.config());
+    let action = if message.retain {
+        Action::Retain
+    } else {
+        Action::Publish
+    };
+    let label = Label::of_message(message, name, config);
+    let permit = engine.may_write(
+        &writer,
+        message,
+        (topic, &rights::Target::Topic(action, topic, label.as_ref())),
+        io,
+    )?;
+    if config.policies.have_labels() && ShadowTopic::of(engine, &message.topic).is_some() {
+        // A shadow keeps no labels.
+        let label = label_by_policy(config, name, message);
+        return engine.may_write(
+            &writer,
+            message,
+            (topic, &rights::Target::Copy(label.as_ref(), &Level::LOWEST)),
+            io,
+        );
+    }
+    Ok(permit)
+}
+
+/// The label of a client's message: its own, or the policy's default for its topic.
+pub(super) fn label_by_policy(config: &Config, name: &str, message: &Message) -> Option<Label> {
+    let catalogue = config.catalogue_at(Subject::at(name, None).domain())?;
+    catalogue
+        .bounds(Some(&message.topic))
+        .label_for(catalogue.level_of(message))
 }
 
 impl Sessions {
@@ -80,8 +203,14 @@ impl Sessions {
         }
         let reads = |value: &Message| {
             let topic = [account_of(filter), "/", &value.topic].concat();
-            let reads = |client: &Client| client.reads_whoever_owns(config, name, &topic);
-            self.is(name, reads)
+            let content = Content {
+                age: Age::Former(&topic),
+                ..Content::default()
+            };
+            let facts = Facts::without_rows(config);
+            self.is(name, |client| {
+                rights::may_read(&facts, &client.party(name), (), &content).is_ok()
+            })
         };
         let values = std::mem::take(&mut page.retained).into_iter();
         let values = values.zip(std::mem::take(&mut page.versions));
@@ -91,79 +220,51 @@ impl Sessions {
 }
 
 impl MqttService<'_> {
-    /// Whether rules let a client publish a message to its qualified topic.
+    /// Asks whether a client may publish a message to its qualified topic. A denial is recorded.
     #[inline]
-    pub(super) fn may_publish(&self, name: &str, topic: &str, message: &Message, io: &mut Io<'_>) -> bool {
-        !self.engine.config().policies.have_rules()
-            || self.permits(name, self.mqtt.sessions.client(name), action_of(message), topic, io)
+    pub(super) fn may_publish<'n, 'm>(
+        &self,
+        name: &'n str,
+        topic: &str,
+        message: &'m Message,
+        io: &mut Io<'_>,
+    ) -> Result<WritePermit<'n, &'m Message>, Denial> {
+        let plain = SessionIdentity::default();
+        let identity = self
+            .mqtt
+            .sessions
+            .client(name)
+            .map_or(&plain, |client| &client.identity);
+        may_publish(self.engine, (name, identity), topic, message, io)
     }
 
-    /// Whether rules let a subscription to a qualified filter get anything.
+    /// Whether a subscription to a qualified filter could get anything. A denial is recorded.
     pub(super) fn may_subscribe(&self, name: &str, filter: &str, io: &mut Io<'_>) -> bool {
-        let client = self.mqtt.sessions.clients.get(name);
-        let permits = |subject: &Subject<'_>| rules::permits_filter(self.engine, subject, filter, io);
-        as_subject(name, client.and_then(|client| client.identity.as_deref()), permits)
-    }
-
-    /// Whether a client may be given a message of a qualified topic. A refusal is counted. A session that has ended has
-    /// no rights to check.
-    #[inline]
-    pub(super) fn may_read(&self, name: &str, topic: &str, io: &mut Io<'_>) -> bool {
-        if !self.engine.config().policies.have_rules() {
-            return true;
-        }
-        let client = self.mqtt.sessions.client(name);
-        client.is_none() || self.permits(name, client, Action::Subscribe, topic, io)
-    }
-
-    /// As [`Self::may_read`]; the client needs the clearance, and the owner of a thing with a profile has to allow its
-    /// publisher, too.
-    #[inline]
-    pub(super) fn may_get(&self, name: &str, deliver: &Deliver, io: &mut Io<'_>) -> bool {
-        let (Publication { publisher, topic, .. }, sessions) = (&deliver.publication, &self.mqtt.sessions);
-        // A message that is handed on names the former member, not its publisher.
-        let publisher = (!deliver.is_for_members).then_some(publisher.as_str());
-        let mut shares = deliver.members.iter().filter_map(|member| member.share.as_ref());
-        let is_former = deliver.is_for_members && shares.any(|share| share.is_former);
-        let needs_owner = |client: &Client| !client.reads_whoever_owns(self.engine.config(), name, topic);
-        self.may_read(name, topic, io)
-            // The messages of a publication have one label.
-            && deliver.publication.messages.first().is_none_or(|message| labels::is_cleared(self, name, message, io))
-            && !(is_former && sessions.is(name, needs_owner))
-            && sessions.hears(self.engine, name, (publisher, topic), io)
-    }
-
-    fn permits(&self, name: &str, client: Option<&Client>, action: Action, topic: &str, io: &mut Io<'_>) -> bool {
-        let (policies, plain) = (&self.engine.config().policies, SessionIdentity::default());
-        let identity = client.map_or(&plain, |client| &client.identity);
-        let mut ask = || {
-            as_subject(name, identity.as_deref(), |subject| {
-                self.engine.permits(subject, action, topic, io)
-            })
+        let plain = SessionIdentity::default();
+        let identity = self
+            .mqtt
+            .sessions
+            .client(name)
+            .map_or(&plain, |client| &client.identity);
+        let content = Content {
+            filter: Some(filter),
+            ..Content::default()
         };
-        // A dry run counts every attempt.
-        if policies.have_trials() {
-            return ask();
-        }
-        let asked = Asked {
-            name,
-            identity,
-            action,
-            topic,
-            policies: policies.changes() + owners::changes(self.engine),
-        };
-        self.mqtt.sessions.verdicts.allow(&asked, ask)
+        self.engine
+            .may_read(&Party::of_client(name, identity), filter, &content, Asking::First, io)
+            .is_ok()
     }
 
-    /// The answer to a publish that rules or labels refuse for this reason. `is_strict`: an error would end the connection.
-    pub(super) fn denied_publish(&self, name: &str, message: &Message, reason: Reason, is_strict: bool) -> Reason {
-        match is_strict && ignores_denied(self.engine.config(), name, message) {
-            true => IGNORED,
-            false => reason,
+    /// The answer to a publish that is denied. `is_strict`: an error would end the connection.
+    #[cold]
+    pub(super) fn denied_publish(&self, name: &str, message: &Message, denial: &Denial, is_strict: bool) -> Reason {
+        match denial {
+            _ if is_strict && is_ignored(self.engine.config(), name, message, denial) => IGNORED,
+            _ => reason_for(denial),
         }
     }
 
-    /// Refuses a connection whose will rules or labels would refuse now (§3.2.2.2), unless such a publish is ignored.
+    /// Refuses a connection whose will would be denied now (§3.2.2.2), unless such a publish is ignored.
     /// `stored` is the identity of the account, if this is its shard.
     pub(super) fn admit_will(
         &self,
@@ -178,19 +279,15 @@ impl MqttService<'_> {
         let Target::Topic(topic) = target_of(self.engine, name, will)? else {
             return Ok(());
         };
-        let has_labels = config.policies.have_labels();
-        if !(config.policies.have_rules() || has_labels) || ignores_denied(config, name, will) {
-            return Ok(());
-        }
         let account = match self.home_of(name) {
             Some(_) => self.mqtt.sessions.fleets.identity(account_of(name)),
             None => SessionIdentity::of(stored.cloned()),
         };
-        let permits = |subject: &Subject<'_>| self.engine.permits(subject, action_of(will), &topic, io);
         let identity = account.with(connect.grant.as_deref());
-        let is_allowed = as_subject(name, identity.as_deref(), permits)
-            && (!has_labels || labels::may_publish(self.engine, (name, identity.as_deref()), &topic, will, io));
-        is_allowed.then_some(()).ok_or(Reason::NOT_AUTHORIZED)
+        match may_publish(self.engine, (name, &identity), &topic, will, io) {
+            Err(denial) if !is_ignored(config, name, will, &denial) => Err(Reason::NOT_AUTHORIZED),
+            _ => Ok(()),
+        }
     }
 
     /// Has the topic choose another member of a group than this one, which may not read a publication with QoS 0.
@@ -210,35 +307,11 @@ impl MqttService<'_> {
         self.hand_on(transaction, name, declined(row, name), io);
     }
 
-    /// Gives the deliveries in a client's memory rows if it has lost the right to one of the next. Only rows can be
-    /// [withheld](Self::withhold).
-    pub(super) fn check_rowless(&mut self, name: &str, io: &mut Io<'_>) {
-        let config = self.engine.config();
-        let has_lost_any = |client: &Client| {
-            let next = |open: &Open| {
-                let rowless = open.rowless.as_ref();
-                rowless.is_some_and(|rowless| client.has_lost_right(self.engine, name, &rowless.row, io))
-            };
-            let queue = client.queue.as_deref();
-            queue.is_some_and(|queue| queue.rowless.iter().take(queue.room(client.window)).any(next))
-        };
-        if (config.policies.have_rules() || config.policies.have_labels()) && self.mqtt.sessions.is(name, has_lost_any)
-        {
-            self.keep_in_rows([name], io);
-        }
-    }
-
     /// Takes rows out of a queue that its client may no longer read, and goes on sending when that is committed. Other
     /// members get those of a group. A row that is left without a message stands for a PUBREL.
     pub(super) fn withhold(&mut self, name: &str, rows: Vec<Withheld>, io: &mut Io<'_>) {
         let mut batch = Batch::new();
         for Withheld { position, row, is_open } in rows {
-            let topic = row.message.as_ref().map_or("", |message| &message.topic);
-            if let Some(topic) = qualified(self.engine.config(), name, topic) {
-                // Only to count and trace it.
-                let _ = self.may_read(name, &topic, io)
-                    && row.message.iter().all(|it| labels::is_cleared(self, name, it, io));
-            }
             let key = position.key(self.engine, name);
             match row.share {
                 _ if is_open => batch.transaction.put(key, &QueueRow::default()),

@@ -9,11 +9,12 @@ use super::payloads::{Batch, is_worth_sharing};
 use super::queue::{Open, Queue, Queued, bytes_of};
 use super::{Client, State};
 use crate::engine::hooks::AtOnce;
+use crate::engine::rights::{Asking, ReadPermit};
 use crate::engine::{Effect, Io};
 use crate::link::ShardId;
 use crate::mqtt::rows::QueueRow;
 use crate::mqtt::{MqttService, Task};
-use crate::pubsub::topic::peer::Deliver;
+use crate::pubsub::topic::peer::{Deliver, Publication};
 
 /// Bytes of deliveries without a row that may wait behind a client's window. Beyond: they get rows.
 const WAITING_BYTES_MAX: u64 = 512 << 10;
@@ -67,43 +68,44 @@ impl MqttService<'_> {
         let max = self.engine.config().limits.mqtt.queue_bytes_max;
         let all = recipients.len();
         recipients.retain(|(_, recipient)| recipient.qos > 0);
-        let (has_volatile, topic) = (recipients.len() < all, &deliver.publication.topic);
+        let has_volatile = recipients.len() < all;
         let takes = |(name, recipient): &(&str, Recipient)| {
-            let is_handed_on = |client: &Client| {
+            let mut is_handed_on = |client: &Client| {
                 let share = recipient.share.as_ref();
                 share.is_some_and(|share| {
-                    share.is_former
-                        || client.is_denied(self.engine, name, topic, io)
-                        || client.lacks_clearance(self.engine, name, message)
+                    share.is_former || client.may_get(self.engine, (name, deliver), Asking::Ahead, io).is_err()
                 })
             };
             let takes = |client: &Client| client.takes_rowless(max as u64) && !is_handed_on(client);
-            recipient.qos.min(message.qos) == 1 && self.mqtt.sessions.is(name, takes)
+            recipient.qos.min(message.qos) == 1 && self.mqtt.sessions.client(name).is_some_and(takes)
         };
         if !recipients.iter().all(takes) {
             return AtOnce::No;
         }
-        recipients.retain(|(name, _)| self.may_get(name, deliver, io));
         let publisher =
             (recipients.iter()).find_map(|(name, _)| self.mqtt.sessions.publisher_for(self.engine, name, deliver, io));
         let (is_for_many, mut alike) = (is_worth_sharing(message, recipients.len()), BTreeMap::new());
-        let (names, deliveries): (Vec<Box<str>>, Vec<Arc<Rowless>>) = recipients
+        let (mut names, recipients): (Vec<Box<str>>, Vec<Recipient>) = recipients
             .into_iter()
-            .map(|(name, recipient)| {
-                let rowless = alike.entry(recipient).or_insert_with_key(|recipient| {
-                    let row = QueueRow {
-                        origin,
-                        publisher: publisher.clone(),
-                        ..recipient.gets(message)
-                    };
-                    Arc::new(Rowless { row, is_for_many })
-                });
-                (name.into(), Arc::clone(rowless))
-            })
+            .map(|(name, recipient)| (name.into(), recipient))
             .unzip();
-        for (name, rowless) in names.iter().zip(deliveries) {
-            self.queue_rowless(name, rowless, deliver, io);
-        }
+        let mut recipients = recipients.into_iter();
+        names.retain(|name| {
+            let ask = |client: &Client| client.may_get(self.engine, (name, deliver), Asking::First, io).ok();
+            let Some((recipient, permit)) = recipients.next().zip(self.mqtt.sessions.client(name).and_then(ask)) else {
+                return false;
+            };
+            let rowless = alike.entry(recipient).or_insert_with_key(|recipient| {
+                let row = QueueRow {
+                    origin,
+                    publisher: publisher.clone(),
+                    ..recipient.gets(message)
+                };
+                Arc::new(Rowless { row, is_for_many })
+            });
+            self.queue_rowless(&permit, Arc::clone(rowless), io);
+            true
+        });
         match whom {
             _ if !has_volatile => {}
             // Its fan-out has waited for the commits that it has to.
@@ -113,7 +115,8 @@ impl MqttService<'_> {
         AtOnce::Delivered(names)
     }
 
-    fn queue_rowless(&mut self, name: &str, rowless: Arc<Rowless>, deliver: &Deliver, io: &Io<'_>) {
+    fn queue_rowless(&mut self, permit: &ReadPermit<'_, &Publication>, rowless: Arc<Rowless>, io: &Io<'_>) {
+        let name = permit.account();
         let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
             return;
         };
@@ -130,8 +133,11 @@ impl MqttService<'_> {
             rowless: Some(rowless),
         });
         let is_unwatched = is_shared && !queue.is_watched;
-        client.send_rowless(self.engine);
-        client.note_live(&deliver.publication);
+        // One that has to wait is asked about again.
+        if client.next_rowless().is_some_and(|(next, _)| next == position) {
+            client.send_rowless(permit, self.engine);
+        }
+        client.note_live(permit.object());
         if is_unwatched {
             self.mqtt.sessions.watch(name);
         }

@@ -7,7 +7,6 @@ pub(super) mod shadows;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::labels;
 use super::publishing::note_received;
 use super::{Client, FrameRef, Sessions, transaction_of};
 use crate::devices::Incident;
@@ -172,17 +171,14 @@ impl MqttService<'_> {
         if !publish.message.properties.is_empty() && self.mqtt.sessions.is(&publish.publisher, has_relayed) {
             known = Some(Reason::SUCCESS);
         }
-        if known.is_none() && !self.may_publish(&publish.publisher, &publish.topic, &publish.message, io) {
-            known = Some(self.denied_publish(
-                &publish.publisher,
-                &publish.message,
-                Reason::NOT_AUTHORIZED,
-                packet.is_strict,
-            ));
-        }
-        if known.is_none() && !labels::may_label(self, &publish.publisher, &publish.topic, &publish.message, io) {
-            known = Some(self.denied_publish(&publish.publisher, &publish.message, LABEL_DENIED, packet.is_strict));
-        }
+        let (publisher, message) = (&*publish.publisher, &publish.message);
+        let decision = known
+            .is_none()
+            .then(|| self.may_publish(publisher, &publish.topic, message, io));
+        let permit = decision.and_then(|decision| {
+            let refusal = |denial| known = Some(self.denied_publish(publisher, message, &denial, packet.is_strict));
+            decision.map_err(refusal).ok()
+        });
         if known.is_none() && self.would_overtake_will(&publish.publisher, to) {
             io.count_refusal(RefusalReason::ForwardTimeout);
             known = Some(Reason::UNSPECIFIED_ERROR);
@@ -190,10 +186,7 @@ impl MqttService<'_> {
         let mut is_recorded = false;
         if known.is_none() && publish.is_sequenced {
             match recording::admit(self.engine, &publish) {
-                Ok(is_admitted) => {
-                    is_recorded = is_admitted;
-                    self.choose_way(&mut publish, is_recorded, io);
-                }
+                Ok(is_admitted) => is_recorded = is_admitted,
                 Err(quota) => {
                     let (client, topic) = (&publish.publisher, &publish.message.topic);
                     io.count_refusal(quota.refusal());
@@ -202,9 +195,11 @@ impl MqttService<'_> {
                 }
             }
         }
-        if known.is_none() {
-            let sessions = &self.mqtt.sessions;
-            sessions.report_to_twin(self.engine, &publish.publisher, &publish.message, io);
+        if let Some(permit) = permit.filter(|_| known.is_none()) {
+            self.mqtt.sessions.report_to_twin(self.engine, &permit, io);
+            if publish.is_sequenced {
+                self.choose_way(&mut publish, is_recorded, io);
+            }
         }
         match known {
             Some(_) if publish.frame == 0 => {}

@@ -6,7 +6,6 @@
 use prost::Message;
 
 use super::frames::Running;
-use super::resources::is_client_barred;
 use super::retained::Retrieval;
 use super::{FrameRef, State, qualified, things, transaction_of};
 use crate::devices::Incident;
@@ -139,9 +138,6 @@ impl MqttService<'_> {
         let max = self.engine.config().limits.mqtt.subscriptions_max;
         if part >= max as usize {
             return Err(Reason::QUOTA_EXCEEDED);
-        }
-        if is_client_barred(self.engine.config(), name) {
-            return Err(Reason::NOT_AUTHORIZED);
         }
         let scope = Scope::of(self.engine.config(), name, filter)?;
         let consumer = self.queue_in(name, unqualified(&scope.filter));

@@ -7,7 +7,6 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use prost::Message as _;
 
 use super::TICK_MAX;
-use super::labels;
 use super::publishing::{Target, target_of};
 use crate::engine::{Effect, Io, RefusalReason, Transaction};
 use crate::levels;
@@ -136,10 +135,11 @@ impl MqttService<'_> {
         };
         self.engine.trace_client("will published", name, Some(&message), io.now);
         match target_of(self.engine, name, &message) {
-            Ok(Target::Topic(topic)) if !self.may_publish(name, &topic, &message, io) => {}
-            Ok(Target::Topic(topic)) if !labels::may_label(self, name, &topic, &message, io) => {}
             Ok(Target::Topic(topic)) => {
-                self.mqtt.sessions.report_to_twin(self.engine, name, &message, io);
+                let Ok(permit) = self.may_publish(name, &topic, &message, io) else {
+                    return;
+                };
+                self.mqtt.sessions.report_to_twin(self.engine, &permit, io);
                 let to = self.engine.config().shard_of(&topic);
                 let number = self.engine.last_durable(to, io) + 1;
                 let is_sequenced = self.engine.feature_level() >= levels::SEQUENCER;

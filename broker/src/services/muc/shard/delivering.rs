@@ -11,7 +11,7 @@ use crate::actors::{Entity, Request};
 use crate::archive::AccountArchives;
 use crate::engine::account::stored::is_storable;
 use crate::engine::foreign::Outgoing;
-use crate::engine::readers::Revealed;
+use crate::engine::rights::{Asking, Revealed};
 use crate::engine::{Effect, Io, Transaction};
 use crate::feature::Target;
 use crate::link::rooms::{Action, Broadcast, Close, Seat, Step};
@@ -154,24 +154,20 @@ impl RoomService<'_> {
         // A fan-out addresses resources under the stamp after its own.
         let shared_stamp = stamp - 1;
         let mut by_edge: BTreeMap<EdgeId, Vec<Recipient>> = BTreeMap::new();
-        let revealed = Revealed::by(stanza, self.engine.config());
+        let revealed = Revealed::by(stanza, self.engine.config()).blockable();
         clients.retain(|(jid, id)| {
             let Some(id) = *id else { return true };
             let index = self.engine.sessions().find(id);
             let Some(index) = index.filter(|_| !self.rooms.replay.has_had(id, stamp)) else {
                 return false;
             };
-            let may_block = self.engine.session(index).is_some_and(|session| session.blocks);
-            if (may_block || self.engine.config().tenants.isolates_any()) && self.blocks_sender(jid, stanza, io) {
+            let Ok(permit) = self.engine.may_deliver(index, &revealed, Asking::First, io) else {
                 return false;
-            }
-            if !revealed.may_reach_session(self.engine, index, io) {
-                return false;
-            }
+            };
             let Some((to, session)) = self.engine.can_share(index, jid).zip(self.engine.session_mut(index)) else {
                 return true;
             };
-            let seq = session.outbound.push_shared(stanza, shared_stamp, None, to);
+            let seq = session.outbound.push_shared(&permit, stanza, shared_stamp, None, to);
             by_edge.entry(session.edge).or_default().push(Recipient {
                 conn: session.conn,
                 seq,

@@ -86,15 +86,9 @@ impl Evaluation<'_> {
         } else {
             Affiliation::None
         };
-        Ok(match affiliation {
-            Affiliation::Owner | Affiliation::Publisher | Affiliation::Member => true,
-            Affiliation::Outcast | Affiliation::PublishOnly => false,
-            Affiliation::None => match node.config.access_model() {
-                AccessModel::Open => true,
-                AccessModel::Presence | AccessModel::Roster => node.config.lets_in(roster_relation),
-                AccessModel::Authorize | AccessModel::Whitelist => false,
-            },
-        })
+        let mut standing = node.standing_of(affiliation);
+        standing.is_in_roster = node.config.lets_in(roster_relation);
+        Ok(standing.check_reading().is_ok())
     }
 
     /// The last item, for a resource that has become available and is interested in the node (§4.3.4).

@@ -19,7 +19,7 @@ pub(crate) fn payload(context: &Context<'_>, node: &'static str, id: Option<&str
     let rows = context.rows.view();
     let evaluation = Evaluation::new(context.origin, &address, context.now, context.config, &relations, &rows);
     let node = evaluation.node().ok()?;
-    evaluation.may_retrieve_at_all(&node).ok()?;
+    drop(evaluation.may_retrieve_at_all(&node).ok()?);
     evaluation.parsed_payload(&node, id)
 }
 

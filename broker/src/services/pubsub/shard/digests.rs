@@ -12,7 +12,6 @@ use prost::Message;
 use super::Subscriber;
 use super::followers::split_followed_key;
 use crate::archive::AccountArchives;
-use crate::engine::readers::Revealed;
 use crate::engine::{Io, Transaction};
 use crate::pubsub::effect::{Notify, SubscriberRow};
 use crate::pubsub::{PubsubService, body_of};
@@ -191,13 +190,8 @@ impl PubsubService<'_> {
             }
             return;
         }
-        let blocks = |from: &Jid| engine.blocks(&jid.to_bare(), from, io);
-        let blocked = stanza.from.as_ref().is_some_and(blocks);
-        let revealed = Revealed::by(&stanza, engine.config());
-        for index in self.shown_as(jid, &options).into_iter().filter(|_| !blocked) {
-            if revealed.may_reach_session(self.engine, index, io) {
-                self.engine.enqueue_durably(transaction, index, Arc::clone(&stanza), io);
-            }
+        for index in self.shown_as(jid, &options) {
+            self.engine.enqueue_durably(transaction, index, Arc::clone(&stanza), io);
         }
     }
 

@@ -10,11 +10,11 @@ use super::evicting::Evicting;
 use super::relations::{Known, Whom};
 use crate::engine::account::disco;
 use crate::engine::account::roster::relation::RosterRelation;
+use crate::engine::rights::Party;
 use crate::engine::scans::Subject;
 use crate::engine::session::Receipt;
-use crate::engine::{Engine, Event, Io, Output, Transaction, labels};
+use crate::engine::{Engine, Event, Io, Output, Transaction};
 use crate::link::{Durable, Forward};
-use crate::policy;
 use crate::pubsub::effect::{Notify, PubsubEffect};
 use crate::pubsub::order_by::OrderReading;
 use crate::pubsub::rules::Governed;
@@ -140,9 +140,8 @@ impl PubsubService<'_> {
             answer
         };
         let answer = self.at_node_knowing(&mut transaction, &address, &origin, &known.relations, io, request);
-        for (right, topic) in governed.iter().flat_map(|governed| &governed.needed) {
-            let subject = policy::Subject::at(origin.as_str(), forward.identity.as_deref());
-            self.engine.permits(&subject, *right, topic, io);
+        if let Some(governed) = &governed {
+            governed.record(self.engine, &origin, io);
         }
         let reply = match answer {
             Err(Refusal::Ask(account)) => {
@@ -243,7 +242,8 @@ impl PubsubService<'_> {
                 io.count_refusal(quota.refusal());
             }
             if let Some(denial) = denial {
-                labels::refuse(self.engine, origin.as_str(), address.entity(), &denial, io);
+                self.engine
+                    .record_refused(&Party::at(origin, None), address.entity(), &denial, io);
             }
             if matches!(answer, Err(Refusal::AskQuota)) {
                 self.ask_for_place(address, &origin.to_bare(), io);

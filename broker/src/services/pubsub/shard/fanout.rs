@@ -12,7 +12,7 @@ use crate::actors::rendering::Rendering;
 use crate::engine::account::delivery::Disposition;
 use crate::engine::account::stored::is_storable;
 use crate::engine::foreign::Outgoing;
-use crate::engine::readers::Revealed;
+use crate::engine::rights::{Asking, Revealed, SessionPermit};
 use crate::engine::session::{Item, Session};
 use crate::engine::{Config, Effect, Io, SessionIndex, Transaction};
 use crate::link::{Addressee, EdgeId, Fanout, Origin, Recipient, Serial, ToEdge};
@@ -43,11 +43,11 @@ pub(super) struct Page<'a> {
     /// The writes to digests.
     digests: Transaction,
     /// What its readers need the right to.
-    pub(super) revealed: Revealed,
+    pub(super) revealed: Revealed<'a>,
 }
 
 impl<'a> Page<'a> {
-    fn new(notify: &'a Notify, rendering: &'a Rendering, stamp: u64, later: Vec<u64>) -> Self {
+    fn new(notify: &'a Notify, rendering: &'a Rendering, stamp: u64, later: Vec<u64>, config: &Config) -> Self {
         Self {
             notify,
             rendering,
@@ -57,7 +57,7 @@ impl<'a> Page<'a> {
             recipients: Vec::new(),
             foreign: Vec::new(),
             digests: Transaction::of_shard(),
-            revealed: Revealed::default(),
+            revealed: revealed_by(notify, config),
         }
     }
 
@@ -82,10 +82,10 @@ impl<'a> Page<'a> {
     }
 
     /// Numbers the shared notification for a session that can take it, and adds that to the message for its edge.
-    pub(super) fn share(&mut self, session: &mut Session, to: Addressee) {
+    pub(super) fn share(&mut self, permit: &SessionPermit<'_>, session: &mut Session, to: Addressee) {
         let seq = session
             .outbound
-            .push_shared(&self.notify.stanza, self.stamp, self.serial, to);
+            .push_shared(permit, &self.notify.stanza, self.stamp, self.serial, to);
         let conn = session.conn;
         // An audience is grouped by edge, so it is mostly the last.
         match self.recipients.iter_mut().rfind(|(edge, _)| *edge == session.edge) {
@@ -108,10 +108,8 @@ impl PubsubService<'_> {
 
     /// A page for subscribers, to whom the access rules apply as they are now.
     pub(super) fn begin_page<'p>(&self, notify: &'p Notify, rendering: &'p Rendering, stamp: u64) -> Page<'p> {
-        Page {
-            revealed: revealed_by(notify, self.engine.config()),
-            ..Page::new(notify, rendering, stamp, self.perhaps_delivered_after(notify, stamp))
-        }
+        let later = self.perhaps_delivered_after(notify, stamp);
+        Page::new(notify, rendering, stamp, later, self.engine.config())
     }
 
     /// Sends what a page has collected. Its subscriptions end if the node has.
@@ -177,7 +175,7 @@ impl PubsubService<'_> {
         if (wanting.is_empty() && digesting.is_empty()) || self.is_notified_elsewhere(notify, jid, io) {
             return;
         }
-        if (is_foreign || wanting.is_empty()) && !page.revealed.may_reach_address(self.engine, jid, io) {
+        if (is_foreign || wanting.is_empty()) && self.engine.may_deliver_to(jid, &page.revealed, io).is_err() {
             return;
         }
         // A subscriber that is notified now does not get the notification again in a digest.
@@ -191,8 +189,11 @@ impl PubsubService<'_> {
         let mut transaction = Transaction::of(&jid.to_bare());
         if notify.ends {
             let digest = self.last_of_digest(&mut transaction, subscriptions, &notify.stanza, io);
-            own = digest
-                .filter(|digest| Revealed::by(digest, self.engine.config()).may_reach_address(self.engine, jid, io));
+            own = digest.filter(|digest| {
+                self.engine
+                    .may_deliver_to(jid, &Revealed::by(digest, self.engine.config()), io)
+                    .is_ok()
+            });
         }
         if is_foreign {
             match own {
@@ -272,7 +273,9 @@ impl PubsubService<'_> {
                     self.notify_session(transaction, page, index, jid, own, io);
                 }
             }
-            Disposition::Store if is_storable(stanza) && page.revealed.may_reach_address(self.engine, jid, io) => {
+            Disposition::Store
+                if is_storable(stanza) && self.engine.may_deliver_to(jid, &page.revealed, io).is_ok() =>
+            {
                 let stanza = stanza.clone().with_to(jid.clone());
                 let at = Timestamp(page.stamp_for(jid));
                 if !self.engine.store(transaction, &account, &stanza, at, io) {
@@ -295,32 +298,33 @@ impl PubsubService<'_> {
         own: Option<&Stanza>,
         io: &mut Io<'_>,
     ) {
-        if !page.revealed.may_reach_session(self.engine, index, io) {
+        let Ok(permit) = self.engine.may_deliver(index, &page.revealed, Asking::First, io) else {
             return;
-        }
+        };
         let origin = Origin::of_shared(page.stamp, page.serial, !jid.is_bare());
         let replay = self.replay_to(transaction, index, page.notify, origin, &page.later, io);
-        if replay == Replay::Skip || own.is_none() && self.shares(page, index, jid) {
+        if replay == Replay::Skip || own.is_none() && self.shares(page, &permit, jid) {
             return;
         }
         let stanza = Arc::new(own.unwrap_or(&page.notify.stanza).clone().with_to(jid.clone()));
         if replay == Replay::BeforeQueue {
             let at = Timestamp(page.stamp_for(jid));
             let item = Item { origin, at, stanza };
-            return self.engine.wait_in_row(transaction, index, &item, None, io);
+            return self.engine.wait_in_row(transaction, &permit, &item, None, io);
         }
-        self.enqueue_notification(transaction, index, page.notify, origin, stanza, io);
+        self.enqueue_notification(transaction, &permit, page.notify, origin, stanza, io);
     }
 
     /// Adds a session to the page's message to its edge, and returns whether that was possible.
-    fn shares(&mut self, page: &mut Page<'_>, index: SessionIndex, jid: &Jid) -> bool {
+    fn shares(&mut self, page: &mut Page<'_>, permit: &SessionPermit<'_>, jid: &Jid) -> bool {
+        let index = permit.account();
         let Some(to) = self.engine.can_share(index, jid) else {
             return false;
         };
         let Some(session) = self.engine.session_mut(index) else {
             return false;
         };
-        page.share(session, to);
+        page.share(permit, session, to);
         true
     }
 
@@ -336,7 +340,7 @@ impl PubsubService<'_> {
 }
 
 /// What a notification reveals. Only one that has come through a collection has to be parsed for its topics.
-fn revealed_by(notify: &Notify, config: &Config) -> Revealed {
+fn revealed_by<'a>(notify: &'a Notify, config: &Config) -> Revealed<'a> {
     let topics = match notify.way.depth {
         _ if notify.ends || !is_governed(config, notify.address.service.as_str()) => Vec::new(),
         0 => vec![topic_of(&notify.address).into_owned()],

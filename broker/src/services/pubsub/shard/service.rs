@@ -9,6 +9,7 @@ use super::foreign::shard_awaiting;
 use super::gathering::Answers;
 use super::restoring::{RestoredNodes, is_pubsub};
 use crate::actors::{Answer, Entity};
+use crate::engine::rights::{Denial, Explained};
 use crate::engine::session::Receipt;
 use crate::engine::{
     Config, Departure, Effect, Engine, Io, Log, Next, NotRestored, Service, SessionIndex, Transaction,
@@ -203,6 +204,10 @@ impl Service for PubsubService<'_> {
             (_, answer) => return Some(answer),
         }
         None
+    }
+
+    fn explain(&mut self, attempt: &mut Explained<'_>, io: &Io<'_>) -> Result<(), Denial> {
+        self.explain_at_node(attempt, io)
     }
 
     fn removing_account(

@@ -8,6 +8,7 @@ use crate::actors::Entity;
 use crate::actors::audience::{Member, Shortcut, Slice, Update};
 use crate::actors::rendering::Rendering;
 use crate::engine::Io;
+use crate::engine::rights::Asking;
 use crate::link::Addressee;
 use crate::pubsub::PubsubService;
 use crate::pubsub::effect::Notify;
@@ -97,10 +98,12 @@ impl PubsubService<'_> {
             return false;
         }
         if shortcut.since < page.notify.number
-            && page.revealed.may_reach_session(self.engine, shortcut.index, io)
+            && let Ok(permit) = self
+                .engine
+                .may_deliver(shortcut.index, &page.revealed, Asking::First, io)
             && let Some(session) = self.engine.session_mut(shortcut.index)
         {
-            page.share(session, shortcut.to);
+            page.share(&permit, session, shortcut.to);
         }
         true
     }

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::{Event, Io, Output, SessionIndex, Transaction};
+use crate::engine::rights::SessionPermit;
+use crate::engine::{Event, Io, Output, Transaction};
 use crate::link::Origin;
 use crate::pubsub::effect::{Notify, SlowSubscribers};
 use crate::pubsub::{Pubsub, PubsubService};
@@ -60,13 +61,13 @@ impl PubsubService<'_> {
     pub(super) fn enqueue_notification(
         &mut self,
         transaction: &mut Transaction,
-        index: SessionIndex,
+        permit: &SessionPermit<'_>,
         notify: &Notify,
         origin: Origin,
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let credit = self.engine.config().limits.session_credit_bytes;
+        let (index, credit) = (permit.account(), self.engine.config().limits.session_credit_bytes);
         let Some(session) = self.engine.session(index) else {
             return;
         };
@@ -80,10 +81,11 @@ impl PubsubService<'_> {
             SlowSubscribers::Disconnect if is_slow => self.engine.overwhelmed(transaction, index, &stanza, None, io),
             SlowSubscribers::Newest => {
                 self.engine
-                    .enqueue_newest(transaction, index, &notify.address, origin, stanza, io);
+                    .enqueue_newest(transaction, permit, &notify.address, origin, stanza, io);
             }
             SlowSubscribers::Keep | SlowSubscribers::Disconnect => {
-                self.engine.enqueue(transaction, index, origin, stanza, None, io);
+                self.engine
+                    .enqueue_permitted(transaction, permit, origin, stanza, None, io);
             }
         }
     }

@@ -11,10 +11,9 @@ use crate::engine::rights::Accounts;
 use crate::link::ShardId;
 use crate::link::mqtt::fleet::FleetRow;
 use crate::policy::Bounds;
-use crate::pubsub::config::PublishModel;
 use crate::pubsub::labels;
 use crate::pubsub::rows::{AffiliationRow, affiliations_prefix};
-use crate::pubsub::{AccessModel, Affiliation, Evaluation, Node};
+use crate::pubsub::{Affiliation, Evaluation, Node};
 use crate::tables::{Table, shard_key};
 use heronry_xmpp::stanza::StanzaError;
 
@@ -82,20 +81,11 @@ impl Access {
 /// Whether MQTT clients of an account with this affiliation get a node's messages. No roster is consulted for them and
 /// they wait for no approval, so every access model but *open* requires an affiliation.
 pub(super) fn reads(node: &Node, affiliation: Affiliation) -> bool {
-    match affiliation {
-        _ if !node.config.subscribe => false,
-        Affiliation::Owner | Affiliation::Publisher | Affiliation::Member => true,
-        Affiliation::PublishOnly | Affiliation::Outcast => false,
-        Affiliation::None => node.config.access_model() == AccessModel::Open,
-    }
+    node.config.subscribe && node.standing_of(affiliation).check_reading().is_ok()
 }
 
 fn publishes(node: &Node, affiliation: Affiliation) -> bool {
-    match affiliation {
-        Affiliation::Owner | Affiliation::Publisher | Affiliation::PublishOnly => true,
-        Affiliation::Outcast => false,
-        Affiliation::Member | Affiliation::None => node.config.publish_model() == PublishModel::Open,
-    }
+    node.standing_of(affiliation).check_publishing().is_ok()
 }
 
 impl Evaluation<'_> {

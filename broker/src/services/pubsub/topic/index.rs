@@ -61,14 +61,6 @@ pub(crate) fn is_bridge_state(name: &str) -> bool {
     name.starts_with("$SYS/broker/connection/") && name.ends_with("/state")
 }
 
-/// The topics of retained Sparkplug births begin with this.
-pub(crate) const CERTIFICATES: &str = "$sparkplug/certificates/";
-
-/// Whether only the broker publishes to a topic, because it retains Sparkplug births there.
-pub(crate) fn is_certificate(config: &crate::engine::Config, name: &str) -> bool {
-    config.retains_births && name.starts_with(CERTIFICATES)
-}
-
 /// Whether MQTT clients can publish to the pubsub node of this name.
 pub fn is_topic(name: &str) -> bool {
     heronry_mqtt::topic::is_name(name) && !is_reserved(name)

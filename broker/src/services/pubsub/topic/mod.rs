@@ -15,6 +15,7 @@ mod bridging;
 mod browsing;
 mod cache;
 pub(crate) mod credit;
+mod explaining;
 mod group;
 mod history;
 mod home;

@@ -9,13 +9,14 @@ use super::access::Access;
 use super::recording::{self, Recorded};
 use crate::browse;
 use crate::engine::account::anonymous::is_temporary;
+use crate::engine::rights::reserved_for_broker;
 use crate::engine::{Engine, Io, Transaction};
 use crate::link::ShardId;
-use crate::link::mqtt::{Message, SECOND};
+use crate::link::mqtt::{CERTIFICATES, Message, SECOND};
 use crate::pubsub::config::{AccessModel, ItemReply, PublishModel};
 use crate::pubsub::labels;
 use crate::pubsub::payload::{Action, NewItem};
-use crate::pubsub::topic::index::{is_certificate, is_topic};
+use crate::pubsub::topic::index::is_topic;
 use crate::pubsub::topic::peer::Publication;
 use crate::pubsub::topic::rows::{RetainedRow, Sequencer, retained_key};
 use crate::pubsub::{Affiliation, Config, Evaluation, ItemRow, Node, NodeAddress, PubsubService, Refusal};
@@ -120,9 +121,10 @@ impl Evaluation<'_> {
             | Action::Delete { .. } => !self.is_admin(),
             _ => false,
         };
-        match is_certificate(self.config, self.address.node.as_str()) && self.can_be_topic() && writes() {
-            true => Err(StanzaError::forbidden().with_text("the broker retains Sparkplug births here")),
-            false => Ok(()),
+        let topic = self.address.node.as_str();
+        match reserved_for_broker(self.config, topic) {
+            Some(denial) if topic.starts_with(CERTIFICATES) && self.can_be_topic() && writes() => Err(denial.error()),
+            _ => Ok(()),
         }
     }
 

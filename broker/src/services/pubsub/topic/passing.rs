@@ -7,6 +7,7 @@ use super::Topics;
 use super::access::Access;
 use super::peer::{PeerBody, Publish, Reply, account_of, transaction_of_topic};
 use crate::browse::Publication;
+use crate::engine::rights::{Facts, Party, Target, may_write};
 use crate::engine::{Engine, Io, Transaction};
 use crate::link::ShardId;
 use crate::link::mqtt::Message;
@@ -137,10 +138,16 @@ impl Topics {
 /// Whether a topic takes an account's message, which is not retained, without an evaluation.
 fn passes(access: &Access, account: &str, message: &Message, engine: &Engine) -> bool {
     let bytes = message.payload.len() + message.properties.len() + ELEMENT_BYTES;
+    let (facts, publisher) = (Facts::without_rows(engine.config()), Party::named(account, None));
+    let may_write = |target: &Target<'_>| may_write(&facts, &publisher, message, target).is_ok();
+    let takes_label = |bounds: &Bounds| {
+        let label = bounds.label_for(bounds.catalogue.level_of(message));
+        may_write(&Target::Copy(label.as_ref(), &bounds.clearance))
+    };
     (message.qos == 0 || access.keeps_nothing)
         && access.volatile_bytes_max.is_some_and(|max| bytes <= max)
-        && access.publishers.contains(account, engine.config())
-        && access.labels.as_ref().is_none_or(|labels| labels.admit(labels.catalogue.level_of(message)).is_ok())
+        && may_write(&Target::Publishers(&access.publishers))
+        && access.labels.as_ref().is_none_or(takes_label)
         // An administrator would make a topic of their own, with other readers.
         && !(access.is_unwritten && access.publishers.is_of_others(account))
 }

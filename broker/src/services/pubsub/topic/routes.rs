@@ -244,7 +244,7 @@ impl PubsubService<'_> {
 
     fn member_reads(&self, access: &Access, client: &str, row: &RouteRow) -> bool {
         let readers = access.readers_in(row.target());
-        readers.contains(account_of(client), self.engine.config())
+        readers.contains(client, self.engine.config())
     }
 
     /// Gives a message of a shared subscription to another member that may read its topic, or else back.

@@ -11,6 +11,7 @@ use super::peer::transaction_of_topic;
 use super::rows::{RetainedRow, retained_key, topic_of_retained};
 use super::usage::counts;
 use crate::devices::events::{Change, ConnectionEvent, EVENTS, account_in, is_event_topic};
+use crate::engine::rights::{Denial, reserved_for_broker};
 use crate::engine::{Io, Pressure, Transaction, connections};
 use crate::link::mqtt::{DeviceState, Message};
 use crate::policy::Action as Right;
@@ -110,16 +111,16 @@ impl PubsubService<'_> {
 /// # Errors
 /// `forbidden`.
 pub(crate) fn protect(cx: &Evaluation<'_>) -> Result<(), StanzaError> {
-    match is_below_events(cx) && cx.origin.as_str() != cx.address.service.as_str() {
-        true => Err(only_the_broker()),
-        false => Ok(()),
+    match reserved(cx) {
+        Some(denial) if cx.origin.as_str() != cx.address.service.as_str() => Err(denial.error()),
+        _ => Ok(()),
     }
 }
 
 /// The answer to a request that would make or change a node below `$events/`. Administrators may remove one.
 pub(crate) fn intercept(cx: &mut Evaluation<'_>, action: &Action) -> Option<Answer> {
+    let denial = reserved(cx)?;
     match action {
-        _ if !is_below_events(cx) => None,
         Action::Create { .. } => Some(create(cx)),
         Action::Delete { redirect: None } if cx.is_admin() => None,
         Action::Publish { .. }
@@ -129,17 +130,15 @@ pub(crate) fn intercept(cx: &mut Evaluation<'_>, action: &Action) -> Option<Answ
         | Action::Configure { .. }
         | Action::Associate(_)
         | Action::ModifySubscriptions(_)
-        | Action::ModifyAffiliations(_) => Some(Err(only_the_broker().into())),
+        | Action::ModifyAffiliations(_) => Some(Err(denial.error().into())),
         _ => None,
     }
 }
 
-fn is_below_events(cx: &Evaluation<'_>) -> bool {
-    is_event_topic(cx.address.node.as_str()) && cx.can_be_topic()
-}
-
-fn only_the_broker() -> StanzaError {
-    StanzaError::forbidden().with_text("only the broker writes below $events/")
+/// The denial for writers, if the node is below `$events/`.
+fn reserved(cx: &Evaluation<'_>) -> Option<Denial> {
+    let topic = cx.address.node.as_str();
+    (is_event_topic(topic) && cx.can_be_topic()).then(|| reserved_for_broker(cx.config, topic))?
 }
 
 /// Makes the node for a requester that may read it and wants to subscribe before the device has connected. It counts

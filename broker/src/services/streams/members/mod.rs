@@ -20,7 +20,7 @@ use std::time::Duration;
 use super::StreamsService;
 use crate::engine::Io;
 use crate::link::SessionId;
-use crate::link::streams::{ConsumerName, Credit, Handed, MemberBody, Outcome, RecordId, Refusal};
+use crate::link::streams::{ConsumerName, Credit, MemberBody, Outcome, RecordId, Refusal};
 use crate::policy::Subject;
 use member::{Fetch, Member};
 
@@ -50,12 +50,11 @@ pub(crate) enum Owner {
 }
 
 /// What a session hears about one of its members, or about a settlement, by [`StreamsService::session_hears`].
-#[derive(Debug)]
-pub(crate) enum News {
+pub(crate) enum News<'a> {
     /// The member is no more: its consumer or its right is gone, or the consumer could not be made.
     Ended(Refusal),
     /// The answer to a [fetch](StreamsService::fetch): records that the session may read.
-    Fetched(Vec<Handed>),
+    Fetched(Vec<rights::Screened<'a>>),
     /// These records are the member's no more: they have timed out, the consumer was moved, or another has settled them.
     Withdrawn(Vec<RecordId>),
     /// A [settlement](StreamsService::settle_durably) is committed; `false` if a part has not answered in time.

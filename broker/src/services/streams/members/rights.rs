@@ -3,12 +3,16 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use super::super::checks::{self, no_stream, quoted};
+use crate::engine::rights::{Age, Asking, Audience, Content, Party, ReadPermit};
 use crate::engine::streams;
-use crate::engine::{Engine, Io, labels};
+use crate::engine::{Engine, Io};
 use crate::link::mqtt::queue::PREFIX;
-use crate::link::streams::{Consumer, ConsumerName, Record, Refusal, RefusalKind};
-use crate::policy::{Action, Owners, Subject};
-use heronry_xmpp::jid::{BareJid, Jid};
+use crate::link::streams::{Consumer, ConsumerName, Handed, Record, RecordId, Refusal, RefusalKind};
+use crate::policy::{Label, Subject};
+use heronry_xmpp::jid::BareJid;
+
+/// A record that a member may read.
+pub(crate) type Screened<'a> = (ReadPermit<'a, RecordId>, Handed);
 
 /// The refusal for a consumer that does not exist.
 pub(super) fn no_consumer(ConsumerName { stream, name }: &ConsumerName) -> Refusal {
@@ -84,33 +88,36 @@ pub(super) fn reader(engine: &Engine, subject: &Subject<'_>) -> String {
     }
 }
 
-/// Whether a subject may have a record of its domain. A refusal by access rules or by its label is counted and traced.
-pub(crate) fn may_read(engine: &Engine, subject: &Subject<'_>, record: &Record, io: &mut Io<'_>) -> bool {
-    let config = engine.config();
-    let (policies, domain) = (&config.policies, subject.domain());
-    let is_open = !record.is_closed
-        || (!record.is_private && policies.rules_of(domain).is_some() && !policies.is_provisional(domain))
-        || has_published(engine, subject.account, record, io)
-        || Jid::parse(subject.account).is_ok_and(|account| config.administers_own(&account));
-    is_open
-        && may_subscribe(engine, subject, &[&record.message.topic], io)
-        && !is_hidden(engine, subject, record, io)
-        && (!policies.have_labels() || labels::message_reaches(engine, &record.message, subject, io))
-}
-
-/// Whether a record is from before the owner of the thing by which a subject may read it.
-fn is_hidden(engine: &Engine, subject: &Subject<'_>, record: &Record, io: &Io<'_>) -> bool {
-    let config = engine.config();
-    config.policies.name_things() && {
-        let (rows, topic) = (engine.rows(io), &*record.message.topic);
-        let qualified = format!("{}.{}/{topic}", config.pubsub_label, subject.domain());
-        config.hides(
-            &Owners::new(&rows, engine.own_slot(), config),
-            subject,
-            &qualified,
-            record.at,
-        )
-    }
+/// Asks whether a party may have a record of its domain. A denial is recorded.
+pub(crate) fn may_read<'a>(
+    engine: &Engine,
+    reader: &Party<'a, '_>,
+    record: &Record,
+    io: &mut Io<'_>,
+) -> Option<ReadPermit<'a, RecordId>> {
+    let (config, policies) = (engine.config(), &engine.config().policies);
+    let is_named = policies.have_rules() || policies.have_labels();
+    let topic = if is_named {
+        qualified(engine, reader.domain(), &[&record.message.topic])
+    } else {
+        String::new()
+    };
+    let label = Label::of_message(&record.message, reader.account(), config);
+    let content = Content {
+        source: &topic,
+        audience: match record.is_closed {
+            true => Audience::ClosedRecord {
+                is_private: record.is_private,
+                is_own: has_published(engine, reader.account(), record, io),
+            },
+            false => Audience::All,
+        },
+        topics: &[&topic],
+        age: Age::At(&topic, record.at),
+        label: label.as_ref(),
+        ..Content::default()
+    };
+    engine.may_read(reader, record.id(), &content, Asking::First, io).ok()
 }
 
 /// Whether a record is of this account, and not of a removed one with its address. Only the account's shard can tell.
@@ -125,7 +132,14 @@ fn has_published(engine: &Engine, account: &str, record: &Record, io: &Io<'_>) -
 fn may_subscribe(engine: &Engine, subject: &Subject<'_>, topic: &[&str], io: &mut Io<'_>) -> bool {
     let config = engine.config();
     !config.policies.have_rules() || {
-        let qualified = format!("{}.{}/{}", config.pubsub_label, subject.domain(), topic.concat());
-        engine.permits(subject, Action::Subscribe, &qualified, io)
+        let (address, topic) = (subject.address(), qualified(engine, subject.domain(), topic));
+        let reader = Party::named(&address, subject.identity);
+        engine
+            .may_read(&reader, (), &Content::of(&[&topic]), Asking::First, io)
+            .is_ok()
     }
+}
+
+fn qualified(engine: &Engine, domain: &str, topic: &[&str]) -> String {
+    format!("{}.{domain}/{}", engine.config().pubsub_label, topic.concat())
 }

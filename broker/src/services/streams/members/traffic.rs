@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use super::member::PATIENCE;
+use super::rights::Screened;
 use super::rights::{admit, may_read, no_consumer};
 use super::{MemberId, News, Owner, Parting};
+use crate::engine::rights::Party;
 use crate::engine::{Effect, Event, Io, Output, streams};
+use crate::link::ShardId;
 use crate::link::streams::{
     Consumer, Handed, MemberBody, MemberMessage, Offer, Outcome, RecordId, Refusal, RefusalKind,
 };
-use crate::link::{SessionId, ShardId};
-use crate::policy::{FIRST_SHARD, Subject};
+use crate::policy::FIRST_SHARD;
 use crate::streams::checks::no_stream;
 use crate::streams::{StreamsService, Task};
 
@@ -135,7 +137,12 @@ impl StreamsService<'_> {
         };
         let found = std::mem::take(&mut fetch.records);
         let had_any = !found.is_empty();
-        let records = self.screen_for_session(id, session, found, io);
+        let sessions = self.engine.sessions();
+        let Some(owner) = sessions.find(session).and_then(|index| sessions.get(index)) else {
+            return self.leave(id, Parting::Returns);
+        };
+        let (full, identity) = (owner.full.clone(), owner.identity.clone());
+        let records = self.screen(id, &Party::named(full.as_str(), identity.as_deref()), found, io);
         match self.streams.members.all.get_mut(&id) {
             Some(member) if had_any && records.is_empty() && io.elapsed < fetch.deadline + 4 * PATIENCE => {
                 member.fetch = Some(fetch);
@@ -179,13 +186,13 @@ impl StreamsService<'_> {
 
     /// Takes an offer that an MQTT client has got as an [`Effect::Member`]. Returns the records that the member has
     /// room for and that the client may read.
-    pub(crate) fn accept(
+    pub(crate) fn accept<'r>(
         &mut self,
         (id, consumer, part): (MemberId, u64, u32),
         offer: Offer,
-        subject: &Subject<'_>,
+        reader: &Party<'r, '_>,
         io: &mut Io<'_>,
-    ) -> Vec<Handed> {
+    ) -> Vec<Screened<'r>> {
         let Some(member) = self
             .streams
             .members
@@ -198,50 +205,39 @@ impl StreamsService<'_> {
         member.withdraw(part, &offer);
         let records = member.take(part, offer, io.elapsed);
         self.touch(id);
-        self.screen(id, subject, records, io)
-    }
-
-    fn screen_for_session(
-        &mut self,
-        id: MemberId,
-        of: SessionId,
-        records: Vec<Handed>,
-        io: &mut Io<'_>,
-    ) -> Vec<Handed> {
-        let sessions = self.engine.sessions();
-        let Some(session) = sessions.find(of).and_then(|index| sessions.get(index)) else {
-            self.leave(id, Parting::Returns);
-            return Vec::new();
-        };
-        let (full, identity) = (session.full.clone(), session.identity.clone());
-        self.screen(id, &Subject::at(full.as_str(), identity.as_deref()), records, io)
+        self.screen(id, reader, records, io)
     }
 
     /// Skips the records that a member may not read. One that has lost the right to its consumer ends.
-    fn screen(
+    fn screen<'r>(
         &mut self,
         id: MemberId,
-        subject: &Subject<'_>,
-        mut records: Vec<Handed>,
+        reader: &Party<'r, '_>,
+        handed: Vec<Handed>,
         io: &mut Io<'_>,
-    ) -> Vec<Handed> {
+    ) -> Vec<Screened<'r>> {
         let Some(member) = self.streams.members.all.get_mut(&id) else {
             return Vec::new();
         };
-        let admitted = admit(self.engine, subject, &member.name, io);
+        let admitted = reader.as_subject(|subject| admit(self.engine, subject, &member.name, io));
         let is_current = matches!(admitted, Ok(Some((consumer, _))) if consumer == member.consumer);
         if admitted.is_ok() && !is_current {
             // It hears of the catalog's change when that is committed, and begins again then.
             return Vec::new();
         }
-        let is_withheld = |handed: &mut Handed| !is_current || !may_read(self.engine, subject, &handed.record, io);
-        let (outcome, mut withheld) = (if is_current { Outcome::Skip } else { Outcome::Decline }, 0);
-        for handed in records.extract_if(.., is_withheld) {
-            member.withhold(&handed, outcome);
-            withheld += 1;
+        let outcome = if is_current { Outcome::Skip } else { Outcome::Decline };
+        let (all, mut records) = (handed.len(), Vec::with_capacity(handed.len()));
+        for handed in handed {
+            match is_current
+                .then(|| may_read(self.engine, reader, &handed.record, io))
+                .flatten()
+            {
+                Some(permit) => records.push((permit, handed)),
+                None => member.withhold(&handed, outcome),
+            }
         }
-        if withheld > 0 {
-            member.reader = super::rights::reader(self.engine, subject);
+        if records.len() < all {
+            member.reader = reader.as_subject(|subject| super::rights::reader(self.engine, subject));
             self.touch(id);
         }
         if let Err(refusal) = admitted {

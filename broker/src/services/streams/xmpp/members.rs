@@ -13,7 +13,8 @@ use super::rows::{self, MEMBER, MemberRow, Waiting};
 use super::{Asking, Sender, XmppService, consumer_in, error_of};
 use crate::engine::{Io, Transaction};
 use crate::link::SessionId;
-use crate::link::streams::{Credit, Handed, Outcome, RecordId, Refusal};
+use crate::link::streams::{Credit, Outcome, RecordId, Refusal};
+use crate::streams::members::rights::Screened;
 use crate::streams::members::{MemberId, Owner, Parting};
 use heronry_rows::Key;
 use heronry_xmpp::jid::Jid;
@@ -188,7 +189,7 @@ impl XmppService<'_> {
     }
 
     /// Gives a session what its member has fetched. What it cannot take now goes back to the parts.
-    pub(super) fn fetched(&mut self, sender: &Sender, id: MemberId, records: Vec<Handed>, io: &mut Io<'_>) {
+    pub(super) fn fetched(&mut self, sender: &Sender, id: MemberId, records: Vec<Screened<'_>>, io: &mut Io<'_>) {
         let Some(member) = self.streams.xmpp.members.get(&id) else {
             return;
         };
@@ -197,8 +198,8 @@ impl XmppService<'_> {
             .filter(|_| self.takes_records(sender))
             .map_or(0, |(room, _)| room);
         let (mut batch, mut given) = (Batch::new(self.engine, room), Vec::new());
-        for handed in records {
-            let (record, mut element) = (handed.record.id(), records::of(handed.record));
+        for (permit, handed) in records {
+            let (record, mut element) = (handed.record.id(), records::of(&permit, handed.record));
             element.tries = handed.tries + 1;
             match batch.add(&element) {
                 Fit::Yes => given.push((record, element)),

@@ -101,7 +101,7 @@ impl StreamsService<'_> {
     }
 
     /// Takes the news about a member of a session, or about a settlement with this ticket.
-    pub(super) fn session_hears(&mut self, session: SessionId, id: MemberId, news: News, io: &mut Io<'_>) {
+    pub(super) fn session_hears(&mut self, session: SessionId, id: MemberId, news: News<'_>, io: &mut Io<'_>) {
         let mut xmpp = self.xmpp();
         let sender = xmpp.sender(session);
         match (news, sender) {

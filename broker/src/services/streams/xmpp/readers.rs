@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::records::{self, Batch, Fit};
 use super::rows::{self, READER, ReaderRow, Waiting};
 use super::{Asking, Sender, XmppService, error_of, part_is_silent};
+use crate::engine::rights::Party;
 use crate::engine::{Effect, Io, Transaction, streams};
 use crate::link::streams::{self as link, PartPage, PartRead, PeerBody, Position, Record, RecordId, StopRead};
 use crate::link::{SessionId, ShardId};
@@ -222,10 +223,11 @@ impl XmppService<'_> {
         let has_more = pages.values().any(|page| page.has_more || !page.records.is_empty());
         let mut batch = Batch::new(self.engine, if takes_records { row.waiting.max as usize } else { 0 });
         merge(&mut row.position, pages, |record, after| {
-            if !rights::may_read(self.engine, &sender.subject(), &record, io) {
+            let party = Party::named(sender.full.as_str(), sender.identity.as_deref());
+            let Some(permit) = rights::may_read(self.engine, &party, &record, io) else {
                 return true;
-            }
-            let mut record = records::of(record);
+            };
+            let mut record = records::of(&permit, record);
             record.position = row.has_positions.then(|| after.to_string());
             let mut fit = batch.add(&record);
             if matches!(fit, Fit::Never) {

@@ -1,7 +1,9 @@
 //! Records as XML, in batches that a session's queue and a client's limits allow.
 
 use crate::engine::Engine;
+use crate::engine::rights::ReadPermit;
 use crate::link::streams::Record;
+use crate::link::streams::RecordId;
 use heronry_xmpp::jid::{FullJid, Jid};
 use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xep::payload::Payload;
@@ -83,9 +85,10 @@ impl Batch {
     }
 }
 
-pub(super) fn of(record: Record) -> streams::Record {
+/// A record as its reader gets it.
+pub(super) fn of(permit: &ReadPermit<'_, RecordId>, record: Record) -> streams::Record {
     streams::Record {
-        id: record.id().to_string(),
+        id: permit.object().to_string(),
         time: record.at,
         publisher: Some(record.publisher).filter(|publisher| !publisher.is_empty()),
         // A record is no retained value, and does not expire on its way to a member.

@@ -5,6 +5,7 @@ use super::{Protocol, asleep, if_allowed, json, result_of, sox, state};
 use crate::engine::Activity;
 use crate::things::calls::{CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply};
+use crate::things::provisioning::CommandPermit;
 use crate::things::registry::RecordRow;
 use crate::things::route::Request;
 use crate::things::{Result, profiles, provisioning};
@@ -57,25 +58,34 @@ pub(super) fn is_awake(cx: &Evaluation<'_>, protocol: Protocol, nodes: &[NodeRef
 }
 
 /// Sends a thing that [is awake](is_awake) the part of the request that is allowed at this moment.
-pub(in crate::services::things) fn send(cx: &mut Evaluation<'_>, mut call: CallRow, request: &Request) -> Result<()> {
-    let mut set = set_request(cx, request)?;
-    let allowed = provisioning::allowed(cx, &query(request, set.selection()))?;
-    let (protocol, allowed) = match (Protocol::of_thing(cx), allowed) {
-        (Ok(protocol), Some(allowed)) => (protocol, allowed),
-        (Ok(_), None) => return report(cx, &call, request, Err(provisioning::denied())),
-        (Err(error), _) => return report(cx, &call, request, Err(error)),
-    };
-    set.restrict(&allowed);
+pub(in crate::services::things) fn send(cx: &mut Evaluation<'_>, call: CallRow, request: &Request) -> Result<()> {
+    let set = set_request(cx, request)?;
+    let query = query(request, set.selection());
+    match (Protocol::of_thing(cx), provisioning::may_command(cx, &query)?) {
+        (Ok(protocol), Some(permit)) => command(cx, (call, request), (protocol, set), permit),
+        (Ok(_), None) => report(cx, &call, request, Err(provisioning::denied())),
+        (Err(error), _) => report(cx, &call, request, Err(error)),
+    }
+}
+
+/// Gives the thing a command in its own protocol.
+fn command(
+    cx: &mut Evaluation<'_>,
+    (mut call, request): (CallRow, &Request),
+    (protocol, mut set): (Protocol, SetRequest),
+    permit: CommandPermit<'_>,
+) -> Result<()> {
+    set.restrict(permit.object());
     set.tokens.clear();
-    (call.nodes, call.names) = (allowed.nodes, allowed.names);
+    (call.nodes, call.names) = (permit.object().nodes.clone(), permit.object().names.clone());
     call.deadline = call.deadline.max(cx.after(cx.limits.answer_timeout));
     cx.count(Activity::Bridge("relayed"));
     let thing = cx.awake()?.ok_or_else(asleep);
     match protocol {
         Protocol::Iq(generation) => call.ask(cx, thing?, IqType::Set, &set.to_element(generation)),
-        Protocol::Json => json::actuate(cx, call, request, &set),
-        Protocol::Profile => profiles::commands::actuate(cx, call, request),
-        Protocol::Sox if set.form.is_none() && set.nodes.is_empty() => sox::actuate(cx, call, thing?, &set),
+        Protocol::Json => json::actuate(cx, &permit, call, request, &set),
+        Protocol::Profile => profiles::commands::actuate(cx, &permit, call, request),
+        Protocol::Sox if set.form.is_none() && set.nodes.is_empty() => sox::actuate(cx, &permit, call, thing?, &set),
         Protocol::Sox => {
             let error = iot::malformed("a Sensor-Over-XMPP thing has no forms and no nodes");
             report(cx, &call, request, Err(error))

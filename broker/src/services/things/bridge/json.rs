@@ -15,6 +15,7 @@ use crate::pubsub::topic::peer::Deliver;
 use crate::pubsub::topic::things::{CLAIM, EVENTS, PUBLISHED, THINGS, TOLD};
 use crate::things::calls::{self, CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply, at_most};
+use crate::things::provisioning::CommandPermit;
 use crate::things::registry::{self, RecordRow};
 use crate::things::rollouts::jobs;
 use crate::things::route::{Request, service_of};
@@ -194,7 +195,13 @@ pub(super) fn is_awake(cx: &Evaluation<'_>, nodes: &[NodeRef]) -> Result<bool> {
 }
 
 /// Sends the thing values to set: as an event, or else as desired values of its shadow.
-pub(super) fn actuate(cx: &mut Evaluation<'_>, mut call: CallRow, request: &Request, set: &SetRequest) -> Result<()> {
+pub(super) fn actuate(
+    cx: &mut Evaluation<'_>,
+    _: &CommandPermit<'_>,
+    mut call: CallRow,
+    request: &Request,
+    set: &SetRequest,
+) -> Result<()> {
     if set.form.is_some() || set.nodes.len() > 1 {
         let error = iot::malformed("a thing that speaks JSON has no forms, and takes one node at a time");
         return control::report(cx, &call, request, Err(error));

@@ -6,6 +6,7 @@ use crate::engine::session::Session;
 use crate::things::Result;
 use crate::things::calls::{self, CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply};
+use crate::things::provisioning::CommandPermit;
 use crate::things::route::Request;
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::date_time::date_time;
@@ -82,7 +83,13 @@ pub(super) fn set_request(cx: &Evaluation<'_>, request: &Request) -> Result<SetR
 }
 
 /// §4.4.1: the thing is notified of the values to set, and confirms by publishing them.
-pub(super) fn actuate(cx: &mut Evaluation<'_>, mut call: CallRow, thing: &Session, set: &SetRequest) -> Result<()> {
+pub(super) fn actuate(
+    cx: &mut Evaluation<'_>,
+    _: &CommandPermit<'_>,
+    mut call: CallRow,
+    thing: &Session,
+    set: &SetRequest,
+) -> Result<()> {
     call.session = thing.id.to_bytes().to_vec();
     call.store(cx)?;
     let node = Some(cx.device()?.sox_node).filter(|node| !node.is_empty());

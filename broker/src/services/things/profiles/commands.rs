@@ -10,6 +10,7 @@ use crate::things::Result;
 use crate::things::bridge::{asleep, control, twin};
 use crate::things::calls::{self, CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, at_most};
+use crate::things::provisioning::CommandPermit;
 use crate::things::route::{Request, service_of};
 use heronry_mqtt::topic;
 use heronry_xmpp::stanza::StanzaError;
@@ -22,6 +23,7 @@ type Order = (NodeRef, String, Command);
 /// Sends all commands of a call, or none. One that may wait does so until the thing has subscribed to their topics.
 pub(in crate::services::things) fn actuate(
     cx: &mut Evaluation<'_>,
+    _: &CommandPermit<'_>,
     mut call: CallRow,
     request: &Request,
 ) -> Result<()> {

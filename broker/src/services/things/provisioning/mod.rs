@@ -13,7 +13,9 @@ use super::evaluation::{Evaluation, Reply, at_most};
 use super::registry::{RecordRow, check_registered, owner_term};
 use super::route::{LABEL, Request};
 use crate::engine::Activity;
+use crate::engine::rights::{Audience, Content, Facts, Party, Target, WritePermit, may_read, may_write};
 use contracts::Chosen;
+use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{ErrorType, StanzaError};
 use heronry_xmpp::xep::iot::provisioning::{Action, Query};
 use heronry_xmpp::xep::iot::{FieldTypes, NodeRef, Selection, flag};
@@ -28,6 +30,9 @@ static DEVICE: NodeRef = NodeRef {
     partition: String::new(),
 };
 
+/// Lets a caller set these nodes and names of a thing.
+pub(super) type CommandPermit<'a> = WritePermit<'a, Selection>;
+
 /// What holds for a caller at one node.
 enum Verdict {
     /// These names and types.
@@ -39,6 +44,15 @@ enum Verdict {
     Open(RecordRow),
     /// This rule allows it if the caller proves its token.
     Unproven(StoredRule),
+}
+
+impl Verdict {
+    fn into_rights(self) -> Option<Selection> {
+        match self {
+            Self::Allowed(rights) | Self::Granted(rights, _) => Some(rights),
+            Self::Denied | Self::Open(_) | Self::Unproven(_) => None,
+        }
+    }
 }
 
 /// A device's `<isFriend/>`, `<canRead/>` or `<canControl/>`.
@@ -103,20 +117,27 @@ pub(super) fn allowed(cx: &Evaluation<'_>, query: &Query) -> Result<Option<Selec
     reduce(cx, query, &mut Vec::new(), None)
 }
 
+/// The part of a command that is allowed at this moment.
+pub(super) fn may_command<'q>(cx: &Evaluation<'_>, query: &'q Query) -> Result<Option<CommandPermit<'q>>> {
+    Ok(permit_to_command(
+        cx,
+        query,
+        by_owner(cx, query, &mut Vec::new(), None)?,
+    ))
+}
+
 /// The names and types that the caller may have of a node, whatever the query selects.
 pub(super) fn rights_at(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> Result<Option<Selection>> {
-    Ok(match verdict(cx, query, node, None)? {
-        Verdict::Allowed(rights) | Verdict::Granted(rights, _) => Some(rights),
-        _ => None,
-    })
+    Ok(permitted(cx, query, verdict(cx, query, node, None)?.into_rights()))
 }
 
 /// As [`rights_at`], for what a request has left behind when it was counted: metered contracts hold, too.
 pub(super) fn lasting_rights_at(cx: &Evaluation<'_>, query: &Query, node: &NodeRef) -> Result<Option<Selection>> {
-    Ok(match verdict(cx, query, node, Some(&None))? {
-        Verdict::Allowed(rights) | Verdict::Granted(rights, _) => Some(rights),
-        _ => None,
-    })
+    Ok(permitted(
+        cx,
+        query,
+        verdict(cx, query, node, Some(&None))?.into_rights(),
+    ))
 }
 
 /// Whether the caller may do this with all names, at the device and at each node that its rules govern.
@@ -160,8 +181,51 @@ fn nodes(query: &Query) -> &[NodeRef] {
     }
 }
 
-/// §3.3.2, §3.3.3. A decision has one list of names for all its nodes: what each of them allows.
+/// Asks the decision for the part of a query that the owner allows.
+fn permitted(cx: &Evaluation<'_>, query: &Query, by_owner: Option<Selection>) -> Option<Selection> {
+    if query.action == Action::Control {
+        return permit_to_command(cx, query, by_owner).map(WritePermit::into_object);
+    }
+    let (facts, thing, caller) = (
+        Facts::without_rows(cx.engine.config()),
+        Jid::from(&cx.home),
+        Jid::from(&query.caller),
+    );
+    let content = Content {
+        sender: Some(&thing),
+        audience: Audience::Owner(by_owner.is_some()),
+        ..Content::default()
+    };
+    may_read(&facts, &Party::at(&caller, None), by_owner, &content)
+        .ok()?
+        .into_object()
+}
+
+fn permit_to_command<'q>(
+    cx: &Evaluation<'_>,
+    query: &'q Query,
+    by_owner: Option<Selection>,
+) -> Option<CommandPermit<'q>> {
+    let (facts, thing) = (Facts::without_rows(cx.engine.config()), Jid::from(&cx.home));
+    let (caller, target) = (
+        Party::named(query.caller.as_str(), None),
+        Target::Thing(&thing, by_owner.is_some()),
+    );
+    may_write(&facts, &caller, by_owner.unwrap_or_default(), &target).ok()
+}
+
+/// The part of a query that is allowed, and the nodes about which the owner has to be asked.
 fn reduce<'q>(
+    cx: &Evaluation<'_>,
+    query: &'q Query,
+    open: &mut Vec<(&'q NodeRef, RecordRow)>,
+    choice: Option<&mut Option<Chosen>>,
+) -> Result<Option<Selection>> {
+    Ok(permitted(cx, query, by_owner(cx, query, open, choice)?))
+}
+
+/// §3.3.2, §3.3.3. A decision has one list of names for all its nodes: what each of them allows.
+fn by_owner<'q>(
     cx: &Evaluation<'_>,
     query: &'q Query,
     open: &mut Vec<(&'q NodeRef, RecordRow)>,

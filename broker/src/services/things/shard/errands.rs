@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use super::tour::Tour;
 use crate::browse::{self, Browsed};
+use crate::engine::rights::{Party, Target, may_write};
 use crate::engine::session::Receipt;
 use crate::engine::{Io, OPERATOR_RESOURCE, Transaction, browsing};
 use crate::extensions;
@@ -179,7 +180,8 @@ impl ThingsService<'_> {
             }
             _ => {}
         }
-        if config.bars(&stanza).is_some() {
+        let (sender, leaving) = (Party::named(account.as_str(), None), Target::Leaving(Some(&to), &[]));
+        if may_write(&self.engine.facts(io), &sender, &stanza, &leaving).is_err() {
             return Err(StanzaError::not_allowed().with_text(format!("{account} may not reach that domain")));
         }
         if account.local().is_some() && !self.engine.account_exists(&account, io) {

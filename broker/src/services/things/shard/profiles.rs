@@ -1,8 +1,10 @@
 //! Profiles in a shard: what MQTT asks and tells the service about the clients of an account.
 
-use super::{ThingsService, count};
-use crate::engine::{Activity, Effect, Engine, Io};
+use super::ThingsService;
+use crate::engine::rights::WritePermit;
+use crate::engine::{Effect, Engine, Io};
 use crate::link::mqtt::Message;
+use crate::policy::Subject;
 use crate::rows::read_row;
 use crate::services::ServiceTask;
 use crate::tables::{Table, account_key};
@@ -20,11 +22,11 @@ pub(crate) struct ProfilePublish {
 }
 
 impl ProfilePublish {
-    /// What a client of this account has published.
-    pub(crate) fn new(account: &str, message: &Message) -> Self {
+    /// What a client has published, and may copy into the twin of its account.
+    pub(crate) fn new(permit: WritePermit<'_, &Message>) -> Self {
         Self {
-            account: account.to_owned(),
-            message: message.clone(),
+            account: Subject::at(permit.account(), None).account.to_owned(),
+            message: permit.into_object().clone(),
         }
     }
 }
@@ -75,16 +77,11 @@ pub(crate) fn has_profile(engine: &Engine, account: &str, io: &Io<'_>) -> Option
     Some(device.ok()?.is_some_and(|device| device.choice().is_some()))
 }
 
-/// Whether the clients of an account may be given a message of another account, or a retained value. A refusal is
-/// counted.
+/// Whether the owner of a thing with a profile allows it a message of another account, or a retained value.
 pub(crate) fn thing_hears(engine: &Engine, account: &str, from: Option<&str>, topic: &str, io: &mut Io<'_>) -> bool {
     let rows = engine.rows(io);
-    let hears = BareJid::parse(account).is_ok_and(|home| {
+    BareJid::parse(account).is_ok_and(|home| {
         let cx = Evaluation::new(engine, &rows, home, io.now.0, &mut *io.random);
         profiles::hears(&cx, from, topic).unwrap_or_default()
-    });
-    if !hears {
-        count(Activity::Profile("withheld"), io);
-    }
-    hears
+    })
 }

@@ -128,6 +128,9 @@ struct Explanation {
     /// Why a security label denies what rules allow, as a clause.
     #[serde(skip_serializing_if = "Option::is_none")]
     label_denial: Option<String>,
+    /// What else than rules or a label denies it, as a clause: isolation, a block, or the topic's node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    denial: Option<String>,
     /// The action that has decided: retaining needs `publish` too.
     action: String,
     /// The address, or `anonymous`.
@@ -278,6 +281,7 @@ async fn explain(
         rule: non_empty(found.rule),
         owner_rule: non_empty(found.owner_rule),
         label_denial: non_empty(found.label_denial),
+        denial: non_empty(found.denial),
         action: found.action,
         account: found.account,
         account_missing: found.is_missing,

@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use crate::engine::{Config, Engine, Io, RefusalReason, Transaction};
+use crate::engine::{Config, Engine, Io, Transaction};
 use crate::extensions;
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows as _, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
-use heronry_xmpp::stanza::Stanza;
 
 /// One of the lists. The numbers are on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,14 +128,6 @@ impl Config {
             || extensions::is_service(self, jid)
             || whitelist.matches(jid);
         (blacklist.matches(jid) || !is_allowed) && !self.is_admin(jid)
-    }
-
-    /// Why a stanza may not pass from its sender to its recipient: one of them is cut off, or in an isolated domain.
-    pub(crate) fn bars(&self, stanza: &Stanza) -> Option<RefusalReason> {
-        if stanza.from.iter().chain(&stanza.to).any(|jid| self.is_barred(jid)) {
-            return Some(RefusalReason::AccessList);
-        }
-        self.isolation_stops(stanza).then_some(RefusalReason::Isolation)
     }
 }
 

@@ -6,10 +6,11 @@
 use super::{Turn, Turns};
 use crate::engine::{Config, Event, Io, Output};
 use crate::link::address::ID_BYTES_MAX;
+use crate::link::mqtt::CERTIFICATES;
 use crate::link::mqtt::Message;
 use crate::mqtt::MqttService;
 use crate::mqtt::session::FrameRef;
-use crate::pubsub::topic::index::{CERTIFICATES, unqualified};
+use crate::pubsub::topic::index::unqualified;
 use crate::pubsub::topic::peer::Publish;
 use crate::quotas::Quota;
 

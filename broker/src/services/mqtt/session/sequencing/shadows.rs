@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::devices::Incident;
-use crate::engine::{Engine, Io, RefusalReason};
+use crate::engine::rights::{Denial, Party};
+use crate::engine::{Engine, Io};
 use crate::link::{Forward, ShardId};
 use crate::mqtt::MqttService;
 use crate::mqtt::session::messages::{Sent, await_answer, number};
+use crate::mqtt::session::rights::{IGNORED, ignores_denied};
 use crate::mqtt::session::{FrameRef, things};
 use crate::pubsub::topic::peer::{Publish, Reply, Routing};
 use crate::pubsub::topic::things::ShadowTopic;
@@ -65,16 +66,20 @@ pub(in crate::services::mqtt::session) fn answered(
         return calls.ask_reserved(service.engine, (call, turn.since), &turn.publish, frame_ref);
     }
     // No stream records it, and its routing leads nowhere.
-    let (message, is_strict) = (turn.publish.message.clone(), turn.is_strict);
+    let (topic, message, is_strict) = (turn.publish.topic.clone(), turn.publish.message.clone(), turn.is_strict);
     let was_kept = std::mem::take(&mut turn.is_recorded) && message.is_volatile();
     turns.kept -= usize::from(was_kept);
     let reason = match condition {
         None => Reason::SUCCESS,
         Some(Condition::Forbidden) => {
-            io.count_refusal(RefusalReason::MqttPublish);
-            let incident = Incident::of_mqtt_refusal(&frame_ref.client, &message.topic, Reason::NOT_AUTHORIZED);
-            io.report(incident.with_detail("only the broker publishes to this topic of a thing's shadow"));
-            service.denied_publish(&frame_ref.client, &message, Reason::NOT_AUTHORIZED, is_strict)
+            let denial = Denial::Reserved("only the broker publishes to this topic of a thing's shadow");
+            service
+                .engine
+                .record_refused(&Party::named(&frame_ref.client, None), &topic, &denial, io);
+            match is_strict && ignores_denied(service.engine.config(), &frame_ref.client, &message) {
+                true => IGNORED,
+                false => Reason::NOT_AUTHORIZED,
+            }
         }
         Some(_) => Reason::UNSPECIFIED_ERROR,
     };
