@@ -23,7 +23,7 @@ use crate::pubsub::{
     social_feed, types,
 };
 pub(crate) use crate::services::{ServiceCollector, ServiceTask, is_service, route_durable, services_of};
-pub(crate) use crate::things::{ProfilePublish, has_profile, thing_hears};
+pub(crate) use crate::things::{ProfilePublish, has_profile, may_still_command, thing_hears};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stream;
 use heronry_xmpp::xep::{

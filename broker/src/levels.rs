@@ -186,3 +186,9 @@ pub const LABELS: u32 = 17;
 pub const SINK_CONTROL: u32 = 18;
 /// Records that a trusted bridge has relayed.
 pub const RELAYS: u32 = 18;
+/// The topics of a thing's shadow refuse every publish that is no request of an MQTT client.
+pub const SHADOW_TOPICS: u32 = 18;
+/// Proposals whose parties are looked up.
+pub const CHECKED_PARTIES: u32 = 18;
+/// Publishes to the command topics of a profile, about which the thing's shard is asked first.
+pub const COMMAND_TOPICS: u32 = 18;

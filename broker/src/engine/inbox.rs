@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::hooks::{Clients, Nodes};
-use super::rights::{Denial, WritePermit};
+use super::rights::{Denial, DeviceRequest, WritePermit};
 use super::{
     Effect, Engine, Event, Hooks, Io, IqFromStrangers, Output, RefusalReason, Router, Service, SessionIndex,
     Transaction,
@@ -36,6 +36,11 @@ impl<H: Hooks> Router<'_, H> {
             return self.perform_ready(io);
         }
         let Some(to) = forward.stanza.to.clone() else { return };
+        if DeviceRequest::is_asked_by(&forward.stanza, &self.engine.config) {
+            let answer = self.answer_about_request(&forward, io);
+            self.engine.reply(receipt, answer, io);
+            return self.perform_ready(io);
+        }
         let is_for_service = extensions::is_service(&self.engine.config, &to);
         if !is_for_service && let Some(bare) = self.engine.bare_error(&forward, &to, io) {
             forward.stanza = Arc::new(bare);

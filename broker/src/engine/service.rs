@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::rights::{Denial, Explained};
+use super::rights::{Denial, DeviceRequest, Explained};
 use super::session::Receipt;
 use super::{Config, Io, Next, NotRestored, SessionIndex, Transaction};
 use crate::actors::{Answer, Entity};
@@ -130,6 +130,14 @@ pub(crate) trait Service {
     /// # Errors
     /// The denial.
     fn explain(&mut self, _: &mut Explained<'_>, _: &Io<'_>) -> Result<(), Denial> {
+        Ok(())
+    }
+
+    /// Asks the decision about a gateway's request for a device of this shard, with the facts that the service has.
+    ///
+    /// # Errors
+    /// The denial.
+    fn check_request(&mut self, _: &DeviceRequest, _: &mut Io<'_>) -> Result<(), Denial> {
         Ok(())
     }
 

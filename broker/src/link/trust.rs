@@ -20,7 +20,7 @@ pub(crate) enum Step {
     /// To the shard of some things: whether they are the grantor's.
     #[prost(message, tag = "2")]
     CheckThings(CheckThings),
-    /// To the shard of an account: whether it has one of some roles.
+    /// To the shard of an account: whether it has one of some roles, or whether it exists.
     #[prost(message, tag = "3")]
     CheckRoles(CheckRoles),
     /// The answer to either.
@@ -121,6 +121,7 @@ pub(crate) struct CheckRoles {
     pub(crate) waiting: u64,
     #[prost(string, tag = "2")]
     pub(crate) account: String,
+    /// None: the question is whether the account exists. That needs feature level 18.
     #[prost(string, repeated, tag = "3")]
     pub(crate) roles: Vec<String>,
 }
@@ -132,6 +133,9 @@ pub(crate) struct Checked {
     /// A sentence, if it is not so.
     #[prost(string, optional, tag = "2")]
     pub(crate) objection: Option<String>,
+    /// The account whose existence was asked about, if there is none.
+    #[prost(string, optional, tag = "3")]
+    pub(crate) missing: Option<String>,
 }
 
 /// A request on its way to the count and back. Nothing else keeps it meanwhile.

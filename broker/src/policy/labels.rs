@@ -15,7 +15,7 @@ use heronry_xmpp::xep::security_labels::{self, Format, NS_CATALOG, NS_ERRORS, Se
 use heronry_xmpp::xml::Element;
 
 /// The attribute of an account, or of its login, that names its clearance.
-const CLEARANCE: &str = "clearance";
+pub const CLEARANCE: &str = "clearance";
 
 /// The longest name of a label, in bytes.
 pub const LABEL_BYTES_MAX: usize = 64;
@@ -84,6 +84,8 @@ pub(crate) struct LabelDenial {
     pub(crate) label: Box<str>,
     /// `None` for an unknown label.
     pub(crate) holder: Option<Holder>,
+    /// The holder's clearance is not in the catalogue.
+    is_clearance_unknown: bool,
 }
 
 /// Whether a label may have this name: it is the same in every protocol, and needs no quotes.
@@ -148,8 +150,7 @@ impl Catalogue {
     /// The clearance of a subject. It is the lowest for an unknown name, and for every subject of another domain, whose
     /// administrators must not be able to hand out the rights of this one.
     pub(crate) fn clearance(&self, subject: &Subject<'_>) -> Level {
-        let identity = subject.identity.filter(|_| subject.domain() == &*self.domain);
-        let name = identity.and_then(|identity| identity.attributes.get(CLEARANCE));
+        let name = self.clearance_name(subject);
         Level::Known(name.and_then(|name| self.position(name)).unwrap_or_default())
     }
 
@@ -165,6 +166,7 @@ impl Catalogue {
         Err(LabelDenial {
             label: self.name(level).into(),
             holder: is_known.then_some(holder),
+            is_clearance_unknown: false,
         })
     }
 
@@ -241,6 +243,11 @@ impl Catalogue {
         catalog.with_children(items).with_children(unlabelled)
     }
 
+    fn clearance_name<'s>(&self, subject: &Subject<'s>) -> Option<&'s str> {
+        let identity = subject.identity.filter(|_| subject.domain() == &*self.domain)?;
+        identity.attributes.get(CLEARANCE).map(String::as_str)
+    }
+
     fn position(&self, name: &str) -> Option<usize> {
         self.names().position(|known| known == name)
     }
@@ -273,8 +280,13 @@ impl Label {
     /// # Errors
     /// It is above that.
     pub(crate) fn check(&self, holder: Holder, subject: &Subject<'_>) -> Result<(), LabelDenial> {
-        self.catalogue
-            .check(&self.level, holder, &self.catalogue.clearance(subject))
+        let catalogue = &self.catalogue;
+        let decision = catalogue.check(&self.level, holder, &catalogue.clearance(subject));
+        decision.map_err(|denial| LabelDenial {
+            is_clearance_unknown: denial.holder.is_some()
+                && (catalogue.clearance_name(subject)).is_some_and(|name| catalogue.position(name).is_none()),
+            ..denial
+        })
     }
 
     /// Checks that it may go to an address: only accounts, pubsub nodes and rooms of its own domain keep a label with
@@ -318,6 +330,14 @@ impl LabelDenial {
             Some(Holder::Node) => "is above the topic's clearance",
         };
         format!("the security label `{}` {problem}", self.label)
+    }
+
+    /// As [`Self::clause`], with what only operators may know.
+    pub(crate) fn whole_clause(&self) -> String {
+        match self.is_clearance_unknown {
+            true => self.clause() + ", which is not in the domain's catalogue and counts as the lowest",
+            false => self.clause(),
+        }
     }
 
     /// The refusal in XMPP (XEP-0314 §6.1.1).

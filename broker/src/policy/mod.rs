@@ -30,7 +30,7 @@ use std::time::Duration;
 pub(crate) use self::asking::Attempt;
 pub(crate) use self::grants::{GrantedLevels, stem_of};
 pub(crate) use self::labels::{Bounds, Catalogue, Holder, Label, LabelDenial, Level};
-pub use self::labels::{LABEL_BYTES_MAX, is_label_name};
+pub use self::labels::{CLEARANCE, LABEL_BYTES_MAX, is_label_name};
 pub(crate) use self::owners::{Callers, Extent, Kept, OwnerRule, Owners, ThingAccess};
 pub use self::owners::{OwnersEffect, Relation};
 pub use self::rows::{

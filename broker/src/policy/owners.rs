@@ -193,8 +193,13 @@ impl<'a> Owners<'a> {
     }
 
     /// The time from which a thing's values are its owner's, by this shard's clock; `None` if it has no owner.
-    pub(super) fn owned_since(&self, thing: &str) -> Option<u64> {
+    pub(crate) fn owned_since(&self, thing: &str) -> Option<u64> {
         self.copy(thing).map(|copy| copy.since)
+    }
+
+    /// The bare JID of a thing's owner.
+    pub(crate) fn owner_of(&self, thing: &str) -> Option<String> {
+        self.copy(thing).map(|copy| copy.access.owner)
     }
 
     fn copy(&self, thing: &str) -> Option<CopyRow> {

@@ -13,6 +13,7 @@ use crate::config::Config;
 use crate::devices::events::is_event_topic;
 use crate::identity::local_account;
 use heronry_mqtt::topic;
+use heronry_xmpp::jid::BareJid;
 
 /// The value of `${thing}` where a subscription has a wildcard: a thing that the subject may come to have. No topic and
 /// no rule has this name.
@@ -140,6 +141,20 @@ impl Rules {
 }
 
 impl Config {
+    /// The accounts that a qualified topic names where the rules in force have `${thing}`.
+    pub(crate) fn things_named_by(&self, qualified_topic: &str) -> Vec<BareJid> {
+        let Some((domain, topic)) = self.split_topic(qualified_topic) else {
+            return Vec::new();
+        };
+        let places = self
+            .policies
+            .rules_of(domain)
+            .into_iter()
+            .flat_map(|rules| &rules.places);
+        let thing = |place: &Place| local_account(place.name_in(&topic[1..])?, domain).ok();
+        places.filter_map(thing).collect()
+    }
+
     /// The time from which the values of a qualified topic belong to the present owner of the thing that it names;
     /// `None` if it names no thing that has an owner.
     pub(crate) fn owned_since(&self, owners: &Owners<'_>, qualified_topic: &str) -> Option<u64> {

@@ -155,6 +155,15 @@ macro_rules! services {
                 Ok(())
             }
 
+            fn check_request(
+                &mut self,
+                request: &crate::engine::rights::DeviceRequest,
+                io: &mut Io<'_>,
+            ) -> Result<(), Denial> {
+                $(self.services.$module(self.engine).check_request(request, io)?;)*
+                Ok(())
+            }
+
             fn account_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
                 $(self.services.$module(self.engine).account_wakes(account, io);)*
             }

@@ -116,7 +116,8 @@ impl SecurityLabel {
 
     /// `None` for another element, and for an empty `<label/>`, which asks for the default (§3).
     fn parse(element: &Element) -> Option<Self> {
-        if element.is("property", payload::NS) && element.attr("name") == Some(PROPERTY) {
+        let is_named = |name: &str| name.eq_ignore_ascii_case(PROPERTY);
+        if element.is("property", payload::NS) && element.attr("name").is_some_and(is_named) {
             return Some(Self::named(element.attr("value").unwrap_or_default()));
         }
         if !is_label(element) {

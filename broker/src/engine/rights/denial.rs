@@ -107,7 +107,7 @@ impl Denial {
             Self::Blocked => "the recipient blocks the account",
             Self::Reserved(text) => text,
             Self::Rule(denial) => return denial.verdict.clause(),
-            Self::Label(denial) => return denial.clause(),
+            Self::Label(denial) => return denial.whole_clause(),
             Self::Node(denial) => denial.clause(),
             Self::NoAdministrator => "only administrators read it",
             Self::FormerOwner => "the value is from before the thing's present owner",

@@ -19,6 +19,8 @@ pub(crate) struct Explained<'a> {
     pub(crate) label: Option<&'a Label>,
     /// Gets the slots of the shards whose services have facts about it.
     pub(crate) further_slots: Vec<u16>,
+    /// Gets a condition under which the attempt is allowed, if that has to do with a thing.
+    pub(crate) condition: Option<&'static str>,
 }
 
 impl<H: Hooks> Router<'_, H> {
@@ -158,9 +160,15 @@ impl<H: Hooks> Router<'_, H> {
             topic: &topic,
             label: given.as_ref(),
             further_slots: Vec::new(),
+            condition: None,
         };
         let decision = self.services().explain(&mut explained, io);
         *further_slots = explained.further_slots;
+        if let Some(condition) = explained.condition {
+            let mut finding = findings.owner_rule.borrow_mut();
+            let separator = if finding.is_empty() { "" } else { "; " };
+            *finding = format!("{finding}{separator}{condition}");
+        }
         decision
     }
 

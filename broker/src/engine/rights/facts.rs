@@ -81,6 +81,12 @@ impl<'a> Facts<'a> {
         }
     }
 
+    /// Whether any access list, isolation or block could stand in a party's way. Mostly none does.
+    #[inline]
+    pub(super) fn may_separate(&self, party: &Party<'_, '_>) -> bool {
+        party.has_block_list || self.config.tenants.isolates_any() || self.config.access_lists.restrict_any()
+    }
+
     /// Checks that the access lists of XEP-0133 do not cut a party off.
     #[inline]
     pub(super) fn check_bars(&self, party: &Party<'_, '_>) -> Result<(), Denial> {

@@ -17,10 +17,12 @@
 //! each reader is. What leaves a queue is asked about again.
 //!
 //! The two functions change nothing. [`recording`] has their forms for a step of the shard, which count, report and
-//! trace a denial; [`stanzas`] states the facts of XMPP; [`explaining`] asks them for an operator.
+//! trace a denial; [`stanzas`] states the facts of XMPP; [`explaining`] asks them for an operator, and
+//! [`device_requests`] for a gateway.
 
 mod accounts;
 mod denial;
+mod device_requests;
 mod explaining;
 mod facts;
 mod nodes;
@@ -34,6 +36,7 @@ mod writing;
 
 pub(crate) use accounts::Accounts;
 pub(crate) use denial::{Denial, NodeDenial};
+pub(crate) use device_requests::DeviceRequest;
 pub(crate) use explaining::Explained;
 pub(crate) use facts::Facts;
 pub(crate) use nodes::{AccessModel, Affiliation, PublishModel, Standing};

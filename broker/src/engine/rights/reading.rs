@@ -56,6 +56,8 @@ pub(crate) enum Audience<'a> {
     ClosedRecord { is_private: bool, is_own: bool },
     /// The administrators of the reader's domain; where that has rules, those whom they allow this qualified topic.
     Administrators(&'a str),
+    /// The administrators of the service at this domain, whose node or room admits the reader only as one of them.
+    Office(&'a str),
     /// The thing's owner, and those whom its rules or contracts allow; the flag says whether the reader is one.
     Owner(bool),
 }
@@ -87,13 +89,8 @@ pub(crate) fn may_read<'a, O>(
 }
 
 fn decide(facts: &Facts<'_>, reader: &Party<'_, '_>, content: &Content<'_>) -> Result<(), Denial> {
-    if !content.is_signal {
-        facts.check_bars(reader)?;
-    }
-    match content.sender {
-        Some(sender) if content.is_signal => facts.check_isolation(reader, sender)?,
-        Some(sender) => facts.check_contact(reader, sender)?,
-        None => {}
+    if facts.may_separate(reader) {
+        check_lists(facts, reader, content)?;
     }
     if !matches!(content.audience, Audience::All) {
         check_audience(facts, reader, content.audience)?;
@@ -116,6 +113,18 @@ fn decide(facts: &Facts<'_>, reader: &Party<'_, '_>, content: &Content<'_>) -> R
     }
 }
 
+fn check_lists(facts: &Facts<'_>, reader: &Party<'_, '_>, content: &Content<'_>) -> Result<(), Denial> {
+    if content.is_signal {
+        return content
+            .sender
+            .map_or(Ok(()), |sender| facts.check_isolation(reader, sender));
+    }
+    facts.check_bars(reader)?;
+    content
+        .sender
+        .map_or(Ok(()), |sender| facts.check_contact(reader, sender))
+}
+
 fn check_audience(facts: &Facts<'_>, reader: &Party<'_, '_>, audience: Audience<'_>) -> Result<(), Denial> {
     let (config, policies) = (facts.config, &facts.config.policies);
     let has_rules = || policies.rules_of(reader.domain()).is_some();
@@ -134,6 +143,10 @@ fn check_audience(facts: &Facts<'_>, reader: &Party<'_, '_>, audience: Audience<
             return Facts::without_rows(config).check_rules(reader, Attempt::Topic(Action::Subscribe, topic));
         }
         Audience::Administrators(_) => (reader.administers(config), Denial::NoAdministrator),
+        Audience::Office(service) => (
+            reader.jid().is_some_and(|jid| config.administers(&jid, service)),
+            Denial::NoAdministrator,
+        ),
         Audience::Owner(allows) => (allows, Denial::Owner),
     };
     if is_admitted { Ok(()) } else { Err(denial) }

@@ -88,7 +88,7 @@ impl Engine {
             Denial::Label(denial) => return self.record_label(writer.address, place, denial, io),
             Denial::Barred => RefusalReason::AccessList,
             Denial::Isolated => RefusalReason::Isolation,
-            Denial::Reserved(_) => RefusalReason::MqttPublish,
+            Denial::Reserved(_) | Denial::Command(_) => RefusalReason::MqttPublish,
             _ => return,
         };
         io.count_refusal(reason);
@@ -145,13 +145,13 @@ impl Engine {
             Some(Holder::Recipient) => RefusalReason::LabelRecipient,
             Some(Holder::Node) => RefusalReason::LabelTopic,
         });
-        let incident = |kind, other| incident(kind, Cause::DeniedLabel, other, denial.clause());
+        let incident = |kind, other| incident(kind, Cause::DeniedLabel, other, denial.whole_clause());
         io.report(incident(IncidentKind::Refusal, ("to", to)).of(from));
         if denial.holder == Some(Holder::Recipient) && !to.contains('/') {
             io.report(incident(IncidentKind::Loss, ("from", Subject::at(from, None).account)).of(to));
         }
         for trace in &self.traces {
-            trace.label_refuses(from, to, &format!("refused ({})", denial.clause()));
+            trace.label_refuses(from, to, &format!("refused ({})", denial.whole_clause()));
         }
         let subject = format!("{} to {to}", denial.label);
         if self.labels_audited.is_new(from, &subject, io.elapsed)

@@ -26,6 +26,9 @@ pub(crate) enum Target<'a> {
     Publishers(&'a Accounts),
     /// A publish that makes its node; the flag says whether the party may create one.
     NewNode(bool),
+    /// A publish that is no request of an MQTT client to the things service; the flag says whether its topic is for
+    /// those, as that of a thing's shadow is.
+    TopicOfThings(bool),
     /// A place that keeps or passes on a copy, and takes labels up to a level: a node, a collection, a shadow or a twin.
     Copy(Option<&'a Label>, &'a Level),
     /// A stanza in its sender's shard, with its recipient, and its label by the catalogue of each domain.
@@ -72,7 +75,8 @@ fn decide(facts: &Facts<'_>, writer: &Party<'_, '_>, target: &Target<'_>) -> Res
     match *target {
         Target::Topic(action, topic, label) => {
             facts.check_bars(writer)?;
-            reserved_for_broker(config, topic.split_once('/').unwrap_or_default().1).map_or(Ok(()), Err)?;
+            let service_bytes = topic.bytes().position(|byte| byte == b'/').map_or(0, |at| at + 1);
+            reserved_for_broker(config, &topic[service_bytes..]).map_or(Ok(()), Err)?;
             facts.check_rules(writer, Attempt::Topic(action, topic))?;
             label.map_or(Ok(()), |label| check_clearance(writer, label, Holder::Sender))
         }
@@ -83,13 +87,19 @@ fn decide(facts: &Facts<'_>, writer: &Party<'_, '_>, target: &Target<'_>) -> Res
             NodeDenial::NoPublisher.into(),
         ),
         Target::NewNode(may_create) => unless(may_create, NodeDenial::NoCreator.into()),
+        Target::TopicOfThings(is_of_things) => unless(
+            !is_of_things,
+            Denial::Reserved("this topic belongs to the things service, which takes only the requests of MQTT clients"),
+        ),
         Target::Copy(label, highest) => {
             let check = |label: &Label| label.catalogue.check(&label.level, Holder::Node, highest);
             Ok(label.map_or(Ok(()), check)?)
         }
         Target::Leaving(to, labels) => {
-            facts.check_bars(writer)?;
-            to.map_or(Ok(()), |to| facts.check_contact(writer, to))?;
+            if facts.may_separate(writer) {
+                facts.check_bars(writer)?;
+                to.map_or(Ok(()), |to| facts.check_contact(writer, to))?;
+            }
             labels.iter().try_for_each(|label| {
                 check_clearance(writer, label, Holder::Sender)?;
                 Ok(to.map_or(Ok(()), |to| label.check_destination(to, config))?)
@@ -99,6 +109,9 @@ fn decide(facts: &Facts<'_>, writer: &Party<'_, '_>, target: &Target<'_>) -> Res
             label.map_or(Ok(()), |label| check_clearance(to, label, Holder::Recipient))?;
             if is_message {
                 to.as_subject(|to| facts.check_rules(writer, Attempt::Message(*to)))?;
+            }
+            if !facts.may_separate(to) {
+                return Ok(());
             }
             let from = writer.jid().ok_or(Denial::Unreadable)?;
             if !to.jid().is_some_and(|to| config.is_account(&to)) {

@@ -60,12 +60,15 @@ impl Message {
 
     /// The names of its security labels. Properties that cannot be read count as a label that no catalogue has.
     pub(crate) fn labels(&self) -> impl Iterator<Item = String> + use<> {
-        let is_named = (self.properties.windows(PROPERTY.len())).any(|bytes| bytes == PROPERTY.as_bytes());
+        let is_property = |name: &[u8]| name.eq_ignore_ascii_case(PROPERTY.as_bytes());
+        let is_named = self.properties.windows(PROPERTY.len()).any(is_property);
         let properties = is_named.then(|| Properties::new(self.properties.clone()));
         let unreadable = matches!(properties, Some(Err(_))).then(String::new);
         let properties = properties.into_iter().flatten().flat_map(|all| all.iter());
         let names = properties.filter_map(|property| match property {
-            Property::User(name, value) if name.as_str() == PROPERTY => Some(value.as_str().to_owned()),
+            Property::User(name, value) if name.as_str().eq_ignore_ascii_case(PROPERTY) => {
+                Some(value.as_str().to_owned())
+            }
             _ => None,
         });
         names.chain(unreadable)

@@ -56,6 +56,8 @@ pub(crate) enum Task {
     Step(FrameRef, Reason),
     /// A connection's messages with QoS 0 that waited for a commit have left.
     Sent(String),
+    /// The twin has the message of this client's first turn.
+    CopiedToTwin(String),
     /// This will of a client is on its way to subscribers.
     WillReturned(String, rows::WillRow),
     /// No message that is older than the values of this page can follow them.

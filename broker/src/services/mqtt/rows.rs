@@ -128,6 +128,9 @@ pub(crate) struct QueueRow {
     /// level 16.
     #[prost(string, optional, tag = "96")]
     pub(super) publisher: Option<String>,
+    /// What it sets at a thing, if it is of the things service. Older programs neither set nor read it.
+    #[prost(message, repeated, tag = "97")]
+    pub(super) commands: Vec<crate::pubsub::topic::things::Commanded>,
 }
 
 impl QueueRow {

@@ -104,6 +104,7 @@ impl Service for MqttService<'_> {
             Task::LeaveLines(ticket) => self.leave_lines(ticket, io),
             Task::PauseLines => self.pause_lines(io),
             Task::Sent(client) => self.advance_frames(&client, io),
+            Task::CopiedToTwin(client) => self.try_again(&client, io),
             Task::WillReturned(client, will) => self.will_is_published(&client, will, io),
             Task::Page(page) => self.deliver_page(*page, io),
             Task::Expel(account, why) => {

@@ -2,12 +2,15 @@
 //! step.
 
 use super::Result;
+use super::presence::Cause;
 use super::room::Room;
 use super::rows::{Occupant, folded};
 use crate::census;
+use crate::engine::rights::{Audience, Content, Facts, Party, may_read};
 use crate::link::rooms::{Action, Client, Seat};
 use crate::tables::Table;
 use heronry_rows::Key;
+use heronry_xmpp::jid::Jid;
 use heronry_xmpp::xep::muc::Role;
 
 /// The first byte of an occupant's key, so that entering a large room reads only the occupants that are shown. On disk.
@@ -85,10 +88,14 @@ impl Room<'_> {
         if let Some(before) = before {
             self.rows.delete(self.occupant_key(Group::of(before), &before.nick));
             self.count_occupant(before, -1);
+            self.state.by_office.retain(|nick| *nick != before.nick);
         }
         if let Some(after) = after {
             self.rows.put(self.occupant_key(Group::of(after), &after.nick), after);
             self.count_occupant(after, 1);
+            if !self.admits(after.affiliation()) && self.holds_office(&after.user) {
+                self.state.by_office.push(after.nick.clone());
+            }
         }
         let gone = clients_not_in(before, after);
         for client in &gone {
@@ -105,6 +112,27 @@ impl Room<'_> {
         if !seated.is_empty() {
             self.step(&seated, Action::Listen(seat(after)));
         }
+    }
+
+    /// Removes the occupants that were admitted as administrators and are none any more. It precedes every use case, so
+    /// they get nothing that is said after their dismissal.
+    pub(super) fn expel_dismissed(&mut self) -> Result {
+        for nick in self.state.by_office.clone() {
+            if let Some(occupant) = self.occupant(&nick)?.filter(|it| !self.holds_office(&it.user)) {
+                self.state.by_office.retain(|other| *other != nick);
+                self.reconcile(&occupant, &Cause::default())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn holds_office(&self, user: &str) -> bool {
+        let content = Content {
+            audience: Audience::Office(self.address.domain()),
+            ..Content::default()
+        };
+        let facts = Facts::without_rows(self.broker);
+        Jid::parse(user).is_ok_and(|user| may_read(&facts, &Party::at(&user, None), (), &content).is_ok())
     }
 
     fn count_occupant(&mut self, occupant: &Occupant, by: i32) {

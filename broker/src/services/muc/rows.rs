@@ -68,6 +68,9 @@ pub(super) struct StateRow {
     /// While a [sweep](super::sweep) is under way: the last client that it has passed.
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub(super) sweep: Option<Bytes>,
+    /// The nicknames of the occupants that are admitted only as administrators of the service.
+    #[prost(string, repeated, tag = "6")]
+    pub(super) by_office: Vec<String>,
     /// `None` without clients, and in a cluster that has not been split.
     #[prost(message, optional, boxed, tag = "370")]
     pub(super) census: Option<Box<Census>>,

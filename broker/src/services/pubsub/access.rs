@@ -96,7 +96,7 @@ impl Evaluation<'_> {
         let own: Vec<&Found> = found
             .iter()
             .filter(|found| found.jid == *self.origin || found.jid.is_bare())
-            .filter(|found| !found.row.pending)
+            .filter(|found| self.is_in_force(found))
             .collect();
         match subid {
             _ if standing.is_excluded() => {}
@@ -146,7 +146,7 @@ impl Evaluation<'_> {
         let mut standing = self.standing(node)?;
         if standing.publish_model == PublishModel::Subscribers && standing.check_publishing().is_err() {
             let found = self.subscriptions_of(node, &self.origin.to_bare())?;
-            standing.is_subscribed = found.iter().any(|found| !found.row.pending);
+            standing.is_subscribed = found.iter().any(|found| self.is_in_force(found));
         }
         Ok(standing)
     }

@@ -76,7 +76,7 @@ impl Evaluation<'_> {
 
     /// §8.9.2: applies the permitted changes and reports the others (§8.9.2.4).
     pub(crate) fn modify_affiliations(&mut self, changes: Vec<(BareJid, Option<Affiliation>)>) -> Answer {
-        let mut node = self.owned_node()?;
+        let mut node = self.node_to_change()?;
         let owners = node.row.owners.clone();
         let mut undone = Vec::new();
         for (jid, to) in changes {
@@ -153,7 +153,7 @@ impl Evaluation<'_> {
             node.row.owners.push(jid.to_string());
             node.row.owners.sort();
         }
-        for found in self.subscriptions_of(node, jid)? {
+        for mut found in self.subscriptions_of(node, jid)? {
             match to {
                 // §8.7.4, and §4.1: these are not notified.
                 Affiliation::Outcast | Affiliation::PublishOnly => self.deny(node, &found)?,
@@ -163,7 +163,7 @@ impl Evaluation<'_> {
                 Affiliation::None if !node.config.lets_anybody_in() || !self.is_open_to(node, &found.jid) => {
                     self.deny(node, &found)?;
                 }
-                _ => {}
+                _ => self.review_office(node, &mut found)?,
             }
         }
         self.forget_entity(node, &Jid::from(jid))

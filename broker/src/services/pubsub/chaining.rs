@@ -257,6 +257,7 @@ impl Evaluation<'_> {
         let (mut node, chain) = self.chained()?;
         // The chained service is a publisher like any other.
         self.needs(Right::Publish)?;
+        self.screen()?;
         let mut xml = Vec::with_capacity(notification.size());
         notification.write(&mut xml);
         let is_item = |element: &Element| element.is("item", NS_EVENT);

@@ -21,8 +21,11 @@ impl Evaluation<'_> {
 
     /// §8.2.4.
     pub(crate) fn configure(&mut self, form: Option<&Form>) -> Answer {
-        let mut node = self.owned_node()?;
-        let Some(form) = form else { return Ok(None) };
+        let Some(form) = form else {
+            self.owned_node()?;
+            return Ok(None);
+        };
+        let mut node = self.node_to_change()?;
         if form.kind != Kind::Submit {
             return Err(StanzaError::bad_request().into());
         }

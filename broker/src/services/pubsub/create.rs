@@ -37,6 +37,10 @@ impl Evaluation<'_> {
         if !(self.may_create() || (is_unowned && self.may_create_by_use())) {
             return Err(StanzaError::forbidden().into());
         }
+        let things = self.things_behind_right();
+        let is_plain = configuration.is_none_or(|form| form.own_fields().next().is_none());
+        let is_unowned = is_unowned || (is_plain && !things.is_empty() && self.is_under_rules());
+        let tenure = if is_unowned { None } else { self.tenure_by(&things)? };
         let mut config = self.default_config_for(configuration);
         let mut kinship = Kinship::default();
         if let Some(form) = configuration {
@@ -44,6 +48,7 @@ impl Evaluation<'_> {
             kinship = Kinship::of(form)?;
         }
         let mut node = self.new_node(config)?;
+        node.row.tenure = tenure;
         if is_unowned {
             node.disown();
         }
@@ -167,6 +172,7 @@ impl Evaluation<'_> {
                 moved: None,
                 parents: Vec::new(),
                 reader: None,
+                tenure: None,
             },
             config,
             state: StateRow {

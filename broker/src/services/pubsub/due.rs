@@ -149,7 +149,7 @@ impl Evaluation<'_> {
     fn is_subscribed(&self, node: &Node, resource: &Jid) -> Result<bool, StanzaError> {
         let mut found = self.subscriptions_at(node, &Jid::from(resource.to_bare()))?;
         found.extend(self.subscriptions_at(node, resource)?);
-        Ok(found.iter().any(|found| !found.row.pending))
+        Ok(found.iter().any(|found| self.is_in_force(found)))
     }
 
     /// Handles a change in an owner's roster that may have admitted a subscriber (XEP-0163 §7.1). A contact that has

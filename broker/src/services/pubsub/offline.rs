@@ -40,6 +40,7 @@ impl Evaluation<'_> {
             }),
             since: node.state.sequence,
             last_on_presence: false,
+            is_by_office: false,
         };
         let follow = PubsubEffect::Follow {
             address: self.address.clone(),

@@ -34,6 +34,7 @@ const SURPLUS_MAX: usize = 192;
 impl Evaluation<'_> {
     /// §7.1.
     pub(crate) fn publish(&mut self, items: &[NewItem], preconditions: Option<&Form>) -> Answer {
+        self.screen()?;
         let published = self.publish_items(items, preconditions)?;
         let publish = Element::new("publish", NS).with_attr("node", self.address.node.as_str());
         // §7.1.2 requires ids only for items that came without one, but some clients always expect them.

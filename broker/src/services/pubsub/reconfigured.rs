@@ -20,7 +20,9 @@ impl Evaluation<'_> {
         let knows = self.feature_level >= crate::levels::RECONFIGURATION;
         // §14.3: a subscriber that has lost access gets no more notifications.
         let recheck = node.config.admits_others_than(before) && !node.config.lets_anybody_in();
-        let follow = knows && node.state.subscriptions > 0 && sends(&node.config) != sends(before);
+        let may_spare_office = node.state.has_had_office && node.config.admits_others_than(before);
+        let follow =
+            knows && node.state.subscriptions > 0 && (sends(&node.config) != sends(before) || may_spare_office);
         let admit = knows && self.is_opened(node);
         if !recheck && !follow && !admit {
             return Ok(());
@@ -108,8 +110,9 @@ impl Evaluation<'_> {
             return Ok(None);
         }
         let (found, next) = self.slice_of_subscriptions(&node, from)?;
-        for found in found.iter().filter(|found| !found.row.pending) {
-            self.follow(&node, found)?;
+        for mut found in found.into_iter().filter(|found| !found.row.pending) {
+            self.follow(&node, &found)?;
+            self.review_office(&node, &mut found)?;
         }
         Ok(next)
     }

@@ -158,7 +158,9 @@ impl Evaluation<'_> {
         self.attachments_gone(node);
         let (incarnation, generation) = (node.incarnation(), node.state.generation);
         let state = &node.state;
-        if state.items + state.affiliations + state.subscriptions + state.pending > 0 || node.config.takes_children() {
+        if state.items + state.affiliations + state.subscriptions + state.pending + state.children > 0
+            || node.config.takes_children()
+        {
             self.leave(
                 node,
                 vec![
@@ -184,7 +186,8 @@ impl Evaluation<'_> {
             count.nodes = count.nodes.saturating_sub(1);
             count.states = count.states.saturating_sub(node.row.is_state.into());
         })?;
-        match redirect {
+        // A redirect would outlast a tenure, and refuse the publishes of the thing's next owner.
+        match redirect.filter(|_| node.row.tenure.is_none()) {
             Some(uri) => {
                 let moved = NodeRow {
                     moved: Some(uri),

@@ -52,9 +52,23 @@ pub(crate) struct NodeRow {
     /// Who has last configured this aggregator under access rules. Not below feature level 12.
     #[prost(message, optional, boxed, tag = "111")]
     pub(crate) reader: Option<Box<ReaderRow>>,
+    /// Its creator has it only as the owner of a thing.
+    #[prost(message, optional, boxed, tag = "112")]
+    pub(crate) tenure: Option<Box<TenureRow>>,
     /// The broker has published a device's state here. Not below feature level 14.
     #[prost(bool, tag = "270")]
     pub(crate) is_state: bool,
+}
+
+/// The thing on which the [tenure](super::tenure) of a node depends.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct TenureRow {
+    /// A bare JID.
+    #[prost(string, tag = "1")]
+    pub(crate) thing: String,
+    /// The thing has lost the owner that it had when the node was made.
+    #[prost(bool, tag = "2")]
+    pub(crate) has_ended: bool,
 }
 
 /// The client with whose rights an aggregator reads its sources.
@@ -134,6 +148,9 @@ pub(crate) struct StateRow {
     /// No publish of this generation has had more than one item, so an item's place follows from its sequence number.
     #[prost(bool, tag = "13")]
     pub(crate) one_each: bool,
+    /// Some subscription has been allowed by [office](super::office) alone.
+    #[prost(bool, tag = "14")]
+    pub(crate) has_had_office: bool,
     /// `None` at the nodes of accounts, and at those from below [`crate::levels::USAGE`] until their review.
     #[prost(message, optional, tag = "25")]
     pub(crate) usage: Option<UsageRow>,
@@ -239,6 +256,9 @@ pub(crate) struct SubscriptionRow {
     /// When the last of them came, in microseconds.
     #[prost(uint64, tag = "5")]
     pub(crate) bounced_at: u64,
+    /// Only its account's [office](super::office) has allowed it.
+    #[prost(bool, tag = "6")]
+    pub(crate) is_by_office: bool,
 }
 
 /// An item.

@@ -36,6 +36,7 @@ impl Evaluation<'_> {
                 .ok_or_else(errors::invalid_options)?;
         }
         options.temporary |= node.config.tempsub;
+        self.end_dismissed(&mut node, jid)?;
         let existing = self.subscriptions_at(&node, jid)?;
         if let Some(found) = existing.iter().find(|found| found.row.pending) {
             if entry == Entry::Pending {
@@ -156,6 +157,9 @@ impl Evaluation<'_> {
     /// Puts a subscription in force: stores and counts it, registers it with its shard, notifies the owners and sends
     /// the last item.
     pub(crate) fn begin_subscription(&mut self, node: &mut Node, found: &Found) -> Result<(), StanzaError> {
+        let found = &mut found.clone();
+        found.row.is_by_office = self.subscribes_by_office(node, &found.jid)?;
+        node.state.has_had_office |= found.row.is_by_office;
         let shard = self.config.shard_of_jid(&found.jid);
         node.state
             .follow(&self.config.map, shard, found.jid.as_str(), &found.subid);

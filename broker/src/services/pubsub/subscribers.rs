@@ -174,6 +174,11 @@ impl Evaluation<'_> {
                 self.approve(node, found)?;
                 Ok(true)
             }
+            (SubscriptionState::Subscribed, Some(mut found))
+                if found.row.is_by_office && found.jid.bare_str() != self.origin.bare_str() =>
+            {
+                self.clear_office(node, &mut found).map(|()| true)
+            }
             (SubscriptionState::Subscribed, Some(_)) => Ok(true),
             (SubscriptionState::Subscribed, None) => self.subscribe_for(node, &change.jid),
         }

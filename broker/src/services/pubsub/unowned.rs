@@ -23,6 +23,7 @@ impl Node {
     /// The affiliation that counts for an entity with this stored one.
     pub(super) fn in_effect(&self, entity: &str, stored: Affiliation) -> Affiliation {
         match stored {
+            _ if self.has_lapsed() => Affiliation::None,
             Affiliation::Owner if self.row.is_unowned && entity == self.row.creator => Affiliation::None,
             stored => stored,
         }
@@ -45,6 +46,8 @@ impl Evaluation<'_> {
     pub(super) fn as_ruled(&self, mut node: Node) -> Node {
         if !self.is_under_rules() {
             node.row.is_unowned = false;
+        } else if node.row.tenure.is_some() {
+            self.apply_tenure(&mut node);
         } else if node.is_unconfigured() && !attachments::is_reserved(&self.address.node) {
             node.disown();
         }

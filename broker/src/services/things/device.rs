@@ -21,6 +21,9 @@ pub(super) struct DeviceRow {
     /// When it has last lost an owner, or got one after that; 0 with its first owner. Not below feature level 16.
     #[prost(uint64, tag = "102")]
     pub(super) changed_hands: u64,
+    /// Whether a node with a record of its own has ever lost an owner. Older programs neither set nor read it.
+    #[prost(bool, tag = "103")]
+    pub(super) has_released_node: bool,
     /// The [`Generation`] in which it asks for decisions, and may have cached some.
     #[prost(uint32, optional, tag = "3")]
     pub(super) asks_in: Option<u32>,

@@ -34,7 +34,7 @@ pub use rollouts::requests::check_rollout;
 #[cfg(feature = "testkit")]
 pub(crate) use row::is_row;
 
-pub(crate) use shard::profiles::{ProfilePublish, has_profile, thing_hears};
+pub(crate) use shard::profiles::{ProfilePublish, has_profile, may_still_command, thing_hears};
 pub(crate) use shard::{Things, ThingsService};
 
 type Result<T> = std::result::Result<T, heronry_xmpp::stanza::StanzaError>;

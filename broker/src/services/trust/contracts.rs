@@ -23,7 +23,7 @@ pub(super) struct ContractRow {
     pub(super) reason: Option<String>,
     /// The identities that have signed.
     pub(super) signers: Vec<String>,
-    /// The parties whose accounts are removed. A new account with that address is none.
+    /// The parties whose accounts are removed, or did not exist at the proposal. A new account with that address is none.
     removed: Vec<String>,
     /// Its [stems](rights::stems), from the last signature on.
     pub(super) stems: Vec<String>,
@@ -134,7 +134,7 @@ impl ContractRow {
             changed: cx.now,
             reason: None,
             signers: Vec::new(),
-            removed: Vec::new(),
+            removed: proposer.findings.missing.clone(),
             stems: Vec::new(),
             rate: terms.rate.clone(),
             window: (0, 0),

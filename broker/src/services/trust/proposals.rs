@@ -39,8 +39,12 @@ pub(super) fn propose(cx: &mut Evaluation<'_>, asker: &Asker, proposal: Proposal
         return Err(StanzaError::forbidden().with_text(format!("{} is no party of its proposal", asker.account)));
     }
     rights::check_size(cx, &terms)?;
-    if !rights::are_checked(cx, asker, &terms, false)? {
+    if !rights::are_checked(cx, asker, &terms, rights::Occasion::Proposal)? {
         return Ok(None);
+    }
+    // Others would learn which accounts there are, and so who blocks them.
+    if let Some(missing) = asker.findings.missing.first().filter(|_| asker.is_operator) {
+        return Err(StanzaError::item_not_found().with_text(format!("there is no account {missing}")));
     }
     let mut row = ContractRow::proposed(cx, &terms, asker)?;
     let document = DocumentRow::new(terms);

@@ -1,13 +1,14 @@
 //! Rights of contracts: the steps that check, give and take them in the shards that decide.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::evaluation::{Asker, Evaluation, at_most, term};
 use super::{Result, waiting};
+use crate::levels;
 use crate::link::ShardId;
 use crate::link::mqtt::queue;
-use crate::link::trust::{Change, CheckThings, Step, ThingRight, ThingsChange, TopicsChange};
-use crate::policy::{Owners, stem_of};
+use crate::link::trust::{Change, CheckRoles, CheckThings, Step, ThingRight, ThingsChange, TopicsChange};
+use crate::policy::{Owners, Subject, stem_of};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::NodeRef;
 use heronry_xmpp::xep::trust::{Grant, GrantedAction, Terms};
@@ -18,12 +19,22 @@ const SLICE: usize = 16;
 /// Bytes of all steps for the things of one contract.
 const BYTES_MAX: usize = 400 << 10;
 
-/// Whether the asker, or with `of_all` each party, has all that the terms have it grant; `false` while the shards of the
-/// things are asked.
+/// When the terms of a contract are checked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// The accounts of the parties are looked up too.
+    Proposal,
+    Signature,
+    /// The grants of all parties are checked.
+    LastSignature,
+}
+
+/// Whether the asker has all that the terms have it grant; `false` while other shards are asked.
 ///
 /// # Errors
 /// `forbidden` if it has not.
-pub(super) fn are_checked(cx: &mut Evaluation<'_>, asker: &Asker, terms: &Terms, of_all: bool) -> Result<bool> {
+pub(super) fn are_checked(cx: &mut Evaluation<'_>, asker: &Asker, terms: &Terms, occasion: Occasion) -> Result<bool> {
+    let of_all = occasion == Occasion::LastSignature;
     let refuse = |text: String| Err(StanzaError::forbidden().with_text(text));
     if let Some(objection) = &asker.findings.objection {
         return refuse(objection.clone());
@@ -49,10 +60,23 @@ pub(super) fn are_checked(cx: &mut Evaluation<'_>, asker: &Asker, terms: &Terms,
         }
     }
     let slices = Vec::from_iter(own().flat_map(|grant| slices(cx, terms, grant, (Change::Give, 0))));
-    if asker.findings.is_checked || slices.is_empty() {
+    let looks_up = occasion == Occasion::Proposal && cx.engine.feature_level() >= levels::CHECKED_PARTIES;
+    let is_other_here = |party: &&String| {
+        *party != asker.account.as_str() && cx.engine.config().serves(Subject::at(party, None).domain())
+    };
+    let accounts = BTreeSet::from_iter(terms.parties.values().filter(|party| looks_up && is_other_here(party)));
+    if asker.findings.is_checked || (slices.is_empty() && accounts.is_empty()) {
         return Ok(true);
     }
-    let waiting = waiting::for_shards(cx, asker, slices.len())?;
+    let waiting = waiting::for_shards(cx, asker, slices.len() + accounts.len())?;
+    for account in accounts {
+        let check = CheckRoles {
+            waiting,
+            account: account.clone(),
+            roles: Vec::new(),
+        };
+        cx.step_to(account, Step::CheckRoles(check));
+    }
     let checks = slices
         .into_iter()
         .map(|(shard, grant)| (shard, Step::CheckThings(CheckThings { waiting, grant })));

@@ -122,20 +122,22 @@ impl<'a> TrustService<'a> {
     }
 
     fn check_roles(&mut self, transaction: &mut Transaction, provider: String, check: &CheckRoles, io: &mut Io<'_>) {
-        let row = BareJid::parse(&check.account)
-            .ok()
-            .and_then(|account| self.engine.account(&account, io).ok()?);
-        let roles = row.and_then(|row| row.identity).unwrap_or_default().roles;
-        let has_one = roles.iter().any(|role| check.roles.contains(role));
-        let (waiting, objection) = (check.waiting, (!has_one).then(|| "it has no such role".to_owned()));
+        let (account, waiting) = (BareJid::parse(&check.account).ok(), check.waiting);
+        let mut checked = Checked {
+            waiting,
+            ..Checked::default()
+        };
+        if check.roles.is_empty() {
+            let exists = account.is_some_and(|account| self.engine.account_exists(&account, io));
+            checked.missing = (!exists).then(|| check.account.clone());
+        } else {
+            let row = account.and_then(|account| self.engine.account(&account, io).ok()?);
+            let roles = row.and_then(|row| row.identity).unwrap_or_default().roles;
+            let has_one = roles.iter().any(|role| check.roles.contains(role));
+            checked.objection = (!has_one).then(|| "it has no such role".to_owned());
+        }
         let to = self.engine.config().shard_of(&provider);
-        self.send_step(
-            transaction,
-            to,
-            provider,
-            Step::Checked(Checked { waiting, objection }),
-            io,
-        );
+        self.send_step(transaction, to, provider, Step::Checked(checked), io);
     }
 
     /// Evaluates something for as long as it finds work and the step has room; returns whether no work is left.

@@ -54,8 +54,11 @@ pub(super) fn sign(cx: &mut Evaluation<'_>, asker: &Asker, Sign { signature }: S
         Consent::verify(&signature, &document.terms, &attested)?;
     }
     // A partner is asked last, so that no notice of a compromise passes while the request waits for shards.
-    let is_last = row.summary.unsigned.len() == 1;
-    if !rights::are_checked(cx, asker, &document.terms, is_last)? {
+    let occasion = match row.summary.unsigned.len() {
+        1 => rights::Occasion::LastSignature,
+        _ => rights::Occasion::Signature,
+    };
+    if !rights::are_checked(cx, asker, &document.terms, occasion)? {
         return Ok(None);
     }
     let Some((identity, attestation)) = identity.zip(attestation) else {

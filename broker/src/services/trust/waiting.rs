@@ -23,6 +23,9 @@ pub(super) struct Findings {
     pub(super) is_checked: bool,
     /// The first objection of one.
     pub(super) objection: Option<String>,
+    /// The parties of a proposal that have no account.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) missing: Vec<String>,
     /// What a partner has just said about the identity that signs.
     #[serde(skip)]
     pub(super) identity: Option<Identity>,
@@ -88,10 +91,12 @@ pub(super) fn for_a_moment(cx: &mut Evaluation<'_>, asker: &Asker) -> Result<()>
 }
 
 /// A shard has answered.
-pub(super) fn checked(cx: &mut Evaluation<'_>, Checked { waiting, objection }: Checked) -> Result<()> {
-    let Some(mut row) = cx.get::<WaitingRow>(&waiting.to_string())? else {
+pub(super) fn checked(cx: &mut Evaluation<'_>, checked: Checked) -> Result<()> {
+    let Some(mut row) = cx.get::<WaitingRow>(&checked.waiting.to_string())? else {
         return Ok(());
     };
+    let objection = checked.objection;
+    row.findings.missing.extend(checked.missing);
     if let (Awaited::Shards(left @ 2..), None) = (&mut row.awaits, &objection) {
         *left -= 1;
         return cx.put(&row);

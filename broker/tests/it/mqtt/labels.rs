@@ -847,3 +847,44 @@ fn a_total_begins_anew_when_the_policy_lowers_its_label() {
         apply_row(&mut world, lowered.clone());
     }
 }
+
+#[test]
+fn the_name_of_the_property_has_no_letter_case() {
+    let mut world = labelled_world();
+    let publish = Publish {
+        properties: [Property::User("Security-Label".into(), "secret".into())]
+            .into_iter()
+            .collect(),
+        ..retained("t", "secret-text")
+    };
+    let [ann, cy] = ["ann/d", "cy/d"].map(|name| world.client(name));
+    assert_eq!(answer(&mut world, cy, publish.clone()), Some(Reason::NOT_AUTHORIZED));
+    assert_eq!(answer(&mut world, ann, publish), Some(Reason::SUCCESS));
+    for (user, expected) in [("bob", &["secret"][..]), ("cy", &[])] {
+        let reader = world.subscriber(&format!("{user}/c"), "t", 1);
+        assert_eq!(levels_in(&world.got(reader).concat()), expected);
+        assert_eq!(levels_in(&world.pubsub(user, "get", "<items node='t'/>")), expected);
+    }
+}
+
+#[test]
+fn operators_are_told_of_a_misspelt_clearance_and_a_sender_is_not() {
+    let mut world = labelled_world();
+    for (user, is_misspelt) in [("eve", true), ("dan", false)] {
+        let question = Question {
+            subject: format!("{user}@example.org"),
+            action: Action::Subscribe.into(),
+            target: "vault/1".to_owned(),
+            ..Question::default()
+        };
+        let shard = world.shard_of(&desk(user).bare());
+        let found = ask(&mut world, shard, RulesQuery::Explain(question)).unwrap();
+        let says_so = |clause: &str| clause.ends_with("counts as the lowest");
+        assert_eq!(says_so(&found.explanation.unwrap().label_denial), is_misspelt);
+        world.incidents.clear();
+        let refusal = world.stanza("ann", &chat("chat", &format!("{user}@example.org"), "secret"));
+        assert_has(&refusal, "<insufficient-clearance");
+        assert_lacks(&refusal, "lowest");
+        assert_eq!(world.incidents.iter().any(|it| says_so(&it.detail)), is_misspelt);
+    }
+}

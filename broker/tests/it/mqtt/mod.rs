@@ -14,6 +14,7 @@ mod groups;
 mod identities;
 mod imports;
 mod labels;
+mod offices;
 mod operators;
 mod order;
 mod owners;

@@ -3,6 +3,7 @@
 
 use super::faults::take_steps;
 use super::rules::{apply, ask, insist};
+use super::rules_in_xmpp::{creation, form};
 use super::xmpp::assert_has;
 use super::*;
 use crate::operations::restored;
@@ -508,4 +509,96 @@ fn a_group_hands_the_buyer_nothing_of_the_seller() {
     world.publish(lamp, message("d/bob/state", "new", 1));
     (0..4).for_each(|_| world.sleep(1));
     assert_eq!(world.got(buyer), ["d/bob/state new"]);
+}
+
+/// Whether the lamp gets an account's command, with each quality of service and by `policy explain`.
+#[track_caller]
+fn commands(world: &mut World, user: &str) -> bool {
+    let (lamp, client) = (world.client("bob/lamp"), world.client(&format!("{user}/c")));
+    world.subscribe(lamp, "d/bob/set", options(1));
+    world.got(lamp);
+    let mut all = Vec::from_iter([0, 1, 2, 0].map(|qos| {
+        world.publish(client, message("d/bob/set", "on", qos));
+        !world.got(lamp).is_empty()
+    }));
+    all.dedup();
+    assert_eq!(all.len(), 1, "{all:?}");
+    all[0]
+}
+
+fn sell(world: &mut World) {
+    disown(world, "ann");
+    claim(world, "dan", "bob");
+}
+
+#[test]
+fn the_node_of_a_seller_does_not_lock_the_buyer_out() {
+    let outcast =
+        "<affiliations node='d/bob/set'><affiliation jid='dan@example.org' affiliation='outcast'/></affiliations>";
+    let redirect = "<delete node='d/bob/set'><redirect uri='xmpp:pubsub.example.org?;node=x'/></delete>";
+    for (fields, change) in [
+        (&[][..], None),
+        (&[("pubsub#access_model", "whitelist")], None),
+        (&[("pubsub#publish_model", "open")], Some(outcast)),
+        (
+            &[("pubsub#type", "urn:example"), ("pubsub#deliver_notifications", "0")],
+            None,
+        ),
+        (&[("pubsub#node_type", "collection")], None),
+        (&[("pubsub#title", "x")], Some(redirect)),
+    ] {
+        let mut world = household(Topology::Apart, 1);
+        world.sets("ann", &creation("d/bob/set", fields));
+        if let Some(change) = change {
+            assert_has(&world.pubsub("ann", "owner", change), DONE);
+        }
+        // This also has the topic's rights cached.
+        let is_usable = fields.is_empty() || change.is_some();
+        assert_eq!(commands(&mut world, "ann"), is_usable, "{fields:?}");
+        sell(&mut world);
+        assert!(commands(&mut world, "dan"), "{fields:?}");
+        assert!(explained(&mut world, "dan", Action::Publish, "d/bob/set").0);
+        assert!(!commands(&mut world, "ann"), "{fields:?}");
+
+        // An administrator's change brings no former affiliation back.
+        world.configure(|config| config.admins = vec!["fay@example.org".into()]);
+        let title = format!(
+            "<configure node='d/bob/set'>{}</configure>",
+            form(&[("pubsub#title", "y")])
+        );
+        assert_has(&world.pubsub("fay", "owner", &title), DONE);
+        assert!(commands(&mut world, "dan"), "{fields:?}");
+    }
+}
+
+#[test]
+fn a_sale_opens_no_node_that_was_configured_by_another_right() {
+    for creator in ["fay", "ann"] {
+        let mut world = household(Topology::Apart, 1);
+        world.sets(creator, &creation("d/bob/set", &[("pubsub#title", "x")]));
+        world.configure(|config| config.admins = vec!["fay@example.org".into()]);
+        let title = format!(
+            "<configure node='d/bob/set'>{}</configure>",
+            form(&[("pubsub#title", "y")])
+        );
+        assert_has(&world.pubsub("fay", "owner", &title), DONE);
+        sell(&mut world);
+        assert!(commands(&mut world, "fay"));
+        assert!(!commands(&mut world, "dan"));
+    }
+}
+
+#[test]
+fn a_guest_locks_neither_the_owner_nor_the_thing_out() {
+    let mut world = household(Topology::Apart, 1);
+    request(&mut world, "ann", &rule("Control", true, ""));
+    let closed = [("pubsub#access_model", "whitelist")];
+    assert_has(
+        &world.pubsub("cy", "set", &creation("d/bob/set", &closed)),
+        "<forbidden ",
+    );
+    world.sets("cy", "<create node='d/bob/set'/>");
+    let closing = format!("<configure node='d/bob/set'>{}</configure>", form(&closed));
+    assert_has(&world.pubsub("cy", "owner", &closing), "<forbidden ");
+    assert!(commands(&mut world, "ann") && commands(&mut world, "cy"));
 }

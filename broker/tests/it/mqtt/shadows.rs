@@ -8,6 +8,11 @@ use super::faults::{leader_fails, take_steps};
 use super::things::{REGISTER, has};
 use super::*;
 use crate::operations::restored;
+use crate::streams::stream;
+use heronry_broker::browse::{self, Bridged, Browse, Browsing};
+use heronry_broker::link::mqtt::{ImportedValue, Message};
+use heronry_broker::policy::{Action, Question, RulesQuery};
+use heronry_broker::shard::{Administer, Inspect};
 use heronry_broker::testkit::{Fault, Seed};
 use heronry_xmpp::xep::iot::Generation;
 
@@ -201,7 +206,7 @@ fn a_stranger_neither_reads_nor_sets_nor_forges() {
     let item = "<item><payload xmlns='urn:heronry:payload:0'>{}</payload></item>";
     has(
         &world.pubsub("dan", "set", &format!("<publish node='{delta}'>{item}</publish>")),
-        "type='result'",
+        "<forbidden ",
     );
     let mut connect = with_will(Connect::default(), 0);
     connect.will.as_mut().unwrap().topic = delta.as_str().into();
@@ -372,5 +377,133 @@ fn of_a_hundred_conditional_updates_one_wins_each_version_while_leaders_die() {
                 .iter()
                 .all(|client| client.sockets == 1 && client.unanswered.is_empty())
         );
+    }
+}
+
+/// Publishes to a topic in every way but as an MQTT client's request, each with its name as the payload.
+fn publish_otherwise(world: &mut World, topic: &str) {
+    let item = "<item><payload xmlns='urn:heronry:payload:0' retain='true'>stanza</payload></item>";
+    world.pubsub("ann", "set", &format!("<publish node='{topic}'>{item}</publish>"));
+    let mut connect = with_will(Connect::default(), 0);
+    connect.will.as_mut().unwrap().topic = topic.into();
+    let dying = world.client_with("ann/will", connect);
+    world.leave_silently(dying);
+    let node = format!("pubsub.example.org/{topic}");
+    let message = |payload: &'static str| Message {
+        topic: topic.to_owned(),
+        payload: payload.into(),
+        qos: 1,
+        ..Message::default()
+    };
+    let publish = |payload| browse::Publish {
+        topic: node.clone(),
+        message: message(payload),
+    };
+    let browsing = |what| Administer::Inspect(Inspect::Browse(Browsing { what: Some(what) }));
+    let shard = world.shard_config().shard_of(&node).0.into();
+    for request in [
+        browsing(Browse::Publish(publish("operator"))),
+        browsing(Browse::Bridged(Bridged {
+            sink: "site".to_owned(),
+            publishes: vec![publish("bridge")],
+        })),
+    ] {
+        super::rules::insist(world, shard, &request);
+    }
+    // An import replaces no retained value of a client.
+    let purge = browsing(Browse::Clear(node.clone()));
+    super::rules::insist(world, shard, &purge);
+    let value = ImportedValue {
+        domain: "example.org".to_owned(),
+        node: node.clone(),
+        message: Message {
+            retain: true,
+            ..message("import")
+        },
+    };
+    super::rules::insist(world, shard, &Administer::Retain(Box::new(value)));
+}
+
+#[test]
+fn a_publish_that_is_no_request_leaves_nothing_at_the_shadow_of_a_thing() {
+    for (name, is_thing) in [("bob", true), ("BOB", true), ("eve", false)] {
+        for action in ["update", "update/delta", "name/fan/update"] {
+            let (mut world, _) = World::with_lamp();
+            let topic = format!("$aws/things/{name}/shadow/{action}");
+            world.put_stream(stream("s", "$aws/#"));
+            world.stanza("dan", "<presence/>");
+            world.sets(
+                "dan",
+                &super::rules_in_xmpp::creation(&topic, &[("heronry#topic", "1")]),
+            );
+            world.follows("dan", &topic, &[]);
+            publish_otherwise(&mut world, &topic);
+            let notified = world.stanzas_of("dan");
+            for payload in ["stanza", "gone", "operator", "bridge", "import"] {
+                assert_eq!(
+                    notified.contains(&format!(">{payload}<")),
+                    !is_thing,
+                    "{topic} {payload}: {notified}"
+                );
+            }
+            let items = world.pubsub("dan", "get", &format!("<items node='{topic}'/>"));
+            assert_eq!(items.contains("import"), !is_thing, "{items}");
+            assert_eq!(world.recorded("s").len(), if is_thing { 0 } else { 5 }, "{topic}");
+            assert_eq!(world.rows_in(Table::MqttWill), 0);
+
+            let question = Question {
+                subject: "ann@example.org".to_owned(),
+                action: Action::Publish.into(),
+                target: topic,
+                ..Question::default()
+            };
+            let permits = (0..world.disks().count()).all(|shard| {
+                let answer = super::rules::ask(&mut world, shard, RulesQuery::Explain(question.clone()));
+                answer.unwrap().explanation.unwrap().permits
+            });
+            assert_eq!(permits, !is_thing || action != "update/delta");
+        }
+    }
+}
+
+#[test]
+fn a_stanza_does_not_publish_to_the_topics_of_the_things_service() {
+    let mut world = world();
+    let item = "<item><payload xmlns='urn:heronry:payload:0'>{}</payload></item>";
+    for (topic, answer) in [
+        ("claim", "<forbidden "),
+        ("events", "<forbidden "),
+        ("other", "type='result'"),
+    ] {
+        let publish = format!("<publish node='$things/{topic}'>{item}</publish>");
+        has(&world.pubsub("ann", "set", &publish), answer);
+    }
+}
+
+#[test]
+fn an_event_or_a_delta_behind_a_full_window_is_withheld_when_its_caller_loses_the_right() {
+    for filter in ["$things/events", &format!("{SHADOW}/update/delta")] {
+        for keeps_right in [true, false] {
+            let (mut world, _) = World::with_lamp();
+            let narrow = Connect {
+                properties: [Property::ReceiveMaximum(1)].into_iter().collect(),
+                ..Connect::default()
+            };
+            let lamp = world.client_with("bob/slow", narrow);
+            world.subscribe(lamp, filter, options(1));
+            world.rule_for_cy("canControl", true, "");
+            world.got(lamp);
+            world.clients[lamp].is_stalled = true;
+            for (user, level) in [("ann", "first"), ("cy", "second"), ("ann", "third")] {
+                world.desire(user, &desired(json!({"Level": level})));
+            }
+            world.rule_for_cy("canControl", keeps_right, "");
+            world.clients[lamp].is_stalled = false;
+            let sent = world.clients[lamp].messages[0].id;
+            world.mqtt_send(lamp, Packet::PubAck(heronry_mqtt::Ack::new(sent)));
+            let got = world.got(lamp).concat();
+            let has = ["first", "second", "third"].map(|level| got.contains(level));
+            assert_eq!(has, [true, keeps_right, true], "{got}");
+        }
     }
 }

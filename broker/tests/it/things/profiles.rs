@@ -1,14 +1,16 @@
 //! Devices that cannot be changed: Ann's MQTT client is the device, Bob its owner, and Cy a stranger.
 
 use super::{CLAIM, REGISTER, SERVICE, has, iq, stanzas};
+use crate::mqtt::rules::{apply_row, ask};
 use crate::mqtt::{NOTHING, desk, desks, message, options, retained, with_will, world_of};
 use crate::operations::restored;
 use crate::world::World;
+use heronry_broker::policy::{Action, CatalogueRow, LabelRow, PolicyRow, Question, RulesQuery};
 use heronry_broker::tables::Table;
 use heronry_broker::testkit::conversation::{self, Stage as _};
 use heronry_broker::testkit::{Fault, Seed, Topology};
 use heronry_broker::things::Profile;
-use heronry_mqtt::{Connect, Publish, Reason};
+use heronry_mqtt::{Ack, Connect, Packet, Property, Publish, Reason, Version};
 use heronry_xmpp::xep::iot::sensor_data::Response;
 
 const TWIN: &str = "ann@things.example.org";
@@ -597,4 +599,223 @@ fn a_message_that_is_handed_on_is_not_the_members_own() {
     let stranger = world.client("cy/c");
     world.publish(stranger, message("cmnd/Lamp/POWER", "ON", 2));
     assert_eq!(members.map(|it| world.got(it)), [NOTHING; 2]);
+}
+
+/// The domain has two labels, and these nodes of Ann have the higher one as their own default.
+fn with_secret_nodes(world: &mut World, nodes: &[&str]) {
+    let label = |name: &str| LabelRow {
+        name: name.to_owned(),
+        ..LabelRow::default()
+    };
+    let catalogue = Some(CatalogueRow {
+        labels: vec![label("open"), label("secret")],
+        topics: Vec::new(),
+    });
+    let policy = PolicyRow::new("labels", Vec::new());
+    apply_row(world, PolicyRow { catalogue, ..policy });
+    let field = "<field var='sec-label#default-label'><value>secret</value></field>";
+    for node in nodes {
+        let form = format!("<configure><x xmlns='jabber:x:data' type='submit'>{field}</x></configure>");
+        let created = world.pubsub("ann", "set", &format!("<create node='{node}'/>{form}"));
+        has(&created, "type='result'");
+    }
+}
+
+#[test]
+fn a_twin_gets_nothing_that_the_default_label_of_its_node_restricts() {
+    for (topology, qos) in [Topology::Apart, Topology::Alone]
+        .into_iter()
+        .flat_map(|topology| [0, 1, 2].map(|qos| (topology, qos)))
+    {
+        let (mut world, lamp) = claim(unclaimed(topology, 1, "profile='tasmota'", "cmnd/#"));
+        with_secret_nodes(&mut world, &["tele/ann/SENSOR"]);
+        let dashboard = world.subscriber("dan/c", "stat/#", 1);
+        world.send_publish(lamp, message("tele/ann/SENSOR", r#"{"ENERGY":{"Power":8}}"#, qos));
+        // Of two topics, the later message has the last word.
+        world.send_publish(lamp, message("stat/ann/POWER", "ON", qos));
+        world.send_publish(lamp, message("stat/ann/RESULT", r#"{"POWER":"OFF"}"#, qos));
+        assert_eq!(world.got(dashboard).len(), 2);
+        assert_eq!(read(&mut world, ""), ["On false"], "QoS {qos}");
+    }
+}
+
+#[test]
+fn a_twin_gets_no_will_that_the_default_label_of_its_node_restricts() {
+    for (nodes, online) in [(&["tele/Lamp/LWT"][..], &[][..]), (&[], &["Online false"])] {
+        let (mut world, lamp) = tasmota();
+        with_secret_nodes(&mut world, nodes);
+        world.publish(lamp, message("stat/Lamp/POWER", "ON", 1));
+        let mut connect = with_will(Connect::default(), 0);
+        let will = connect.will.as_mut().unwrap();
+        (will.topic, will.payload) = ("tele/Lamp/LWT".into(), "Offline".into());
+        let mortal = world.client_with("ann/second", connect);
+        world.leave_silently(mortal);
+        world.sleep(1);
+        assert_eq!(read(&mut world, ""), [&["On true"], online].concat());
+    }
+}
+
+#[test]
+fn the_copy_of_a_birth_has_the_default_label_of_its_node() {
+    let (mut world, edge) = claimed("profile='sparkplug'", "none");
+    world.configure(|config| config.retains_births = true);
+    with_secret_nodes(&mut world, &["spBv1.0/plant/NBIRTH/secret"]);
+    for node in ["secret", "open"] {
+        world.publish(edge, message(&format!("spBv1.0/plant/NBIRTH/{node}"), "m", 0));
+    }
+    let host = world.subscriber("dan/c", "$sparkplug/#", 0);
+    world.calm();
+    assert_eq!(world.got(host), ["$sparkplug/certificates/spBv1.0/plant/NBIRTH/open m"]);
+}
+
+#[test]
+fn an_acknowledged_report_is_in_the_twin_where_there_are_labels_and_a_leader_dies() {
+    for seed in 0..12 {
+        let (mut world, lamp) = claim(unclaimed(Topology::Apart, seed, "profile='tasmota'", "cmnd/#"));
+        with_secret_nodes(&mut world, &[]);
+        for level in 1..=5 {
+            world.send_publish(lamp, message("stat/ann/RESULT", &format!(r#"{{"Dimmer":{level}}}"#), 1));
+        }
+        world.run(Seed::new(seed).below(80));
+        world.fault(Fault::Leader {
+            shard: world.shard_of(&desk("ann").bare()),
+            keep_messages: seed & 1 == 0,
+            keep_batches: seed & 2 == 0,
+        });
+        world.sleep(5);
+        assert_eq!(read(&mut world, ""), ["Dimmer 5 %"], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_command_behind_a_full_window_is_withheld_when_its_caller_loses_the_right() {
+    let dimmer = |level: u8| format!("<int name='Dimmer' value='{level}'/>");
+    let desired = r#"<state xmlns='urn:heronry:things:0'>{"state": {"desired": {"Dimmer": 2}}}</state>"#;
+    for way in ["publish", "control", "desired"] {
+        for keeps_right in [true, false] {
+            let (mut world, _) = claimed("profile='tasmota' name='Lamp'", "none");
+            let narrow = Connect {
+                properties: [Property::ReceiveMaximum(1)].into_iter().collect(),
+                ..Connect::default()
+            };
+            let (lamp, guest) = (world.client_with("ann/slow", narrow), world.client("cy/c"));
+            world.subscribe(lamp, "cmnd/#", options(1));
+            allow(&mut world, "canControl", true, "");
+            world.clients[lamp].is_stalled = true;
+            set(&mut world, &dimmer(1));
+            match way {
+                "publish" => world.publish(guest, message("cmnd/Lamp/Dimmer", "2", 1)),
+                "control" => drop(world.stanza("cy", &set_request(&dimmer(2)))),
+                _ => drop(world.stanza("cy", &iq("set", TWIN, desired))),
+            }
+            set(&mut world, ON);
+            allow(&mut world, "canControl", keeps_right, "");
+            world.clients[lamp].is_stalled = false;
+            let sent = world.clients[lamp].messages[0].id;
+            world.mqtt_send(lamp, Packet::PubAck(Ack::new(sent)));
+            let mut expected = vec!["cmnd/Lamp/Dimmer 1", "cmnd/Lamp/Dimmer 2", "cmnd/Lamp/POWER ON"];
+            expected.retain(|command| keeps_right || !command.ends_with('2'));
+            assert_eq!(world.got(lamp), expected, "{way}");
+        }
+    }
+}
+
+#[test]
+fn the_next_owner_of_a_gateway_gets_nothing_that_its_nodes_have_reported_before() {
+    let (mut world, gateway) = unclaimed(Topology::Apart, 1, "profile='valves'", "none");
+    world.publish(gateway, message("site/ann/valve-6", "1", 1));
+    let (mut world, _) = claim((world, gateway));
+    world.publish(gateway, message("site/ann/valve-7", "2", 1));
+    assert_eq!(read(&mut world, ""), ["6/Flow 1 l/min", "7/Flow 2 l/min"]);
+    let disown = "<disown xmlns='urn:xmpp:iot:discovery' jid='ann@example.org'/>";
+    has(&world.stanza("bob", &iq("set", SERVICE, disown)), "type='result'");
+    world.publish(gateway, message("site/ann/valve-8", "3", 1));
+    world.stanza("ann", &iq("set", SERVICE, REGISTER));
+    let (mut world, _) = claim((world, gateway));
+    world.publish(gateway, message("site/ann/valve-9", "4", 1));
+    assert_eq!(read(&mut world, ""), ["9/Flow 4 l/min"]);
+    assert_eq!(browse(&mut world, "bob", "getAllNodes").matches("nodeId=").count(), 1);
+}
+
+#[test]
+fn the_next_owner_of_a_node_gets_nothing_from_between_the_owners() {
+    let (mut world, gateway) = unclaimed(Topology::Apart, 1, "profile='valves'", "none");
+    let register = REGISTER.replace("'><", "' nodeId='7'><").replace("secret", "valve");
+    let disown = "<disown xmlns='urn:xmpp:iot:discovery' jid='ann@example.org' nodeId='7'/>";
+    for before_claim in [&["7/Flow 1 l/min"][..], &[]] {
+        world.stanza("ann", &iq("set", SERVICE, &register));
+        world.publish(gateway, message("site/ann/valve-7", "1", 1));
+        let claim = CLAIM.replace("secret", "valve");
+        has(&world.stanza("bob", &iq("set", SERVICE, &claim)), "<claimed ");
+        assert_eq!(read(&mut world, "<node nodeId='7'/>"), before_claim);
+        has(&world.stanza("bob", &iq("set", SERVICE, disown)), "type='result'");
+    }
+}
+
+/// What else than rules or a label stands in the way of an attempt, as the thing's shard says.
+fn explained(world: &mut World, user: &str, action: Action, topic: &str) -> String {
+    let question = RulesQuery::Explain(Question {
+        subject: format!("{user}@example.org"),
+        action: action.into(),
+        target: topic.to_owned(),
+        ..Question::default()
+    });
+    let [own, home] = [user, "ann"].map(|user| world.shard_of(&desk(user).bare()));
+    let [first, found] = [own, home].map(|shard| ask(world, shard, question.clone()).unwrap().explanation.unwrap());
+    let slot = u32::from(heronry_xmpp::jid::slot("ann@example.org"));
+    assert!(own == home || first.further_slots.contains(&slot));
+    found.denial
+}
+
+#[test]
+fn a_publish_to_a_command_topic_is_refused_if_the_thing_would_not_get_it() {
+    for topology in [Topology::Apart, Topology::Alone] {
+        let (mut world, lamp) = unclaimed(topology, 1, "profile='tasmota'", "cmnd/ann/#");
+        let (owner, stranger) = (world.client("bob/c"), world.client("cy/c"));
+        let outcome = |world: &mut World, client: usize, topic: &str| {
+            world.publish(client, message(topic, "ON", 0));
+            let reasons = [1, 2].map(|qos| {
+                world.clients[client].answers.clear();
+                world.publish(client, message(topic, "ON", qos));
+                world.clients[client].answers.truncate(1);
+                world.reason(client)
+            });
+            assert_eq!(reasons[0], reasons[1]);
+            (reasons[0], world.got(lamp).len())
+        };
+        let (refused, delivered) = ((Reason::NOT_AUTHORIZED, 0), (Reason::SUCCESS, 3));
+        assert_eq!(outcome(&mut world, stranger, "cmnd/ann/POWER"), delivered);
+        let (mut world, _) = claim((world, lamp));
+        assert_eq!(outcome(&mut world, stranger, "cmnd/ann/POWER"), refused);
+        assert_eq!(outcome(&mut world, owner, "cmnd/ann/POWER"), delivered);
+        for other in ["cmnd/dan/POWER", "cmnd/nobody/POWER", "cmnd/ANN/POWER"] {
+            assert_eq!(outcome(&mut world, stranger, other), (Reason::SUCCESS, 0), "{other}");
+        }
+        let cause = "its owner does not let cy@example.org control all of it";
+        let reported = world.incidents.iter().filter(|incident| *incident.detail == *cause);
+        assert_eq!(reported.count(), 6, "each for the thing and for the publisher");
+        assert_eq!(explained(&mut world, "cy", Action::Publish, "cmnd/ann/POWER"), cause);
+        assert_eq!(explained(&mut world, "bob", Action::Publish, "cmnd/ann/POWER"), "");
+
+        let old = Connect {
+            version: Version::V3_1_1,
+            ..Connect::default()
+        };
+        let old = world.client_with("cy/old", old);
+        assert_eq!(outcome(&mut world, old, "cmnd/ann/POWER"), (Reason::SUCCESS, 0));
+        allow(&mut world, "canControl", true, "");
+        assert_eq!(outcome(&mut world, stranger, "cmnd/ann/POWER"), delivered);
+    }
+}
+
+#[test]
+fn a_sparkplug_command_is_refused_only_in_the_group_of_the_thing() {
+    let (mut world, edge) = claimed("profile='sparkplug'", "spBv1.0/+/NCMD/ann");
+    world.publish(edge, sparkplug("NBIRTH/ann", &[]));
+    let stranger = world.client("cy/c");
+    for (group, reason) in [("plant", Reason::NOT_AUTHORIZED), ("other", Reason::SUCCESS)] {
+        world.publish(stranger, message(&format!("spBv1.0/{group}/NCMD/ann"), "m", 1));
+        assert_eq!(world.reason(stranger), reason);
+    }
+    assert_eq!(world.got(edge), NOTHING);
 }

@@ -396,6 +396,7 @@ impl MqttService<'_> {
                 let row = QueueRow {
                     origin: origin.filter(|_| rows == 1),
                     publisher: self.mqtt.sessions.publisher_for(self.engine, client, &deliver, io),
+                    commands: publication.commands.clone(),
                     ..recipient.gets(message)
                 };
                 match &decision {

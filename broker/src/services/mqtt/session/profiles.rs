@@ -5,12 +5,12 @@ use super::rights::label_by_policy;
 use super::{Client, Sessions, things};
 use crate::engine::rights::{Facts, Party, Target, WritePermit, may_write};
 use crate::engine::{Engine, Io, Transaction};
-use crate::extensions::{ProfilePublish, has_profile, thing_hears};
+use crate::extensions::{ProfilePublish, has_profile, may_still_command, thing_hears};
 use crate::link::mqtt::Message;
-use crate::policy::Level;
+use crate::policy::{Level, Subject};
 use crate::pubsub::topic::index::unqualified;
 use crate::pubsub::topic::peer::{Deliver, EffectBody, account_of};
-use crate::pubsub::topic::things::Subscribed;
+use crate::pubsub::topic::things::{Commanded, Subscribed};
 
 /// Subscribers of a topic that are looked at to find out whether a step is routine.
 const LOOKED_AT_MAX: usize = 64;
@@ -47,22 +47,24 @@ impl Sessions {
             }
     }
 
-    /// Gives the things service a message that a client may publish, if its account has a profile. A twin keeps no
-    /// security labels, so it gets nothing above the lowest.
+    /// Gives the things service a message that a client may publish, if its account has a profile. Returns whether that
+    /// is left to [`copy_to_twin`] instead, because only the topic knows the message's label.
     #[inline]
-    pub(super) fn report_to_twin(&self, engine: &mut Engine, publish: &WritePermit<'_, &Message>, io: &Io<'_>) {
+    pub(super) fn report_to_twin(&self, engine: &mut Engine, publish: &WritePermit<'_, &Message>, io: &Io<'_>) -> bool {
         let (name, message) = (publish.account(), *publish.object());
         if !self.has_profile(engine, name, io) {
-            return;
+            return false;
         }
-        let (facts, label) = (
-            Facts::without_rows(engine.config()),
-            label_by_policy(engine.config(), name, message),
-        );
-        let twin = Target::Copy(label.as_ref(), &Level::LOWEST);
-        if let Ok(permit) = may_write(&facts, &Party::named(name, None), message, &twin) {
-            engine.defer(ProfilePublish::new(permit));
+        let awaits_label = has_labels(engine, name);
+        if !awaits_label {
+            copy_to_twin(engine, name, message);
         }
+        awaits_label
+    }
+
+    /// Whether the twin of a client's account gets a message only when its topic has taken it.
+    pub(super) fn reports_after_topic(&self, engine: &Engine, name: &str, io: &Io<'_>) -> bool {
+        has_labels(engine, name) && self.has_profile(engine, name, io)
     }
 
     /// Tells the things service that a client with a profile would now get the commands that match a filter.
@@ -98,6 +100,24 @@ impl Sessions {
     }
 }
 
+/// Whether the domain of a client has security labels.
+fn has_labels(engine: &Engine, name: &str) -> bool {
+    engine.config().catalogue_at(Subject::at(name, None).domain()).is_some()
+}
+
+/// Puts a client's message into the twin of its account. A twin keeps no security labels, so it gets nothing above the
+/// lowest.
+pub(super) fn copy_to_twin(engine: &mut Engine, name: &str, message: &Message) {
+    let (facts, label) = (
+        Facts::without_rows(engine.config()),
+        label_by_policy(engine.config(), name, message),
+    );
+    let twin = Target::Copy(label.as_ref(), &Level::LOWEST);
+    if let Ok(permit) = may_write(&facts, &Party::named(name, None), message, &twin) {
+        engine.defer(ProfilePublish::new(permit));
+    }
+}
+
 /// Whether the configuration has any profile.
 #[inline]
 pub(super) fn are_offered(engine: &Engine) -> bool {
@@ -110,9 +130,22 @@ pub(super) fn unwanted_command<'p>(
     engine: &Engine,
     name: &str,
     (publisher, topic): (Option<&'p str>, &str),
-    io: &mut Io<'_>,
+    io: &Io<'_>,
 ) -> Option<Option<&'p str>> {
     let (account, publisher) = (account_of(name), publisher.map(account_of));
     let is_own = publisher.is_some_and(|publisher| publisher.is_empty() || publisher == account);
     (!is_own && !thing_hears(engine, account, publisher, unqualified(topic), io)).then_some(publisher)
+}
+
+/// A caller that may no longer set what a message sets at the thing of this client. Only the thing's own shard knows.
+#[inline]
+pub(super) fn former_commander<'c>(
+    engine: &Engine,
+    name: &str,
+    commands: &'c [Commanded],
+    io: &Io<'_>,
+) -> Option<&'c str> {
+    let is_here = |thing: &str| thing == account_of(name) && engine.config().shard_of(thing) == engine.id();
+    let has_lapsed = |command: &&Commanded| is_here(&command.thing) && !may_still_command(engine, command, io);
+    commands.iter().find(has_lapsed).map(|command| &*command.caller)
 }

@@ -3,7 +3,7 @@
 
 use super::messages::sender_in;
 use super::payloads::Batch;
-use super::profiles::unwanted_command;
+use super::profiles::{former_commander, unwanted_command};
 use super::publishing::{Target, target_of};
 use super::{Client, Sessions, qualified};
 use crate::engine::rights::{self, Age, Asking, Audience, Content, Denial, Facts, Party, ReadPermit, WritePermit};
@@ -15,7 +15,7 @@ use crate::mqtt::rows::{Position, QueueRow};
 use crate::policy::{Action, Label, Level, Policy, Subject};
 use crate::pubsub::topic::index::{is_bridge_state, is_private};
 use crate::pubsub::topic::peer::{Deliver, HandOn, PeerBody, Publication, Reply, Share, account_of};
-use crate::pubsub::topic::things::ShadowTopic;
+use crate::pubsub::topic::things::{Commanded, ShadowTopic};
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::{BareJid, Jid};
 
@@ -56,6 +56,8 @@ struct Offer<'a> {
     is_former: bool,
     /// The address that has sent it as a 1:1 message.
     sender: Option<&'a Jid>,
+    /// What the things service sets with it, if it has waited.
+    commands: &'a [Commanded],
 }
 
 impl Client {
@@ -84,6 +86,7 @@ impl Client {
             audience: Audience::Accounts(&deliver.readers),
             is_former: deliver.is_for_members && shares.any(|share| share.is_former),
             sender: None,
+            commands: &[],
         };
         self.may_read(engine, (name, publication), &offer, asking, io)
     }
@@ -114,6 +117,7 @@ impl Client {
             message: row.message.as_ref(),
             publisher: row.publisher.as_deref(),
             sender: sender.as_ref(),
+            commands: &row.commands,
             ..Offer::default()
         };
         self.may_read(engine, (name, object), &offer, asking, io)
@@ -139,7 +143,9 @@ impl Client {
             topics: offer.topic.as_slice(),
             age: offer.topic.filter(|_| offer.is_former).map_or(Age::Live, Age::Former),
             label: label.as_ref(),
-            unwanted_command_of: command.and_then(|topic| unwanted_command(engine, name, (offer.publisher, topic), io)),
+            unwanted_command_of: command
+                .and_then(|topic| unwanted_command(engine, name, (offer.publisher, topic), io))
+                .or_else(|| former_commander(engine, name, offer.commands, io).map(Some)),
             ..Content::default()
         };
         let may_block = offer.sender.is_some() && has_block_list(engine, name, io);

@@ -2,6 +2,7 @@
 
 use super::publishing::{Target, target_of};
 use super::sequencing::births::is_birth;
+use super::sequencing::shadows::asks_twin;
 use super::{Client, profiles};
 use crate::engine::Engine;
 use crate::link::mqtt::{Action, Message, Request};
@@ -9,7 +10,6 @@ use crate::mqtt::Mqtt;
 use crate::pubsub::Pubsub;
 use crate::pubsub::topic::peer::{PeerBody, PeerMessage};
 use crate::pubsub::topic::recording;
-use crate::pubsub::topic::things::ShadowTopic;
 
 impl Request {
     /// The message that it publishes, if that has QoS 0 and is not retained.
@@ -30,11 +30,14 @@ pub(crate) fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, 
     let Ok(Target::Topic(topic)) = target_of(engine, &request.client, message) else {
         return false;
     };
+    let needs_rows = || {
+        is_birth(engine.config(), &message.topic)
+            || asks_twin(engine, &request.client, &message.topic)
+            || recording::matches(engine, &topic)
+            || (profiles::are_offered(engine) && request_meets_profile(engine, mqtt, &request.client, &topic))
+    };
     only_publishes(mqtt, &request.client, Some(&topic))
-        && !is_birth(engine.config(), &message.topic)
-        && ShadowTopic::of(engine, &message.topic).is_none()
-        && !recording::matches(engine, &topic)
-        && !(profiles::are_offered(engine) && request_meets_profile(engine, mqtt, &request.client, &topic))
+        && !needs_rows()
         && (engine.config().shard_of(&topic) != engine.id()
             || pubsub
                 .topics
@@ -64,7 +67,7 @@ fn request_meets_profile(engine: &Engine, mqtt: &Mqtt, client: &str, topic: &str
         || (engine.config().shard_of(topic) == engine.id() && !mqtt.sessions.all_hear(topic))
 }
 
-/// Whether a subscriber that this step could deliver to may have a profile.
+/// Whether a subscriber that this step could deliver to may have a profile, or a publisher whose twin waits for it.
 fn message_meets_profile(engine: &Engine, mqtt: &Mqtt, message: &PeerMessage) -> bool {
     let meets = |topic: &str| !mqtt.sessions.all_hear(topic);
     match &message.body {
@@ -76,7 +79,9 @@ fn message_meets_profile(engine: &Engine, mqtt: &Mqtt, message: &PeerMessage) ->
                 .publisher(message.call)
                 .and_then(|name| mqtt.sessions.client(name));
             let frames = client.and_then(|client| client.frames.as_deref());
-            frames.is_some_and(|frames| frames.turns.delivered_in(engine.id(), message.call, reply).any(meets))
+            let may_report = engine.config().policies.have_labels() && client.is_some_and(|it| !it.has_no_profile());
+            may_report
+                || frames.is_some_and(|frames| frames.turns.delivered_in(engine.id(), message.call, reply).any(meets))
         }
         _ => false,
     }

@@ -99,6 +99,7 @@ impl MqttService<'_> {
                 let row = QueueRow {
                     origin,
                     publisher: publisher.clone(),
+                    commands: deliver.publication.commands.clone(),
                     ..recipient.gets(message)
                 };
                 Arc::new(Rowless { row, is_for_many })

@@ -7,6 +7,7 @@ pub(super) mod shadows;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::profiles::copy_to_twin;
 use super::publishing::note_received;
 use super::{Client, FrameRef, Sessions, transaction_of};
 use crate::devices::Incident;
@@ -18,7 +19,6 @@ use crate::mqtt::rows::{SequencedRow, sequenced_key};
 use crate::mqtt::{MqttService, Task};
 use crate::pubsub::topic::peer::{Audience, EffectBody, PeerBody, Publish, Reply, Routing};
 use crate::pubsub::topic::recording;
-use crate::pubsub::topic::things::ShadowTopic;
 use crate::pubsub::{Pubsub, PubsubService};
 use heronry_mqtt::Reason;
 
@@ -28,8 +28,8 @@ pub(super) struct Turns {
     open: VecDeque<Turn>,
     /// How many of them need a commit or an answer: all but those with QoS 0 that are neither retained nor recorded.
     kept: usize,
-    /// The first one waits for room in an outbox.
-    is_strained: bool,
+    /// The first one waits for room in an outbox, or until its copy is in the twin.
+    is_held: bool,
     /// The batch that the last message which is sent on waits for.
     committing: BatchNo,
 }
@@ -45,6 +45,8 @@ struct Turn {
     is_strict: bool,
     /// A stream records it if its topic takes it.
     is_recorded: bool,
+    /// The twin of its account gets it if its topic takes it, and its label allows that.
+    is_for_twin: bool,
     /// It has QoS 0 and its topic's shard is silent, so it is dropped rather than waited for.
     is_dispensable: bool,
     since: Duration,
@@ -76,7 +78,7 @@ impl Turns {
     pub(super) fn is_due(&self) -> bool {
         let is_answered = |turn: &Turn| turn.answer.is_some();
         let is_due = |first: &Turn| is_answered(first) || (first.is_dispensable && self.open.iter().any(is_answered));
-        !self.is_strained && self.open.front().is_some_and(is_due)
+        !self.is_held && self.open.front().is_some_and(is_due)
     }
 
     /// The topics whose messages go to a shard once a call has this reply.
@@ -195,10 +197,11 @@ impl MqttService<'_> {
                 }
             }
         }
+        let mut is_for_twin = false;
         if let Some(permit) = permit.filter(|_| known.is_none()) {
-            self.mqtt.sessions.report_to_twin(self.engine, &permit, io);
+            is_for_twin = self.mqtt.sessions.report_to_twin(self.engine, &permit, io);
             if publish.is_sequenced {
-                self.choose_way(&mut publish, is_recorded, io);
+                self.choose_way(&mut publish, is_recorded || is_for_twin, io);
             }
         }
         match known {
@@ -206,12 +209,16 @@ impl MqttService<'_> {
             None if publish.frame == 0 && !publish.is_sequenced => {
                 self.engine.defer(PeerBody::Publish(publish).to(to, 0));
             }
-            _ => self.add_turn(to, publish, (packet.id, packet.is_strict, is_recorded), known, io),
+            _ => {
+                let sender = (packet.id, packet.is_strict);
+                self.add_turn(to, publish, (sender, is_recorded, is_for_twin), known, io);
+            }
         }
     }
 
-    /// Has a message take the shortcut, or follow those that have. One that is recorded has to come back.
-    fn choose_way(&mut self, publish: &mut Publish, is_recorded: bool, io: &mut Io<'_>) {
+    /// Has a message take the shortcut, or follow those that have. One that is copied, into a stream or a twin, has to
+    /// come back.
+    fn choose_way(&mut self, publish: &mut Publish, is_copied: bool, io: &mut Io<'_>) {
         let Some(client) = self.mqtt.sessions.clients.get_mut(&*publish.publisher) else {
             return;
         };
@@ -221,9 +228,9 @@ impl MqttService<'_> {
             .is_none_or(|frames| frames.turns.are_over(self.engine.pipeline()));
         let is_possible = self.engine.is_alone()
             && publish.message.is_volatile()
-            && !is_recorded
+            && !is_copied
             && !births::is_birth(self.engine.config(), &publish.message.topic)
-            && ShadowTopic::of(self.engine, &publish.message.topic).is_none();
+            && !shadows::asks_twin(self.engine, &publish.publisher, &publish.message.topic);
         if let Some(topic) = client.shortcut.choose(publish, is_possible, is_first) {
             self.fence(&publish.publisher, publish.connection, topic, io);
         }
@@ -239,7 +246,7 @@ impl MqttService<'_> {
             is_fence: true,
             ..Publish::default()
         };
-        self.add_turn(to, fence, (0, false, false), None, io);
+        self.add_turn(to, fence, ((0, false), false, false), None, io);
     }
 
     /// Adds a turn, and asks its topic's shard unless the answer is known.
@@ -247,7 +254,7 @@ impl MqttService<'_> {
         &mut self,
         to: ShardId,
         publish: Publish,
-        (id, is_strict, is_recorded): (u32, bool, bool),
+        ((id, is_strict), is_recorded, is_for_twin): ((u32, bool), bool, bool),
         known: Option<Reason>,
         io: &mut Io<'_>,
     ) {
@@ -288,6 +295,7 @@ impl MqttService<'_> {
             id,
             is_strict,
             is_recorded,
+            is_for_twin,
             is_dispensable: is_volatile && calls.is_silent(to),
             since: io.elapsed,
             answer: known.map(|reason| {
@@ -394,6 +402,14 @@ impl MqttService<'_> {
                 }
                 None => {}
             }
+            let is_accepted = matches!(turn.answer, Some(Ok(Some(_)))) && turning.client.refusal.is_none();
+            if std::mem::take(&mut turn.is_for_twin) && is_accepted {
+                // The twin's batch precedes that of the message, and so its acknowledgement.
+                copy_to_twin(turning.engine, name, &turn.publish.message);
+                turning.engine.defer(Task::CopiedToTwin(name.to_owned()));
+                turning.put_back(turn);
+                break;
+            }
             turning.take(turn, io);
         }
         if !flushes.is_empty() {
@@ -414,10 +430,11 @@ impl MqttService<'_> {
         self.mqtt.sessions.strained.retain(|_, clients| !clients.is_empty());
     }
 
-    fn try_again(&mut self, name: &str, io: &mut Io<'_>) {
+    /// Goes on with the turns of a client whose first one was held.
+    pub(in crate::services::mqtt) fn try_again(&mut self, name: &str, io: &mut Io<'_>) {
         let client = self.mqtt.sessions.clients.get_mut(name);
         if let Some(frames) = client.and_then(|client| client.frames.as_mut()) {
-            frames.turns.is_strained = false;
+            frames.turns.is_held = false;
             self.advance_frames(name, io);
         }
     }
@@ -445,7 +462,7 @@ impl Turning<'_> {
     fn put_back(&mut self, turn: Turn) {
         if let Some(turns) = self.turns() {
             turns.open.push_front(turn);
-            turns.is_strained = true;
+            turns.is_held = true;
         }
     }
 

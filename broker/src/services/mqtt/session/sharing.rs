@@ -228,7 +228,7 @@ impl MqttService<'_> {
             topic: [service, "/", &message.topic].concat(),
             publisher: name.to_owned(),
             messages: vec![message],
-            at: 0,
+            ..Publication::default()
         };
         let to = self.engine.config().shard_of(&publication.topic);
         self.engine.enqueue_effect(

@@ -14,7 +14,7 @@ use crate::mqtt::rows::QueueRow;
 use crate::mqtt::{Mqtt, MqttService};
 use crate::pubsub::topic::index::is_private;
 use crate::pubsub::topic::peer::{Deliver, EffectBody, account_of, session_id};
-use crate::pubsub::topic::things::{EVENTS, Listeners, PUBLISHED, Subscribed, below_prefix};
+use crate::pubsub::topic::things::{COMMAND, EVENTS, Listeners, PUBLISHED, Subscribed, below_prefix};
 use crate::{extensions, levels};
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::{BareJid, Jid, local_account};
@@ -74,6 +74,36 @@ pub(super) fn for_twin(
         .with_attr("topic", &message.topic)
         .with_attr("qos", message.qos.to_string())
         .with_text(BASE64.encode(&message.payload[..bytes]));
+    forward_to_twin(engine, (client, thing), twin, published, io)
+}
+
+/// The question whether a thing would get a client's publish to one of its command topics.
+pub(super) fn about_command(
+    engine: &mut Engine,
+    (client, thing): (Jid, &str),
+    twin: Jid,
+    topic: &str,
+    io: &Io<'_>,
+) -> (ShardId, Forward) {
+    let published = Element::new(PUBLISHED, NS_HERONRY).with_attr("topic", topic);
+    forward_to_twin(engine, (client, thing), twin, published.with_attr(COMMAND, "true"), io)
+}
+
+/// The other account that a client's publish may be a command for: the topic is one of a profile, and has its user name.
+#[inline]
+pub(super) fn commanded_account(engine: &Engine, client: &str, topic: &str) -> Option<BareJid> {
+    let (name, publisher) = (engine.config().things.commanded_name(topic)?, account_of(client));
+    let thing = local_account(name, publisher.split_once('@')?.1).ok()?;
+    (thing.as_str() != publisher && engine.feature_level() >= levels::COMMAND_TOPICS).then_some(thing)
+}
+
+fn forward_to_twin(
+    engine: &mut Engine,
+    (client, thing): (Jid, &str),
+    twin: Jid,
+    published: Element,
+    io: &Io<'_>,
+) -> (ShardId, Forward) {
     let stanza = Stanza::message(MessageType::Normal, [&published]);
     let id = FrameId {
         session: session_id(engine.id(), engine.stamp(io).0),
@@ -157,7 +187,14 @@ pub(in crate::services::mqtt) fn tell(
     if let Ok(to) = Jid::parse(account_of(&told.publication.topic)) {
         let recipients = service.clients_subscribed(&to, &message.topic, io);
         let members = service.members_subscribed(&to, &message.topic, io);
-        service.give_to_clients(transaction, recipients, message, io);
+        let rows = recipients.iter().map(|(name, recipient)| {
+            let row = QueueRow {
+                commands: told.publication.commands.clone(),
+                ..recipient.gets(message)
+            };
+            (name.as_str(), row)
+        });
+        service.deliver_to_clients(transaction, rows.collect(), io);
         service.message_for_members(transaction, &to, &members, message, io);
     }
 }

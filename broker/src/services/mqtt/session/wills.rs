@@ -7,6 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use prost::Message as _;
 
 use super::TICK_MAX;
+use super::profiles::copy_to_twin;
 use super::publishing::{Target, target_of};
 use crate::engine::{Effect, Io, RefusalReason, Transaction};
 use crate::levels;
@@ -223,6 +224,9 @@ impl MqttService<'_> {
         };
         // The topic has refused a will that has no stamp.
         if routing.at != 0 {
+            if self.mqtt.sessions.reports_after_topic(self.engine, &name, io) {
+                copy_to_twin(self.engine, &name, &will.message);
+            }
             recording::record(self.engine, transaction, (&will, &routing), (0, false), io);
         }
         self.topics().send_routed(transaction, will, routing, io);

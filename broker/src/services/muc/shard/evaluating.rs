@@ -117,6 +117,7 @@ impl RoomService<'_> {
         let rows = self.engine.rows(io);
         let mut room = Room::load(address, self.engine.config(), &rows, now, io.random)?;
         room.recount_clients()?;
+        room.expel_dismissed()?;
         let result = use_case(&mut room)?;
         let outcome = room.finish()?;
         let max = self.engine.config().limits.muc.backlog_max as u64;

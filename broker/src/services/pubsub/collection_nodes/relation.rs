@@ -21,6 +21,8 @@ pub(crate) enum Role {
     Ancestor = 2,
     /// May the requester attach to the node's items (XEP-0470), and which models apply to the attachments?
     Target = 3,
+    /// Is the node a topic of a thing's shadow? The thing's shard answers, not the node. Not below feature level 18.
+    Shadow = 4,
 }
 
 /// A question to a node, as the bytes of [`crate::link::RelationQuery`].
@@ -89,6 +91,20 @@ impl Relative {
         Self::decode(bytes).unwrap_or_else(|_| Self::objecting(Objection::Missing))
     }
 
+    /// The reply about a topic of a shadow, whose account is a thing or is none.
+    pub(crate) fn of_shadow(is_thing: bool) -> Self {
+        Self::objecting(if is_thing {
+            Objection::Forbidden
+        } else {
+            Objection::None
+        })
+    }
+
+    /// Whether it has an objection.
+    pub(crate) fn objects(&self) -> bool {
+        self.objection() != Objection::None
+    }
+
     fn objecting(objection: Objection) -> Self {
         Self {
             objection: objection as i32,
@@ -117,7 +133,7 @@ impl Evaluation<'_> {
         let is_owner = self.asks_as(&node)? == Affiliation::Owner;
         let is_collection = node.config.node_type() == NodeType::Collection;
         let objection = match role {
-            Role::Ancestor => Objection::None,
+            Role::Ancestor | Role::Shadow => Objection::None,
             Role::Target if is_collection => Objection::Missing,
             Role::Target if self.may_publish(&node).is_err() => Objection::Forbidden,
             Role::Target => Objection::None,

@@ -132,7 +132,8 @@ impl Evaluation<'_> {
 
     fn relay(&mut self, node: &mut Node, from: &Source, event: &Event) -> Result<(), StanzaError> {
         let origin = &event.origin;
-        if event.way.depth > DEPTH_MAX || *origin == self.source(node) {
+        // A collection whose tenure has ended is a leaf.
+        if event.way.depth > DEPTH_MAX || *origin == self.source(node) || !node.config.takes_children() {
             return Ok(());
         }
         if from != origin {

@@ -85,6 +85,9 @@ pub struct SubscriberRow {
     /// The last item is sent to a resource that becomes available.
     #[prost(bool, tag = "3")]
     pub(crate) last_on_presence: bool,
+    /// It is notified only while its account administers the service.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_by_office: bool,
 }
 
 impl Eq for SubscriberRow {}
@@ -96,6 +99,7 @@ impl SubscriberRow {
             options: subscription.options,
             since: subscription.since,
             last_on_presence: config.send_last_published_item() == SendLast::OnSubAndPresence,
+            is_by_office: subscription.is_by_office,
         }
     }
 }

@@ -362,6 +362,7 @@ mod tests {
                     options: Some(Options::by_default()),
                     since: 3,
                     last_on_presence: true,
+                    is_by_office: true,
                 },
             },
             PubsubEffect::Unfollow {

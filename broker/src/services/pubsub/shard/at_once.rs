@@ -86,7 +86,11 @@ impl PubsubService<'_> {
         let (Kind::Message(kind), Some(service)) = (notify.stanza.kind, &notify.stanza.from) else {
             return None;
         };
-        if !options.is_plain() || self.engine.config().is_foreign(jid) || self.engine.blocks(&account, service, io) {
+        if !options.is_plain()
+            || subscriber.row.is_by_office
+            || self.engine.config().is_foreign(jid)
+            || self.engine.blocks(&account, service, io)
+        {
             return None;
         }
         let can_take = |index: &SessionIndex| self.engine.can_share(*index, jid).is_some() && self.keeps_up(*index);

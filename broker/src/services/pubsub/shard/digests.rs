@@ -14,7 +14,7 @@ use super::followers::split_followed_key;
 use crate::archive::AccountArchives;
 use crate::engine::{Io, Transaction};
 use crate::pubsub::effect::{Notify, SubscriberRow};
-use crate::pubsub::{PubsubService, body_of};
+use crate::pubsub::{PubsubService, body_of, office};
 use crate::rows::{Deadlines, Due};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows, Value};
@@ -174,12 +174,17 @@ impl PubsubService<'_> {
             return;
         };
         let stanza = Arc::new(stanza.with_to(jid.clone()));
-        if self.engine.config().is_foreign(jid) {
-            return self.engine.durably(transaction, stanza, io);
-        }
         let subscriber = shard_key(Table::PubsubSubscriber, self.engine.own_slot(), name);
         let subscriber = self.engine.rows(io).row(&subscriber).ok().flatten();
         let subscriber = subscriber.and_then(|row| SubscriberRow::decode(row).ok());
+        let is_by_office = subscriber.is_some_and(|row| row.is_by_office);
+        let service = stanza.from.as_ref().map(Jid::to_bare);
+        if service.is_some_and(|service| !office::counts(self.engine.config(), &service, jid, is_by_office)) {
+            return;
+        }
+        if self.engine.config().is_foreign(jid) {
+            return self.engine.durably(transaction, stanza, io);
+        }
         let Some(options) = subscriber.and_then(|row| row.options) else {
             return;
         };

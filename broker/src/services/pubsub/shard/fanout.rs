@@ -18,7 +18,7 @@ use crate::engine::{Config, Effect, Io, SessionIndex, Transaction};
 use crate::link::{Addressee, EdgeId, Fanout, Origin, Recipient, Serial, ToEdge};
 use crate::pubsub::effect::{Finding, Notify};
 use crate::pubsub::rules::{is_governed, topic_of, topics_in};
-use crate::pubsub::{NodeAddress, Options, PubsubService, node_of_notification};
+use crate::pubsub::{NodeAddress, Options, PubsubService, node_of_notification, office};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Kind, Stanza};
@@ -152,11 +152,15 @@ impl PubsubService<'_> {
         let mut anyway = false;
         // The presence of a foreign subscriber is not known here: its own server chooses the resources.
         let is_foreign = self.engine.config().is_foreign(jid);
+        let mut has_lost_office = false;
         for subscriber in subscriptions {
             let options = subscriber.options();
+            let (service, is_by_office) = (&notify.address.service, subscriber.row.is_by_office);
+            let counts = office::counts(self.engine.config(), service, jid, is_by_office);
             if notify.ends {
                 anyway = true;
-            } else if subscriber.row.since >= notify.number || !options.wants(&notify.way) {
+                has_lost_office |= !counts;
+            } else if !counts || subscriber.row.since >= notify.number || !options.wants(&notify.way) {
                 continue;
             } else if options.digest {
                 digesting.push(subscriber);
@@ -189,7 +193,7 @@ impl PubsubService<'_> {
         let mut transaction = Transaction::of(&jid.to_bare());
         if notify.ends {
             let digest = self.last_of_digest(&mut transaction, subscriptions, &notify.stanza, io);
-            own = digest.filter(|digest| {
+            own = digest.filter(|_| !has_lost_office).filter(|digest| {
                 self.engine
                     .may_deliver_to(jid, &Revealed::by(digest, self.engine.config()), io)
                     .is_ok()

@@ -6,7 +6,7 @@ use crate::engine::{Io, SessionIndex, Transaction};
 use crate::pubsub::collection_nodes::notice::Way;
 use crate::pubsub::effect::{Finding, Notify, PubsubEffect, SubscriberRow};
 use crate::pubsub::since::away_since;
-use crate::pubsub::{NodeAddress, PubsubService, subscriber_key, subscriber_of};
+use crate::pubsub::{NodeAddress, PubsubService, office, subscriber_key, subscriber_of};
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -68,6 +68,7 @@ impl PubsubService<'_> {
                 let row = SubscriberRow::decode(row).ok();
                 let was_there = |row: &SubscriberRow| notified.number == 0 || row.since < notified.number;
                 row.filter(was_there)
+                    .filter(|row| office::counts(self.engine.config(), &address.service, jid, row.is_by_office))
                     .is_some_and(|row| row.options.unwrap_or_default().wants(&way))
             };
             rows.unwrap_or_default().into_iter().any(has_it)

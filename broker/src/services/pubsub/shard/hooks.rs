@@ -9,6 +9,7 @@ use crate::link::mqtt::ImportedValue;
 use crate::link::streams::RetainedPage;
 use crate::link::{Durable, ShardId, ToPeer};
 use crate::pubsub::PubsubService;
+use crate::pubsub::topic::screening::{Publishing, Things};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{PresenceType, Stanza, StanzaError};
 
@@ -72,7 +73,7 @@ impl Nodes for PubsubService<'_> {
     }
 
     fn import_retained(&mut self, ticket: u64, value: &ImportedValue, io: &mut Io<'_>) {
-        self.import_value(ticket, value, io);
+        self.publish_screened(ticket, Publishing::Import(value.clone()), Things::new(), io);
     }
 
     fn list_retained(&mut self, ticket: u64, domain: &str, page: RetainedPage, io: &mut Io<'_>) {
@@ -98,6 +99,7 @@ impl Nodes for PubsubService<'_> {
 
     fn query_expired(&mut self, number: u64) {
         self.pubsub.parked.remove(&number);
+        self.pubsub.topics.screenings.remove(&number);
     }
 
     fn edge_keeps_up(&mut self) {

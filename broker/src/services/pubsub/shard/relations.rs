@@ -1,6 +1,6 @@
 //! Relation queries: facts that a pubsub node needs from another entity before it can answer. These are the requester's
 //! relation in an account's roster (XEP-0060 §4.5), and another node's consent to be its child or its collection
-//! (XEP-0248).
+//! (XEP-0248), and whether a topic is that of a thing's shadow.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use crate::engine::{Effect, Io, RefusalReason, Transaction};
 use crate::link::{Forward, RelationQuery, ShardId, ToPeer};
 use crate::pubsub::collection_nodes::relation::{Question, Relative, Relatives, Role};
 use crate::pubsub::order_by::InOrder;
+use crate::pubsub::topic::screening::Things;
 use crate::pubsub::{NodeAddress, NodeId, PubsubService};
 use heronry_rows::{Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -34,6 +35,7 @@ pub(super) struct Parked {
 pub(super) struct Known {
     pub(super) relations: HashMap<BareJid, RosterRelation>,
     pub(super) relatives: Relatives,
+    pub(super) things: Things,
     /// The order of the node's items, where the request asks for one.
     pub(super) order: Option<Arc<[InOrder]>>,
 }
@@ -45,6 +47,8 @@ pub(super) enum Whom {
     Account(BareJid),
     /// A node of the same service, and the role in which it is queried.
     Node(NodeId, Role),
+    /// An account that may be a thing.
+    Thing(BareJid),
 }
 
 impl PubsubService<'_> {
@@ -71,6 +75,10 @@ impl PubsubService<'_> {
         let config = self.engine.config();
         let (shard, account, relation) = match &target {
             Whom::Account(account) => (config.shard_of(account.as_str()), account.clone(), Value::new()),
+            Whom::Thing(thing) => {
+                let question = Question::new(&address, Role::Shadow).encode_to_vec();
+                (config.shard_of(thing.as_str()), thing.clone(), question.into())
+            }
             Whom::Node(node, role) => {
                 let node = NodeAddress::new(address.service.clone(), node.clone());
                 let question = Question::new(&node, *role).encode_to_vec();
@@ -103,6 +111,15 @@ impl PubsubService<'_> {
             relative: relative.into(),
         };
         if let Some((address, role)) = Question::read(query.relation.clone()).filter(|_| !query.relation.is_empty()) {
+            if role == Role::Shadow {
+                let relative = Relative::of_shadow(self.is_thing(query.account.as_str(), io));
+                let mut transaction = Transaction::of(&query.account);
+                transaction.cause(Effect::Peer(
+                    from,
+                    reply(RosterRelation::default(), relative.encode_to_vec()),
+                ));
+                return self.engine.finish(transaction, io);
+            }
             let mut transaction = Transaction::of_node(&address);
             let origin = Jid::from(&query.about);
             let failure = "a pubsub node cannot answer a relative";
@@ -138,6 +155,9 @@ impl PubsubService<'_> {
         io: &mut Io<'_>,
     ) {
         self.engine.query_answered(number);
+        if let Some(screening) = self.pubsub.topics.screenings.remove(&number) {
+            return self.screening_answered(screening, Relative::read(relative).objects(), io);
+        }
         let Some(parked) = self.pubsub.parked.remove(&number) else {
             return;
         };
@@ -145,6 +165,9 @@ impl PubsubService<'_> {
         match parked.target {
             Whom::Account(account) => {
                 known.relations.insert(account, roster_relation);
+            }
+            Whom::Thing(thing) => {
+                known.things.insert(thing, Relative::read(relative).objects());
             }
             Whom::Node(node, role) => known.relatives.add(node, role, Relative::read(relative)),
         }

@@ -72,7 +72,11 @@ impl PubsubService<'_> {
     fn shortcut_to(&self, subscriptions: &[Subscriber]) -> Option<Shortcut> {
         let [subscriber] = subscriptions else { return None };
         let (jid, options, sessions) = (&subscriber.jid, subscriber.options(), self.engine.sessions());
-        if !options.deliver || !options.is_plain() || self.engine.config().is_foreign(jid) {
+        if !options.deliver
+            || !options.is_plain()
+            || subscriber.row.is_by_office
+            || self.engine.config().is_foreign(jid)
+        {
             return None;
         }
         let (index, to) = match jid.resource() {

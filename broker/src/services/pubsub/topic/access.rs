@@ -35,6 +35,8 @@ pub(crate) struct Access {
     pub(super) is_unwritten: bool,
     /// The count of [changes](crate::policy::Policies::changes) of policies at which all this was true.
     pub(super) policy_changes: u64,
+    /// It holds only until a thing has another owner.
+    pub(super) has_tenure: bool,
     /// `pubsub#deliver_notifications` and `pubsub#deliver_payloads`.
     pub(super) delivers_notifications: bool,
     pub(super) delivers_payloads: bool,
@@ -128,6 +130,7 @@ impl Evaluation<'_> {
             keeps_nothing: self.keeps_nothing(node),
             is_unconfigured: node.is_unconfigured(),
             is_unwritten: false,
+            has_tenure: node.row.tenure.as_ref().is_some_and(|tenure| !tenure.has_ended),
             policy_changes: self.config.policies.changes(),
             volatile_bytes_max: (is_plain && !is_observed && !ends_history)
                 .then(|| config.payload_bound(self.limits(), self.feature_level).bytes),
@@ -161,7 +164,11 @@ impl Evaluation<'_> {
         Ok(fleets)
     }
 
-    fn all_affiliated(&self, node: &Node) -> Result<Vec<(String, Affiliation)>, StanzaError> {
+    /// The stored affiliations of a node.
+    pub(in crate::services::pubsub) fn all_affiliated(
+        &self,
+        node: &Node,
+    ) -> Result<Vec<(String, Affiliation)>, StanzaError> {
         let count = usize::try_from(node.state.affiliations).unwrap_or(usize::MAX);
         if count == node.row.owners.len() {
             let owners = node.row.owners.iter();

@@ -2,6 +2,7 @@
 //! one step, so they share a commit.
 
 use super::browsing::Change;
+use super::screening::Things;
 use crate::browse::{BRIDGED_MAX, Bridged, Browsed};
 use crate::engine::{Io, OPERATOR_RESOURCE, Transaction, browsing};
 use crate::pubsub::PubsubService;
@@ -9,10 +10,10 @@ use heronry_xmpp::stanza::{ErrorType, StanzaError};
 
 impl PubsubService<'_> {
     /// Publishes messages up to the first that has to wait, and answers when all are committed.
-    pub(super) fn publish_bridged(&mut self, ticket: u64, bridged: &Bridged, io: &mut Io<'_>) {
+    pub(super) fn publish_bridged(&mut self, ticket: u64, bridged: &Bridged, things: &Things, io: &mut Io<'_>) {
         let (mut found, resource) = (Browsed::default(), format!("{OPERATOR_RESOURCE}/{}", bridged.sink));
         for publish in bridged.publishes.iter().take(BRIDGED_MAX) {
-            let change = Change::Publish(&publish.message);
+            let change = Change::Publish(&publish.message, things);
             let (transaction, published) = self.evaluate_change(&publish.topic, &resource, change, io);
             self.engine.finish(transaction, io);
             let sentence = |error: &StanzaError| error.text.as_deref().map_or_else(|| error.to_string(), str::to_owned);

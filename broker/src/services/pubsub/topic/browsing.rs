@@ -7,7 +7,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use super::level;
-use crate::browse::{Browse, Browsed, Level, Names, PageOf, Publication, Publish, Topic, TopicNode};
+use super::screening::{Publishing, Things};
+use crate::browse::{Browse, Browsed, Level, Names, PageOf, Publication, Topic, TopicNode};
 use crate::engine::browsing::{self, PAGE_BYTES};
 use crate::engine::{Config, Engine, Io, OPERATOR_RESOURCE, Transaction};
 use crate::link::mqtt::Message;
@@ -37,7 +38,8 @@ type Result<T> = std::result::Result<T, StanzaError>;
 /// What an operator does to a topic.
 #[derive(Clone, Copy)]
 pub(super) enum Change<'a> {
-    Publish(&'a Message),
+    /// With what is known about the name in a topic of a shadow.
+    Publish(&'a Message, &'a Things),
     Clear,
     Delete,
 }
@@ -92,10 +94,12 @@ impl PubsubService<'_> {
                 let found = self.pubsub.topics.watches.view(view, io.elapsed).ok_or_else(full);
                 browsing::answer(self.engine, Transaction::of_shard(), ticket, found, io);
             }
-            Browse::Publish(Publish { topic, message }) => {
-                self.change_topic(ticket, topic, Change::Publish(message), io);
+            Browse::Publish(publish) => {
+                self.publish_screened(ticket, Publishing::Message(publish.clone()), Things::new(), io);
             }
-            Browse::Bridged(bridged) => self.publish_bridged(ticket, bridged, io),
+            Browse::Bridged(bridged) => {
+                self.publish_screened(ticket, Publishing::Bridged(bridged.clone()), Things::new(), io);
+            }
             Browse::Clear(topic) => self.change_topic(ticket, topic, Change::Clear, io),
             Browse::Delete(topic) => self.change_topic(ticket, topic, Change::Delete, io),
             _ => return false,
@@ -183,7 +187,7 @@ impl PubsubService<'_> {
         });
     }
 
-    fn change_topic(&mut self, ticket: u64, topic: &str, change: Change<'_>, io: &mut Io<'_>) {
+    pub(super) fn change_topic(&mut self, ticket: u64, topic: &str, change: Change<'_>, io: &mut Io<'_>) {
         let (transaction, changed) = self.evaluate_change(topic, OPERATOR_RESOURCE, change, io);
         let found = changed.map(|()| Browsed::default());
         browsing::answer(self.engine, transaction, ticket, found, io);
@@ -206,7 +210,7 @@ impl PubsubService<'_> {
             return (Transaction::of_shard(), Err(StanzaError::resource_constraint()));
         };
         let (action, source) = match change {
-            Change::Publish(message) => {
+            Change::Publish(message, _) => {
                 let items = vec![NewItem {
                     id: None,
                     payload: Some(Verbatim::known(&message.to_xml())),
@@ -226,6 +230,9 @@ impl PubsubService<'_> {
         let mut transaction = Transaction::of_node(&address);
         let answer = self.at_node(&mut transaction, &address, &operator, io, |evaluation| {
             evaluation.topic.source = source;
+            if let Change::Publish(_, things) = change {
+                evaluation.topic.things.clone_from(things);
+            }
             match has_no_node && evaluation.node_if_any()?.is_none() {
                 true => Ok(None),
                 false => evaluation.request(action),

@@ -1,5 +1,6 @@
 //! The cache of topics that are published to. An entry is removed by the evaluation that changes its node's rights or
-//! subscribers. A change of policy outdates all entries, and each is replaced at its topic's next publish.
+//! subscribers. A change of policy outdates all entries, and one of a thing's owner those with a tenure. Each is replaced at
+//! its topic's next publish.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::access::Access;
-use crate::engine::Config;
+use crate::engine::{Engine, owners};
 use crate::pubsub::topic::peer::Publish;
 use heronry_rows::Timestamp;
 
@@ -22,12 +23,20 @@ pub(super) struct Cache {
 struct Entry {
     access: Arc<Access>,
     unstored: Option<Unstored>,
+    /// The count of [changes](owners::changes) of owners when it was made.
+    owner_changes: u64,
 }
 
 /// The last message of a topic, if it had QoS 0 and is no item, and when it came.
 pub(super) type Unstored = (Publish, Timestamp);
 
 impl Entry {
+    #[inline]
+    fn is_current(&self, engine: &Engine) -> bool {
+        self.access.policy_changes == engine.config().policies.changes()
+            && (!self.access.has_tenure || self.owner_changes == owners::changes(engine))
+    }
+
     fn size(&self, topic: &str) -> usize {
         let unstored = self.unstored.as_ref().map_or(0, |(publish, _)| publish.encoded_len());
         size_of::<Self>() + size_of::<Access>() + topic.len() + self.access.size() + unstored
@@ -40,18 +49,19 @@ impl Cache {
         self.entries.get(topic).map(|entry| Arc::clone(&entry.access))
     }
 
-    /// A topic's entry, unless a policy has changed since it was made.
-    pub(super) fn current(&self, topic: &str, config: &Config) -> Option<Arc<Access>> {
-        let access = self.access(topic);
-        access.filter(|access| access.policy_changes == config.policies.changes())
+    /// A topic's entry, unless it is outdated.
+    pub(super) fn current(&self, topic: &str, engine: &Engine) -> Option<Arc<Access>> {
+        let entry = self.entries.get(topic).filter(|entry| entry.is_current(engine));
+        entry.map(|entry| Arc::clone(&entry.access))
     }
 
     /// Adds a topic, or replaces its entry if that is outdated.
-    pub(super) fn add(&mut self, topic: &str, access: &Arc<Access>, bytes_max: usize) {
+    pub(super) fn add(&mut self, topic: &str, access: &Arc<Access>, engine: &Engine) {
+        let bytes_max = engine.config().limits.mqtt.topic_cache_bytes;
         let mut unstored = None;
         if let Some(entry) = self.entries.get(topic) {
             // Rights without a node may be those of one publisher: the latest is the likeliest to come again.
-            if entry.access.policy_changes == access.policy_changes && !entry.access.is_unwritten {
+            if entry.is_current(engine) && !entry.access.is_unwritten {
                 return;
             }
             unstored = self.take_unstored(topic).filter(|_| !access.keeps_nothing);
@@ -61,6 +71,7 @@ impl Cache {
         let entry = Entry {
             access: Arc::clone(access),
             unstored,
+            owner_changes: owners::changes(engine),
         };
         self.bytes += entry.size(topic);
         self.entries.insert(topic.into(), entry);

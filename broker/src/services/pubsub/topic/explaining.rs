@@ -9,6 +9,7 @@ use heronry_xmpp::jid;
 impl PubsubService<'_> {
     /// See [`Service::explain`](crate::engine::Service::explain).
     pub(crate) fn explain_at_node(&self, attempt: &mut Explained<'_>, io: &Io<'_>) -> Result<(), Denial> {
+        self.explain_at_shadow(attempt, io)?;
         if self.engine.config().shard_of(attempt.topic) != self.engine.id() {
             attempt.further_slots.push(jid::slot(attempt.topic));
             return Ok(());
@@ -34,7 +35,7 @@ fn decide(cx: &Evaluation<'_>, attempt: &Explained<'_>) -> Result<(), Denial> {
         let subscriptions = cx
             .subscriptions_of(&node, &cx.origin.to_bare())
             .map_err(|_| Denial::Unreadable)?;
-        standing.is_subscribed = subscriptions.iter().any(|found| !found.row.pending);
+        standing.is_subscribed = subscriptions.iter().any(|found| cx.is_in_force(found));
         drop(cx.may_read_node(&node, standing)?);
         if !node.config.subscribe {
             return Err(NodeDenial::Unlisted.into());

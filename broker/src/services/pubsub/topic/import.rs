@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::screening::Things;
 use crate::engine::{Administered, Effect, Io, OPERATOR_RESOURCE, Transaction};
 use crate::link::mqtt::{ImportedValue, Message};
 use crate::pubsub::payload::NewItem;
@@ -19,14 +20,17 @@ const ITEM: &str = "imported";
 
 impl PubsubService<'_> {
     /// See [`Administer::Retain`](crate::shard::Administer::Retain).
-    pub(crate) fn import_value(&mut self, ticket: u64, value: &ImportedValue, io: &mut Io<'_>) {
+    pub(super) fn import_value(&mut self, ticket: u64, value: &ImportedValue, things: Things, io: &mut Io<'_>) {
         let operator = Jid::parse(&format!("{}/{OPERATOR_RESOURCE}", value.domain)).ok();
         let address = NodeAddress::of_entity(&value.node).filter(|address| !self.pubsub.is_closing(address));
         let (mut transaction, result) = match address.zip(operator) {
             Some((address, operator)) => {
                 self.store_last_message(&address, io);
                 let mut transaction = Transaction::of_node(&address);
-                let import = |evaluation: &mut Evaluation<'_>| evaluation.import(&value.message);
+                let import = |evaluation: &mut Evaluation<'_>| {
+                    evaluation.topic.things = things;
+                    evaluation.import(&value.message)
+                };
                 let result = self.at_node(&mut transaction, &address, &operator, io, import);
                 (transaction, result.unwrap_or_else(refused))
             }

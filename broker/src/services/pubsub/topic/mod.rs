@@ -8,6 +8,7 @@
 //! `states` has the retained values that say whether devices are connected, and `bridging` takes what sinks bring in.
 //! `index` matches filters, `credit` bounds QoS 0, `peer` has the messages between shards, and `rows` the stored forms.
 //! `usage` removes the topics that nobody needs, and `things` has those of things and their shadows.
+//! `screening` keeps all other publishes off those.
 //! `browsing` answers operators, with `level` for the tree of topics and `watch` for live views and rates.
 
 mod access;
@@ -30,6 +31,7 @@ pub(crate) mod recording;
 mod retained;
 mod routes;
 pub(crate) mod rows;
+pub(super) mod screening;
 mod sending;
 pub(super) mod states;
 pub(crate) mod things;
@@ -53,6 +55,8 @@ pub(crate) struct Topics {
     cache: cache::Cache,
     /// Publishes that wait for their topic, in order. The open frames of connections bound them.
     parked: BTreeMap<String, VecDeque<publishing::Parked>>,
+    /// Requests of operators that wait for a thing's shard, by the number of the query. Beyond `forwards_max`: refused.
+    pub(crate) screenings: BTreeMap<u64, screening::Screening>,
 }
 
 impl Topics {

@@ -33,6 +33,8 @@ pub(crate) struct AsTopic<'a> {
     pub(crate) topics: Option<&'a Topics>,
     /// The engine that has the streams; `None` where nothing is published.
     pub(crate) engine: Option<&'a Engine>,
+    /// What the shards of things have said about the names in topics of shadows.
+    pub(crate) things: super::screening::Things,
     /// Whether the streams have admitted the published items.
     pub(super) is_admitted: bool,
     /// The message that the item was made of.
@@ -362,13 +364,15 @@ impl Evaluation<'_> {
             return Ok(outcome);
         }
         let cache = self.topic.topics.map(|topics| &topics.cache);
-        let access = self.access_now(cache.and_then(|cache| cache.current(self.address.entity(), self.config)))?;
+        let cached = cache.and_then(|cache| cache.current(self.address.entity(), self.topic.engine?));
+        let access = self.access_now(cached)?;
         let has_stamps = self.feature_level >= crate::levels::SEQUENCER;
         outcome.routed = (!self.topic.messages.is_empty()).then(|| Publication {
             topic: self.address.entity().to_owned(),
             publisher: self.origin.to_string(),
             messages: std::mem::take(&mut self.topic.messages),
             at: if has_stamps { self.now.0 } else { 0 },
+            commands: Vec::new(),
         });
         outcome.recorded = (!self.topic.recorded.is_empty()).then(|| Recorded {
             publisher: self.origin.to_string(),
@@ -407,8 +411,7 @@ impl PubsubService<'_> {
             cache.take_unstored(address.entity());
         }
         let Some(access) = outcome.access else { return };
-        let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
-        cache.add(address.entity(), &access, bytes_max);
+        cache.add(address.entity(), &access, self.engine);
         if let Some(recorded) = outcome.recorded {
             recorded.append(self.engine, transaction, (address.entity(), &access), io);
         }

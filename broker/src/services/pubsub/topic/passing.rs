@@ -30,7 +30,7 @@ impl PubsubService<'_> {
         if !may_be_unstored || !topics.may_pass_on(self.engine, topic, account) {
             return None;
         }
-        let access = match topics.cache.current(topic, config) {
+        let access = match topics.cache.current(topic, self.engine) {
             Some(access) => access,
             None => self.read_access(topic, account, io)?,
         };
@@ -39,7 +39,7 @@ impl PubsubService<'_> {
 
     /// The rights at a topic that has a node. They are cached from now on.
     pub(super) fn stored_access(&mut self, topic: &str, account: &str, io: &Io<'_>) -> Option<Arc<Access>> {
-        let cached = self.pubsub.topics.cache.current(topic, self.engine.config());
+        let cached = self.pubsub.topics.cache.current(topic, self.engine);
         let access = cached.or_else(|| self.read_access(topic, account, io));
         access.filter(|access| !access.is_unwritten)
     }
@@ -57,8 +57,7 @@ impl PubsubService<'_> {
             };
             access.ok().map(Arc::new)
         })?;
-        let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
-        self.pubsub.topics.cache.add(topic, &access, bytes_max);
+        self.pubsub.topics.cache.add(topic, &access, self.engine);
         Some(access)
     }
 
@@ -130,7 +129,7 @@ impl Topics {
         if !message.is_volatile() || !self.may_pass_on(engine, topic, account) {
             return None;
         }
-        let access = self.cache.current(topic, engine.config());
+        let access = self.cache.current(topic, engine);
         access.filter(|access| passes(access, account, message, engine))
     }
 }

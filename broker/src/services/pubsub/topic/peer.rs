@@ -248,6 +248,9 @@ pub(crate) struct Publication {
     /// As [`Routing::at`]; 0 below feature level 11.
     #[prost(uint64, tag = "4")]
     pub(crate) at: u64,
+    /// What it sets at a thing, if it is of the things service. Older programs neither set nor read it.
+    #[prost(message, repeated, tag = "97")]
+    pub(crate) commands: Vec<super::things::Commanded>,
 }
 
 /// A publication for the subscribers in one shard.

@@ -171,8 +171,8 @@ impl PubsubService<'_> {
         Ok(taken)
     }
 
-    /// A will, or a message with QoS 2, from a session of `from`.
-    pub(crate) fn topic_takes_durably(
+    /// A will that needs no screening or has passed it, or a message with QoS 2, from a session of `from`.
+    pub(super) fn take_durably(
         &mut self,
         transaction: &mut Transaction,
         from: ShardId,
@@ -223,7 +223,7 @@ impl PubsubService<'_> {
             payload: Some(Verbatim::known(&publish.message.to_xml())),
         };
         let needs_routing = publish.is_sequenced && publish.at.is_none() && !matches!(mode, Mode::Delivered(_));
-        let cached = self.pubsub.topics.cache.current(&publish.topic, self.engine.config());
+        let cached = self.pubsub.topics.cache.current(&publish.topic, self.engine);
         let (mut taken, mut is_strained) = (None, false);
         let answer = self.at_node(transaction, address, &origin, io, |evaluation| {
             evaluation.topic.source = Some(publish.message.clone());
@@ -254,9 +254,9 @@ impl PubsubService<'_> {
         });
         match (answer, taken) {
             (Ok(()), taken) => {
-                let (taken, bytes_max) = (taken.flatten(), self.engine.config().limits.mqtt.topic_cache_bytes);
+                let taken = taken.flatten();
                 if let Some((access, _)) = &taken {
-                    self.pubsub.topics.cache.add(&publish.topic, access, bytes_max);
+                    self.pubsub.topics.cache.add(&publish.topic, access, self.engine);
                 }
                 Ok(taken)
             }

@@ -30,6 +30,7 @@ impl PubsubService<'_> {
             publisher: publish.publisher,
             messages: vec![publish.message],
             at: routing.at,
+            commands: Vec::new(),
         };
         match is_will {
             true => self.send_screened(transaction, publication, routing.audiences, io),

@@ -5,14 +5,13 @@
 //! readers of each message. Only the thing's shard knows whether a name is a thing's, so all else passes that shard first.
 
 use super::access::Access;
-use super::index::unqualified;
-use super::peer::{Audience, Deliver, EffectBody, Publication, account_of};
+use super::peer::{Audience, Deliver, EffectBody, Publication};
+use super::screening::{ScreenedWill, thing_named_by};
 use crate::engine::rights::Accounts;
 use crate::engine::{Config, Engine, Io, RefusalReason, Transaction};
 use crate::levels;
 use crate::link::mqtt::Message;
 use crate::pubsub::PubsubService;
-use crate::tables::{Table, account_key};
 use heronry_xmpp::jid::{BareJid, local_account};
 
 /// What the topics begin with by which a thing speaks JSON.
@@ -36,6 +35,10 @@ pub(crate) fn is_for_service(topic: &str) -> bool {
 /// The element of a message in which a publish goes to the things service: it has `topic`, `qos`, and the payload in
 /// base64.
 pub(crate) const PUBLISHED: &str = "published";
+
+/// An attribute of [`PUBLISHED`]: the topic is one of a profile's commands, and the question is only whether the thing
+/// would get the publish.
+pub(crate) const COMMAND: &str = "command";
 
 /// The application condition of a refusal that the client has been told on [`EVENTS`].
 pub(crate) const TOLD: &str = "told";
@@ -85,6 +88,11 @@ impl<'t> ShadowTopic<'t> {
         Self { action, ..self }
     }
 
+    /// Whether clients make requests at it.
+    pub(crate) fn is_request(self) -> bool {
+        matches!(self.action, "get" | "update" | "delete")
+    }
+
     /// Whether only the things service publishes to it, if it is a thing's.
     pub(crate) fn is_response(self) -> bool {
         self.action.contains('/')
@@ -109,6 +117,21 @@ pub(crate) fn below_prefix<'t>(engine: &Engine, topic: &'t str) -> Option<&'t st
         .then_some(rest)
 }
 
+/// Parameters that a message sets at a thing for one caller. The caller's right is asked about again when the message
+/// leaves a queue.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Commanded {
+    /// This and `caller` are bare JIDs.
+    #[prost(string, tag = "1")]
+    pub(crate) thing: String,
+    #[prost(string, tag = "2")]
+    pub(crate) caller: String,
+    #[prost(message, required, tag = "3")]
+    pub(crate) node: heronry_xmpp::xep::iot::NodeRef,
+    #[prost(string, repeated, tag = "4")]
+    pub(crate) names: Vec<String>,
+}
+
 /// A client of an account has subscribed to what waits for a thing, or has returned with such a subscription.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Subscribed {
@@ -127,10 +150,24 @@ pub(crate) struct Screened {
     publication: Publication,
     #[prost(message, repeated, tag = "3")]
     audiences: Vec<Audience>,
+    /// A will that its topic has yet to take, in place of a publication. Not below feature level 18.
+    #[prost(message, optional, boxed, tag = "4")]
+    will: Option<Box<ScreenedWill>>,
+}
+
+impl Screened {
+    /// A will whose topic names this account.
+    pub(super) fn of_will(account: String, will: ScreenedWill) -> Self {
+        Self {
+            account,
+            will: Some(Box::new(will)),
+            ..Self::default()
+        }
+    }
 }
 
 impl PubsubService<'_> {
-    /// As [`Self::send_publication`], for one that nobody has asked a thing's shard about: an item, or a will.
+    /// As [`Self::send_publication`], for an item or a will, whose topic may be a thing's by now.
     pub(super) fn send_screened(
         &mut self,
         transaction: &mut Transaction,
@@ -138,9 +175,7 @@ impl PubsubService<'_> {
         audiences: Vec<Audience>,
         io: &mut Io<'_>,
     ) {
-        let shadow = ShadowTopic::of(self.engine, unqualified(&publication.topic)).filter(|_| !audiences.is_empty());
-        let domain = || account_of(&publication.topic).strip_prefix(&*self.engine.config().pubsub_label);
-        let account = shadow.and_then(|shadow| shadow.account(domain()?.strip_prefix('.')?));
+        let account = thing_named_by(self.engine, &publication.topic).filter(|_| !audiences.is_empty());
         let Some(account) = account else {
             return self.send_publication(transaction, publication, audiences, io);
         };
@@ -149,17 +184,19 @@ impl PubsubService<'_> {
             account: account.to_string(),
             publication,
             audiences,
+            will: None,
         });
         self.engine.enqueue_effect(transaction, home, screened.into(), io);
     }
 
     /// Sends a publication on, unless its topic is a thing's.
     pub(crate) fn screen(&mut self, transaction: &mut Transaction, screened: Screened, io: &mut Io<'_>) {
-        let records = account_key(Table::ThingRecord, &screened.account, &[]);
-        if self.engine.scan_or_log(&records, &records, 1, io).is_empty() {
-            self.send_publication(transaction, screened.publication, screened.audiences, io);
-        } else {
+        if let Some(will) = screened.will {
+            self.screen_will(transaction, screened.account, *will, io);
+        } else if self.is_thing(&screened.account, io) {
             io.count_refusal(RefusalReason::MqttPublish);
+        } else {
+            self.send_publication(transaction, screened.publication, screened.audiences, io);
         }
     }
 
@@ -183,6 +220,7 @@ impl Deliver {
                 publisher: String::new(),
                 messages: vec![message],
                 at,
+                commands: Vec::new(),
             },
             readers,
             ..Self::default()

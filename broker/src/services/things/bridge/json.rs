@@ -7,12 +7,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Map, Value as Json, json};
 
-use super::{control, gateway, shadow, twin};
+use super::{commanded, control, gateway, shadow, twin};
 use crate::engine::Activity;
 use crate::engine::rights::Accounts;
 use crate::link::mqtt::Message;
 use crate::pubsub::topic::peer::Deliver;
-use crate::pubsub::topic::things::{CLAIM, EVENTS, PUBLISHED, THINGS, TOLD};
+use crate::pubsub::topic::things::{CLAIM, COMMAND, EVENTS, PUBLISHED, THINGS, TOLD};
 use crate::things::calls::{self, CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply, at_most};
 use crate::things::provisioning::CommandPermit;
@@ -74,10 +74,14 @@ pub(in crate::services::things) fn is_volatile(request: &Request) -> bool {
     topic == Some("report") && request.payload.attr("qos") == Some("0")
 }
 
-/// An MQTT client has published below `$things/`, or to a shadow. A refusal of the former is also an event.
+/// An MQTT client has published below `$things/`, to a shadow, or to a command topic. A refusal of the first is also an
+/// event.
 pub(in crate::services::things) fn published(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let topic = iot::required(&request.payload, "topic")?;
     let payload = payload_of(request)?;
+    if request.payload.attr(COMMAND).is_some() {
+        return profiles::screen_command(cx, &request.sender, topic);
+    }
     let Some(action) = topic.strip_prefix(THINGS) else {
         return shadow::published(cx, &request.sender, topic, &payload);
     };
@@ -217,6 +221,7 @@ pub(super) fn actuate(
         };
     }
     cx.tell_json_briefly(&set_event(&call, set));
+    cx.note_commands(commanded::by_request(cx, request, &node, &call.names)?);
     Ok(())
 }
 

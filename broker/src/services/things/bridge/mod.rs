@@ -3,6 +3,7 @@
 //! The owner's rules are applied before the thing is asked, and again to everything that comes back. Both directions
 //! are durable effects of the thing's shard, so an iq result and the messages that follow it stay in order.
 
+pub(super) mod commanded;
 pub(super) mod control;
 mod document;
 pub(super) mod gateway;

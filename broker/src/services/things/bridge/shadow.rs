@@ -7,7 +7,7 @@ use serde_json::{Map, Value as Json, json};
 
 use super::document::{self, Leaf, State};
 use super::twin::TwinRow;
-use super::{json, sox, state, twin};
+use super::{commanded, json, sox, state, twin};
 use crate::engine::Activity;
 use crate::engine::rights::Accounts;
 use crate::pubsub::topic::peer::Deliver;
@@ -120,6 +120,9 @@ pub(super) fn announce(
         let is_news = !changes.desired.is_empty() || before.delta() != after.delta();
         if let Some(delta) = after.to_delta_json().filter(|_| is_news) {
             publish(cx, topic.at(DELTA), readers, delta, token)?;
+            if readers.are_listed && readers.listed.contains(&cx.home) {
+                cx.note_commands(commanded::by_authors(cx, node, &after.delta())?);
+            }
         }
         let previous = (!before.is_empty()).then(|| before.to_json());
         let documents = json!({"previous": previous, "current": after.to_json()});
@@ -175,10 +178,11 @@ pub(super) fn remind(cx: &mut Evaluation<'_>, node: &NodeRef, state: &State, fil
     let spelling = spelling(cx)?;
     let is_wanted = |topic: &ShadowTopic<'_>| topic::matches(filter, &topic.written(cx.engine.config()));
     let topic = topic_of(&spelling, node).map(|topic| topic.at(DELTA)).filter(is_wanted);
-    match topic.zip(state.to_delta_json()) {
-        Some((topic, delta)) => publish(cx, topic, &Readers::only(cx.home.clone()), delta, None),
-        None => Ok(()),
+    if let Some((topic, delta)) = topic.zip(state.to_delta_json()) {
+        publish(cx, topic, &Readers::only(cx.home.clone()), delta, None)?;
+        cx.note_commands(commanded::by_authors(cx, node, &state.delta())?);
     }
+    Ok(())
 }
 
 /// Returns whether the owner's rules allow the request.

@@ -13,11 +13,12 @@ use super::twin::{StoredField, TwinRow};
 use super::{Protocol, calls_of, control, gateway, json, sox, twin};
 use crate::engine::Activity;
 use crate::levels;
+use crate::pubsub::topic::things::ShadowTopic;
 use crate::rows::unreadable;
 use crate::things::calls::{CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, Reply, at_most};
 use crate::things::index::IndexTerm;
-use crate::things::registry::NODE_BYTES_MAX;
+use crate::things::registry::{NODE_BYTES_MAX, RecordRow};
 use crate::things::route::{Request, service_of};
 use crate::things::{Result, provisioning};
 use heronry_xmpp::jid::BareJid;
@@ -260,6 +261,29 @@ pub(super) fn rights(
         true => Ok(Some(Selection::default())),
         false => provisioning::rights_at(cx, &query(action, node, account), node),
     }
+}
+
+/// Whether the owner lets an account get the messages of a shadow's topic, or make the request that the topic stands for.
+/// The topics of a name that is no thing's are ordinary ones.
+pub(in crate::services::things) fn allows_at_shadow(
+    cx: &Evaluation<'_>,
+    topic: ShadowTopic<'_>,
+    account: &BareJid,
+    is_reading: bool,
+) -> Result<bool> {
+    if *account == cx.home || cx.all::<RecordRow>("", 1)?.is_empty() {
+        return Ok(true);
+    }
+    let node = NodeRef::new(topic.name);
+    // A metered contract allows requests, and no announcements.
+    let may_request = |action| provisioning::lasting_rights_at(cx, &query(action, &node, account), &node);
+    Ok(match (is_reading, topic.action) {
+        (true, "get/accepted") | (false, "get") => may_request(Action::Read)?.is_some(),
+        (false, "update") => may_request(Action::Control)?.is_some(),
+        (false, "delete") => RecordRow::governing(cx, &node)?.is_some_and(|record| record.owner == account.as_str()),
+        (true, action) if !action.ends_with("/rejected") => rights(cx, Action::Read, &node, account)?.is_some(),
+        _ => true,
+    })
 }
 
 /// `conflict` unless the twin has the version that a request expects.

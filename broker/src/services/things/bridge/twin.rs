@@ -112,12 +112,12 @@ impl Row for TwinRow {
 
 impl TwinRow {
     /// The twin of a node, which may be empty; `None` if no record governs the node.
-    pub(super) fn of(cx: &Evaluation<'_>, node: &NodeRef) -> Result<Option<Self>> {
+    pub(in crate::services::things) fn of(cx: &Evaluation<'_>, node: &NodeRef) -> Result<Option<Self>> {
         let Some(record) = RecordRow::governing(cx, node)? else {
             return Ok(None);
         };
         let stored = cx.get::<Self>(&cx.key::<Self>(node_key(node)))?;
-        let twin = stored.filter(|twin| twin.is_of(&record)).unwrap_or_default();
+        let twin = stored.unwrap_or_default().under(cx, &record)?;
         Ok(Some(Self {
             node: node.clone(),
             owner: record.owner,
@@ -149,8 +149,23 @@ impl TwinRow {
         with_values.map(leaf).collect()
     }
 
-    fn is_of(&self, record: &RecordRow) -> bool {
-        self.owner.is_empty() || self.owner == record.owner
+    /// Whether it has any value, reported or desired.
+    pub(in crate::services::things) fn has_values(&self) -> bool {
+        !self.fields.is_empty() || !self.desired.is_empty()
+    }
+
+    /// What counts under the record that governs it. The twins of a device's nodes are too many to delete when the device
+    /// changes hands, so their older values are left out here.
+    fn under(mut self, cx: &Evaluation<'_>, record: &RecordRow) -> Result<Self> {
+        if !self.owner.is_empty() && self.owner != record.owner {
+            return Ok(Self::default());
+        }
+        if record.node.is_device() && self.has_values() {
+            let since = cx.device()?.changed_hands;
+            self.fields.retain(|field| field.received >= since);
+            self.desired.retain(|leaf| leaf.at >= since);
+        }
+        Ok(self)
     }
 }
 
@@ -244,7 +259,8 @@ pub(in crate::services::things) fn fields(cx: &Evaluation<'_>, nodes: &[NodeRef]
     }
     let mut fields = Vec::new();
     for twin in twins {
-        if RecordRow::governing(cx, &twin.node)?.is_some_and(|record| twin.is_of(&record)) {
+        if let Some(record) = RecordRow::governing(cx, &twin.node)? {
+            let twin = twin.under(cx, &record)?;
             for stored in &twin.fields {
                 let field = Field::parse(&stored_element(&stored.element)?, &twin.node, &stored.timestamp)?;
                 fields.push((field, stored.received));

@@ -7,7 +7,7 @@ use crate::engine::rights::Accounts;
 use crate::link::mqtt::Message;
 use crate::pubsub::topic::peer::Deliver;
 use crate::things::Result;
-use crate::things::bridge::{asleep, control, twin};
+use crate::things::bridge::{asleep, commanded, control, twin};
 use crate::things::calls::{self, CallRow, Purpose};
 use crate::things::evaluation::{Evaluation, at_most};
 use crate::things::provisioning::CommandPermit;
@@ -40,7 +40,7 @@ pub(in crate::services::things) fn actuate(
     call.session = BRIDGE.into();
     call.store(cx)?;
     let seconds = u32::try_from(cx.limits.answer_timeout.as_secs()).unwrap_or(u32::MAX);
-    for (.., command) in &orders {
+    for (node, name, command) in &orders {
         let message = Message {
             topic: command.topic.clone(),
             payload: command.payload.clone(),
@@ -56,6 +56,7 @@ pub(in crate::services::things) fn actuate(
         cx.caused
             .told
             .push((shard, Deliver::of_things(topic, message, readers, cx.now)));
+        cx.note_commands(commanded::by_request(cx, request, node, std::slice::from_ref(name))?);
         cx.count(Activity::Profile("sent"));
     }
     end_if_set(cx, &call, request, &orders)

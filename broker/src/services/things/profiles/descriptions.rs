@@ -94,6 +94,12 @@ pub(super) fn command(
     Ok(mapping.and_then(|mapping| mapping.command(thing, name, value)))
 }
 
+/// Whether the birth of an edge node, or of one of its devices, takes commands at this topic.
+pub(super) fn is_born_at(cx: &Evaluation<'_>, device: &str, topic: &str) -> Result<bool> {
+    let row = cx.get::<DescriptionRow>(&cx.key::<DescriptionRow>(birth_key(device)))?;
+    Ok(row.is_some_and(|row| row.birth.topic == topic))
+}
+
 /// A description without content has no row.
 fn replace(cx: &mut Evaluation<'_>, key: &heronry_rows::Key, row: &DescriptionRow) -> Result<()> {
     match row.mapping.reports.is_empty() && row.mapping.controls.is_empty() && row.birth == Birth::default() {

@@ -20,16 +20,17 @@ pub use file::Profile;
 use bytes::Bytes;
 
 use super::bridge::twin;
-use super::evaluation::Evaluation;
+use super::evaluation::{Evaluation, Reply};
 use super::registry::{self, RecordRow};
-use super::{Result, notices, provisioning};
+use super::{Result, Settings, notices, provisioning};
 use crate::engine::Activity;
 use crate::engine::account::management::{self, AccountRow};
+use crate::engine::rights::{Content, Denial, Facts, Party, may_read};
 use crate::link::mqtt::Message;
 use crate::link::mqtt::fleet::FleetRow;
 use crate::pubsub::topic::rows::fleet_key;
 use heronry_mqtt::topic;
-use heronry_xmpp::jid::Jid;
+use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::iot::json::NAME_BYTES_MAX;
@@ -212,6 +213,52 @@ pub(super) fn hears(cx: &Evaluation<'_>, publisher: Option<&str>, topic: &str) -
         selection: Selection::default(),
     };
     provisioning::is_unrestricted(cx, &query)
+}
+
+/// Answers whether a publish would be withheld from the home as a command. `redirect` says that it is an ordinary one.
+pub(super) fn screen_command(cx: &Evaluation<'_>, publisher: &BareJid, topic: &str) -> Result<Reply> {
+    Err(command_denial(cx, publisher, topic)?.map_or_else(StanzaError::redirect, |denial| denial.error()))
+}
+
+/// Why the home would not get a publish, if that is to a topic at which its profile sends it commands.
+pub(super) fn command_denial(cx: &Evaluation<'_>, publisher: &BareJid, topic: &str) -> Result<Option<Denial>> {
+    let Some((profile, name)) = of_thing(cx)?.filter(|_| *publisher != cx.home) else {
+        return Ok(None);
+    };
+    let is_own = profile.commanded_name(topic) == Some(&*name)
+        && match sparkplug::commanded(topic).filter(|_| profile.is_sparkplug) {
+            // Another group may have an edge node of the same name.
+            Some((_, device)) => descriptions::is_born_at(cx, device, topic)?,
+            None => true,
+        };
+    if !is_own {
+        return Ok(None);
+    }
+    let content = Content {
+        unwanted_command_of: (!hears(cx, Some(publisher.as_str()), topic)?).then_some(Some(publisher.as_str())),
+        ..Content::default()
+    };
+    let (facts, thing) = (
+        Facts::without_rows(cx.engine.config()),
+        Party::named(cx.home.as_str(), None),
+    );
+    Ok(may_read(&facts, &thing, (), &content).err())
+}
+
+impl Settings {
+    /// The name of a thing in a topic at which some profile sends commands.
+    #[inline]
+    pub(crate) fn commanded_name<'t>(&self, topic: &'t str) -> Option<&'t str> {
+        self.profiles.iter().find_map(|profile| profile.commanded_name(topic))
+    }
+}
+
+impl Profile {
+    fn commanded_name<'t>(&self, topic: &'t str) -> Option<&'t str> {
+        let edge = self.is_sparkplug.then(|| sparkplug::commanded(topic)).flatten();
+        let mut controls = self.mapping.controls.iter();
+        (edge.map(|(edge, _)| edge)).or_else(|| controls.find_map(|control| template::name_in(&control.topic, topic)))
+    }
 }
 
 /// The home's profile and its name in topics. A profile that the configuration no longer has counts as none.

@@ -3,7 +3,6 @@
 use crate::things::bridge::twin::TwinRow;
 use crate::things::evaluation::{Evaluation, Reply};
 use crate::things::route::Request;
-use crate::things::row::node_key;
 use crate::things::{Result, provisioning};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::provisioning::{Action, Query};
@@ -37,7 +36,7 @@ pub(in crate::services::things) fn browse(cx: &Evaluation<'_>, request: &Request
         false => Vec::from_iter(exists(cx, &named)?.then(|| named.clone())),
     };
     let is_complete = nodes.len() <= LISTED_MAX;
-    nodes.retain(|node| may_read(node).unwrap_or_default());
+    nodes.retain(|node| may_read(node).unwrap_or_default() && exists(cx, node).unwrap_or_default());
     if nodes.is_empty() && !may_read(&named)? {
         return Err(provisioning::denied());
     }
@@ -66,9 +65,9 @@ pub(in crate::services::things) fn browse(cx: &Evaluation<'_>, request: &Request
     )))
 }
 
-/// Whether a node has reported something.
+/// Whether a node has reported something since the thing has last changed hands.
 pub(super) fn exists(cx: &Evaluation<'_>, node: &NodeRef) -> Result<bool> {
-    Ok(!node.is_device() && cx.get::<TwinRow>(&cx.key::<TwinRow>(node_key(node)))?.is_some())
+    Ok(!node.is_device() && TwinRow::of(cx, node)?.is_some_and(|twin| twin.has_values()))
 }
 
 /// One more than [`LISTED_MAX`] at most, in the order of their ids.

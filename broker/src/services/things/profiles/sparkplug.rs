@@ -84,7 +84,7 @@ struct Property {
 pub(super) struct Birth {
     /// The topic of its commands.
     #[prost(string, tag = "1")]
-    topic: String,
+    pub(super) topic: String,
     #[prost(message, repeated, tag = "2")]
     metrics: Vec<Declared>,
 }
@@ -102,6 +102,16 @@ struct Declared {
     unit: String,
     #[prost(bool, tag = "5")]
     is_read_only: bool,
+}
+
+/// The edge node and the device, which may be empty, in the topic of a command (§4.1).
+pub(super) fn commanded(topic: &str) -> Option<(&str, &str)> {
+    let mut levels = topic.strip_prefix("spBv1.0/")?.split('/').skip(1);
+    match (levels.next()?, levels.next()?, levels.next(), levels.next()) {
+        ("NCMD", edge, None, _) => Some((edge, "")),
+        ("DCMD", edge, Some(device), None) => Some((edge, device)),
+        _ => None,
+    }
 }
 
 /// The topic of a birth, a death or data (§4.1).

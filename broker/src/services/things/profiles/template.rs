@@ -123,3 +123,23 @@ fn first_variable(template: &str) -> Option<(&str, &str, &str)> {
     let (variable, after) = rest.split_once('}')?;
     Some((before, variable, after))
 }
+
+/// What `${name}` stands for if a template is this topic, and has that variable alone in a level.
+pub(super) fn name_in<'t>(template: &str, topic: &'t str) -> Option<&'t str> {
+    if !topic.starts_with(template.split('$').next()?) {
+        return None;
+    }
+    let (mut levels, mut name) = (topic.split('/'), None);
+    for level in template.split('/') {
+        let text = levels.next()?;
+        match first_variable(level) {
+            Some((before, variable, after)) => {
+                let part = text.strip_prefix(before)?.strip_suffix(after)?;
+                name = name.or_else(|| (variable == "name").then_some(part));
+            }
+            None if level == text => {}
+            None => return None,
+        }
+    }
+    name.filter(|_| levels.next().is_none())
+}

@@ -13,7 +13,7 @@ use super::evaluation::{Evaluation, Reply, at_most};
 use super::registry::{RecordRow, check_registered, owner_term};
 use super::route::{LABEL, Request};
 use crate::engine::Activity;
-use crate::engine::rights::{Audience, Content, Facts, Party, Target, WritePermit, may_read, may_write};
+use crate::engine::rights::{Audience, Content, DeviceRequest, Facts, Party, Target, WritePermit, may_read, may_write};
 use contracts::Chosen;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{ErrorType, StanzaError};
@@ -115,6 +115,27 @@ pub(super) fn decide(cx: &mut Evaluation<'_>, query: &Query) -> Result<Option<Se
 /// As [`decide`], without questions.
 pub(super) fn allowed(cx: &Evaluation<'_>, query: &Query) -> Result<Option<Selection>> {
     reduce(cx, query, &mut Vec::new(), None)
+}
+
+/// Whether all of a gateway's request is allowed, which cannot be reduced. An account that is no thing has no owner to ask.
+pub(super) fn allows_whole(cx: &Evaluation<'_>, request: &DeviceRequest) -> Result<bool> {
+    if RecordRow::of(cx, &DEVICE)?.is_none() {
+        return Ok(true);
+    }
+    let query = Query {
+        action: if request.is_command {
+            Action::Control
+        } else {
+            Action::Read
+        },
+        caller: request.requester.clone(),
+        selection: Selection {
+            names: request.names.clone(),
+            ..Selection::default()
+        },
+    };
+    Ok(allowed(cx, &query)?
+        .is_some_and(|part| part.names == request.names && part.types.or_all() == query.selection.types.or_all()))
 }
 
 /// The part of a command that is allowed at this moment.

@@ -112,7 +112,8 @@ pub(super) fn claim(cx: &mut Evaluation<'_>, request: &Request, key: &Key) -> Re
         return Ok(None);
     };
     if record.owner.is_empty() {
-        if cx.device()?.changed_hands != 0 {
+        let device = cx.device()?;
+        if device.changed_hands != 0 || (device.has_released_node && !record.node.is_device()) {
             // It may have been reported in the former owner's home.
             cx.delete::<TwinRow>(&cx.key::<TwinRow>(node_key(&record.node)))?;
         }
@@ -192,7 +193,10 @@ pub(super) fn update(cx: &mut Evaluation<'_>, mut record: RecordRow, tags: &Tags
 
 /// §3.16.
 pub(super) fn unregister(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<Reply> {
-    if RecordRow::of(cx, node)?.is_some() {
+    if let Some(record) = RecordRow::of(cx, node)? {
+        if !record.owner.is_empty() {
+            note_release(cx, node)?;
+        }
         cx.delete::<RecordRow>(&cx.key::<RecordRow>(node_key(node)))?;
         cx.delete::<teds::TedsRow>(&cx.key::<teds::TedsRow>(node_key(node)))?;
         forget_owner(cx, node)?;
@@ -212,7 +216,16 @@ fn release(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<()> {
     }
     .store(cx)?;
     cx.count(Activity::Registry("disowned"));
+    note_release(cx, node)?;
     forget_owner(cx, node)
+}
+
+/// Notes that a node has lost its owner, so that the next one gets nothing that is reported until its claim.
+fn note_release(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<()> {
+    if !node.is_device() {
+        cx.change_device(|device| device.has_released_node = true)?;
+    }
+    Ok(())
 }
 
 /// The next owner inherits no rules, questions or values.

@@ -29,7 +29,11 @@ impl ThingsService<'_> {
                 self.send_step(
                     transaction,
                     effect.provider.clone(),
-                    Step::Checked(Checked { waiting, objection }),
+                    Step::Checked(Checked {
+                        waiting,
+                        objection,
+                        missing: None,
+                    }),
                     io,
                 );
             }

@@ -3,6 +3,7 @@
 mod bookmarks;
 mod contracts;
 mod errands;
+mod explaining;
 mod housekeeping;
 pub(super) mod profiles;
 mod rollouts;
@@ -23,6 +24,7 @@ use super::route::{Finder, Handler, LABEL, Request, Route, Sweeper};
 use super::row::{home_of, is_row};
 use super::{Listing, Result};
 use crate::browse::Browse;
+use crate::engine::rights::{Denial, DeviceRequest, Explained};
 use crate::engine::scans::Subject;
 use crate::engine::session::Receipt;
 use crate::engine::{
@@ -485,6 +487,22 @@ impl Service for ThingsService<'_> {
 
     fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
         self.errand_takes(stanza, io) || self.route_of_things(transaction, stanza, io)
+    }
+
+    fn check_request(&mut self, request: &DeviceRequest, io: &mut Io<'_>) -> std::result::Result<(), Denial> {
+        if !self.engine.config().things.enabled {
+            return Ok(());
+        }
+        match self.transact_at_home(&request.device, io, |cx| super::provisioning::allows_whole(cx, request)) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(Denial::Owner),
+            Err(_) => Err(Denial::Unreadable),
+        }
+    }
+
+    fn explain(&mut self, attempt: &mut Explained<'_>, io: &Io<'_>) -> std::result::Result<(), Denial> {
+        self.explain_by_owner(attempt, io)?;
+        self.explain_command(attempt, io)
     }
 
     fn account_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {

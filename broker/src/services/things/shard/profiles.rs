@@ -1,18 +1,20 @@
 //! Profiles in a shard: what MQTT asks and tells the service about the clients of an account.
 
 use super::ThingsService;
-use crate::engine::rights::WritePermit;
+use crate::engine::rights::{Denial, Explained, WritePermit};
 use crate::engine::{Effect, Engine, Io};
 use crate::link::mqtt::Message;
-use crate::policy::Subject;
+use crate::policy::{Action, Subject};
+use crate::pubsub::topic::things::Commanded;
 use crate::rows::read_row;
 use crate::services::ServiceTask;
 use crate::tables::{Table, account_key};
+use crate::things::bridge::commanded;
 use crate::things::calls::{self, Purpose};
 use crate::things::device::DeviceRow;
 use crate::things::evaluation::Evaluation;
 use crate::things::profiles;
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::jid::{self, BareJid, local_account};
 
 /// A message of an account with a profile, on its way to the twin within one step.
 #[derive(Debug)]
@@ -58,6 +60,26 @@ impl ThingsService<'_> {
         }
     }
 
+    /// What the owner of a thing adds to an operator's explanation of a publish to one of its command topics.
+    pub(super) fn explain_command(&self, attempt: &mut Explained<'_>, io: &Io<'_>) -> Result<(), Denial> {
+        let config = self.engine.config();
+        let (service, topic) = attempt.topic.split_once('/').unwrap_or_default();
+        let name = config.things.commanded_name(topic);
+        let name = name.filter(|_| attempt.action != Action::Subscribe);
+        let home = name.and_then(|name| local_account(name, config.domain_of(service)?).ok());
+        let (Some(home), Ok(publisher)) = (home, BareJid::parse(attempt.party.account())) else {
+            return Ok(());
+        };
+        if config.shard_of(home.as_str()) != self.engine.id() {
+            attempt.further_slots.push(jid::slot(home.as_str()));
+            return Ok(());
+        }
+        let denial = look_at_home(self.engine, home, io, |cx| {
+            profiles::command_denial(cx, &publisher, topic)
+        });
+        denial.unwrap_or(Some(Denial::Unreadable)).map_or(Ok(()), Err)
+    }
+
     /// Sends what waits for a thing that has subscribed to a filter. Returns whether it has a profile.
     pub(super) fn profile_subscribes(&mut self, account: &BareJid, filter: &str, io: &mut Io<'_>) -> bool {
         if has_profile(self.engine, account.as_str(), io) != Some(true) {
@@ -78,10 +100,19 @@ pub(crate) fn has_profile(engine: &Engine, account: &str, io: &Io<'_>) -> Option
 }
 
 /// Whether the owner of a thing with a profile allows it a message of another account, or a retained value.
-pub(crate) fn thing_hears(engine: &Engine, account: &str, from: Option<&str>, topic: &str, io: &mut Io<'_>) -> bool {
-    let rows = engine.rows(io);
-    BareJid::parse(account).is_ok_and(|home| {
-        let cx = Evaluation::new(engine, &rows, home, io.now.0, &mut *io.random);
-        profiles::hears(&cx, from, topic).unwrap_or_default()
-    })
+pub(crate) fn thing_hears(engine: &Engine, account: &str, from: Option<&str>, topic: &str, io: &Io<'_>) -> bool {
+    let hears = |home| look_at_home(engine, home, io, |cx| profiles::hears(cx, from, topic));
+    BareJid::parse(account).is_ok_and(|home| hears(home).unwrap_or_default())
+}
+
+/// Whether the caller of a command for a thing of this shard still has the right to it.
+pub(crate) fn may_still_command(engine: &Engine, command: &Commanded, io: &Io<'_>) -> bool {
+    let is_allowed = |home| look_at_home(engine, home, io, |cx| commanded::is_allowed(cx, command));
+    BareJid::parse(&command.thing).is_ok_and(|home| is_allowed(home).unwrap_or_default())
+}
+
+/// Reads the rows of a home. That needs no randomness.
+fn look_at_home<T>(engine: &Engine, home: BareJid, io: &Io<'_>, look: impl FnOnce(&Evaluation<'_>) -> T) -> T {
+    let (rows, mut random) = (engine.rows(io), |bytes: &mut [u8]| bytes.fill(0));
+    look(&Evaluation::new(engine, &rows, home, io.now.0, &mut random))
 }

@@ -267,3 +267,25 @@ fn the_last_signature_is_refused_if_the_thing_was_lost_since_the_first() {
         "ann@example.org does not own bob",
     );
 }
+
+#[test]
+fn an_account_that_is_made_after_a_proposal_is_no_party_of_it() {
+    let (mut world, _) = World::with_bike();
+    let (dan, named) = (desk("dan"), json!({"parties": {"owner": "ann", "office": "dan"}}));
+    world.remove(&dan);
+    let early = world.trust("ann", &proposal(named.clone())).unwrap();
+    has(
+        &world.operator(&proposal(named.clone())).unwrap_err(),
+        "there is no account dan@example.org",
+    );
+    let (jid, keys) = (dan.bare(), vec![heronry_broker::testkit::device_keys().server_side()]);
+    let (shard, add) = (world.shard_of(&jid), heronry_broker::shard::Account { jid, keys });
+    assert_eq!(insist(&mut world, shard, &Administer::Add(add)), Administered::Done);
+    world.sleep(5);
+    world.connect(&dan, conversation::How::Managed);
+    let party = world.party(dan, 3);
+    has(&world.sign(&party, &early).unwrap_err(), "item-not-found");
+    assert_eq!(world.trust("dan", &GetContracts::default()).unwrap().contracts, []);
+    let late = world.trust("ann", &proposal(named)).unwrap();
+    assert_eq!(world.sign(&party, &late).unwrap().signatures.len(), 1);
+}

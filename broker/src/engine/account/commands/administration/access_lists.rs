@@ -91,6 +91,13 @@ impl AccessLists {
         !self.of(AccessList::Blacklist).entries.is_empty()
     }
 
+    /// Whether the blacklist or the whitelist has an entry.
+    #[inline]
+    pub(crate) fn restrict_any(&self) -> bool {
+        let [blacklist, whitelist, _] = &self.0;
+        !blacklist.entries.is_empty() || !whitelist.entries.is_empty()
+    }
+
     /// The bare JIDs of the administrators beside those of the configuration.
     pub(crate) fn admins(&self) -> &[String] {
         &self.of(AccessList::Admins).entries
@@ -120,7 +127,7 @@ impl Config {
     /// Whether the lists cut this address off. Administrators never are, so that they can undo a mistake.
     pub(crate) fn is_barred(&self, jid: &Jid) -> bool {
         let [blacklist, whitelist, _] = &self.access_lists.0;
-        if blacklist.entries.is_empty() && whitelist.entries.is_empty() {
+        if !self.access_lists.restrict_any() {
             return false;
         }
         let is_allowed = whitelist.entries.is_empty()

@@ -59,6 +59,7 @@ impl MqttService<'_> {
             id: 0,
             is_strict: false,
             is_recorded: true,
+            is_for_twin: false,
             is_dispensable: false,
             since,
             answer: None,

@@ -1,25 +1,37 @@
-//! Turns of publishes to shadows. Such a turn asks the twin first, and its topic only if the name is no thing's. Its call
-//! has a number from the beginning, which keeps turns sorted.
+//! Turns of publishes to shadows, and to the command topics of profiles. Such a turn asks the twin first, and its topic only
+//! if the name is no thing's, or the thing would get the command. Its call has a number from the beginning, which keeps
+//! turns sorted.
 
 use std::sync::Arc;
 
-use crate::engine::rights::{Denial, Party};
+use crate::engine::rights::{Asking, Content, Denial, Party};
 use crate::engine::{Engine, Io};
 use crate::link::{Forward, ShardId};
 use crate::mqtt::MqttService;
 use crate::mqtt::session::messages::{Sent, await_answer, number};
 use crate::mqtt::session::rights::{IGNORED, ignores_denied};
 use crate::mqtt::session::{FrameRef, things};
-use crate::pubsub::topic::peer::{Publish, Reply, Routing};
+use crate::pubsub::topic::peer::{Publish, Reply, Routing, account_of};
 use crate::pubsub::topic::things::ShadowTopic;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Condition, Stanza};
 
-/// The question to a twin, if the message is for a shadow.
+/// Whether a client's publish to this topic may have a [`question`].
+#[inline]
+pub(in crate::services::mqtt::session) fn asks_twin(engine: &Engine, client: &str, topic: &str) -> bool {
+    ShadowTopic::of(engine, topic).is_some() || things::commanded_account(engine, client, topic).is_some()
+}
+
+/// The question to a twin, if the message is for a shadow or may be a command.
 #[inline]
 pub(super) fn question(engine: &mut Engine, publish: &Publish, io: &Io<'_>) -> Option<(ShardId, Forward)> {
-    let shadow = ShadowTopic::of(engine, &publish.message.topic)?;
+    let topic = &publish.message.topic;
+    let Some(shadow) = ShadowTopic::of(engine, topic) else {
+        let thing = things::commanded_account(engine, &publish.publisher, topic)?;
+        let (client, twin) = (Jid::parse(&publish.publisher).ok()?, things::twin_of(engine, &thing)?);
+        return Some(things::about_command(engine, (client, thing.as_str()), twin, topic, io));
+    };
     let client = Jid::parse(&publish.publisher).ok()?;
     let thing = shadow.account(client.domain())?;
     let twin = things::twin_of(engine, &thing)?;
@@ -61,7 +73,11 @@ pub(in crate::services::mqtt::session) fn answered(
     let Some(turn) = turns.of_call(call) else { return };
     let error = replies.iter().find_map(|reply| reply.stanza_error());
     let condition = error.as_ref().map(|error| error.condition);
-    if condition == Some(Condition::Redirect) {
+    let written = &turn.publish.message.topic;
+    let commanded = things::commanded_account(service.engine, &frame_ref.client, written)
+        .filter(|_| ShadowTopic::of(service.engine, written).is_none());
+    // Without an answer about a command, the thing's shard still withholds what the thing may not get.
+    if condition == Some(Condition::Redirect) || (commanded.is_some() && condition != Some(Condition::Forbidden)) {
         let calls = &mut service.mqtt.calls;
         return calls.ask_reserved(service.engine, (call, turn.since), &turn.publish, frame_ref);
     }
@@ -69,9 +85,14 @@ pub(in crate::services::mqtt::session) fn answered(
     let (topic, message, is_strict) = (turn.publish.topic.clone(), turn.publish.message.clone(), turn.is_strict);
     let was_kept = std::mem::take(&mut turn.is_recorded) && message.is_volatile();
     turns.kept -= usize::from(was_kept);
-    let reason = match condition {
-        None => Reason::SUCCESS,
-        Some(Condition::Forbidden) => {
+    let reason = match (condition, commanded) {
+        (_, Some(thing)) => {
+            record_command(service.engine, (&frame_ref.client, thing.as_str()), &topic, io);
+            // A client of MQTT 3.1.1 would only lose its connection, and send the same again.
+            if is_strict { IGNORED } else { Reason::NOT_AUTHORIZED }
+        }
+        (None, _) => Reason::SUCCESS,
+        (Some(Condition::Forbidden), _) => {
             let denial = Denial::Reserved("only the broker publishes to this topic of a thing's shadow");
             service
                 .engine
@@ -81,9 +102,21 @@ pub(in crate::services::mqtt::session) fn answered(
                 false => Reason::NOT_AUTHORIZED,
             }
         }
-        Some(_) => Reason::UNSPECIFIED_ERROR,
+        (Some(_), _) => Reason::UNSPECIFIED_ERROR,
     };
     let mut reply = Reply::of(reason);
     reply.routing = Some(Routing::default());
     service.topic_answered(&frame_ref, call, reply, io);
+}
+
+/// Records for both a publisher and a thing that a command to a qualified topic is refused.
+fn record_command(engine: &Engine, (client, thing): (&str, &str), topic: &str, io: &mut Io<'_>) {
+    let content = Content {
+        source: topic,
+        unwanted_command_of: Some(Some(account_of(client))),
+        ..Content::default()
+    };
+    if let Err(denial) = engine.may_read(&Party::named(thing, None), (), &content, Asking::Again, io) {
+        engine.record_refused(&Party::named(client, None), topic, &denial, io);
+    }
 }
