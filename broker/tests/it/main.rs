@@ -7,6 +7,7 @@ mod crowds;
 mod fuzz;
 mod mqtt;
 mod operations;
+mod rights;
 mod sessions;
 mod shard;
 mod streams;
