@@ -140,6 +140,16 @@ impl<S: Serialize + DeserializeOwned> Jobs<S> {
         }
     }
 
+    /// The session in which a job runs, for work that another process does in its name.
+    ///
+    /// # Errors
+    /// `NotFound` when there is no such job, and `Unauthorized` when it no longer logs in.
+    pub async fn session(&self, owner: &BareJid, id: &str) -> Result<Session, Error> {
+        let job = self.specs(owner).get::<Stored<IgnoredAny>>(id).await?;
+        let job = job.ok_or_else(|| Error::new(ErrorKind::NotFound, "there is no such job"))?;
+        self.gateway.login_with_grant(&job.value.grant, None).await
+    }
+
     /// What a job has [saved](Job::save) last.
     pub async fn progress<P: DeserializeOwned>(&self, owner: &BareJid, id: &str) -> Result<Option<P>, Error> {
         Ok(self.state(owner, id).get(PROGRESS).await?.map(|record| record.value))

@@ -36,6 +36,7 @@ mod refusals;
 pub mod registration;
 mod relay;
 mod retry;
+mod rights;
 mod secret;
 pub mod server;
 mod session;
@@ -78,6 +79,7 @@ pub use self::{
     refusals::RefusedLogin,
     relay::RelayedLogin,
     retry::Backoff,
+    rights::{DeviceAction, DeviceField},
     secret::{Origin, Secret, random_id},
     server::Peer,
     session::Session,

@@ -215,7 +215,7 @@ impl Matches {
 
 impl Match {
     /// Whether it may be passed on now: it has not expired, and the account has not lost the right to read its topic
-    /// while it waited.
+    /// or its security label while it waited.
     pub async fn is_readable(&self) -> bool {
         if self.expires.is_some_and(|expires| expires <= clock::now()) {
             return false;
@@ -224,8 +224,7 @@ impl Match {
         let Some(Ok(topic)) = has_waited.then(|| self.session.topic(&self.value.topic)) else {
             return true;
         };
-        let position = Box::pin(topic.position()).await;
-        !position.is_err_and(|error| error.kind == ErrorKind::Forbidden)
+        !Box::pin(topic.is_withheld(&self.value.payload.labels())).await
     }
 }
 

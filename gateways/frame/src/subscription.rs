@@ -33,6 +33,8 @@ pub struct Subscription {
     /// Taken from the queue, while the right to read it is being confirmed.
     held: Option<Queued>,
     confirmed_at: Instant,
+    /// The security labels of the value that was asked about then.
+    confirmed_labels: Vec<String>,
     position: Option<Position>,
     missed: u64,
     expires: Option<SystemTime>,
@@ -106,6 +108,7 @@ impl Topic {
             queue,
             held: None,
             confirmed_at: Instant::now(),
+            confirmed_labels: Vec::new(),
             position,
             missed: 0,
             expires: None,
@@ -150,12 +153,15 @@ impl Subscription {
         if self.held.is_none() {
             self.held = topic.session.while_open(self.queue.recv()).await?;
         }
-        if self.held.as_ref()?.since.max(self.confirmed_at).elapsed() > RIGHT_HOLDS {
-            let position = topic.session.while_open(Box::pin(topic.position())).await?;
-            if position.is_err_and(|error| error.kind == ErrorKind::Forbidden) {
-                return None;
+        let held = self.held.as_ref()?;
+        if held.since.elapsed() > RIGHT_HOLDS {
+            let labels = held.value.payload.labels();
+            if self.confirmed_at.elapsed() > RIGHT_HOLDS || labels != self.confirmed_labels {
+                if topic.session.while_open(Box::pin(topic.is_withheld(&labels))).await? {
+                    return None;
+                }
+                (self.confirmed_at, self.confirmed_labels) = (Instant::now(), labels);
             }
-            self.confirmed_at = Instant::now();
         }
         self.held.take()
     }

@@ -8,11 +8,11 @@ use bytes::Bytes;
 
 use crate::{
     problem::Answer,
-    request::{Caller, address, payload},
+    request::{PayloadCaller, address, payload},
 };
 
 pub(crate) async fn send(
-    Caller(session): Caller,
+    PayloadCaller(session): PayloadCaller,
     Path(to): Path<String>,
     headers: HeaderMap,
     body: Bytes,

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use axum::{
     extract::FromRequestParts,
-    http::{HeaderMap, Uri, header::CONTENT_TYPE, request::Parts},
+    http::{HeaderMap, Method, Uri, header::CONTENT_TYPE, request::Parts},
 };
 use bytes::Bytes;
 pub(crate) use heronry_gateway::things::address;
@@ -20,10 +20,27 @@ use crate::{
 /// For clients that cannot set headers, such as a browser's `EventSource` (RFC 6750 §2.3).
 const ACCESS_TOKEN: &str = "access_token";
 
-/// The session of a request's credentials.
+/// The session of a request's credentials. The broker has accepted that the body is kept without its security label.
 pub(crate) struct Caller(pub(crate) Session);
 
+/// The same for a route whose body becomes a [`payload`], which keeps the label.
+pub(crate) struct PayloadCaller(pub(crate) Session);
+
 impl FromRequestParts<Api> for Caller {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Answer<Self> {
+        let PayloadCaller(session) = PayloadCaller::from_request_parts(parts, api).await?;
+        if [Method::POST, Method::PUT, Method::PATCH].contains(&parts.method) {
+            for label in labels(&parts.headers) {
+                session.check_unkept_label(&label).await?;
+            }
+        }
+        Ok(Self(session))
+    }
+}
+
+impl FromRequestParts<Api> for PayloadCaller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Answer<Self> {
@@ -121,9 +138,13 @@ pub(crate) fn payload(headers: &HeaderMap, body: Bytes) -> Answer<Payload> {
         body,
         content_type.filter(|_| essence != "application/x-www-form-urlencoded"),
     );
-    for label in headers.get_all(LABEL_HEADER) {
-        let name = String::from_utf8_lossy(label.as_bytes()).into_owned();
+    for name in labels(headers) {
         payload.properties.push((security_labels::PROPERTY.to_owned(), name));
     }
     Ok(payload)
+}
+
+fn labels(headers: &HeaderMap) -> Vec<String> {
+    let labels = headers.get_all(LABEL_HEADER).into_iter();
+    Vec::from_iter(labels.map(|label| String::from_utf8_lossy(label.as_bytes()).into_owned()))
 }

@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::{
     event,
     problem::{Answer, Json, Problem},
-    request::{Caller, LABEL_HEADER, Query, payload},
+    request::{Caller, LABEL_HEADER, PayloadCaller, Query, payload},
 };
 
 const LIMIT_DEFAULT: usize = 100;
@@ -33,7 +33,7 @@ pub(crate) async fn list(Caller(session): Caller, uri: Uri) -> Answer {
 }
 
 pub(crate) async fn publish(
-    Caller(session): Caller,
+    PayloadCaller(session): PayloadCaller,
     Path(name): Path<String>,
     uri: Uri,
     headers: HeaderMap,
@@ -60,7 +60,8 @@ pub(crate) async fn read(Caller(session): Caller, Path(name): Path<String>, uri:
     };
     let value = value.ok_or_else(|| Problem::not_found("the topic has no such value"))?;
     let time = value.time.map(event::time);
-    let labels = (value.payload.properties.iter()).filter(|(name, _)| name == security_labels::PROPERTY);
+    let labels =
+        (value.payload.properties.iter()).filter(|(name, _)| name.eq_ignore_ascii_case(security_labels::PROPERTY));
     let headers = [
         ("content-type", Some(value.payload.content_type_or_default())),
         ("cache-control", Some("no-store")),

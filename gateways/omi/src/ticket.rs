@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use heronry_gateway::{Error, ErrorKind, Gateway, Record, Session, Store, random_id};
+use heronry_gateway::{Error, ErrorKind, Gateway, Grant, Record, Session, Store, random_id};
 use heronry_xmpp::jid::BareJid;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    device::rights::readable,
     envelope::{Envelope, Outcome},
     subscription::Subscription,
     time::Time,
@@ -27,6 +28,11 @@ pub(crate) struct Ticket {
     pub(crate) answers: Vec<Envelope>,
     /// The session to wake when an answer comes.
     pub(crate) waiter: Option<String>,
+    /// Logs the requester in when a device is to get the request. The ticket of an older version has none.
+    pub(crate) grant: Option<Grant>,
+    /// Whether the request to devices is a read.
+    #[serde(default)]
+    pub(crate) is_read: bool,
 }
 
 /// The tickets of one account.
@@ -65,14 +71,23 @@ impl Ticket {
             devices: BTreeSet::new(),
             answers: Vec::new(),
             waiter: None,
+            grant: None,
+            is_read: false,
         }
     }
 
     /// The outcomes of a request to devices, once all have answered or the ttl has ended.
-    pub(crate) fn outcomes(&self) -> Option<Vec<Outcome>> {
+    pub(crate) async fn outcomes(&self, requester: &Session) -> Result<Option<Vec<Outcome>>, Error> {
+        if !self.devices.is_empty() && !self.deadline.has_passed() {
+            return Ok(None);
+        }
         let answered = self.answers.iter().cloned().flat_map(Envelope::into_outcomes);
         let silent = self.devices.iter().map(|device| Outcome::expired().of_device(device));
-        (self.devices.is_empty() || self.deadline.has_passed()).then(|| answered.chain(silent).collect())
+        let outcomes = answered.chain(silent).collect();
+        Ok(Some(match self.is_read {
+            true => Box::pin(readable(requester, outcomes)).await?,
+            false => outcomes,
+        }))
     }
 
     fn has_expired(&self) -> bool {
@@ -142,7 +157,7 @@ impl Tickets {
                 if ticket == record.value || has_won(self.store.replace(id, record.version, &ticket).await)? {
                     return Ok(vec![Outcome::ok().with_tree(tree)]);
                 }
-            } else if let Some(outcomes) = ticket.outcomes() {
+            } else if let Some(outcomes) = ticket.outcomes(session).await? {
                 return self.store.delete(id).await?.then_some(outcomes).ok_or_else(unknown_id);
             } else {
                 return Ok(vec![Outcome::queued()]);

@@ -14,7 +14,7 @@ use heronry_gateway::{ErrorKind, Job, Outgoing, Protocol, clock};
 use tokio::time::sleep;
 
 use super::{Attributes, Event, Kind, Resource, Right, Tree, access::forbidden};
-use crate::{Result, Service, Standard, etsi, http::Failure, invalid, onem2m};
+use crate::{Result, Service, Standard, etsi, http::Failure, invalid, onem2m, unless};
 
 /// Announcements that one process is delivering. More are dropped and counted as busy.
 pub(crate) const ANNOUNCEMENTS_MAX: usize = 4096;
@@ -138,12 +138,36 @@ impl Tree {
                     gateway.count(Protocol::OneM2m, Err(ErrorKind::Busy));
                     continue;
                 };
-                let requests = self.notifications(&subscription, event, resource).await?;
+                let requests = match Box::pin(self.announcement(&subscription, event, resource)).await {
+                    Ok(requests) => requests,
+                    Err(error) => {
+                        gateway.count(Protocol::OneM2m, Err(error.kind));
+                        continue;
+                    }
+                };
                 gateway
                     .spawn(deliver(self.service.clone(), subscription.owner.clone(), requests).map(|()| drop(permit)));
             }
         }
         Ok(())
+    }
+
+    /// The notifications of a change, made in the subscriber's session. So the broker refuses them when that account may
+    /// no longer log in, or not read the topic.
+    async fn announcement(&self, subscription: &Resource, event: Event, resource: &Resource) -> Result<Vec<Outgoing>> {
+        let (owner, id) = (self.service.gateway.account(&subscription.owner)?, job_id(subscription));
+        let session = self.service.jobs().session(&owner, id.unwrap_or_default()).await?;
+        let subscriber = Self::new(self.service.clone(), session);
+        let topic = match resource.kind {
+            Kind::Container => Some(resource.path.as_str()),
+            Kind::Instance => Some(resource.parent()),
+            _ => None,
+        };
+        if let Some(topic) = topic {
+            let metadata = subscriber.session.topic(topic)?.node().metadata().await;
+            unless(&[ErrorKind::NotFound], metadata)?;
+        }
+        subscriber.notifications(subscription, event, resource).await
     }
 
     async fn resource_of(&self, job: &Job<String>) -> Result<Option<Resource>> {

@@ -5,6 +5,7 @@
 //! one that waits.
 
 mod queue;
+pub(crate) mod rights;
 mod thing;
 
 use std::time::Duration;
@@ -19,7 +20,7 @@ use tokio::time::timeout;
 
 pub(crate) use self::{queue::Queue, thing::ask_thing};
 use crate::{
-    envelope::{Outcome, Request},
+    envelope::{Outcome, Request, Verb},
     ticket::{Ticket, Tickets, unknown_id},
     time::Time,
 };
@@ -44,6 +45,8 @@ pub(crate) async fn submit(
     let ticket = Ticket {
         devices,
         waiter: Some(session.jid().to_string()),
+        grant: Some(session.grant()),
+        is_read: requests.iter().any(|(_, request)| request.verb == Verb::Read),
         ..Ticket::new(deadline)
     };
     Tickets::of(gateway, session.account()).create(id, &ticket).await?;
@@ -70,7 +73,7 @@ pub(crate) async fn wait(
         let ticket = tickets
             .update(id, |ticket| ticket.waiter = Some(waiter.clone()))
             .await?;
-        let outcomes = ticket.ok_or_else(unknown_id)?.outcomes();
+        let outcomes = ticket.ok_or_else(unknown_id)?.outcomes(session).await?;
         if outcomes.is_some() || is_last {
             return Ok(outcomes);
         }

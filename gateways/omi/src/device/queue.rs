@@ -7,7 +7,7 @@ use heronry_gateway::{Error, ErrorKind, Gateway, Record, Session, Store, Tap};
 use heronry_xmpp::jid::BareJid;
 use serde::{Deserialize, Serialize};
 
-use super::{QUEUED, wake, wake_ups};
+use super::{QUEUED, rights, wake, wake_ups};
 use crate::{
     Config, DeviceAccess,
     dialect::Dialect,
@@ -73,9 +73,13 @@ impl<'a> Queue<'a> {
             }
             let requester = self.gateway.account(&queued.requester)?;
             let ticket = Tickets::of(self.gateway, &requester).get(&id).await?;
-            let is_wanted = ticket.is_some_and(|ticket| ticket.value.devices.contains(self.device.as_str()));
-            if is_wanted && !queued.deadline.has_passed() {
-                if accepts(session, &requester, config.device_access).await? {
+            let ticket = ticket.filter(|ticket| ticket.value.devices.contains(self.device.as_str()));
+            if let Some(ticket) = ticket.filter(|_| !queued.deadline.has_passed()) {
+                let is_allowed = match ticket.value.grant {
+                    Some(grant) => rights::is_still_allowed(self.gateway, grant, &self.device, &queued.request).await?,
+                    None => true,
+                };
+                if is_allowed && accepts(session, &requester, config.device_access).await? {
                     queued.sent = Some(Time::now());
                     let is_ours = has_won(self.requests.replace(&id, version, &queued).await)?;
                     let piggyback = Some(Envelope {
@@ -186,7 +190,7 @@ impl<'a> Queue<'a> {
     }
 }
 
-/// Checked when a request is handed over, so a right that was taken away meanwhile counts.
+/// `gateway.omi.device_access`, which narrows what the broker allows. The block list is for a ticket without a grant.
 async fn accepts(device: &Session, requester: &BareJid, access: DeviceAccess) -> Result<bool, Error> {
     if requester == device.account() {
         return Ok(true);

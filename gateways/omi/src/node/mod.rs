@@ -157,6 +157,10 @@ impl Exchange<'_> {
             }
             (_, Some(callback)) => {
                 let (ready, queued) = self.route(&id, request).await?;
+                let is_withheld = |outcome: &Outcome| outcome.from_device && outcome.code == 403;
+                if !queued && !ready.is_empty() && ready.iter().all(is_withheld) {
+                    return Ok(ready);
+                }
                 let ready = (!ready.is_empty()).then(|| Envelope::response(Dialect::V2, ready));
                 self.defer(&id, callback, Work::Results { ready, queued }).await
             }

@@ -71,12 +71,7 @@ impl Exchange<'_> {
         }
         let mut queued = Vec::new();
         for (device, request) in devices {
-            match timeout(
-                self.deadline.remaining(),
-                device::ask_thing(self.session, &device, &request),
-            )
-            .await
-            {
+            match timeout(self.deadline.remaining(), self.answer_at_once(&device, &request)).await {
                 Ok(Some(outcome)) => ready.push(outcome),
                 Ok(None) => queued.push((device, request)),
                 Err(_) => ready.push(Outcome::expired().of_device(device.as_str())),
@@ -87,6 +82,15 @@ impl Exchange<'_> {
         }
         device::submit(&self.node.gateway, self.session, id, self.deadline, queued).await?;
         Ok((ready, true))
+    }
+
+    /// The answer of the device's twin, or the broker's refusal; `None` if the request may wait for the device.
+    async fn answer_at_once(self, device: &BareJid, request: &Request) -> Option<Outcome> {
+        if let Some(outcome) = device::ask_thing(self.session, device, request).await {
+            return Some(outcome);
+        }
+        let refusal = device::rights::check(self.session, device, request).await.err()?;
+        Some(Outcome::from(refusal).of_device(device.as_str()))
     }
 
     pub(super) async fn local(self, request: &Request) -> Result<Vec<Outcome>, Error> {

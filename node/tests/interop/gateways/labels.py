@@ -1,12 +1,15 @@
 """Security labels with the manual's policy: slixmpp, mosquitto's clients and curl. Only juliet is cleared."""
 
 import asyncio
+import json
 import subprocess
+import threading
+import time
 from pathlib import Path
 from xml.etree import ElementTree
 
-from bench import PASSWORD, PATIENCE, Bench, Node, run, xmpp
-from curl import single
+from bench import PASSWORD, PATIENCE, Bench, Node, Receiver, run, xmpp
+from curl import Api, single
 
 MANUAL = Path(__file__).parents[4] / "docs" / "labels.md"
 LABEL, CATALOG = "urn:xmpp:sec-label:0", "urn:xmpp:sec-label:catalog:2"
@@ -108,6 +111,50 @@ def check_labels_hold_for_stock_clients(bench: Bench) -> None:
     file.write_text("label = []\n")
     node.command("policy", "apply", str(file))
     assert romeo(200, "GET", "/v1/topics/vault/1").body == b"old"
+
+
+def cleared(bench: Bench) -> tuple[Node, Api]:
+    node, juliet = single(bench, f"gateway.callbacks.allow={bench.host}")
+    (file := bench.directory / "policy.toml").write_text('[[label]]\nname = "public"\n[[label]]\nname = "secret"\n')
+    node.command("policy", "apply", str(file))
+    node.command("user", "set", "juliet", "--attribute", "clearance=secret")
+    return node, juliet
+
+
+def check_a_route_that_keeps_no_label_takes_only_the_lowest(bench: Bench) -> None:
+    node, juliet = cleared(bench)
+    node.command("thing", "add", "juliet", "--owner", "romeo")
+    juliet(204, "POST", "/v1/things/report", {"a": "plain"}, "-H", "Heronry-Label: public")
+    for method, path, body in (
+        ("POST", "things/report", {"b": "hidden"}),
+        ("POST", "things/update", {"tags": {"NAME": "hidden"}}),
+        ("POST", "things/answer", {"id": "1", "error": "hidden"}),
+        ("PATCH", "things/juliet/state", {"state": {"reported": {"b": "hidden"}}}),
+        ("PATCH", "things/juliet", {"b": "hidden"}),
+        ("POST", "things/juliet/commands/c", {"b": "hidden"}),
+    ):
+        assert "security label" in juliet(403, method, f"/v1/{path}", body, "-H", "Heronry-Label: secret").json()["detail"]
+        juliet(400, method, f"/v1/{path}", body, "-H", "Heronry-Label: cosmic")
+    twin = juliet.as_user("romeo")(200, "GET", "/v1/things/juliet").body
+    assert b"plain" in twin and b"hidden" not in twin, twin
+    juliet(202, "POST", "/v1/messages/juliet", b"kept", "-H", "Heronry-Label: secret")
+
+
+def check_a_value_that_waits_in_the_gateway_needs_the_clearance_when_it_leaves(bench: Bench) -> None:
+    node, juliet = cleared(bench)
+    for number, followed in enumerate(("t0/a", "t1/+")):
+        node.command("user", "set", "romeo", "--attribute", "clearance=secret")
+        receiver, entered, released = Receiver(bench), threading.Event(), threading.Event()
+        receiver.status = lambda body: entered.set() or released.wait() and 204
+        juliet.as_user("romeo")(201, "PUT", f"/v1/webhooks/h{number}", {"url": receiver.url, "topics": [followed]})
+        for text, label in ((b"under way", "secret"), (b"waiting", "secret"), (b"end", "public")):
+            juliet(200, "PUT", f"/v1/topics/t{number}/a", text, "-H", f"Heronry-Label: {label}")
+            assert entered.wait(PATIENCE)
+        node.command("user", "set", "romeo", "--attribute", "clearance=public")
+        # The broker's word holds for a second.
+        time.sleep(1.2)
+        released.set()
+        assert [json.loads(receiver.next().body)["text"] for _ in range(2)] == ["under way", "end"]
 
 
 if __name__ == "__main__":

@@ -2,7 +2,8 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-from bench import Bench, Receiver, run, until
+from bench import PASSWORD, Bench, Receiver, run, until
+from curl import Api
 from omi_peer import Peer, Response, odf, request, result, settings, single
 
 DEVICE = {"targetType": "device"}
@@ -60,6 +61,85 @@ def check_commands_wait_expire_and_are_cancelled(bench: Bench) -> None:
     owner.poll(opaque).expect(404)
     owner.send(request("read", odf("romeo/t"), **DEVICE) * 64, -1).expect(*[202] * 64)
     owner.read("romeo/t", -1, **DEVICE).expect(429)
+
+
+RULES = """
+[[rule]]
+who = ["*"]
+allow = ["publish", "subscribe", "message"]
+topics = ["romeo/#"]
+to = ["romeo"]
+
+[[label]]
+name = "public"
+
+[[label]]
+name = "secret"
+"""
+
+
+def check_the_broker_decides_when_a_request_is_queued_handed_over_and_answered(bench: Bench) -> None:
+    node, juliet = single(bench, f"gateway.http.listen={bench.host}:8080")
+    fridge = Peer(bench, "romeo")
+
+    def apply(more: str = "") -> None:
+        (file := bench.directory / "policy.toml").write_text(RULES + more)
+        node.command("policy", "apply", str(file))
+
+    def deny(action: str, what: str) -> None:
+        apply(f'[[rule]]\nwho = ["juliet"]\ndeny = ["{action}"]\n{what}\n')
+
+    def write(**attributes: object) -> Response:
+        return juliet.write("romeo/door", "open", -1, **DEVICE, **attributes)
+
+    def read() -> Response:
+        return juliet.read("romeo/door", -1, **DEVICE)
+
+    def answered(ask) -> str:
+        id_ = ask().expect(202).id
+        assert call_in(fridge).id == id_
+        fridge.send(result("romeo/door", "shut"))
+        return id_
+
+    def holds(ask, revoke, restore) -> None:
+        assert juliet.poll(answered(ask)).values == ["shut"]
+        fetched_late, waiting = answered(ask), ask().expect(202).id
+        revoke()
+        ask().expect(403)
+        assert call_in(fridge).piggyback is None
+        juliet.poll(waiting).expect(403)
+        assert juliet.poll(fetched_late).values == ([] if ask is read else ["shut"])
+        restore()
+
+    apply()
+    door = 'topics = ["romeo/door"]'
+    holds(write, lambda: deny("publish", door), apply)
+    holds(read, lambda: deny("subscribe", door), apply)
+    holds(read, lambda: apply('[[topics]]\nfilter = "romeo/door"\ndefault_label = "secret"\n'), apply)
+    for ask in (write, read):
+        holds(ask, lambda: deny("message", 'to = ["romeo"]'), apply)
+
+    # The answer to a read of an Object has what the request has not named.
+    deny("subscribe", door)
+    juliet.poll(answered(lambda: juliet.read("romeo/", -1, **DEVICE))).expect(403)
+    apply()
+
+    node.command("user", "add", "ann", "--password", PASSWORD)
+    node.command("thing", "add", "romeo", "--owner", "ann")
+    write(callback=Receiver(bench).url).expect(403)
+
+    def rule(action: str, allow: bool = True, **more: object) -> None:
+        body = {"action": action, "who": "juliet", "allow": allow, **more}
+        Api(bench).as_user("ann")(204, "POST", "/v1/things/romeo/rules", body)
+
+    for ask, action in ((write, "control"), (read, "read")):
+        rule(action)
+        holds(ask, lambda: rule(action, False), lambda: rule(action, names=["door"]))
+        holds(ask, lambda: rule(action, names=["light"]), lambda: rule(action))
+
+    write().expect(202)
+    node.command("user", "disable", "juliet")
+    assert call_in(fridge).piggyback is None
 
 
 if __name__ == "__main__":

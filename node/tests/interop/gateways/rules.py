@@ -128,5 +128,18 @@ def check_open_subscriptions_get_nothing_once_the_right_is_gone(bench: Bench) ->
     assert json.loads(receiver.next().body)["text"] == "under way" and receiver.calls.empty()
 
 
+def check_onem2m_announces_no_container_that_the_subscriber_may_not_read(bench: Bench) -> None:
+    node, _, _ = ruled(bench)
+    everything = '[[rule]]\nwho = ["*"]\nallow = ["publish", "subscribe"]\ntopics = ["#"]\n'
+    apply(node, f'{everything}[[rule]]\nwho = ["juliet"]\ndeny = ["subscribe"]\ntopics = ["closed"]\n')
+    juliet, romeo = (Mca(bench, name, PORTS["onem2m"]) for name in ("juliet", "romeo"))
+    receiver = Receiver(bench)
+    juliet.create("", "sub", nu=[receiver.url], enc={"net": [3]})
+    assert b"vrq" in receiver.next().body
+    for name in ("closed", "shown"):
+        romeo.create("", "cnt", rn=name)
+    assert b"shown" in receiver.next().body and receiver.calls.empty()
+
+
 if __name__ == "__main__":
     run(globals())

@@ -50,12 +50,12 @@ fn things_of_every_protocol_have_owners_of_every_protocol() {
 
 #[test]
 fn access_rules_hold_in_all_gateways() {
-    checks("rules.py", 2);
+    checks("rules.py", 3);
 }
 
 #[test]
 fn security_labels_hold_for_slixmpp_mosquitto_and_curl() {
-    checks("labels.py", 1);
+    checks("labels.py", 3);
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn values_are_written_read_and_subscribed_in_every_dialect() {
 
 #[test]
 fn a_fridge_that_only_calls_out_answers_piggy_backed_requests() {
-    checks("omi_devices.py", 2);
+    checks("omi_devices.py", 3);
 }
 
 #[test]
