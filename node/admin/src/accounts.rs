@@ -41,6 +41,10 @@ impl AdminService {
         };
         self.audit("add-account", account.as_str());
         let jid = account.as_str().to_owned();
+        let warnings = match &change {
+            Some(change) => self.warn_of_clearance(&account, &change.attributes).await,
+            None => Vec::new(),
+        };
         if name.is_empty() && change.is_none() {
             self.broker().user_add(account, keys).await?;
         } else {
@@ -54,7 +58,7 @@ impl AdminService {
             })
             .await?;
         }
-        Ok(UserAddReply { jid })
+        Ok(UserAddReply { jid, warnings })
     }
 
     /// Counts the accounts that a list would have.

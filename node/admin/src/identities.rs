@@ -6,7 +6,7 @@ use heronry_broker::{
     shard::{Administer, Administered, Existing, Imported, ImportedAccount, Listed},
 };
 use heronry_node_control::{BrokerError, Target};
-use heronry_proto::admin::{UserCountReply, UserListRequest, UserSetRequest};
+use heronry_proto::admin::{UserCountReply, UserListRequest, UserSetReply, UserSetRequest};
 use heronry_xmpp::jid::{self, BareJid};
 use tonic::Status;
 
@@ -33,16 +33,20 @@ impl AdminService {
         }
     }
 
-    /// Changes roles and attributes, and gives the address of the account.
-    pub(super) async fn set_identity(&self, request: UserSetRequest) -> Result<BareJid, Status> {
+    /// Changes roles and attributes.
+    pub(super) async fn set_identity(&self, request: UserSetRequest) -> Result<UserSetReply, Status> {
         let account = self.known_account(&request.jid).await?;
         let change = credentials::change(request.change.unwrap_or_default());
         let change = change.map_err(Status::invalid_argument)?;
         self.audit("set-identity", &audited(&account, &change));
         let shard = Target::Slot(jid::slot(account.as_str()));
+        let warnings = self.warn_of_clearance(&account, &change.attributes).await;
         let request = Administer::Identify(account.clone(), change);
         match self.broker().ask_shard(shard, request).await? {
-            Administered::Done => Ok(account),
+            Administered::Done => Ok(UserSetReply {
+                jid: account.to_string(),
+                warnings,
+            }),
             Administered::Unknown => Err(BrokerError::NotFound(account).into()),
             Administered::Full => Err(Status::failed_precondition(
                 import::refusal(Imported::TooMany, "").unwrap_or_default(),

@@ -19,7 +19,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::{
-    Caller, credentials, metrics,
+    Caller,
+    clearances::Clearances,
+    credentials, metrics,
     service::{AdminService, Credentials, Replies},
 };
 
@@ -55,6 +57,7 @@ struct Import {
     service: AdminService,
     existing: Existing,
     lanes: Vec<Lane>,
+    clearances: Clearances,
     preparing: FuturesUnordered<BoxFuture<'static, Result<Vec<Prepared>, Status>>>,
     /// Batches under way, `limits.import_batches_max` at most. Full: the stream is not read.
     committing: FuturesUnordered<BoxFuture<'static, Committed>>,
@@ -102,6 +105,7 @@ impl Import {
             service,
             existing: Existing::default(),
             lanes: Vec::new(),
+            clearances: Clearances::default(),
             preparing: FuturesUnordered::new(),
             committing: FuturesUnordered::new(),
             replies,
@@ -152,9 +156,20 @@ impl Import {
                     while let Some(committed) = self.committing.next().await {
                         self.report(committed).await?;
                     }
-                    return Ok(());
+                    return self.warn().await;
                 }
             }
+        }
+    }
+
+    async fn warn(&mut self) -> Result<(), Status> {
+        let reply = UserImportReply {
+            warnings: self.clearances.warnings(),
+            ..UserImportReply::default()
+        };
+        match reply.warnings.is_empty() {
+            true => Ok(()),
+            false => self.reply(reply).await,
         }
     }
 
@@ -191,6 +206,8 @@ impl Import {
                 return self.reply(reply).await;
             }
         };
+        let attributes = &account.change.attributes;
+        self.clearances.add(&self.service, &account.jid, attributes).await;
         let place = self.service.broker().import_lane(&account.jid);
         if self.lanes.len() <= place {
             self.lanes.resize_with(place + 1, Lane::default);

@@ -14,6 +14,7 @@ pub mod backup;
 mod bans;
 mod browsing;
 mod caller;
+mod clearances;
 mod cluster;
 mod console;
 pub mod credentials;

@@ -15,7 +15,7 @@ use prost::Message as _;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::service::AdminService;
+use super::{clearances::labels_of, service::AdminService};
 use crate::policy_file;
 
 impl AdminService {
@@ -36,6 +36,11 @@ impl AdminService {
         // Rules open private topics, which must wait until no shard is without rules.
         policy.is_provisional = !self.config().pubsub.open_topics;
         let (topics, rules) = (policy.topics.len() as u64, policy.rules.len() as u64);
+        let labels = labels_of(&policy);
+        let former_labels = match labels.is_empty() {
+            true => Vec::new(),
+            false => self.labels_in_force(&domain).await,
+        };
         let request = PolicyRequest {
             domain: domain.clone(),
             policy: Some(policy),
@@ -45,7 +50,13 @@ impl AdminService {
         let service = self.clone();
         let spread = tokio::spawn(async move { service.spread_policy(request, is_audited).await }).await;
         spread.map_err(|_| Status::unavailable("the broker is stopping: apply the policy again"))??;
-        Ok(PolicyApplyReply { domain, topics, rules })
+        let warnings = self.warn_of_labels(&domain, &former_labels, labels).await;
+        Ok(PolicyApplyReply {
+            domain,
+            topics,
+            rules,
+            warnings,
+        })
     }
 
     /// The policy in a file's text, if this domain can have it.

@@ -10,8 +10,9 @@ use heronry_proto::admin::{IdentityChange, ListedUser, UserSetRequest, UserShowR
 use super::{
     Failure,
     client::{self, Client},
+    note,
     operate::utc,
-    say, user,
+    printable, say, user,
 };
 
 /// Roles and attributes that an account gets.
@@ -96,8 +97,15 @@ pub(super) fn set(args: SetArgs, config: &Config) -> Result<(), Failure> {
     }
     user::each(args.jids, "changed", |jid| {
         let change = Some(change.clone());
-        client::call(config, Client::user_set, UserSetRequest { jid, change }).map(drop)
+        client::call(config, Client::user_set, UserSetRequest { jid, change }).map(|reply| warn(&reply.warnings))
     })
+}
+
+/// Prints the broker's warnings about clearances.
+pub(super) fn warn(warnings: &[String]) {
+    for warning in warnings {
+        note(format_args!("warning: {}", printable(warning)));
+    }
 }
 
 pub(super) fn show(args: ShowArgs, config: &Config) -> Result<(), Failure> {

@@ -283,6 +283,9 @@ impl Sums {
         self.created += reply.created;
         self.replaced += reply.replaced;
         self.kept += reply.kept;
+        if !reply.warnings.is_empty() {
+            bar.suspend(|| super::identity::warn(&reply.warnings));
+        }
         self.refused += reply.refusals.len() as u64;
         bar.set_message(format!("{} accounts", self.created + self.replaced + self.kept));
         for refusal in reply.refusals {

@@ -169,6 +169,7 @@ pub(super) fn run(command: UserCommand, loaded: &Loaded) -> Result<(), Failure> 
                 credentials,
             };
             let added = client::call(config, Client::user_add, request)?;
+            identity::warn(&added.warnings);
             let jid = if jid.contains('@') { jid } else { added.jid };
             say(format_args!("{jid} added"));
         }

@@ -3,8 +3,9 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
+use heronry_client::pubsub::{AccessModel, NodeConfig};
 use heronry_client::things::{Action, Owner, Rule, Scope, Selection, Thing};
-use heronry_client::{Options, Password, Server, Tls, Trust, jid::BareJid};
+use heronry_client::{Client, Options, Password, Server, Tls, Trust, jid::BareJid};
 
 use crate::process::{PATIENCE, Place, ended};
 
@@ -217,6 +218,43 @@ async fn the_rules_of_an_owner_cover_the_topics_of_a_thing_that_was_claimed_befo
     assert_eq!(["juliet", "romeo"].map(commands), [true, true]);
     owner.disown(&thing).await.unwrap();
     assert_eq!(["juliet", "romeo"].map(commands), [false, false]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_explanation_names_a_cause_that_is_no_rule() {
+    let place = Place::new();
+    let _broker = place.start();
+    let run = |line: &str| place.run(&Vec::from_iter(line.split(' ')));
+    run("domain add acme.example --isolated").ok();
+    for name in ["juliet", "romeo", "nurse", "ann@acme.example"] {
+        run(&format!("user add {name} --password secret")).ok();
+    }
+    let jid = |name: &str| BareJid::parse(name).unwrap();
+    let options = Options::new(jid("juliet@localhost"), Password::new("secret").unwrap())
+        .server(Server::Address((place.ip, 5222).into()))
+        .tls(Tls::StartTls(Trust::dangerous_accept_any()));
+    let (juliet, _events) = Client::connect(options).await.unwrap();
+    juliet.block([jid("romeo@localhost").into()]).await.unwrap();
+    let diary = juliet.pubsub(jid("pubsub.localhost")).node("diary");
+    let closed = NodeConfig::new().access(AccessModel::Whitelist);
+    diary.create(&closed).await.unwrap();
+
+    for (question, code, answer) in [
+        ("nurse message juliet", 0, "allowed"),
+        ("nurse message ann@acme.example", 1, "an isolated domain"),
+        ("romeo message juliet", 1, "the recipient blocks the account"),
+        ("nurse publish events/x", 0, "allowed"),
+        ("nurse publish $events/x", 1, "only the broker writes below $events/"),
+        ("juliet subscribe diary", 0, "allowed"),
+        ("nurse subscribe diary", 1, "only for accounts with an affiliation"),
+        ("nurse publish diary", 1, "among its publishers"),
+    ] {
+        let said = run(&format!("policy explain {question}"));
+        assert!(
+            said.code == Some(code) && said.stdout.contains(answer),
+            "{question}: {said:?}"
+        );
+    }
 }
 
 #[test]

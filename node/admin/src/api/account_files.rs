@@ -95,6 +95,9 @@ struct ImportProgress {
     refusals: Vec<RefusedLine>,
     /// The first line that is not UTF-8 and has been read as Windows-1252.
     guessed_encoding_at: Option<u64>,
+    /// Sentences about clearances that are not among the domain's security labels.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// A line of a file that is not imported.
@@ -177,6 +180,7 @@ impl ImportProgress {
         self.created += report.reply.created;
         self.replaced += report.reply.replaced;
         self.kept += report.reply.kept;
+        self.warnings.extend(report.reply.warnings);
         self.refused += report.reply.refusals.len() as u64;
         let refusals = report.reply.refusals.into_iter().map(|refusal| RefusedLine {
             line: refusal.number,

@@ -86,6 +86,9 @@ struct Account {
     roles: Vec<String>,
     /// The values that access rules can use.
     attributes: BTreeMap<String, String>,
+    /// Only after a change: sentences about clearances that are not among the domain's security labels.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -107,6 +110,9 @@ struct NewAccount {
 struct AddedAccount {
     /// Its address.
     jid: String,
+    /// Sentences about clearances that are not among the domain's security labels.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -199,6 +205,7 @@ impl From<ListedUser> for Account {
             old_hash: user.has_old_hash,
             roles: user.roles,
             attributes: user.attributes,
+            warnings: Vec::new(),
         }
     }
 }
@@ -236,8 +243,9 @@ async fn add(admin: AdminService, Json(new): Json<NewAccount>) -> Result<Created
         identity: (new.password.is_none() || identity != IdentityChange::default()).then_some(identity),
         credentials: new.password.map(user_add_request::Credentials::Password),
     };
-    let jid = admin.add_account(request).await?.jid;
-    Ok(Created(AddedAccount { jid }))
+    let added = admin.add_account(request).await?;
+    let (jid, warnings) = (added.jid, added.warnings);
+    Ok(Created(AddedAccount { jid, warnings }))
 }
 
 async fn show(admin: AdminService, Path(named): Path<AccountName>) -> Result<Json<Account>, Problem> {
@@ -260,8 +268,9 @@ async fn change(
         clear_attributes: change.clear_attributes,
     };
     let (jid, change) = (named.account.clone(), Some(change));
-    admin.set_identity(UserSetRequest { jid, change }).await?;
-    show(admin, Path(named)).await
+    let warnings = admin.set_identity(UserSetRequest { jid, change }).await?.warnings;
+    let Json(account) = show(admin, Path(named)).await?;
+    Ok(Json(Account { warnings, ..account }))
 }
 
 async fn delete(admin: AdminService, Path(named): Path<AccountName>) -> Result<(), Problem> {

@@ -129,9 +129,10 @@ impl AdminService {
 
     /// Makes domains, policies and streams what a file says. A refusal comes before the first change.
     pub(super) async fn apply_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
-        let (plan, streams, outcome) = self.plan(request).await?;
+        let (plan, streams, mut outcome) = self.plan(request).await?;
         let service = self.clone();
-        to_the_end(async move { service.carry_out(plan, streams).await }).await?;
+        let warnings = to_the_end(async move { service.carry_out(plan, streams).await }).await?;
+        outcome.warnings.splice(..0, warnings);
         Ok(outcome)
     }
 
@@ -250,14 +251,17 @@ impl AdminService {
         Ok(false)
     }
 
-    async fn carry_out(&self, plan: Plan, streams: Vec<StreamPlan>) -> Result<(), Status> {
+    /// Returns the warnings that only the accounts of the cluster show.
+    async fn carry_out(&self, plan: Plan, streams: Vec<StreamPlan>) -> Result<Vec<String>, Status> {
+        let mut warnings = Vec::new();
         self.repeat_domains(&plan.same_domains).await?;
         for change in plan.domains {
             let act = change.state.map_or("change-domain", |_| "add-domain");
             self.make_change(change, act).await?;
         }
         for PolicyStep { domain, text, is_same } in plan.policies {
-            self.put_policy(PolicyApplyRequest { domain, text }, !is_same).await?;
+            let applied = self.put_policy(PolicyApplyRequest { domain, text }, !is_same).await?;
+            warnings.extend(applied.warnings);
         }
         for StreamPlan { domain, steps, .. } in streams {
             for step in steps {
@@ -267,7 +271,7 @@ impl AdminService {
         for row in plan.removals {
             self.remove_domain(&row.name).await?;
         }
-        Ok(())
+        Ok(warnings)
     }
 
     /// Brings unchanged domains to the shards and nodes that a failed command has left without them.

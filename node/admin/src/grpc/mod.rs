@@ -80,8 +80,7 @@ impl admin_server::Admin for AdminService {
     }
 
     async fn user_set(&self, request: Request<UserSetRequest>) -> Answer<UserSetReply> {
-        let jid = self.set_identity(request.into_inner()).await?.to_string();
-        Ok(Response::new(UserSetReply { jid }))
+        self.set_identity(request.into_inner()).await.map(Response::new)
     }
 
     type UserListStream = Replies<UserListReply>;

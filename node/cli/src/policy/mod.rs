@@ -117,6 +117,7 @@ fn apply(file: &Path, domain: String, config: &Config) -> Result<(), Failure> {
     if let Ok(policy) = &policy {
         warn(file, policy, &reply.domain, config);
     }
+    super::identity::warn(&reply.warnings);
     let entries = entries(reply.rules, reply.topics);
     say(format_args!("policy of {} applied: {entries}", reply.domain));
     Ok(())

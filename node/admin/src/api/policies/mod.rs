@@ -75,7 +75,7 @@ struct CheckedPolicy {
     rules: usize,
     /// The number of its settings for topics.
     topics: usize,
-    /// Doubts about rules that may miss what they mean; 100 at most.
+    /// Doubts about rules that may miss what they mean, and after PUT about clearances that its labels lack; 100 at most.
     warnings: Vec<String>,
 }
 
@@ -239,9 +239,11 @@ async fn apply(
     Path(named): Path<Named>,
     body: TextOr<PolicyDocument>,
 ) -> Result<Json<CheckedPolicy>, Problem> {
-    let (text, checked) = checked(&admin, &named, body)?;
+    let (text, mut checked) = checked(&admin, &named, body)?;
     let domain = named.domain;
-    admin.apply_policy(PolicyApplyRequest { domain, text }).await?;
+    let applied = admin.apply_policy(PolicyApplyRequest { domain, text }).await?;
+    checked.warnings.splice(..0, applied.warnings);
+    checked.warnings.truncate(WARNINGS_MAX);
     Ok(Json(checked))
 }
 
