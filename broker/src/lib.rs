@@ -12,71 +12,44 @@
 //! - [`actors`]: the audiences and backlogs of busy entities, beside their shard;
 //! - [`link`]: the messages between edges and shards.
 //!
-//! Inside a shard, the private module `engine` has sessions, terms, transactions and durable effects. Two parts of it
-//! are public:
-//!
-//! - [`account`]: roster, presence, messages, and the extensions that an account answers;
-//! - [`component`]: domains that external programs serve (XEP-0114).
-//!
-//! The services are the other entities of a shard. Each is a folder in `services/`, and the engine calls it through
-//! traits:
+//! This crate has only the shard, which joins [the engine](heronry_broker_engine) and the services, and it gives their
+//! modules one root. Each service is a crate of its own:
 //!
 //! - [`pubsub`]: pubsub nodes and their notifications;
 //! - [`mqtt`]: sessions of MQTT clients, whose topics are pubsub nodes;
-//! - `muc`: multi-user chat rooms;
+//! - [`muc`]: multi-user chat rooms;
 //! - [`things`]: registry, provisioning, and the bridge and twins of things;
+//! - [`trust`]: identities and contracts;
 //! - [`archive`]: the message archives of accounts and rooms;
 //! - [`streams`]: the records of publishes, and their consumers;
 //! - [`upload`]: HTTP file upload (XEP-0363).
 //!
-//! Shared by all of them:
-//!
-//! - [`extensions`]: every document that the broker follows; [`feature`]: what an extension may see and cause;
-//! - [`tables`]: every kind of row and its life cycle; [`rows`]: applied rows with uncommitted writes over them;
-//! - [`policy`]: a domain's access rules and settings for topics; [`identity`]: what rules know of an account;
-//! - [`domains`]: domains that are added while the cluster runs, their administrators and their isolation;
-//! - [`devices`]: the search for devices, and the incidents that say why one did not get a message;
-//! - [`admin_access`]: the keys, sessions and audit entries of the admin port;
-//! - [`quotas`]: the usage figures of domains, and what their quotas refuse;
-//! - [`browse`]: what operators ask about topics, things and rooms;
-//! - [`rollouts`]: what they ask about rollouts;
-//! - [`levels`]: what each feature level of a cluster has added; [`sizes`]: the bounds that depend on it;
-//! - `testkit` (a Cargo feature): a whole cluster in one thread under virtual time.
+//! [`extensions`] lists every document that the broker follows. `testkit`, a Cargo feature, is a whole cluster in one
+//! thread under virtual time.
 
-pub mod actors;
-pub mod admin_access;
-pub mod browse;
-mod census;
-mod config;
-pub mod devices;
-pub mod domains;
-pub mod edge;
-mod engine;
 pub mod extensions;
-pub mod feature;
-pub mod federation;
-pub mod identity;
-mod lazy_box;
-pub mod levels;
-pub mod link;
-pub mod policy;
-pub mod quotas;
-pub mod rollouts;
-pub mod rows;
 mod services;
 pub mod shard;
-mod shard_map;
-pub mod sizes;
-pub mod split;
-pub mod tables;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 
-pub use engine::component;
-pub use services::*;
+pub use heronry_broker_archive as archive;
+pub use heronry_broker_edge as edge;
+pub use heronry_broker_engine::engine::{account, component};
+pub use heronry_broker_engine::{
+    actors, admin_access, browse, devices, domains, feature, identity, levels, link, policy, quotas, rollouts, rows,
+    sizes, split, tables,
+};
+pub use heronry_broker_mqtt as mqtt;
+pub use heronry_broker_muc as muc;
+pub use heronry_broker_pubsub as pubsub;
+pub use heronry_broker_streams as streams;
+pub use heronry_broker_things as things;
+pub use heronry_broker_trust as trust;
+pub use heronry_broker_upload as upload;
 
-/// Accounts: roster, presence, messages, and the extensions that an account answers.
-pub mod account {
-    pub use crate::engine::account::*;
-    pub use crate::pubsub::pep::{avatars, vcard_temp, vcard4};
+/// Stanzas to and from other servers (RFC 6120).
+pub mod federation {
+    pub use heronry_broker_edge::server_stream as stream;
+    pub use heronry_broker_engine::federation::*;
 }

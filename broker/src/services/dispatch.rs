@@ -1,27 +1,13 @@
 //! Static dispatch to a list of services.
 
-/// Makes `Services`, `ServiceTask`, `ServiceCollector` and `All` of lines `Name: module::Handler(State, needs…)`.
+/// Makes `Services` and `All` of lines `module::Handler(State, needs…)`.
 /// A handler is made by `Handler::new(engine, state, states of the services that it needs…)`.
 macro_rules! services {
-    ($($name:ident: $module:ident::$handler:ident($state:ty $(, $needs:ident)*),)*) => {
+    ($($module:ident::$handler:ident($state:ty $(, $needs:ident)*),)*) => {
         /// The state of all services of a shard. A new term begins with the default.
         #[derive(Debug, Default)]
         pub(crate) struct Services {
             $(pub(crate) $module: $state,)*
-        }
-
-        /// A [task](Service::Task) of some service. The engine queues it and does not look inside.
-        #[derive(Debug)]
-        #[expect(dead_code, reason = "a service may have none")]
-        pub(crate) enum ServiceTask {
-            $($name(<$module::$handler<'static> as Service>::Task),)*
-        }
-
-        /// A [collector](Service::Collector) of some service. The engine keeps it and does not look inside.
-        #[derive(Debug)]
-        #[expect(dead_code, reason = "a service may have none")]
-        pub(crate) enum ServiceCollector {
-            $($name(<$module::$handler<'static> as Service>::Collector),)*
         }
 
         impl Services {
@@ -52,10 +38,13 @@ macro_rules! services {
                 $(self.services.$module(self.engine).tick(io);)*
             }
 
+            #[allow(unreachable_code, reason = "a service may have none")]
             fn perform(&mut self, task: ServiceTask, io: &mut Io<'_>) {
-                match task {
-                    $(ServiceTask::$name(task) => self.services.$module(self.engine).perform(task, io),)*
-                }
+                $(let task = match task.take::<$module::$handler>() {
+                    Ok(task) => return self.services.$module(self.engine).perform(*task, io),
+                    Err(other) => other,
+                };)*
+                unreachable!("{task:?} is the task of a service that is not in the list");
             }
 
             fn durable_arrives(
@@ -101,14 +90,6 @@ macro_rules! services {
                 std::iter::empty()$(.chain($module::$handler::specs()))*
             }
 
-            fn domains(config: &Config, of: &str) -> Vec<Box<str>> {
-                [$($module::$handler::domains(config, of)),*].concat()
-            }
-
-            fn has(config: &Config, to: &Jid) -> bool {
-                $($module::$handler::has(config, to))||*
-            }
-
             fn route_durable(config: &Config, level: u32, stanza: &Arc<Stanza>) -> Option<(ShardId, Durable)> {
                 None$(.or_else(|| $module::$handler::route_durable(config, level, stanza)))*
             }
@@ -127,10 +108,13 @@ macro_rules! services {
                 })*
             }
 
+            #[allow(unreachable_code, reason = "a service may have none")]
             fn collect(&mut self, of: ServiceCollector, replies: Vec<Arc<Stanza>>, last: bool, io: &mut Io<'_>) -> Next {
-                match of {
-                    $(ServiceCollector::$name(of) => self.services.$module(self.engine).collect(of, replies, last, io),)*
-                }
+                $(let of = match of.take::<$module::$handler>() {
+                    Ok(of) => return self.services.$module(self.engine).collect(*of, replies, last, io),
+                    Err(other) => other,
+                };)*
+                unreachable!("{of:?} is the collector of a service that is not in the list");
             }
 
             fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
@@ -146,7 +130,7 @@ macro_rules! services {
                 Some(answer)
             }
 
-            fn browse(&mut self, ticket: u64, request: &crate::browse::Browse, io: &mut Io<'_>) -> bool {
+            fn browse(&mut self, ticket: u64, request: &heronry_broker_engine::browse::Browse, io: &mut Io<'_>) -> bool {
                 $(self.services.$module(self.engine).browse(ticket, request, io))||*
             }
 
@@ -157,7 +141,7 @@ macro_rules! services {
 
             fn check_request(
                 &mut self,
-                request: &crate::engine::rights::DeviceRequest,
+                request: &heronry_broker_engine::engine::rights::DeviceRequest,
                 io: &mut Io<'_>,
             ) -> Result<(), Denial> {
                 $(self.services.$module(self.engine).check_request(request, io)?;)*
@@ -175,7 +159,7 @@ macro_rules! services {
             fn cut(
                 &mut self,
                 transaction: &mut Transaction,
-                map: &crate::engine::ShardMap,
+                map: &heronry_broker_engine::engine::ShardMap,
                 io: &mut Io<'_>,
             ) -> Result<(), heronry_rows::RowsError> {
                 $(self.services.$module(self.engine).cut(transaction, map, io)?;)*

@@ -1,44 +1,41 @@
 //! The services of a shard: the kinds of entities beside accounts.
 //!
-//! A service is a folder here that implements [`Service`], a `mod` line and a line in the list below. It may use the
-//! services that it names in that list; `broker/tests/it/walls.rs` refuses a cycle.
+//! A service is a crate that implements [`Service`], and a line in the list below. Its manifest names the services that
+//! it may use.
 
 mod dispatch;
-
-pub mod archive;
-pub mod mqtt;
-pub mod muc;
-pub mod pubsub;
-pub mod streams;
-pub mod things;
-pub mod trust;
-pub mod upload;
+pub(crate) mod heirs;
+pub(crate) mod place;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::actors::{Answer, Entity};
-use crate::engine::hooks::{ClientIndex, Clients, Nodes, Streams};
-use crate::engine::rights::{Denial, Explained};
-use crate::engine::session::Receipt;
-use crate::engine::{Config, Departure, Engine, Hooks, Io, Log, Next, NotRestored, Service, SessionIndex, Transaction};
-use crate::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use crate::{archive, mqtt, muc, pubsub, streams, things, trust, upload};
+use heronry_broker_engine::actors::{Answer, Entity};
+use heronry_broker_engine::engine::hooks::{ClientIndex, Clients, Nodes, Streams};
+use heronry_broker_engine::engine::rights::{Denial, Explained};
+use heronry_broker_engine::engine::session::Receipt;
+use heronry_broker_engine::engine::{
+    Config, Departure, Engine, Hooks, Io, Log, Next, NotRestored, Service, SessionIndex, Transaction,
+};
+use heronry_broker_engine::engine::{ServiceCollector, ServiceFunctions, ServiceTask};
+use heronry_broker_engine::link::{Conn, Durable, EdgeId, Forward, ShardId};
 use heronry_rows::{Key, Value};
-use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 // Services are called in this order. MQTT is first, because its restore commits batches of its own, which must not
 // overtake durable effects of the common one.
 dispatch::services! {
-    Mqtt: mqtt::MqttService(mqtt::Mqtt, pubsub, streams),
-    Pubsub: pubsub::PubsubService(pubsub::Pubsub),
-    Rooms: muc::RoomService(muc::Rooms),
-    Things: things::ThingsService(things::Things, mqtt),
-    Trust: trust::TrustService(trust::Providers),
-    Upload: upload::UploadService(()),
-    Archive: archive::ArchiveService(archive::Expiry),
-    Streams: streams::StreamsService(streams::Streams),
+    mqtt::MqttService(mqtt::Mqtt, pubsub, streams),
+    pubsub::PubsubService(pubsub::Pubsub),
+    muc::RoomService(muc::Rooms),
+    things::ThingsService(things::Things, mqtt),
+    trust::TrustService(trust::Providers),
+    upload::UploadService(()),
+    archive::ArchiveService(archive::Expiry),
+    streams::StreamsService(streams::Streams),
 }
 
 impl Hooks for Services {
@@ -72,7 +69,7 @@ impl Hooks for Services {
         &self.mqtt.sessions
     }
 
-    fn tally(&mut self) -> &mut crate::quotas::Tally {
+    fn tally(&mut self) -> &mut heronry_broker_engine::quotas::Tally {
         &mut self.mqtt.sessions.tally
     }
 }
@@ -82,18 +79,13 @@ pub(crate) fn specs() -> impl Iterator<Item = &'static Spec> {
     All::specs()
 }
 
-/// See [`Service::route_durable`].
-pub(crate) fn route_durable(config: &Config, feature_level: u32, stanza: &Arc<Stanza>) -> Option<(ShardId, Durable)> {
-    All::route_durable(config, feature_level, stanza)
-}
-
-/// The domains that the services of `domain` have (XEP-0030 §4): `pubsub.example.org` for `example.org`. A configured
-/// domain may have taken such a name.
-pub(crate) fn services_of(config: &Config, domain: &str) -> impl Iterator<Item = Box<str>> + use<> {
-    All::domains(config, domain).into_iter()
-}
-
-/// Whether an address is a service's.
-pub(crate) fn is_service(config: &Config, to: &Jid) -> bool {
-    All::has(config, to)
-}
+/// The functions of services that need no state.
+pub(crate) static FUNCTIONS: ServiceFunctions = ServiceFunctions {
+    route_durable: All::route_durable,
+    heirs: heirs::heirs,
+    place_of: place::place_of,
+    node_features: pubsub::pep::NODE_FEATURES,
+    has_node: pubsub::pep::has_node,
+    node_payload: pubsub::pep::payload,
+    ask_archive: archive::answer_account,
+};

@@ -14,9 +14,9 @@
 //! | Output | The caller | Then calls |
 //! |---|---|---|
 //! | [`Output::Propose`] | makes a batch durable and applies it | [`Shard::committed`] |
-//! | [`Output::Actor`] | drives an [actor](crate::actors) | [`Shard::from_actor`] |
+//! | [`Output::Actor`] | drives an [actor](heronry_broker_engine::actors) | [`Shard::from_actor`] |
 //! | [`Output::Scan`] | calls [`Scan::read`] | [`Shard::scanned`] |
-//! | [`Output::Cut`], [`Output::StartOver`] | commits the cut of a [split](crate::split), if any | [`Shard::failed`] |
+//! | [`Output::Cut`], [`Output::StartOver`] | commits the cut of a [split](heronry_broker_engine::split), if any | [`Shard::failed`] |
 //!
 //! The shard goes on evaluating while batches are in flight. It holds back the replies and deliveries of an entity
 //! until that entity's batches are committed, so no reply reports a state that a failure undoes. Messages carry a
@@ -27,22 +27,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::actors::{Activation, Reply};
-use crate::engine::{Engine, Router};
-use crate::link::{EdgeId, ShardId, Term, ToPeer, ToReplica, ToShard};
 use crate::mqtt;
 use crate::services::Services;
+use heronry_broker_engine::actors::{Activation, Reply};
+use heronry_broker_engine::engine::{Engine, Router};
+use heronry_broker_engine::link::{EdgeId, ShardId, Term, ToPeer, ToReplica, ToShard};
 use heronry_rows::{RowsError, Timestamp};
 
-pub use crate::engine::{
+pub use crate::pubsub::shard::SlowSubscriber;
+pub use crate::services::place::place_of;
+pub use heronry_broker_engine::engine::{
     AccessLists, Account, AccountFacts, Act, Administer, Administered, Audit, BatchNo, BusyEntity, Config, Conflict,
     Creators, Event, Existing, FEATURE_LEVEL, Findings, HOPS_MAX, HeldToken, INSPECTION_LEVEL, Imported,
     ImportedAccount, Inspect, Inspection, Io, IqFromStrangers, Lane, Limits, Listed, Loss, OPERATOR_RESOURCE, Output,
     Phase, RefusalReason, Relief, Restore, SUCCESSION_LEVEL, Scan, SessionInfo, ShardMap, Stats, Stop, SubscribersOf,
     Subscription, TraceStep, Will, accounts_beginning, accounts_of,
 };
-pub use crate::pubsub::shard::SlowSubscriber;
-pub use crate::tables::place::{RestorePlace, UnknownRow, place_of};
+pub use heronry_broker_engine::tables::{RestorePlace, UnknownRow};
 
 /// A shard. See the module's description.
 #[derive(Debug)]
@@ -55,7 +56,7 @@ impl Shard {
     /// A shard that does nothing before [`Self::lead`] is called.
     pub fn new(id: ShardId, config: Arc<Config>) -> Self {
         Self {
-            engine: Engine::new(id, config),
+            engine: Engine::new(id, config, &crate::services::FUNCTIONS),
             services: Services::default(),
         }
     }
@@ -117,7 +118,7 @@ impl Shard {
 
     /// The few entities whose actors work the most, the busiest first.
     pub fn busiest_entities(&self) -> Vec<BusyEntity> {
-        crate::engine::actors::busiest(&self.engine)
+        self.engine.busiest_entities()
     }
 
     /// Begins a term, or another round of the term that the shard was in before it followed: forgets all state that is
@@ -302,7 +303,7 @@ impl Shard {
     }
 
     /// The identities of an account's sessions in this shard, those of XMPP first.
-    pub(crate) fn identities_of(&self, account: &str) -> Vec<crate::identity::SessionIdentity> {
+    pub(crate) fn identities_of(&self, account: &str) -> Vec<heronry_broker_engine::identity::SessionIdentity> {
         let sessions = self.engine.sessions().of_account(account).iter();
         let sessions = sessions.filter_map(|index| Some(self.engine.session(*index)?.identity.clone()));
         sessions

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::actors::{Activation, Machine, NodeActor, Order, Reply, SessionActor, Want};
 use crate::shard::{Io, Shard};
+use heronry_broker_engine::actors::{Activation, Machine, NodeActor, Order, Reply, SessionActor, Want};
 use heronry_rows::Rows;
 
 /// The actors of one shard, and the orders that they have not had.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::conversation::DOMAIN;
-use crate::component::{Balance, Component, Delegation, Privileges};
 use crate::edge;
+use heronry_broker_engine::component::{Balance, Component, Delegation, Privileges};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::UnknownUsers;
 use heronry_xmpp::stream::ResponderConfig;

@@ -1,7 +1,7 @@
 //! A request that must not be carried out twice: each writes its id behind those before it.
 
-use crate::feature::{Context, Feature, Payload, Target};
-use crate::tables::{Table, account_key};
+use heronry_broker_engine::feature::{Context, Feature, Payload, Target};
+use heronry_broker_engine::tables::{Table, account_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Stanza, StanzaError};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::OnceLock;
 
-use super::Seed;
 use super::conversation::How;
 use super::counter;
+use heronry_broker_engine::testkit::Seed;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::sasl::{ChannelBindings, ClientKeys, Mechanism, Password, ScramHash, Secret};
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, Parsed, PresenceType, Stanza};
@@ -572,7 +572,7 @@ impl Device {
                 stanza
             }
             Act::Ping { to } => {
-                let ping = Element::new("ping", crate::engine::account::ping::NS);
+                let ping = Element::new("ping", heronry_broker_engine::engine::account::ping::NS);
                 Stanza::iq(IqType::Get, id.clone(), Some(&ping)).with_to(to.clone())
             }
             Act::Available(available) => {

@@ -6,13 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::actors::Actors;
-use super::disk::Disk;
-use super::{Seed, step};
+use super::step;
 use crate::edge::{self, Attach, Connection, Shards, mqtt};
-use crate::federation::{Pair, Report};
-use crate::link::{Conn, Delivery, EdgeId, ShardId, Term, ToEdge, ToShard};
 use crate::shard::{self, Account, Administer, BatchNo, Config, Event, Output, Scan, Shard};
-use crate::tables::SHARD_SLOTS;
+use heronry_broker_engine::federation::{Pair, Report};
+use heronry_broker_engine::link::{Conn, Delivery, EdgeId, ShardId, Term, ToEdge, ToShard};
+use heronry_broker_engine::tables::SHARD_SLOTS;
+use heronry_broker_engine::testkit::Disk;
+use heronry_broker_engine::testkit::Seed;
 use heronry_rows::{Batch, Key, Timestamp};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{ChannelBindings, Condition, Mechanism, PasswordJob, UnknownUsers};
@@ -226,7 +227,7 @@ impl Lone {
     /// An MQTT client opens a socket. The edge is at the highest feature level from now on.
     pub fn connect_mqtt(&mut self) -> Conn {
         let level = &self.edge_config.responder.feature_level;
-        level.store(crate::levels::HIGHEST, Ordering::Relaxed);
+        level.store(heronry_broker_engine::levels::HIGHEST, Ordering::Relaxed);
         let config = Arc::new(mqtt::Config {
             edge: Arc::clone(&self.edge_config),
             limits: mqtt::Limits::default(),
@@ -428,7 +429,7 @@ impl Lone {
 
     /// The keys of all rows of the shard itself.
     pub fn rows_of_shard(&self) -> Vec<Key> {
-        let slot = crate::tables::SHARD_SLOTS.to_be_bytes();
+        let slot = heronry_broker_engine::tables::SHARD_SLOTS.to_be_bytes();
         self.disk.keys().filter(|key| key.starts_with(&slot)).cloned().collect()
     }
 

@@ -15,12 +15,10 @@ mod components;
 pub mod conversation;
 mod counter;
 mod device;
-pub(crate) mod disk;
 mod lone;
 mod network;
 pub mod probe;
 pub mod rows;
-mod rules;
 mod staged;
 mod step;
 mod verdict;
@@ -30,44 +28,8 @@ pub use actors::{Actors, Outcome};
 pub use components::{SECRET as COMPONENT_SECRET, listener as component_listener, named as component_named};
 pub use counter::Counter;
 pub use device::{Act, Device, Log, keys as device_keys};
-pub use disk::Disk;
+pub use heronry_broker_engine::testkit::{Disk, Seed, written_rules};
 pub use lone::Lone;
-pub use rules::written_rules;
 pub use step::{STEP_READ_MAX, STEP_WORK_MAX, take_step};
 pub use verdict::Leniency;
 pub use world::{Client, Fault, Stall, Topology, World};
-
-use heronry_xmpp::random::Random;
-
-/// Numbers drawn from a seed (SplitMix64).
-#[derive(Clone, Debug)]
-pub struct Seed(u64);
-
-impl Seed {
-    /// The numbers of `seed`.
-    pub fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// A number below `bound`, which is not zero.
-    pub fn below(&mut self, bound: usize) -> usize {
-        (self.next() % bound as u64) as usize
-    }
-}
-
-impl Random for Seed {
-    fn fill(&mut self, bytes: &mut [u8]) {
-        for chunk in bytes.chunks_mut(8) {
-            let number = self.next().to_be_bytes();
-            chunk.copy_from_slice(&number[..chunk.len()]);
-        }
-    }
-}

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::link::{EdgeId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
+use heronry_broker_engine::link::{EdgeId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
 
 /// Somebody who sends or receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

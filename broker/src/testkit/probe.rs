@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::engine::account::commands::administration::Task;
-use crate::engine::{Transaction, streams};
-use crate::federation::PairStatus;
-use crate::identity::SessionIdentity;
-use crate::link::{FrameId, SessionId, UnderWay};
 use crate::shard::{Config, Io, Shard};
+use heronry_broker_engine::engine::Transaction;
+use heronry_broker_engine::engine::account::commands::administration::Task;
+use heronry_broker_engine::federation::PairStatus;
+use heronry_broker_engine::identity::SessionIdentity;
+use heronry_broker_engine::link::{FrameId, SessionId, UnderWay};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::{BareJid, Jid};
 
@@ -83,8 +83,8 @@ pub fn federation_status(shard: &Shard) -> Vec<PairStatus> {
 
 /// The number of records in each of the shard's parts of a stream, committed or not.
 pub fn appended_records(shard: &Shard, domain: &str, stream: &str) -> Option<Vec<u64>> {
-    let stream = streams::catalogs(&shard.engine).stream(domain, stream)?;
-    let parts = streams::parts(&shard.engine).of(stream.id);
+    let stream = shard.engine.catalogs().stream(domain, stream)?;
+    let parts = shard.engine.parts().of(stream.id);
     Some(parts.map(|part| part.head.records).collect())
 }
 

@@ -1,9 +1,9 @@
 //! Steps of shards, and the rules that each must keep whatever test takes it: its work is bounded, and its errors say
 //! whom they are from.
 
-use crate::link::{Term, ToEdge};
-use crate::rows::Counted;
 use crate::shard::{Io, Output, Shard};
+use heronry_broker_engine::link::{Term, ToEdge};
+use heronry_broker_engine::rows::Counted;
 
 /// Rows written, sessions touched and messages sent in one step, each.
 pub const STEP_WORK_MAX: usize = 4096;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::counter::counted;
 use super::device::{Act, Device, Sent};
 use super::world::World;
-use crate::tables::Table;
+use heronry_broker_engine::tables::Table;
 use heronry_xmpp::jid::Jid;
 
 /// How strict the reading is.
@@ -158,7 +158,7 @@ impl World {
 
     /// Nothing is left in the disks but accounts, sessions and what is remembered against repeats.
     fn read_leftovers(&self, broken: &mut Vec<String>) {
-        for key in self.disks().flat_map(super::disk::Disk::keys) {
+        for key in self.disks().flat_map(super::Disk::keys) {
             let table = key.get(2).copied().unwrap_or_default();
             let left = [
                 Table::Queue,

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests may fail loudly")]
 
+mod architecture;
 mod crowds;
 mod fuzz;
 mod mqtt;
@@ -12,6 +13,5 @@ mod sessions;
 mod shard;
 mod streams;
 mod things;
-mod walls;
 mod world;
 mod xmpp;

@@ -36,6 +36,9 @@ const QUIET: [(&str, &str); 4] = [
 /// A directive for a module of `heronry_node`, such as `heronry_node::edge=debug`, with the crate that has the module.
 /// `heronry_node` alone needs no change, because a target is matched by its beginning.
 fn with_crate(directive: &str) -> String {
+    if let Some(path) = directive.trim_start().strip_prefix("heronry_broker::") {
+        return with_crate_of_broker(path);
+    }
     let Some(path) = directive.trim_start().strip_prefix("heronry_node::") else {
         return directive.to_owned();
     };
@@ -46,6 +49,24 @@ fn with_crate(directive: &str) -> String {
         "account_file" | "backup" | "key_file" | "policy_file" => format!("heronry_node_admin::{path}"),
         "data" | "text_file" => format!("heronry_node_config::{path}"),
         _ => format!("heronry_node_runtime::{path}"),
+    }
+}
+
+/// The same for what follows `heronry_broker::`. A module whose parts are in several crates gives several directives.
+fn with_crate_of_broker(path: &str) -> String {
+    const SERVICES: [&str; 8] = [
+        "archive", "mqtt", "muc", "pubsub", "streams", "things", "trust", "upload",
+    ];
+    let (module, rest) = path.split_at(path.find([':', '[', '=']).unwrap_or(path.len()));
+    match (module, rest.strip_prefix("::")) {
+        ("services", Some(service)) => format!("heronry_broker_{service}"),
+        ("services", None) => SERVICES
+            .map(|service| format!("heronry_broker_{service}{rest}"))
+            .join(","),
+        ("federation", Some(below)) if below.starts_with("stream") => format!("heronry_broker_edge::server_{below}"),
+        ("federation", None) => format!("heronry_broker_engine::{path},heronry_broker_edge::server_stream{rest}"),
+        ("" | "edge", _) => format!("heronry_broker_{path}"),
+        _ => format!("heronry_broker_engine::{path}"),
     }
 }
 
@@ -168,6 +189,32 @@ impl<S: Subscriber> Layer<S> for Count {
 mod tests {
     use super::*;
     use heronry_node_config::Config;
+
+    #[test]
+    fn a_filter_finds_a_module_by_its_path_in_heronry_broker() {
+        let enabled = |filter: &str| {
+            let subscriber = tracing_subscriber::registry().with(complete(filter).unwrap());
+            tracing::subscriber::with_default(subscriber, || {
+                [
+                    tracing::enabled!(target: "heronry_broker_engine::engine::attach", Level::DEBUG),
+                    tracing::enabled!(target: "heronry_broker_mqtt::session", Level::DEBUG),
+                    tracing::enabled!(target: "heronry_broker_edge::server_stream::inbound", Level::DEBUG),
+                ]
+            })
+        };
+        assert_eq!(enabled("warn,heronry_broker=debug"), [true; 3]);
+        assert_eq!(enabled("warn,heronry_broker::engine=debug"), [true, false, false]);
+        assert_eq!(enabled("warn,heronry_broker::services=debug"), [false, true, false]);
+        assert_eq!(
+            enabled("warn,heronry_broker::services::mqtt=debug"),
+            [false, true, false]
+        );
+        assert_eq!(enabled("warn,heronry_broker::federation=debug"), [false, false, true]);
+        assert_eq!(
+            enabled("warn,heronry_broker::federation::stream=debug"),
+            [false, false, true]
+        );
+    }
 
     #[test]
     fn a_filter_finds_a_module_by_its_path_in_heronry_node() {

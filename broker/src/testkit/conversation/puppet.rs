@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use super::How;
-use crate::testkit::Seed;
 use crate::testkit::device::{self, Device, Wish};
+use heronry_broker_engine::testkit::Seed;
 use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::sasl::ScramKeys;
 use heronry_xmpp::xep::csi::ClientState;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use super::World;
 use crate::edge::{self, Attach, Connection, Shards};
-use crate::link::{Conn, EdgeId, NodeId, ShardId, Term, ToEdge, ToShard};
 use crate::shard::ShardMap;
 use crate::testkit::device::Wish;
 use crate::testkit::network::{Parcel, Party};
+use heronry_broker_engine::link::{Conn, EdgeId, NodeId, ShardId, Term, ToEdge, ToShard};
 use heronry_xmpp::sasl::PasswordJob;
 use heronry_xmpp::xml::Framer;
 

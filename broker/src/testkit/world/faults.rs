@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::{Topology, World};
-use crate::link::{EdgeId, NodeId, ShardId};
 use crate::shard::Shard;
 use crate::testkit::device::Wish;
 use crate::testkit::network::{Parcel, Party};
+use heronry_broker_engine::link::{EdgeId, NodeId, ShardId};
 use heronry_xmpp::stream::StreamError;
 
 /// What goes wrong.

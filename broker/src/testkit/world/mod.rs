@@ -15,17 +15,17 @@ pub use self::faults::Fault;
 pub use self::mqtt::{Client, Stall};
 use self::shards::Host;
 use self::split::Coordinator;
-use super::Seed;
 use super::counter::Counter;
 use super::device::{self, Act, Device};
-use super::disk::Disk;
 use super::network::{Network, Parcel, Party};
 use crate::edge;
-use crate::engine::account::registration::keys;
 use crate::extensions;
-use crate::feature::Feature;
-use crate::link::{EdgeId, NodeId};
 use crate::shard::{Account, Administer, Administered, Config, Shard, ShardMap};
+use heronry_broker_engine::engine::account::registration::keys;
+use heronry_broker_engine::feature::Feature;
+use heronry_broker_engine::link::{EdgeId, NodeId};
+use heronry_broker_engine::testkit::Disk;
+use heronry_broker_engine::testkit::Seed;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::UnknownUsers;
 use heronry_xmpp::stream::{ResponderConfig, TlsPolicy};
@@ -82,9 +82,9 @@ pub struct World {
     /// What came of operators' requests.
     pub administered: Vec<Administered>,
     /// What shards have reported of devices.
-    pub incidents: Vec<crate::devices::Incident>,
+    pub incidents: Vec<heronry_broker_engine::devices::Incident>,
     /// The lines of the audit log.
-    pub audited: Vec<crate::engine::Audit>,
+    pub audited: Vec<heronry_broker_engine::engine::Audit>,
     /// The remote domains for which shards have asked for a stream, each with its shard. No stream comes.
     pub dials: Vec<(usize, BareJid)>,
     /// What goes wrong after so many steps.

@@ -8,9 +8,9 @@ use std::sync::atomic::Ordering;
 use super::World;
 use super::edges::Socket;
 use crate::edge::{Connection, mqtt};
-use crate::link::{Conn, EdgeId, ShardId};
-use crate::tables::Table;
 use crate::testkit::network::{Parcel, Party};
+use heronry_broker_engine::link::{Conn, EdgeId, ShardId};
+use heronry_broker_engine::tables::Table;
 use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS};
 use heronry_rows::Write;
 use heronry_xmpp::sasl::{CertifiedName, ChannelBindings, ScramHash};
@@ -96,7 +96,7 @@ impl World {
         (client.edge, client.sockets) = (Some(edge.id), client.sockets + 1);
         edge.conns += 1;
         let level = &self.edge_config.responder.feature_level;
-        level.fetch_max(crate::levels::MQTT, Ordering::Relaxed);
+        level.fetch_max(heronry_broker_engine::levels::MQTT, Ordering::Relaxed);
         if client.user.is_empty() {
             level.fetch_max(self.shard_config.feature_level, Ordering::Relaxed);
         }

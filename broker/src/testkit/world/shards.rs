@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::World;
-use crate::link::{EdgeId, NodeId, ShardId, Term, ToEdge};
 use crate::shard::{self, BatchNo, Config, Output, Scan, Shard, ShardMap};
-use crate::split::Cut;
 use crate::testkit::actors::Actors;
-use crate::testkit::disk::Disk;
 use crate::testkit::network::{Parcel, Party};
 use crate::testkit::step;
+use heronry_broker_engine::link::{EdgeId, NodeId, ShardId, Term, ToEdge};
+use heronry_broker_engine::split::Cut;
+use heronry_broker_engine::testkit::Disk;
 use heronry_rows::{Batch, Timestamp};
 
 /// The wall clock when the world begins, in microseconds.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::World;
-use crate::link::{ShardId, Term};
+use crate::services::heirs::heirs;
 use crate::shard::{Administer, Administered};
-use crate::split::{Action, Cut, Heirs, Phase, Progress, Step};
-use crate::tables::split::heirs;
-use crate::tables::{OwnSlot, Table};
 use crate::testkit::network::Party;
+use heronry_broker_engine::link::{ShardId, Term};
+use heronry_broker_engine::split::{Action, Cut, Heirs, Phase, Progress, Step};
+use heronry_broker_engine::tables::{OwnSlot, Table};
 
 /// The ticket of the coordinator's first round. Operators of tests have lower ones.
 pub(super) const FIRST_TICKET: u64 = 1 << 62;

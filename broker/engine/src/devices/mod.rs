@@ -1,0 +1,14 @@
+//! Devices as operators look for them (`docs/why-not.md`). A device is a session, or an account that has none.
+//!
+//! A [`Search`] finds devices in the rows of a shard. An [`Incident`] says what has gone wrong for one: edges and shards
+//! put it out where they refuse, lose or disconnect, and their caller keeps the record. `events` has the form
+//! in which streams record that a device connects and disconnects.
+
+mod causes;
+pub mod events;
+mod incident;
+mod search;
+
+pub use causes::Cause;
+pub use incident::{Incident, IncidentKind};
+pub use search::{Found, FoundDevice, NamePart, Search};

@@ -1,0 +1,454 @@
+//! Session attachment at the beginning of a term (docs/design.md §4.5). Session rows name the edges that held sessions;
+//! each of them attaches the sessions that it still holds or counts as dead. Nothing is evaluated until then, so no
+//! connected device is reported as gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use prost::Message;
+
+use super::endings::Subject;
+use super::former_leader::FormerLeaders;
+use super::hooks::{ClientIndex, Clients};
+use super::{Effect, Engine, Hooks, Io, Output, Role, Router, Service, SessionIndex, Transaction};
+use crate::devices::events::Arrival;
+use crate::engine::account::presence;
+use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, SessionRow, session_key};
+use crate::identity::SessionIdentity;
+use crate::link::{Attachment, Conn, Delivery, EdgeId, NodeId, SessionId, Term, ToEdge, ToReplica};
+use crate::rows::{damaged_row, for_each_row};
+use crate::tables::Table;
+use heronry_rows::{Rows, RowsError};
+use heronry_xmpp::jid::{BareJid, FullJid};
+use heronry_xmpp::stanza::{PresenceType, Stanza};
+use heronry_xmpp::stream::StreamError;
+
+/// The state of a shard while its edges attach.
+#[derive(Debug)]
+pub(super) struct CatchingUp {
+    /// When the edges that have not attached count as dead.
+    deadline: Duration,
+    /// The latest time to which live edges can extend the deadline.
+    deadline_max: Duration,
+    /// Edges that session rows name and that have not attached yet.
+    waiting: BTreeSet<EdgeId>,
+    /// The rows, until an attachment is found for them.
+    rows: BTreeMap<SessionId, Found>,
+    /// Sessions that have rows in their queue.
+    queued: BTreeSet<SessionId>,
+    /// Ended sessions whose unavailable presence may not have reached all recipients.
+    unavailables: Vec<(BareJid, SessionId)>,
+    /// Connections that will repeat their bind or resume request.
+    asking: BTreeSet<(EdgeId, Conn)>,
+    /// Deliveries that edges hold for sessions that have ended.
+    left: Vec<(FullJid, Vec<Delivery>)>,
+    /// Former leaders that have reported their deliveries in flight. They keep these until they receive
+    /// [`ToReplica::Safe`].
+    pub(super) former: Vec<EdgeId>,
+    /// Their attachments for sessions that no edge attaches.
+    pub(super) former_leaders: FormerLeaders,
+    /// Sessions that had been lost to an earlier term, and whose edge is back.
+    regained: Vec<SessionIndex>,
+}
+
+#[derive(Debug)]
+struct Found {
+    full: FullJid,
+    row: SessionRow,
+}
+
+impl Found {
+    fn edge(&self) -> EdgeId {
+        EdgeId {
+            node: NodeId(self.row.edge_node),
+            start: self.row.edge_start,
+        }
+    }
+
+    fn conn(&self) -> Conn {
+        Conn(self.row.conn)
+    }
+
+    fn is_lost(&self) -> bool {
+        self.row.managed.as_ref().is_some_and(|managed| managed.lost)
+    }
+}
+
+impl CatchingUp {
+    /// Whether the edges that have not attached by now count as dead.
+    pub(super) fn is_late(&self, elapsed: Duration) -> bool {
+        elapsed >= self.deadline
+    }
+
+    /// Sessions that could be resumed and that no edge has attached, with the edge that had them.
+    pub(super) fn missing(&self) -> impl Iterator<Item = (EdgeId, SessionId)> {
+        let is_missing = |found: &Found| {
+            let resumable = found.row.managed.as_ref().is_some_and(|managed| managed.resumable);
+            resumable && found.row.detached_until == 0 && !self.asking.contains(&(found.edge(), found.conn()))
+        };
+        let missing = self.rows.iter().filter(move |(_, found)| is_missing(found));
+        missing.map(|(session, found)| (found.edge(), *session))
+    }
+
+    /// Stops waiting for edges.
+    pub(super) fn give_up(&mut self) {
+        self.waiting.clear();
+    }
+
+    /// Notes a former leader that has reported all of its deliveries in flight.
+    pub(super) fn reported_by(&mut self, former: EdgeId) {
+        self.former.push(former);
+    }
+
+    /// Stops waiting for an edge.
+    pub(super) fn edge_died(&mut self, edge: EdgeId) {
+        self.waiting.remove(&edge);
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// Starts over in `term`.
+    pub(super) fn begin(&mut self, term: Term, io: &mut Io<'_>) -> Result<(), RowsError> {
+        self.forget();
+        self.engine.overload = super::Overload::after_failover(io.elapsed);
+        if self.engine.carried_over.is_succeeded(self.engine.term) {
+            self.engine.carried_over.forget_sessions();
+        }
+        self.engine.load_split(io)?;
+        self.read_domains(io)?;
+        self.read_policies(io)?;
+        self.engine.load_owners(io)?;
+        self.engine.load_grants(io)?;
+        self.engine.load_streams(io)?;
+        self.engine.load_connections(io)?;
+        self.engine.restoring = self.read_restoring(io)?;
+        if self.engine.split.is_sealed() {
+            self.engine.stay_sealed(term, io);
+            return Ok(());
+        }
+        self.engine.read_federation_queues(io)?;
+        let slots = self.engine.config.map.slots_with_rows(self.engine.id, io.rows)?;
+        self.clients().load(&slots, io)?;
+        let mut rows = BTreeMap::new();
+        let mut queued = BTreeSet::new();
+        let mut unavailables = Vec::new();
+        for slot in slots {
+            for_each_row(io.rows, &table_prefix(slot, Table::Session), |key, value| {
+                let (session, found) = read_session(key, value)?;
+                rows.insert(session, found);
+                Some(())
+            })?;
+            find_queues(io.rows, slot, &mut queued)?;
+            for_each_row(io.rows, &table_prefix(slot, Table::Unavailable), |key, _| {
+                let (account, session) = split_session_key(key)?;
+                unavailables.push((BareJid::parse(account).ok()?, session));
+                Some(())
+            })?;
+        }
+        let attached = rows.values().filter(|found| found.row.detached_until == 0);
+        let edges = attached.map(Found::edge).chain(self.hooks.client_index().edges());
+        let waiting: BTreeSet<EdgeId> = edges.collect();
+        let deadline = io.elapsed + self.engine.config.limits.attach_timeout;
+        self.engine.term = term;
+        self.engine.sessions_bound = 0;
+        self.engine.role = Role::CatchingUp(Box::new(CatchingUp {
+            deadline,
+            deadline_max: io.elapsed + self.engine.config.limits.forward_timeout,
+            waiting: waiting.clone(),
+            rows,
+            queued,
+            unavailables,
+            asking: BTreeSet::new(),
+            left: Vec::new(),
+            former: Vec::new(),
+            former_leaders: FormerLeaders::at(io.elapsed),
+            regained: Vec::new(),
+        }));
+        let shards = self.engine.config.map.after_split();
+        let message = ToEdge::Lead { shards };
+        io.out.push(Output::AllEdges { term, message });
+        if self.engine.feature_level >= crate::levels::SUCCESSION {
+            io.send_to_replica(None, term, ToReplica::NewLeader);
+        }
+        if !waiting.is_empty() {
+            io.out.push(Output::Await(waiting.into_iter().collect()));
+        }
+        self.try_to_lead(io);
+        Ok(())
+    }
+
+    /// Takes the sessions that an edge holds.
+    pub(super) fn attach(
+        &mut self,
+        edge: EdgeId,
+        sessions: Vec<Attachment>,
+        asking: &[Conn],
+        last: bool,
+        io: &mut Io<'_>,
+    ) {
+        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
+            return;
+        };
+        catching_up.asking.extend(asking.iter().map(|conn| (edge, *conn)));
+        for attachment in sessions {
+            let (id, conn) = (attachment.session, attachment.conn);
+            let held = catching_up.rows.get(&id).is_some_and(|found| {
+                let may_attach = found.row.detached_until == 0 || found.is_lost();
+                found.edge() == edge && found.conn() == conn && may_attach
+            });
+            if !held {
+                // The edge's view of the session is stale. A session that has another socket stays there; the device of
+                // any other may reconnect.
+                let row = catching_up.rows.get(&id).map(|found| &found.row);
+                let elsewhere = row.is_some_and(|row| row.detached_until == 0);
+                if row.is_none() {
+                    catching_up.left.push((attachment.full, attachment.unreleased));
+                }
+                let error = if elsewhere { StreamError::conflict() } else { given_up() };
+                io.send_to_edge(edge, self.engine.term, ToEdge::Close { conn, error });
+                continue;
+            }
+            let Some(found) = catching_up.rows.remove(&id) else {
+                continue;
+            };
+            let was_lost = found.is_lost();
+            let queued = catching_up.queued.contains(&id);
+            for delivery in &attachment.unreleased {
+                // Stanzas that are accepted from now on get later stamps.
+                self.engine.clock = self.engine.clock.max(delivery.at.0);
+            }
+            let managed = found.row.managed.map(|managed| Box::new(managed.known_again()));
+            let mut session = Session::attached(edge, attachment, managed, io.elapsed);
+            session.handed_over = found.row.handed_over;
+            session.bound_at = found.row.bound_at;
+            session.identity = SessionIdentity::default().with(found.row.grant.as_deref());
+            session.drain = queued.then(|| Box::new(Drain::inherited()));
+            let index = self.engine.sessions.insert(session, io.elapsed);
+            catching_up.regained.extend(was_lost.then_some(index));
+        }
+        if last {
+            catching_up.edge_died(edge);
+        }
+        self.try_to_lead(io);
+    }
+
+    /// Takes the attachment of an edge that is no longer awaited. Sessions that it no longer owns have ended or moved,
+    /// so their devices have to reconnect.
+    pub(super) fn attach_late(&mut self, edge: EdgeId, sessions: Vec<Attachment>, io: &mut Io<'_>) {
+        for attachment in sessions {
+            let (session, conn) = (attachment.session, attachment.conn);
+            self.end_now(&Subject::Session(session), io);
+            if self.engine.sessions.at(session, edge, conn).is_some() {
+                continue;
+            }
+            let error = given_up();
+            io.send_to_edge(edge, self.engine.term, ToEdge::Close { conn, error });
+            match self.lost_at(session, edge, conn) {
+                // The device can resume the session.
+                Some(index) => self.recover(index, attachment, io),
+                None if self.engine.sessions.find(session).is_none() => {
+                    self.left_at_edge(&attachment.full, attachment.unreleased, io);
+                }
+                None => {}
+            }
+        }
+    }
+
+    /// Begins to lead once no edge and no former leader is awaited.
+    pub(super) fn try_to_lead(&mut self, io: &mut Io<'_>) {
+        if matches!(&self.engine.role, Role::CatchingUp(catching_up) if catching_up.waiting.is_empty())
+            && !self.waits_for_former_leaders(io)
+            && let Role::CatchingUp(caught_up) = std::mem::replace(&mut self.engine.role, Role::Leading)
+        {
+            self.take_over(*caught_up, io);
+        }
+    }
+
+    /// Takes up the sessions that no edge has attached and the unfinished work of former terms.
+    fn take_over(&mut self, mut caught_up: CatchingUp, io: &mut Io<'_>) {
+        self.engine.take_over_copying(io);
+        let limits = &self.engine.config.limits;
+        let mut lost = Vec::new();
+        let grace = io.now.0 + u64::try_from(limits.asking_timeout.as_micros()).unwrap_or(u64::MAX / 2);
+        for (id, mut found) in caught_up.rows {
+            let asking = found.row.detached_until == 0 && caught_up.asking.contains(&(found.edge(), found.conn()));
+            if asking {
+                // The connection does not know the session yet, so nothing can be delivered until it repeats its
+                // request.
+                found.row.detached_until = grace;
+            }
+            let session = unattached(id, found, io.elapsed);
+            let index = self.engine.sessions.insert(session, io.elapsed);
+            match self.engine.sessions.get(index).and_then(Session::detached_until) {
+                Some(until) => self.engine.sessions.ends_at(index, until),
+                None => lost.push(index),
+            }
+        }
+        if self.engine.sessions.len() > 0 {
+            self.engine.revocations.begin(io.elapsed + limits.forward_timeout);
+        }
+        if !self.engine.alone {
+            self.engine.federation.await_reports(io.elapsed);
+        }
+        self.engine.read_blocks(io);
+        self.administration().read_notices(io);
+        self.engine.read_access_lists(io);
+        self.begin_metering(io);
+        self.engine.announce_leading(io);
+        for index in lost {
+            let Some(session) = self.engine.sessions.get(index) else {
+                continue;
+            };
+            if session.is_resumable() {
+                let (id, edge, conn) = (session.id, session.edge, session.conn);
+                let here = self.engine.carried_over.attachment(id, edge);
+                let here = here.filter(|known| known.conn == conn);
+                if let Some(attachment) = here.or_else(|| caught_up.former_leaders.attachment(id, conn)) {
+                    self.recover(index, attachment, io);
+                    continue;
+                }
+            }
+            self.end_unattached(index, io);
+        }
+        for index in caught_up.regained {
+            let Some(session) = self.engine.sessions.get(index) else {
+                continue;
+            };
+            let account = session.full.bare();
+            let mut transaction = Transaction::of(&account);
+            transaction.put(session_key(&account, session.id), &session.row());
+            self.engine
+                .session_connected(&mut transaction, index, Arrival::Resumed, io);
+            self.finish(transaction, io);
+        }
+        for (full, unreleased) in caught_up.left {
+            self.left_at_edge(&full, unreleased, io);
+        }
+        self.keep_until_committed();
+        for replica in caught_up.former {
+            self.report_safe(replica, io);
+        }
+        for (account, session) in caught_up.unavailables {
+            self.repeat_unavailable(&account, session, io);
+        }
+        self.engine.capabilities.begin(io.elapsed);
+        self.engine.load_departing(io);
+        self.services().begin_term(&caught_up.asking, io);
+        self.continue_endings(io);
+        self.send_outboxes(io);
+        self.engine.hold_results_again(io);
+        self.resume_drains(io);
+    }
+
+    /// Continues the drains of a former leader.
+    fn resume_drains(&mut self, io: &mut Io<'_>) {
+        let attached = self.engine.sessions.iter().filter(|(_, session)| session.is_attached());
+        let indexes: Vec<_> = attached.map(|(index, _)| index).collect();
+        for index in indexes {
+            let Some(session) = self.engine.sessions.get(index) else {
+                continue;
+            };
+            let (id, drains, takes) = (session.id, session.drain.is_some(), session.takes_bare());
+            let account = session.full.bare();
+            if takes {
+                self.engine.drain_stored(&account, index, io);
+            }
+            if drains {
+                let mut transaction = Transaction::of(&account);
+                transaction.cause(Effect::Read(id));
+                self.finish(transaction, io);
+            }
+        }
+    }
+}
+
+impl Engine {
+    /// See `Shard::await_living_edges`.
+    pub fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
+        if let Role::CatchingUp(catching_up) = &mut self.role
+            && catching_up.waiting.iter().copied().any(lives)
+        {
+            let later = elapsed + self.config.limits.attach_timeout;
+            catching_up.deadline = catching_up.deadline.max(later.min(catching_up.deadline_max));
+        }
+    }
+}
+
+/// RFC 6120 §4.9.3.16: the stream has to be negotiated again. Some devices would not reconnect after a `conflict`.
+fn given_up() -> StreamError {
+    StreamError::reset().with_text("the session was given up")
+}
+
+/// A session that no edge holds: detached, lost, or bound by a connection that will repeat its request.
+fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
+    let (edge, conn) = (found.edge(), found.conn());
+    let Found { full, row } = found;
+    let base = row.managed.as_ref().map_or(0, |managed| managed.delivery_base);
+    let detached = (row.detached_until != 0).then_some(row.detached_until);
+    let presence = row.presence.and_then(|presence| Stanza::decode(presence).ok());
+    // Only the dead edge knew whether the session was available. It counts as available, so that its end sends
+    // unavailable presence.
+    let lost = || Stanza::presence(PresenceType::Available, []).with_from(&full);
+    let presence = presence.or_else(|| detached.is_none().then(lost)).map(Arc::new);
+    let mut outbound = Outbound::after(row.released, base, row.acknowledged);
+    outbound.resume_after(row.last);
+    let given = Repeats::of(row.given.iter().map(OriginRow::origin), elapsed);
+    Session {
+        id,
+        full,
+        edge,
+        conn,
+        inbound: Inbound::inherited(row.accepted),
+        outbound,
+        managed: row.managed.map(Box::new),
+        priority: presence.as_deref().map(presence::priority),
+        presence,
+        flags: row.flags.map(|flags| Arc::new(flags.into())),
+        blocks: false,
+        uses: Default::default(),
+        identity: SessionIdentity::default().with(row.grant.as_deref()),
+        handed_over: row.handed_over,
+        bound_at: row.bound_at,
+        given,
+        drain: Some(Box::new(Drain {
+            detached_until: detached,
+            ..Drain::inherited()
+        })),
+    }
+}
+
+/// The session in a row; `None` if the row is damaged.
+fn read_session(key: &[u8], value: &[u8]) -> Option<(SessionId, Found)> {
+    let (account, id) = split_session_key(key)?;
+    let row = SessionRow::decode(value).ok()?;
+    let full = BareJid::parse(account).ok()?.with_resource(&row.resource).ok()?;
+    Some((id, Found { full, row }))
+}
+
+/// Adds each session that has rows in its queue to `queued`, reading one row of each.
+fn find_queues(rows: &dyn Rows, slot: u16, queued: &mut BTreeSet<SessionId>) -> Result<(), RowsError> {
+    let prefix = table_prefix(slot, Table::Queue);
+    let mut from = prefix.to_vec();
+    while let Some((key, _)) = rows.scan(&prefix, &from, 1)?.pop() {
+        let (queue, _order) = key.split_last_chunk::<8>().ok_or_else(|| damaged_row(&key))?;
+        let (_, id) = split_session_key(queue).ok_or_else(|| damaged_row(&key))?;
+        queued.insert(id);
+        // This key is beyond every order, so the scan continues with the next session's queue.
+        from = [queue, &[0xff; 9]].concat();
+    }
+    Ok(())
+}
+
+/// The prefix of the keys that a table has in a slot.
+pub(super) fn table_prefix(slot: u16, table: Table) -> [u8; 3] {
+    let [high, low] = slot.to_be_bytes();
+    [high, low, table as u8]
+}
+
+fn split_session_key(key: &[u8]) -> Option<(&str, SessionId)> {
+    let rest = key.get(3..)?;
+    let end = rest.iter().position(|byte| *byte == 0)?;
+    let account = std::str::from_utf8(rest.get(..end)?).ok()?;
+    Some((account, SessionId::from_bytes(rest.get(end + 1..)?)?))
+}

@@ -1,0 +1,470 @@
+//! The engine of a shard: sessions, accounts, terms, transactions, and the messages between shards.
+//!
+//! `Shard` is the public front. Behind it, [`Engine`] has the state and the methods that
+//! services may call. [`Router`] is the engine together with the services: it takes the shard's inputs, calls services
+//! through [`Service`] and [`hooks`], and alone performs effects.
+//!
+//! Each evaluation is a [`Transaction`]. [`Engine::finish`] proposes its writes as one batch and queues its effects,
+//! which wait in the [`pipeline`] until the entity's last batch is committed. The router then performs them
+//! ([`performing`]). A stanza takes this path:
+//!
+//! ```text
+//! frames   Submit ► the sender's account: own request, or Forward to the recipient's shard
+//! inbox    Forward ► the recipient's account (RFC 6121 §8.5), or a service
+//! deliver  ► Session: queue, credit, rows when there is no socket ► Deliver to the edge
+//! frames   Answer ► the frame is done ► Accepted
+//! ```
+//!
+//! - Terms: [`attach`] begins one; [`carried_over`], [`former_leader`] and [`lost`] save sessions and deliveries across
+//!   a failover; [`executed`] recognizes repeated frames.
+//! - Sessions: [`session`] is the record and [`sessions`] the table. [`negotiation`] binds and resumes, [`drain`]
+//!   delivers queued rows, [`detach`] and [`endings`] end sessions, [`displacement`] makes room for new ones, and
+//!   [`handover`] passes unconfirmed messages on. [`resumptions`] wait for open frames.
+//! - Accounts: [`account`] has roster, presence and extensions; [`consequences`] turns the results of a feature into
+//!   effects; [`departing`] makes services forget a removed account.
+//! - Rights: [`rights`] decides all of them. [`policies`] keeps the policies of domains, [`rules`] has their dry runs, and
+//!   [`owners`] tells all shards who owns a thing.
+//! - The admin port: [`admin_access`] keeps its keys, sessions and audit entries.
+//! - Other shards: [`peers`] keeps unanswered messages, [`durable`] has exactly-once effects, [`gathering`] collects
+//!   the answers of several shards, and [`revocations`] holds answers until a roster change is applied.
+//! - More shards: [`split`] copies the shard's own rows, drains it, and cuts it into its successors.
+//! - Streams: [`streams`] has the catalogs and the ends of the parts, and appends records. [`connections`] gives
+//!   them the events of devices.
+//! - Other domains: [`foreign`] routes to [`component`] connections and to the queues of [`federation`].
+//! - Load: [`routine`] recognizes steps that read no row, [`scans`] reads many rows off the shard's thread,
+//!   [`actors`] gives busy entities an actor, and [`overload`] sheds load.
+//! - Operations: [`operator`], [`inspection`], [`trace`], [`audit`], [`losses`], [`refusals`], [`metering`], [`backlog`],
+//!   [`incidents`] and [`restore`].
+
+pub mod account;
+pub(crate) mod actors;
+mod admin_access;
+mod attach;
+mod audit;
+mod backlog;
+pub mod browsing;
+mod carried_over;
+pub mod component;
+pub mod connections;
+mod consequences;
+mod deliver;
+mod departing;
+mod detach;
+mod displacement;
+mod domains;
+mod drain;
+pub mod durable;
+pub mod endings;
+mod executed;
+pub mod federation;
+pub mod foreign;
+mod former_leader;
+mod frames;
+mod gathering;
+mod gone;
+pub(crate) mod grants;
+mod handover;
+pub mod hooks;
+mod inbox;
+mod incidents;
+mod inspection;
+mod io;
+mod losses;
+mod lost;
+mod metering;
+mod negotiation;
+mod operator;
+mod overload;
+pub mod owners;
+mod peers;
+mod performing;
+mod pipeline;
+mod policies;
+#[cfg(feature = "testkit")]
+mod probes;
+mod refusals;
+mod restore;
+mod results;
+mod resumptions;
+mod revocations;
+pub mod rights;
+mod router;
+mod routine;
+mod rules;
+pub mod scans;
+mod service;
+pub mod session;
+mod sessions;
+mod split;
+pub mod streams;
+mod trace;
+mod transaction;
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+
+use crate::component::Components;
+use crate::engine::account::capabilities::Capabilities;
+use crate::engine::account::commands::orders::Commands;
+use crate::engine::account::notices::Notices;
+use crate::engine::federation::Queues;
+use crate::link::{SessionId, ShardId, Term};
+use crate::rows::{Deadlines, View, WorkingRows};
+use attach::CatchingUp;
+use carried_over::CarriedOver;
+use endings::Endings;
+use gathering::Gatherings;
+use gone::Gone;
+use heronry_rows::{Key, Rows, Timestamp, Value};
+use heronry_xmpp::jid::BareJid;
+use overload::Overload;
+use peers::Peers;
+
+use revocations::Revocations;
+use scans::Scans;
+use session::Session;
+
+pub use crate::config::{Config, Conflict, Creators, IqFromStrangers, Limits};
+pub use crate::engine::account::commands::administration::{Stop, access_lists::AccessLists};
+pub use crate::engine::account::management::{
+    Account, Administer, Administered, Existing, Imported, ImportedAccount, Listed, SessionInfo, accounts_beginning,
+    accounts_of,
+};
+pub use crate::engine::account::tokens::HeldToken;
+pub use crate::levels::{HIGHEST as FEATURE_LEVEL, INSPECTION as INSPECTION_LEVEL, SUCCESSION as SUCCESSION_LEVEL};
+pub use crate::shard_map::ShardMap;
+
+pub use actors::BusyEntity;
+pub use audit::{Act, Audit};
+pub use backlog::{HOPS_MAX, Lane};
+pub use inspection::{AccountFacts, Findings, Inspect, Inspection, SubscribersOf, Subscription, Will};
+pub use io::{Activity, Event, Io, Output, Stats};
+pub use losses::Loss;
+pub use operator::OPERATOR_RESOURCE;
+pub use overload::Relief;
+pub use pipeline::BatchNo;
+pub use refusals::RefusalReason;
+pub use restore::NotRestored;
+pub use restore::{Phase, Restore};
+pub use scans::Scan;
+pub use trace::TraceStep;
+
+pub use gathering::{Collector, Gathering, Next};
+pub use hooks::Hooks;
+pub use hooks::ServiceFunctions;
+pub use peers::Pressure;
+pub use pipeline::Pipeline;
+pub use restore::restored_account;
+pub use router::Router;
+pub use service::{Departure, Log, Service, ServiceCollector, ServiceTask};
+pub use sessions::SessionIndex;
+pub(crate) use sessions::Sessions;
+pub(crate) use transaction::PendingBroadcast;
+pub use transaction::{Effect, Transaction};
+
+#[derive(Debug)]
+enum Role {
+    Following,
+    CatchingUp(Box<CatchingUp>),
+    Leading,
+    /// It has the term, and evaluates nothing before its split is cut or given up.
+    Sealed,
+}
+
+/// The state of a shard without that of its services, and all methods that a service may call.
+#[derive(Debug)]
+pub struct Engine {
+    id: ShardId,
+    config: Arc<Config>,
+    services: &'static ServiceFunctions,
+    term: Term,
+    role: Role,
+    /// The last time that was given to a batch or a row.
+    clock: u64,
+    /// Uncommitted writes and cached rows, over the applied rows that each step is given.
+    overlay: WorkingRows,
+    pipeline: Pipeline<Effect>,
+    overload: Overload,
+    /// Effects that wait for no commit and may be performed.
+    ready: VecDeque<Effect>,
+    /// Whether the router is performing `ready`, which it must not re-enter.
+    performing: bool,
+    /// Operators' live traces.
+    traces: Vec<trace::Trace>,
+    /// Dry runs of access rules.
+    trials: Vec<rules::DryRun>,
+    labels_audited: rights::Audited,
+    verdicts: rights::VerdictCache,
+    losses: losses::Losses,
+    meter: crate::quotas::Meter,
+    sessions: Sessions,
+    sessions_bound: u32,
+    peers: Peers,
+    /// The number of unacknowledged presence broadcasts for each frame or ended session that waits for them.
+    pending_broadcasts: HashMap<PendingBroadcast, usize>,
+    /// Ended sessions whose unavailable presence missed a shard that had no leader.
+    late_unavailable: BTreeSet<(BareJid, SessionId)>,
+    /// Stanzas for other servers.
+    federation: Queues,
+    /// Connections and sessions that are queued to end.
+    endings: Endings,
+    /// The counters of ended sessions.
+    gone: Gone,
+    /// Answers that wait until pubsub nodes have applied a roster change.
+    revocations: Revocations,
+    /// The domains whose things all shards know the owners of.
+    sharing: owners::Sharing,
+    /// When push notifications are repeated or given up.
+    push_deadlines: Deadlines,
+    /// Whether this is the only cluster node.
+    alone: bool,
+    /// A backup is being restored, so logins are refused.
+    restoring: bool,
+    /// Sessions whose accepted prefix grew since the last [`Router::flush`].
+    accepted: Vec<SessionIndex>,
+    resumptions: resumptions::Resumptions,
+    /// The notification interests of devices (XEP-0115).
+    capabilities: Capabilities,
+    /// How stanzas are spread over the connections of components.
+    components: Components,
+    /// Administrators' commands in progress.
+    commands: Commands,
+    /// Frames that wait for the answers of several shards.
+    gatherings: Gatherings,
+    /// Removed accounts that the services have yet to forget.
+    departing: BTreeSet<BareJid>,
+    /// Sessions whose queues are not read until a replay is over.
+    paused: BTreeSet<SessionId>,
+    /// Requests that look at many rows.
+    scans: Scans,
+    /// The catalogs, and the ends of this shard's parts.
+    streams: streams::State,
+    /// The domains that have connection events.
+    connections: connections::Connections,
+    /// The entities that have an actor.
+    actors: actors::Actors,
+    notices: Notices,
+    /// Deliveries that were in flight when the last round ended.
+    carried_over: CarriedOver,
+    /// How far a split is.
+    split: split::Splitting,
+    /// The cluster's feature level, which decides whether rows and messages that older versions do not know may be
+    /// used.
+    feature_level: u32,
+}
+
+impl Engine {
+    /// See `Shard::new`.
+    pub fn new(id: ShardId, config: Arc<Config>, services: &'static ServiceFunctions) -> Self {
+        let (alone, feature_level) = (config.alone, config.feature_level);
+        Self {
+            id,
+            meter: crate::quotas::Meter::new(&config),
+            config,
+            services,
+            alone,
+            restoring: false,
+            pending_broadcasts: HashMap::new(),
+            late_unavailable: BTreeSet::new(),
+            federation: Queues::default(),
+            endings: Endings::default(),
+            gone: Gone::default(),
+            revocations: Revocations::default(),
+            sharing: owners::Sharing::default(),
+            push_deadlines: Deadlines::default(),
+            term: Term::default(),
+            role: Role::Following,
+            clock: 0,
+            overlay: WorkingRows::default(),
+            pipeline: Pipeline::new(),
+            overload: Overload::default(),
+            ready: VecDeque::new(),
+            performing: false,
+            traces: Vec::new(),
+            trials: Vec::new(),
+            labels_audited: rights::Audited::default(),
+            verdicts: rights::VerdictCache::default(),
+            losses: losses::Losses::default(),
+            sessions: Sessions::default(),
+            sessions_bound: 0,
+            peers: Peers::default(),
+            accepted: Vec::new(),
+            resumptions: resumptions::Resumptions::default(),
+            capabilities: Capabilities::default(),
+            components: Components::default(),
+            commands: Commands::default(),
+            gatherings: Gatherings::default(),
+            departing: BTreeSet::new(),
+            paused: BTreeSet::new(),
+            scans: Scans::default(),
+            streams: streams::State::default(),
+            connections: connections::Connections::default(),
+            actors: actors::Actors::default(),
+            notices: Notices::default(),
+            carried_over: CarriedOver::default(),
+            split: split::Splitting::default(),
+            feature_level,
+        }
+    }
+
+    /// See `Shard::id`.
+    pub fn id(&self) -> ShardId {
+        self.id
+    }
+
+    /// The slot of the shard's own rows.
+    pub fn own_slot(&self) -> crate::tables::OwnSlot {
+        self.config.map.own_slot(self.id)
+    }
+
+    /// See `Shard::term`.
+    pub fn term(&self) -> Term {
+        self.term
+    }
+
+    /// See `Shard::is_leading`.
+    pub fn is_leading(&self) -> bool {
+        matches!(self.role, Role::Leading)
+    }
+
+    /// See `Shard::is_following`.
+    pub fn is_following(&self) -> bool {
+        matches!(self.role, Role::Following)
+    }
+
+    /// See `Shard::set_alone`.
+    pub fn set_alone(&mut self, alone: bool) {
+        self.alone = alone;
+    }
+
+    /// See `Shard::set_feature_level`.
+    pub fn set_feature_level(&mut self, level: u32) {
+        self.feature_level = self.feature_level.max(level);
+    }
+
+    /// See `Shard::stats`.
+    pub fn stats(&self) -> Stats {
+        let detached = self.sessions.detached();
+        let (actor_bytes, actor_requests) = self.actors.load();
+        Stats {
+            actor_bytes,
+            actor_requests,
+            attached: self.sessions.len() - detached,
+            detached,
+            component_connections: self.component_connections().sum(),
+            components_disconnected: self.component_connections().filter(|count| *count == 0).count(),
+            forwards: self.peers.forwards(),
+            restoring: self.restoring && self.is_leading(),
+            shedding: self.overload.is_shedding && self.is_leading(),
+            ..Stats::default()
+        }
+    }
+
+    /// The next timestamp of the shard. Stamps strictly increase (docs/design.md §4.8).
+    pub fn stamp(&mut self, io: &Io<'_>) -> Timestamp {
+        self.clock = io.now.0.max(self.clock + 1);
+        Timestamp(self.clock)
+    }
+
+    /// The configuration.
+    pub fn config(&self) -> &Arc<Config> {
+        &self.config
+    }
+
+    /// The configuration, for tests that change it.
+    #[cfg(feature = "testkit")]
+    pub fn config_mut(&mut self) -> &mut Config {
+        Arc::make_mut(&mut self.config)
+    }
+
+    /// The cluster's feature level.
+    pub fn feature_level(&self) -> u32 {
+        self.feature_level
+    }
+
+    /// Whether this is the only cluster node.
+    pub fn is_alone(&self) -> bool {
+        self.alone
+    }
+
+    /// Whether a backup is being restored.
+    pub fn is_restoring(&self) -> bool {
+        self.restoring
+    }
+
+    /// All sessions.
+    pub fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    /// A session, unless it has ended.
+    pub fn session(&self, index: SessionIndex) -> Option<&Session> {
+        self.sessions.get(index)
+    }
+
+    /// As [`Self::session`].
+    pub fn session_mut(&mut self, index: SessionIndex) -> Option<&mut Session> {
+        self.sessions.get_mut(index)
+    }
+
+    /// The other shards.
+    pub fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    /// The batches that are not committed.
+    pub fn pipeline(&self) -> &Pipeline<Effect> {
+        &self.pipeline
+    }
+
+    /// The rows, with the writes of all finished transactions.
+    pub fn rows<'a, 'r: 'a>(&'a self, io: &Io<'r>) -> View<'a> {
+        self.overlay.over(io.rows)
+    }
+
+    /// A decoded row. A row that cannot be read is logged and counts as missing.
+    pub fn row_or_log<M: prost::Message + Default>(&self, key: &Key, io: &Io<'_>) -> Option<M> {
+        let row = self
+            .rows(io)
+            .row(key)
+            .inspect_err(|error| tracing::error!(%error, "a row cannot be read"));
+        M::decode(row.ok()??).ok()
+    }
+
+    /// At most `limit` rows under a prefix. Rows that cannot be read are logged and count as missing.
+    pub fn scan_or_log(&self, prefix: &Key, from: &Key, limit: usize, io: &Io<'_>) -> Vec<(Key, Value)> {
+        let rows = self.rows(io).scan(prefix, from, limit);
+        rows.inspect_err(|error| tracing::error!(%error, "rows cannot be read"))
+            .unwrap_or_default()
+    }
+
+    /// The committed rows under a prefix, if there are at most `max`. They are remembered for the next time.
+    pub fn few_rows(&mut self, prefix: &Key, max: usize, io: &Io<'_>) -> Option<Vec<(Key, Value)>> {
+        self.overlay.few_applied(prefix, max, io.rows).ok()?
+    }
+
+    /// Whether everything that an entity has written is committed.
+    pub fn is_settled(&self, entity: &str) -> bool {
+        self.pipeline.is_committed(self.pipeline.waits_for(Some(entity)))
+    }
+
+    /// The next batch counts as one of this entity, too.
+    pub fn will_write(&mut self, entity: &str) {
+        self.pipeline.will_write(entity);
+    }
+
+    /// The relation query with this number has its reply, and is not repeated.
+    pub fn query_answered(&mut self, number: u64) {
+        self.peers.answered(number);
+    }
+
+    /// The last stamp, in microseconds.
+    pub fn clock(&self) -> u64 {
+        self.clock
+    }
+
+    /// All further stamps are later than this one.
+    pub fn advance_clock(&mut self, stamp: u64) {
+        self.clock = self.clock.max(stamp);
+    }
+}

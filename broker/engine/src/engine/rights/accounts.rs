@@ -1,0 +1,80 @@
+//! Sets of accounts: the readers or publishers of a topic, in a form that any shard can apply without the node's rows.
+
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+
+use crate::config::Config;
+use crate::policy::Subject;
+use heronry_xmpp::jid::Jid;
+
+const DIGEST_BYTES: usize = 16;
+
+/// A set of accounts: all but the listed ones, or only those. Administrators are in it, unless it is of a shadow.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Accounts {
+    #[prost(bool, tag = "1")]
+    only: bool,
+    /// Sorted digests of bare JIDs: their size does not depend on the names that an owner chooses.
+    #[prost(bytes = "bytes", tag = "2")]
+    listed: Bytes,
+    /// They are the readers of a shadow at one moment, so only their connected clients count. Not below feature level 16.
+    #[prost(bool, tag = "96")]
+    pub are_of_shadow: bool,
+}
+
+impl Accounts {
+    /// With `only`, the listed bare JIDs; without it, all others.
+    pub fn new<'a>(only: bool, listed: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut digests: Vec<_> = listed.into_iter().map(digest).collect();
+        digests.sort_unstable();
+        let listed = digests.concat().into();
+        Self {
+            only,
+            listed,
+            are_of_shadow: false,
+        }
+    }
+
+    /// The readers of a message of a shadow.
+    pub fn of_shadow<'a>(only: bool, listed: impl IntoIterator<Item = &'a str>) -> Self {
+        Self {
+            are_of_shadow: true,
+            ..Self::new(only, listed)
+        }
+    }
+
+    /// Whether it is limited to listed accounts other than this one.
+    pub fn is_of_others(&self, account: &str) -> bool {
+        self.only && !self.listed.is_empty() && !self.lists(account)
+    }
+
+    /// Whether no account is left out.
+    pub fn is_everybody(&self) -> bool {
+        !self.only && self.listed.is_empty()
+    }
+
+    /// Whether it has the account of a full or bare JID.
+    #[inline]
+    pub fn contains(&self, address: &str, config: &Config) -> bool {
+        self.is_everybody() || {
+            let account = Subject::at(address, None).account;
+            self.lists(account) == self.only
+                || (!self.are_of_shadow && Jid::parse(account).is_ok_and(|account| config.administers_own(&account)))
+        }
+    }
+
+    /// Bytes of its list.
+    pub fn size(&self) -> usize {
+        self.listed.len()
+    }
+
+    /// Whether the list has this bare JID, be it as admitted or as left out.
+    pub fn lists(&self, account: &str) -> bool {
+        let (digests, _) = self.listed.as_chunks::<DIGEST_BYTES>();
+        !digests.is_empty() && digests.binary_search(&digest(account)).is_ok()
+    }
+}
+
+fn digest(account: &str) -> [u8; DIGEST_BYTES] {
+    Sha256::digest(account).first_chunk().copied().unwrap_or_default()
+}

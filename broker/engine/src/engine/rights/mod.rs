@@ -1,0 +1,52 @@
+//! Rights: the one decision whether an account may read, and the one whether it may write or command
+//! (`docs/decisions/0054-one-decision.md`).
+//!
+//! [`may_read`] and [`may_write`] combine all mechanisms, and return a [`Permit`] or a [`Denial`]. A caller only names
+//! the [`Party`] and states facts: the [`Content`] that is read, or the [`Target`] that is written. Functions that
+//! deliver, page, copy or command take the permit, and only this module can make one.
+//!
+//! | mechanism | its facts | decided in |
+//! |---|---|---|
+//! | access rules, with owners and contracts for topics | the shard's policies and copies of owners | [`facts`], by [`policy`](crate::policy) |
+//! | barred addresses, isolation, blocking | the shard's lists, and the account's | [`facts`] |
+//! | security labels | the label of the content, and the party's clearance | [`reading`], [`writing`] |
+//! | affiliations and models of a node | a [`Standing`], or its [`Accounts`] | [`nodes`] |
+//! | an owner's rules and contracts for a thing | what the things service finds in them | [`reading`], [`writing`] |
+//!
+//! No shard has all facts, so a message is asked about where its writer is, where its node or recipient is, and where
+//! each reader is. What leaves a queue is asked about again.
+//!
+//! The two functions change nothing. [`recording`] has their forms for a step of the shard, which count, report and
+//! trace a denial; [`stanzas`] states the facts of XMPP; [`explaining`] asks them for an operator, and
+//! [`device_requests`] for a gateway.
+
+mod accounts;
+mod denial;
+mod device_requests;
+mod explaining;
+mod facts;
+mod nodes;
+pub mod notifications;
+mod party;
+mod permit;
+mod reading;
+mod recording;
+mod stanzas;
+mod verdict_cache;
+mod writing;
+
+pub use accounts::Accounts;
+pub use denial::{Denial, NodeDenial};
+pub use device_requests::DeviceRequest;
+pub use explaining::Explained;
+pub use facts::Facts;
+pub use nodes::{AccessModel, Affiliation, PublishModel, Standing};
+pub use party::Party;
+pub(crate) use permit::Read;
+pub use permit::{Permit, ReadPermit, WritePermit};
+pub use reading::{Age, Audience, Content, may_read};
+pub use recording::Asking;
+pub(super) use recording::Audited;
+pub use stanzas::{Revealed, SessionPermit};
+pub(super) use verdict_cache::VerdictCache;
+pub use writing::{Target, may_write, reserved_for_broker};

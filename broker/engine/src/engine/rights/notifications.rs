@@ -1,0 +1,56 @@
+//! The topics whose access rules hold at a pubsub node, and for its notifications.
+
+use std::borrow::Cow;
+
+use crate::engine::Config;
+use crate::link::address::{NodeAddress, NodeId, node_of_notification};
+use crate::link::pubsub::attachments;
+use heronry_xmpp::stanza::Stanza;
+use heronry_xmpp::xep::pubsub::NS_EVENT;
+use heronry_xmpp::xml::Element;
+
+/// Whether rules apply to the nodes at this address, or are tried on them.
+pub fn is_governed(config: &Config, service: &str) -> bool {
+    config.policies.have_rules()
+        && config.is_pubsub_service(service)
+        && config
+            .domain_of(service)
+            .is_some_and(|domain| config.policies.has_rules(domain))
+}
+
+/// The qualified topic whose rules hold at a node: its own, or that of the node to whose items it has attachments.
+pub fn topic_of(node: &NodeAddress) -> Cow<'_, str> {
+    match attachments::target_of(node) {
+        Some(target) => format!("{}/{target}", node.service).into(),
+        None => node.entity().into(),
+    }
+}
+
+/// The qualified topics that a notification or a digest reveals: the node that sends it, and those below that it names.
+/// The end of a node or of a subscription reveals nothing to the subscriber.
+pub fn topics_in(stanza: &Stanza, config: &Config) -> Vec<String> {
+    let service = stanza.from.as_ref().filter(|from| is_governed(config, from.as_str()));
+    let Some((service, sender)) = service.zip(stanza.id.as_deref().and_then(node_of_notification)) else {
+        return Vec::new();
+    };
+    let is_news = |change: &&Element| {
+        let is_end = change.name() == "delete" || change.attr("subscription") == Some("none");
+        !is_end || change.attr("node").unwrap_or_default() != sender.as_str()
+    };
+    let root = stanza.root_element().ok().filter(|_| stanza.kind.is_message());
+    let events = root.iter().flat_map(Element::children);
+    let changes = events
+        .filter(|event| event.is("event", NS_EVENT))
+        .flat_map(Element::children);
+    let mut nodes = Vec::new();
+    for change in changes.filter(is_news) {
+        // XEP-0248 §5.3.2: `<collection/>` has an element that names the child.
+        let named = std::iter::once(change).chain(change.children());
+        nodes.extend(named.filter_map(|element| NodeId::new(element.attr("node")?)));
+        nodes.extend(NodeId::new(sender.as_str()));
+    }
+    nodes.sort_unstable();
+    nodes.dedup();
+    let topic = |node| topic_of(&NodeAddress::new(service.to_bare(), node)).into_owned();
+    nodes.into_iter().map(topic).collect()
+}

@@ -1,0 +1,469 @@
+//! The router: the engine together with the services, for one step of a shard.
+
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+
+use super::account::commands;
+use super::account::commands::administration;
+use super::account::commands::orders::Commands;
+use super::endings::{Detach, Ending, Endings, Subject};
+use super::federation::Queues;
+use super::gathering::Gatherings;
+use super::gone::Gone;
+use super::hooks::{Clients, Nodes, Streams};
+use super::lost::Resumption;
+use super::negotiation::Wanted;
+use super::overload::Overload;
+use super::pipeline::Pipeline;
+use super::resumptions::Resumptions;
+use super::revocations::Revocations;
+use super::scans::Scans;
+use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Role, Service, Sessions, split, streams};
+use crate::actors::{Activation, Answer, Entity, Reply};
+use crate::component::Components;
+use crate::engine::{ServiceCollector, ServiceTask};
+use crate::link::{EdgeId, Finding, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
+use crate::rows::Deadlines;
+use heronry_rows::RowsError;
+use heronry_xmpp::xep::sm::Enable;
+
+/// Takes the inputs from edges, other shards, the store and the clock, and performs effects.
+///
+/// Every function that may call a service is a method of this type. Services have only the [`Engine`], so none of them
+/// can be called while it runs.
+pub struct Router<'a, H> {
+    pub(super) engine: &'a mut Engine,
+    pub(super) hooks: &'a mut H,
+}
+
+impl<'a, H: Hooks> Router<'a, H> {
+    /// A router for one step, which ends with [`Self::perform_ready`].
+    pub fn new(engine: &'a mut Engine, hooks: &'a mut H) -> Self {
+        Self { engine, hooks }
+    }
+
+    pub(super) fn services(&mut self) -> impl Service<Task = ServiceTask, Collector = ServiceCollector> {
+        self.hooks.all(self.engine)
+    }
+
+    pub(super) fn nodes(&mut self) -> impl Nodes {
+        self.hooks.nodes(self.engine)
+    }
+
+    pub(super) fn clients(&mut self) -> impl Clients {
+        self.hooks.clients(self.engine)
+    }
+
+    pub(super) fn streams(&mut self) -> impl Streams {
+        self.hooks.recorded(self.engine)
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// See `Shard::lead`.
+    pub fn lead(&mut self, term: u64, io: &mut Io<'_>) -> Result<(), RowsError> {
+        let last = self.engine.term;
+        let is_same_term = last.term == term && last != Term::default();
+        let round = if is_same_term { last.round + 1 } else { 0 };
+        self.begin(Term { term, round }, io)
+    }
+
+    /// See `Shard::failed`.
+    pub fn failed(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
+        if matches!(self.engine.role, Role::Following) {
+            return Ok(());
+        }
+        io.out.push(Output::Count(Event::StartedOver));
+        let (term, round) = (self.engine.term.term, self.engine.term.round + 1);
+        self.begin(Term { term, round }, io)
+    }
+
+    /// See `Shard::follow`.
+    pub fn follow(&mut self, io: &mut Io<'_>) {
+        self.forget();
+        self.report_to_successor(io);
+    }
+
+    /// See `Shard::from_edge`.
+    pub fn from_edge(&mut self, edge: EdgeId, term: Term, message: ToShard, io: &mut Io<'_>) {
+        if term != self.engine.term {
+            return io.out.push(Output::Count(Event::Fenced));
+        }
+        match (&mut self.engine.role, message) {
+            (Role::CatchingUp(_), ToShard::Attach { sessions, asking, last }) => {
+                self.attach(edge, sessions, &asking, last, io);
+            }
+            (Role::Leading, message) => {
+                self.engine.split.taken += 1;
+                self.edge_message(edge, message, io);
+            }
+            // An edge sends nothing else before the shard has announced that it leads.
+            _ => {}
+        }
+    }
+
+    fn edge_message(&mut self, edge: EdgeId, message: ToShard, io: &mut Io<'_>) {
+        match message {
+            ToShard::Credentials { conn, account, hash } => self.credentials(edge, conn, &account, hash, io),
+            ToShard::AddKeys { account, version, keys } => self.add_keys(&account, version, &keys, io),
+            ToShard::Token { conn, request } => self.engine.tokens(edge, conn, &request, io),
+            ToShard::Admit { conn, admission } => self.registrar().admit(edge, conn, &admission, io),
+            ToShard::Redeem { conn, request } => self.registrar().key_requested(edge, conn, &request, io),
+            ToShard::Register { conn, account, keys } => self.registrar().register(edge, conn, &account, &keys, io),
+            ToShard::Bind {
+                conn,
+                account,
+                resource,
+                version,
+                own,
+                enable,
+                carbons,
+                grant,
+            } => {
+                let wanted = Wanted {
+                    resource: resource.as_deref(),
+                    own,
+                    enable,
+                    carbons,
+                    grant: grant.as_deref(),
+                };
+                self.end_before_login(&account, io);
+                self.bind(edge, conn, &account, version, &wanted, io);
+            }
+            ToShard::Resume {
+                conn,
+                account,
+                version,
+                previd,
+                h,
+                grant,
+            } => {
+                self.end_before_login(&account, io);
+                let resumption = Resumption {
+                    edge,
+                    conn,
+                    account,
+                    version,
+                    previd,
+                    h,
+                    grant,
+                };
+                self.resume_when_settled(resumption, io);
+            }
+            ToShard::Enable {
+                conn,
+                session,
+                base,
+                resume,
+                max: max_seconds,
+            } => {
+                if let Some(index) = self.engine.sessions.at(session, edge, conn) {
+                    self.enable(index, base, Enable { resume, max_seconds }, io);
+                }
+            }
+            ToShard::Submit {
+                conn,
+                session,
+                frame,
+                settled,
+                repeat,
+                stanza,
+                finding,
+            } => {
+                if let Some(index) = self.engine.sessions.at(session, edge, conn)
+                    && self.number(index, frame, settled, io)
+                {
+                    match finding.map(|finding| *finding) {
+                        None => self.submit(index, frame, repeat, stanza, io),
+                        Some(Finding::Refused(error)) => self.engine.bounce(index, frame, &stanza, error, io),
+                        Some(Finding::NewPassword(keys)) if commands::is_command(&stanza) => {
+                            let stanza = Arc::new(administration::keys::put_in(&stanza, &keys));
+                            self.submit(index, frame, repeat, stanza, io);
+                        }
+                        Some(Finding::NewPassword(keys)) => {
+                            self.registrar()
+                                .change_password(index, frame, repeat, &stanza, &keys, io);
+                        }
+                    }
+                }
+            }
+            ToShard::Progress {
+                conn,
+                session,
+                received,
+                released,
+                voided,
+                inactive,
+            } => {
+                if let Some(index) = self.engine.sessions.at(session, edge, conn) {
+                    self.progress(index, received, released, &voided, io);
+                    self.engine.pushes().client_state(index, inactive, io);
+                }
+            }
+            ToShard::Detach {
+                conn,
+                session,
+                released,
+                voided,
+                clean,
+                cause,
+            } => {
+                let detach = Box::new(Detach {
+                    edge,
+                    conn,
+                    session,
+                    released,
+                    voided,
+                    clean,
+                    cause,
+                });
+                self.end_in_slices([(Subject::Session(session), Ending::Detach(detach))], io);
+            }
+            ToShard::Mqtt { conn, request } => self.mqtt_request(edge, conn, request, io),
+            ToShard::Federation { conn, report } => self.engine.stream_reported(edge, conn, *report, io),
+            ToShard::Attach { sessions, .. } => self.attach_late(edge, sessions, io),
+        }
+    }
+
+    /// See `Shard::peer_leads`.
+    pub fn peer_leads(&mut self, peer: ShardId, term: Term, io: &mut Io<'_>) {
+        if !self.engine.peers.admits(peer, term) {
+            return io.out.push(Output::Count(Event::Fenced));
+        }
+        self.engine.peers.leads(peer);
+        self.engine.overload = Overload::after_failover(io.elapsed);
+        if self.engine.is_leading() {
+            self.send_again(peer, io);
+            self.clients().peer_leads(peer);
+            self.streams().peer_leads(peer, io);
+            self.engine.announce_to_edges(io);
+        }
+    }
+
+    /// See `Shard::from_peer`.
+    pub fn from_peer(&mut self, peer: ShardId, term: Term, known: Term, message: ToPeer, io: &mut Io<'_>) {
+        if !self.engine.peers.admits(peer, term) || known != self.engine.term || !self.engine.is_leading() {
+            return io.out.push(Output::Count(Event::Fenced));
+        }
+        self.engine.split.taken += 1;
+        self.peer_message(peer, message, io);
+    }
+
+    /// Takes a message of a shard, which may be this one.
+    pub(super) fn peer_message(&mut self, peer: ShardId, message: ToPeer, io: &mut Io<'_>) {
+        match message {
+            ToPeer::Forward(forward) => self.forwarded(peer, forward, io),
+            ToPeer::Answer {
+                session,
+                frame,
+                replies,
+            } => self.peer_answers(peer, session, frame, replies, io),
+            ToPeer::PresenceBroadcast(broadcast) => self.broadcast_arrives(peer, broadcast, io),
+
+            ToPeer::LastItem(item) => self.engine.last_item_arrives(item, io),
+            ToPeer::Acknowledged { number } => {
+                if let Some(pending) = self.engine.peers.acknowledged(peer, number) {
+                    self.engine.broadcast_done(pending, io);
+                }
+            }
+            ToPeer::Durable { number, done, effect } => self.durable_arrives(peer, number, done, effect, io),
+            ToPeer::Done { number, behind } => self.durables_done(peer, number, behind, io),
+            ToPeer::Mqtt(_) => self.clients().peer_message(peer, message, io),
+            ToPeer::Streams(message) => self.streams().peer_message(peer, *message, io),
+            ToPeer::LastItemsRequest(_) | ToPeer::RelationQuery(_) | ToPeer::RelationReply { .. } => {
+                self.nodes().peer_message(peer, message, io);
+            }
+        }
+    }
+
+    /// See `Shard::from_replica`.
+    pub fn from_replica(&mut self, replica: EdgeId, term: Term, message: ToReplica, io: &mut Io<'_>) {
+        match message {
+            ToReplica::NewLeader => self.succeeded_by(replica, term, io),
+            ToReplica::UnderWay { sessions, last } if term == self.engine.term => {
+                self.inherit(replica, sessions, last, io);
+            }
+            // From a leader older than this replica's last term, the message concerns other deliveries.
+            ToReplica::Safe if self.engine.is_following() && term > self.engine.term => {
+                self.engine.carried_over.forget();
+            }
+            ToReplica::Missing { edge, sessions, last } if self.engine.is_following() && term > self.engine.term => {
+                self.attach_for_edge(replica, term, edge, &sessions, last, io);
+            }
+            ToReplica::Attach { sessions, last } if term == self.engine.term => {
+                self.attached_by_former(sessions, last, io);
+            }
+            ToReplica::UnderWay { .. } | ToReplica::Safe | ToReplica::Missing { .. } | ToReplica::Attach { .. } => {
+                io.out.push(Output::Count(Event::Fenced));
+            }
+        }
+    }
+
+    /// See `Shard::committed`.
+    pub fn committed(&mut self, no: BatchNo, io: &mut Io<'_>) {
+        let engine = &mut *self.engine;
+        engine.overlay.settle(no.0, |key| engine.actors.row_changed(key));
+        engine.ready.extend(engine.pipeline.committed(no));
+        engine.carried_over.committed(no);
+        engine.overload.committed(no, &engine.config.limits, io.elapsed);
+        let grown = engine.records_committed(no, io);
+        if !grown.is_empty() {
+            self.streams().parts_have_grown(&grown, io);
+        }
+        self.perform_ready(io);
+        self.endings_committed(io);
+        self.split_committed(io);
+    }
+
+    /// See `Shard::from_actor`.
+    pub fn actor_replies(&mut self, activation: Activation, reply: Reply, io: &mut Io<'_>) {
+        match self.engine.actors().replied(activation, reply, io) {
+            Some((Entity::Session(session), Answer::Page(page))) => self.engine.drained(session, page, io),
+            Some((entity, answer)) => drop(self.services().actor_answers(&entity, answer, io)),
+            None => {}
+        }
+    }
+
+    /// See `Shard::actor_failed`.
+    pub fn actor_failed(&mut self, activation: Activation, io: &mut Io<'_>) {
+        self.engine.actors().failed(activation, io);
+    }
+
+    /// See `Shard::edge_died`.
+    pub fn edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
+        match &mut self.engine.role {
+            Role::Following | Role::Sealed => {}
+            Role::CatchingUp(catching_up) => {
+                catching_up.edge_died(edge);
+                self.try_to_lead(io);
+            }
+            Role::Leading => {
+                self.engine.federation.edge_died(edge);
+                self.engine.resumptions.edge_died(edge);
+                self.clients().edge_died(edge);
+                let lost = |(session, conn)| (Subject::Session(session), Ending::EdgeLost(session, edge, conn));
+                self.end_in_slices(self.engine.sessions.of_edge(edge).into_iter().map(lost), io);
+            }
+        }
+    }
+
+    /// See `Shard::tick`.
+    pub fn tick(&mut self, io: &mut Io<'_>) {
+        self.end_forgotten_trials(io.elapsed);
+        match &mut self.engine.role {
+            Role::Following | Role::Sealed => {}
+            Role::CatchingUp(catching_up) => {
+                if catching_up.is_late(io.elapsed) {
+                    catching_up.give_up();
+                }
+                self.try_to_lead(io);
+            }
+            Role::Leading if self.engine.split.is_draining() => self.tick_drain(io),
+            Role::Leading => {
+                self.engine.announce_to_edges(io);
+                self.engine.copy_slice(io);
+                self.expire_forwards(io);
+                self.resume_overdue(io);
+                self.engine.tick_federation(io);
+                self.commit_overdue_notifications(io);
+                if self.engine.peers.should_remove_done(io.elapsed) {
+                    self.engine.forget_done_effects(io);
+                }
+                self.engine.forget_executed(io);
+
+                self.engine.pushes().tick_push(io);
+                self.engine.sessions.forget_given(io.elapsed);
+                self.engine.actors().tick(io);
+
+                self.tick_capabilities(io);
+                self.engine.review_connections(self.hooks.client_index(), io);
+
+                self.engine.tick_components(io);
+                self.perform_ready(io);
+                self.services().tick(io);
+                if !self.engine.restoring {
+                    self.forget_departed(io);
+                }
+                self.tick_endings(io);
+                self.administration().tick_commands(io);
+                self.expire_held_answers(io);
+                let losses = self.engine.write_losses(io);
+                self.clients().lost_elsewhere(losses, io);
+                self.perform_ready(io);
+                self.tick_meter(io);
+                self.engine.overload.tick(io.elapsed);
+            }
+        }
+    }
+
+    /// See `Shard::flush`.
+    pub fn flush(&mut self, io: &mut Io<'_>) {
+        if self.engine.split.is_draining() {
+            self.drain_effects(io);
+        }
+        self.report_done(io);
+        self.perform_ready(io);
+        self.resume_settled(io);
+        if self.engine.accepted.is_empty() {
+            return;
+        }
+        self.engine.accepted.sort_unstable();
+        self.engine.accepted.dedup();
+        let mut by_edge: SmallVec<[(EdgeId, Vec<_>); 1]> = SmallVec::new();
+        let indexes = self.engine.accepted.drain(..);
+        let sessions = indexes.filter_map(|index| self.engine.sessions.get(index));
+        for session in sessions.filter(|session| session.is_attached()) {
+            let accepted = (session.conn, session.inbound.accepted());
+            match by_edge.binary_search_by_key(&session.edge, |(edge, _)| *edge) {
+                Ok(position) => by_edge[position].1.push(accepted),
+                Err(position) => by_edge.insert(position, (session.edge, vec![accepted])),
+            }
+        }
+        for (to, accepted) in by_edge {
+            io.send_to_edge(to, self.engine.term, ToEdge::Accepted(accepted));
+        }
+    }
+
+    /// Becomes a follower, and forgets everything but the deliveries in flight.
+    pub(super) fn forget(&mut self) {
+        if !matches!(self.engine.role, Role::Following) {
+            // A shard that has begun its term sealed has no sessions, and keeps those of the round before.
+            let was_sealed = matches!(self.engine.role, Role::Sealed) && self.engine.sessions.len() > 0;
+            let led = self.engine.is_leading() || was_sealed;
+            let sessions = std::mem::take(&mut self.engine.sessions);
+            let uncommitted = self.engine.pipeline.held().filter_map(|effect| match effect {
+                Effect::InRows(session, under_way) => Some((*session, &under_way[..])),
+                _ => None,
+            });
+            self.engine.carried_over.keep(sessions, led, uncommitted);
+        }
+        self.engine.role = Role::Following;
+        self.engine.overlay.clear();
+        self.engine.pipeline = Pipeline::new();
+        self.engine.ready.clear();
+        self.engine.sessions = Sessions::default();
+        self.engine.peers.forget();
+        self.engine.pending_broadcasts.clear();
+        self.engine.late_unavailable.clear();
+        self.engine.federation = Queues::default();
+        self.engine.endings = Endings::default();
+        self.engine.gone = Gone::default();
+        self.engine.revocations = Revocations::default();
+        self.engine.components = Components::default();
+        self.engine.push_deadlines = Deadlines::default();
+        self.engine.accepted.clear();
+        self.engine.resumptions = Resumptions::default();
+        self.engine.departing.clear();
+        self.engine.paused.clear();
+        self.engine.commands = Commands::default();
+        self.engine.gatherings = Gatherings::default();
+        self.engine.scans = Scans::default();
+        self.engine.streams = streams::State::default();
+        self.engine.connections = super::connections::Connections::default();
+        self.engine.actors.forget();
+        self.engine.split = split::Splitting::default();
+        self.engine.meter = crate::quotas::Meter::new(&self.engine.config);
+        *self.hooks = H::default();
+    }
+}

@@ -1,0 +1,117 @@
+//! Operators' requests about access rules in a shard: dry runs, and the way to explanations.
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Administered, Engine, Hooks, Io, Output, Router};
+use crate::policy::{Attempt, Refusal, Rules, RulesAnswer, RulesQuery, RulesRequest, Subject, Tally, Trial, Verdict};
+
+/// A dry run ends when its command has not been heard for so long.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Counts of one dry run between two of its steps, and the characters of their examples.
+const COUNTS_MAX: usize = 512;
+const EXAMPLE_CHARS_MAX: usize = 128;
+
+/// A dry run. A domain has one at a time, and the shard's configuration has its rules.
+#[derive(Debug)]
+pub(super) struct DryRun {
+    id: u64,
+    domain: String,
+    heard: Duration,
+    attempts: Cell<u64>,
+    tally: RefCell<Tally>,
+}
+
+impl Engine {
+    /// Counts an attempt that the rules in force allow, and what the rules of each dry run would say.
+    pub(super) fn count_in_dry_runs(&self, subject: &Subject<'_>, attempt: Attempt<'_>) {
+        for trial in &self.trials {
+            trial.count(
+                subject,
+                attempt,
+                self.config.verdict_on_trial(&trial.domain, subject, attempt),
+            );
+        }
+    }
+}
+
+impl DryRun {
+    fn count(&self, subject: &Subject<'_>, attempt: Attempt<'_>, verdict: Verdict) {
+        self.attempts
+            .set(self.attempts.get() + u64::from(verdict != Verdict::Ungoverned));
+        if !verdict.permits() {
+            let refusal = Refusal {
+                line: verdict.line(),
+                action: verdict.action_for(attempt.action()).into(),
+                client: subject.address(),
+                count: 1,
+                example: attempt.target().chars().take(EXAMPLE_CHARS_MAX).collect(),
+            };
+            self.tally.borrow_mut().add(refusal, COUNTS_MAX);
+        }
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// Answers an explanation or a step of a dry run at once, because nothing is written.
+    pub(crate) fn administer_rules(&mut self, ticket: u64, request: RulesRequest, io: &mut Io<'_>) {
+        let result = match request.query {
+            Some(RulesQuery::Explain(question)) => self.explain(&request.domain, &question, io),
+            Some(RulesQuery::Trial(step)) => self.go_on_with_trial(request.domain, &step, io),
+            Some(RulesQuery::ShareOwners(())) => {
+                return self.engine.share_owners_for_operator(ticket, &request.domain, io);
+            }
+            None => Administered::Unavailable,
+        };
+        io.out.push(Output::Administered { ticket, result });
+    }
+
+    /// Ends the dry runs whose commands are gone.
+    pub(super) fn end_forgotten_trials(&mut self, elapsed: Duration) {
+        let is_forgotten = |trial: &DryRun| elapsed >= trial.heard + STEP_TIMEOUT;
+        while let Some(at) = self.engine.trials.iter().position(is_forgotten) {
+            self.end_trial(at);
+        }
+    }
+
+    /// Answers `Unknown` if it needs the rules, and `Full` if the domain has another dry run.
+    fn go_on_with_trial(&mut self, domain: String, step: &Trial, io: &Io<'_>) -> Administered {
+        let Some(at) = self.engine.trials.iter().position(|trial| trial.domain == domain) else {
+            let Some(rules) = Rules::new(&domain, &step.rules) else {
+                return Administered::Unknown;
+            };
+            let policies = &mut Arc::make_mut(&mut self.engine.config).policies;
+            policies.put_on_trial(&domain, Some(rules));
+            self.engine.trials.push(DryRun {
+                id: step.id,
+                domain,
+                heard: io.elapsed,
+                attempts: Cell::default(),
+                tally: RefCell::default(),
+            });
+            return Administered::Rules(Box::default());
+        };
+        let trial = &mut self.engine.trials[at];
+        if trial.id != step.id {
+            return Administered::Full;
+        }
+        trial.heard = io.elapsed;
+        let answer = RulesAnswer {
+            explanation: None,
+            refusals: trial.tally.get_mut().take(),
+            attempts: trial.attempts.take(),
+        };
+        if step.ends {
+            self.end_trial(at);
+        }
+        Administered::Rules(Box::new(answer))
+    }
+
+    fn end_trial(&mut self, at: usize) {
+        let trial = self.engine.trials.remove(at);
+        let policies = &mut Arc::make_mut(&mut self.engine.config).policies;
+        policies.put_on_trial(&trial.domain, None);
+    }
+}

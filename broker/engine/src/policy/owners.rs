@@ -1,0 +1,334 @@
+//! Owners of things as access rules know them: each shard has a copy of who owns a thing, and whom its rules allow
+//! (`docs/decisions/0047-rights-of-owners.md`).
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use prost::Message;
+
+use super::Subject;
+use crate::config::Config;
+use crate::rows::{EvaluationRows, read_row};
+use crate::tables::{OwnSlot, Table, shard_key};
+use heronry_rows::{Key, Rows};
+use heronry_xmpp::stanza::StanzaError;
+
+/// What follows `thing:` in a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relation {
+    /// The thing's owner.
+    Owner,
+    /// The owner, and those whom its rules let read everything.
+    Reader,
+    /// The owner, and those whom its rules let control everything.
+    Controller,
+}
+
+impl Relation {
+    /// All of them, the narrowest first.
+    pub const ALL: [Self; 3] = [Self::Owner, Self::Reader, Self::Controller];
+
+    /// The word for it in a policy file.
+    pub const fn name(self) -> &'static str {
+        ["owner", "reader", "controller"][self as usize]
+    }
+}
+
+/// All that access rules need to know of a thing. Its own shard keeps the last one that it has sent.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ThingAccess {
+    /// The thing's bare JID.
+    #[prost(string, tag = "1")]
+    pub thing: String,
+    /// A bare JID; empty when the thing has no owner any more.
+    #[prost(string, tag = "2")]
+    pub owner: String,
+    /// Values from before this time are not the owner's. In microseconds of the thing's shard.
+    #[prost(uint64, tag = "3")]
+    pub since: u64,
+    /// Its owner's rules.
+    #[prost(message, repeated, tag = "4")]
+    pub rules: Vec<OwnerRule>,
+    /// The rules are left out, because a copy for each shard would not fit into a batch.
+    #[prost(bool, tag = "5")]
+    pub lacks_rules: bool,
+}
+
+/// An owner's rule about reading or controlling.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct OwnerRule {
+    /// Otherwise it is about reading.
+    #[prost(bool, tag = "1")]
+    pub is_for_control: bool,
+    /// Its [`Callers`].
+    #[prost(enumeration = "Callers", tag = "2")]
+    pub callers: i32,
+    /// The account or the domain.
+    #[prost(string, tag = "3")]
+    pub name: String,
+    /// Its [`Extent`].
+    #[prost(enumeration = "Extent", tag = "4")]
+    pub extent: i32,
+    /// The id of the contract that it stands for, if it is no rule of the owner's own. Not below feature level 17.
+    #[prost(string, tag = "5")]
+    pub contract: String,
+}
+
+/// Whom an [`OwnerRule`] is for, in the order in which they decide. The numbers are on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub enum Callers {
+    /// One account.
+    Account = 0,
+    /// The accounts of one domain.
+    Domain = 1,
+    /// Everybody.
+    All = 2,
+}
+
+/// How much an [`OwnerRule`] allows. The numbers are on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub enum Extent {
+    /// It forbids.
+    Nothing = 0,
+    /// Some fields or parameters.
+    Part = 1,
+    /// It is about one node, and keeps something of that back.
+    LessAtNode = 2,
+    /// All fields or parameters.
+    Everything = 3,
+}
+
+/// The durable effect that brings changes of things to a shard.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct OwnersEffect {
+    /// Each as it is from now on.
+    #[prost(message, repeated, tag = "1")]
+    pub things: Vec<ThingAccess>,
+    /// They have just been claimed from a former owner, so a shard takes `since` from its own clock.
+    #[prost(bool, tag = "2")]
+    pub are_taken_over: bool,
+}
+
+/// The kinds of rows in [`Table::ThingAccessCopy`]. The numbers are on disk.
+#[derive(Clone, Copy)]
+pub(crate) enum Kept {
+    /// (thing): a [`CopyRow`].
+    Copy = 0,
+    /// (account): a [`NamedRow`].
+    Named = 1,
+    /// (domain): how far the shard has sent the things that it had before.
+    Sharing = 2,
+    /// (contract): it is in force. Its provider deletes this row itself, while the copies follow through the things.
+    Contract = 3,
+}
+
+impl Kept {
+    pub(crate) fn key(self, slot: OwnSlot, name: &str) -> Key {
+        let rest = [&[self as u8], name.as_bytes()].concat();
+        shard_key(Table::ThingAccessCopy, slot, &rest)
+    }
+}
+
+/// A shard's copy. Its times are that shard's.
+#[derive(Clone, PartialEq, Message)]
+struct CopyRow {
+    #[prost(message, required, tag = "1")]
+    access: ThingAccess,
+    /// As [`ThingAccess::since`].
+    #[prost(uint64, tag = "2")]
+    since: u64,
+    #[prost(uint64, tag = "3")]
+    arrived: u64,
+}
+
+/// An account to which copies give a right. They do so only if they are not older than this row, so deleting it takes
+/// all rights of a removed account at once.
+#[derive(Clone, Copy, PartialEq, Message)]
+struct NamedRow {
+    #[prost(uint64, tag = "1")]
+    since: u64,
+    /// The copies that rely on it.
+    #[prost(uint64, tag = "2")]
+    copies: u64,
+}
+
+/// The copies in the rows of one shard. A row that cannot be read gives no right.
+pub struct Owners<'a> {
+    pub(super) rows: &'a dyn Rows,
+    pub(super) slot: OwnSlot,
+    /// Whether contracts give rights.
+    pub(super) has_contracts: bool,
+    /// Gets a sentence about the last thing that a decision has looked at.
+    pub(crate) finding: Option<&'a RefCell<String>>,
+}
+
+impl std::fmt::Debug for Owners<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Owners({:?})", self.slot)
+    }
+}
+
+impl<'a> Owners<'a> {
+    /// The copies in a shard's own slot.
+    #[inline]
+    pub fn new(rows: &'a dyn Rows, slot: OwnSlot, config: &Config) -> Self {
+        let (has_contracts, finding) = (config.trust.enabled, None);
+        Self {
+            rows,
+            slot,
+            has_contracts,
+            finding,
+        }
+    }
+
+    /// Whether an account has a relation to a thing, which the policy's rule in this line asks.
+    pub(super) fn relate(&self, account: &str, relation: Relation, thing: &str, line: u32) -> bool {
+        let copy = self.copy(thing).filter(|copy| self.counts(&copy.access.owner, copy));
+        let is_gone = |rule: &OwnerRule, copy: &CopyRow| rule.names_account() && !self.counts(account, copy);
+        let rule = copy.as_ref().and_then(|copy| {
+            let is_in_force = |id: &str| {
+                self.has_contracts && matches!(self.rows.row(&Kept::Contract.key(self.slot, id)), Ok(Some(_)))
+            };
+            let rule = copy.access.deciding(account, relation, is_in_force);
+            rule.filter(|rule| !is_gone(rule, copy))
+        });
+        let access = copy.as_ref().map(|copy| &copy.access);
+        if let Some(finding) = self.finding {
+            let fact = access.map_or_else(
+                || format!("{thing} has no owner"),
+                |access| access.in_words(account, relation, rule),
+            );
+            finding.replace(format!("line {line} is for `thing:{}`, and {fact}", relation.name()));
+        }
+        access.is_some_and(|access| access.owner == account) || rule.is_some_and(OwnerRule::allows_everything)
+    }
+
+    /// The time from which a thing's values are its owner's, by this shard's clock; `None` if it has no owner.
+    pub fn owned_since(&self, thing: &str) -> Option<u64> {
+        self.copy(thing).map(|copy| copy.since)
+    }
+
+    /// The bare JID of a thing's owner.
+    pub fn owner_of(&self, thing: &str) -> Option<String> {
+        self.copy(thing).map(|copy| copy.access.owner)
+    }
+
+    fn copy(&self, thing: &str) -> Option<CopyRow> {
+        read_row(self.rows, &Kept::Copy.key(self.slot, thing)).ok()?
+    }
+
+    /// Whether the account that a copy names has not been removed since.
+    fn counts(&self, account: &str, copy: &CopyRow) -> bool {
+        let named = read_row::<NamedRow>(self.rows, &Kept::Named.key(self.slot, account));
+        matches!(named, Ok(Some(named)) if named.since <= copy.arrived)
+    }
+}
+
+impl ThingAccess {
+    /// Replaces a shard's copy at the time `now`, or deletes it if there is no owner.
+    ///
+    /// # Errors
+    /// A row cannot be read.
+    pub(crate) fn copy_into(
+        &self,
+        rows: &mut EvaluationRows<'_>,
+        slot: OwnSlot,
+        now: u64,
+        is_taken_over: bool,
+    ) -> Result<(), StanzaError> {
+        let key = Kept::Copy.key(slot, &self.thing);
+        let mut since = if is_taken_over { now } else { self.since };
+        if let Some(former) = rows.read::<CopyRow>(&key)? {
+            for key in former.access.named(slot) {
+                match rows.read::<NamedRow>(&key)?.filter(|row| row.since <= former.arrived) {
+                    Some(NamedRow { copies: ..=1, .. }) => rows.delete(key),
+                    Some(NamedRow { since, copies }) => {
+                        let copies = copies - 1;
+                        rows.put(key, &NamedRow { since, copies });
+                    }
+                    None => {}
+                }
+            }
+            if former.access.since == self.since {
+                since = former.since;
+            }
+            rows.delete(key.clone());
+        }
+        if self.owner.is_empty() {
+            return Ok(());
+        }
+        for key in self.named(slot) {
+            let mut row = rows.read(&key)?.unwrap_or(NamedRow { since: now, copies: 0 });
+            row.copies += 1;
+            rows.put(key, &row);
+        }
+        let (access, arrived) = (self.clone(), now);
+        rows.put(key, &CopyRow { access, since, arrived });
+        Ok(())
+    }
+
+    /// The keys of the accounts to which it gives a right by name.
+    fn named(&self, slot: OwnSlot) -> BTreeSet<Key> {
+        let callers = self.rules.iter().filter(|rule| rule.names_account());
+        let names = callers.map(|rule| &rule.name).chain([&self.owner]);
+        names.map(|name| Kept::Named.key(slot, name)).collect()
+    }
+
+    /// A contract, or else the rule with the narrowest callers. One that restricts a node goes before one for the whole thing, whose topics
+    /// have the values of all nodes.
+    fn deciding(&self, account: &str, relation: Relation, is_in_force: impl Fn(&str) -> bool) -> Option<&OwnerRule> {
+        let applies = |rule: &&OwnerRule| {
+            let is_for_caller = match rule.callers() {
+                Callers::Account => rule.name == account,
+                Callers::Domain => rule.name == Subject::at(account, None).domain(),
+                Callers::All => true,
+            };
+            is_for_caller && relation != Relation::Owner && rule.is_for_control == (relation == Relation::Controller)
+        };
+        let applying = self.rules.iter().filter(applies);
+        let applying = applying.filter(|rule| rule.contract.is_empty() || is_in_force(&rule.contract));
+        applying.min_by_key(|rule| (rule.contract.is_empty(), rule.callers, rule.allows_everything()))
+    }
+
+    fn in_words(&self, account: &str, relation: Relation, rule: Option<&OwnerRule>) -> String {
+        let (thing, owner) = (&self.thing, &self.owner);
+        let verb = match relation {
+            _ if owner == account => return format!("{owner} owns {thing}"),
+            Relation::Owner => return format!("{thing} belongs to {owner}"),
+            Relation::Reader => "read",
+            Relation::Controller => "control",
+        };
+        let Some(rule) = rule else {
+            return match self.lacks_rules {
+                true => format!("{owner} has too many rules for {thing}, so none of them counts for topics"),
+                false => format!("no rule of the owner {owner} lets {account} {verb} {thing}"),
+            };
+        };
+        let whom = match rule.callers() {
+            Callers::Account => rule.name.clone(),
+            Callers::Domain => format!("the domain {}", rule.name),
+            Callers::All => "everybody".to_owned(),
+        };
+        let effect = match rule.extent() {
+            Extent::Nothing => format!("forbids {whom} to {verb} {thing}"),
+            Extent::Part => format!("lets {whom} {verb} only some fields of {thing}"),
+            Extent::LessAtNode => format!("does not let {whom} {verb} all of a node of {thing}"),
+            Extent::Everything => format!("lets {whom} {verb} {thing}"),
+        };
+        match rule.contract.is_empty() {
+            true => format!("a rule of the owner {owner} {effect}"),
+            false => format!("the contract {} of the owner {owner} {effect}", rule.contract),
+        }
+    }
+}
+
+impl OwnerRule {
+    fn allows_everything(&self) -> bool {
+        self.extent() == Extent::Everything
+    }
+
+    /// Whether it gives a right to one account.
+    fn names_account(&self) -> bool {
+        self.callers() == Callers::Account && self.allows_everything()
+    }
+}

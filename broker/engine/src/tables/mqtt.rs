@@ -1,0 +1,161 @@
+//! The rows of MQTT sessions that the engine reads too: for searches, quotas and the actors of sessions.
+
+use crate::engine::rights::{Permit, Read};
+use crate::identity::LoginGrant;
+use crate::link::mqtt::Delivery;
+use crate::link::mqtt::peer::Share;
+use crate::link::mqtt::{Message, Origin, SECOND};
+
+/// A session. Times are the shard's microseconds.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SessionRow {
+    /// The cluster node of the edge that holds or last held its connection.
+    #[prost(uint64, tag = "1")]
+    pub edge_node: u64,
+    /// The start of that edge.
+    #[prost(uint64, tag = "2")]
+    pub edge_start: u64,
+    /// The number of the connection there.
+    #[prost(uint64, tag = "3")]
+    pub conn: u64,
+    /// When the last connection began, which identifies it.
+    #[prost(uint64, tag = "4")]
+    pub connection: u64,
+    /// When it ended; 0 while it lasts.
+    #[prost(uint64, tag = "5")]
+    pub left_at: u64,
+    /// Seconds that the session outlives it.
+    #[prost(uint32, tag = "6")]
+    pub expiry: u32,
+    /// Deliveries that may be in flight.
+    #[prost(uint32, tag = "7")]
+    pub window: u32,
+    /// The will of the last connection, until it is published or dropped.
+    #[prost(message, optional, tag = "8")]
+    pub will: Option<Message>,
+    /// In seconds.
+    #[prost(uint32, tag = "9")]
+    pub will_delay: u32,
+    /// Former connections may have been sent the queue up to this `seq`.
+    #[prost(uint64, tag = "10")]
+    pub sent: u64,
+    /// Whether the last connection continued a session.
+    #[prost(bool, tag = "11")]
+    pub was_present: bool,
+    /// Seconds that the will waits because the broker has ended the connection. The row stays for that long, also of a
+    /// session that has ended.
+    #[prost(uint32, tag = "12")]
+    pub will_grace: u32,
+    /// When the last connection's CONNECT came to its edge, or a little later; 0 if that is not known.
+    #[prost(uint64, tag = "13")]
+    pub asked_at: u64,
+    /// What the last connection's login has given. Not below feature level 12.
+    #[prost(message, optional, boxed, tag = "120")]
+    pub grant: Option<Box<LoginGrant>>,
+    /// When the first connection of a persistent session began. Not below feature level 14.
+    #[prost(uint64, tag = "270")]
+    pub began: u64,
+    /// The last connection's Receive Maximum; 0 if it named none. Older programs neither set nor read it.
+    #[prost(uint32, tag = "260")]
+    pub receive_maximum: u32,
+    /// It has come from a backup, and its client may not know. Older programs neither set nor read it.
+    #[prost(bool, tag = "14")]
+    pub is_restored: bool,
+}
+
+impl SessionRow {
+    /// When it ends, if no connection returns.
+    pub fn expires_at(&self) -> u64 {
+        self.left_at.saturating_add(u64::from(self.expiry) * SECOND)
+    }
+
+    /// When the will is due: after its delay or with the end of the session (§3.1.3.2.2), and not within its grace
+    /// period.
+    pub fn will_at(&self) -> u64 {
+        let seconds = self.will_delay.min(self.expiry).max(self.will_grace);
+        self.left_at.saturating_add(u64::from(seconds) * SECOND)
+    }
+
+    /// Whether the grace period of its will lasts at this time.
+    pub fn is_in_grace(&self, now: u64) -> bool {
+        now < self.left_at.saturating_add(u64::from(self.will_grace) * SECOND)
+    }
+
+    /// When the will is due or the session expires, whichever is first.
+    pub fn deadline(&self) -> u64 {
+        match (&self.will, self.expiry) {
+            (Some(_), 0) => self.will_at(),
+            (Some(_), _) => self.will_at().min(self.expires_at()),
+            (None, _) => self.expires_at(),
+        }
+    }
+}
+
+/// When the last connection of a [`SessionRow`] began, and when it ended or 0.
+pub(crate) fn connection_times(row: &heronry_rows::Value) -> Option<(u64, u64)> {
+    let row = <SessionRow as prost::Message>::decode(row.clone()).ok()?;
+    Some((row.connection, row.left_at))
+}
+
+/// A delivery that is not complete. The subscriber's own position is in the key, so that a fan-out shares one value.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct QueueRow {
+    /// `None` once the client has sent PUBREC.
+    #[prost(message, optional, tag = "1")]
+    pub message: Option<Message>,
+    /// The Subscription Identifiers that it is sent with (MQTT 5.0 §3.3.2.3.8).
+    #[prost(uint32, repeated, tag = "2")]
+    pub identifiers: Vec<u32>,
+    /// This and the following are not set below feature level 11.
+    #[prost(message, optional, tag = "3")]
+    pub origin: Option<Origin>,
+    /// The shared subscription by which it has come.
+    #[prost(message, optional, tag = "4")]
+    pub share: Option<Share>,
+    /// The id of the row that has the message's payload for several queues.
+    #[prost(uint64, optional, tag = "5")]
+    pub payload: Option<u64>,
+    /// The length of that payload, which counts as stored for each queue. Not below feature level 12.
+    #[prost(uint64, tag = "160")]
+    pub payload_bytes: u64,
+    /// The account that has published it, for a thing with a profile; empty for the things service. Not below feature
+    /// level 16.
+    #[prost(string, optional, tag = "96")]
+    pub publisher: Option<String>,
+    /// What it sets at a thing, if it is of the things service. Older programs neither set nor read it.
+    #[prost(message, repeated, tag = "97")]
+    pub commands: Vec<crate::link::mqtt::things::Commanded>,
+}
+
+impl QueueRow {
+    /// As [`Self::into_delivery`], for a row that others need too.
+    pub fn delivery<W, O>(&self, _: &Permit<'_, Read, W, O>) -> Delivery {
+        Delivery {
+            message: self.message.clone(),
+            identifiers: self.identifiers.clone(),
+            origin: self.origin,
+            ..Delivery::default()
+        }
+    }
+
+    /// What the edge of a client is sent that may read it.
+    pub fn into_delivery<W, O>(self, _: &Permit<'_, Read, W, O>) -> Delivery {
+        Delivery {
+            message: self.message,
+            identifiers: self.identifiers,
+            origin: self.origin,
+            ..Delivery::default()
+        }
+    }
+
+    /// The bytes of its message that are in another row, as far as they are noted.
+    pub(crate) fn shared_bytes(&self) -> usize {
+        self.payload.map_or(0, |_| self.payload_bytes as usize)
+    }
+}
+
+/// The bytes of a [`QueueRow`]'s message that are in another row.
+pub(crate) fn shared_bytes(row: &heronry_rows::Value) -> u64 {
+    let row = <QueueRow as prost::Message>::decode(row.clone()).unwrap_or_default();
+    row.shared_bytes() as u64
+}

@@ -1,0 +1,280 @@
+//! Calls: queries of sessions that wait for another shard. They are repeated to its next leader, and fail after
+//! `forward_timeout`.
+//!
+//! Their number is bounded by the frames that each connection may have open.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use super::MqttService;
+use super::session::FrameRef;
+use heronry_broker_engine::devices::Incident;
+use heronry_broker_engine::engine::{Engine, Io, RefusalReason};
+use heronry_broker_engine::link::ShardId;
+use heronry_broker_engine::link::mqtt::peer::{PeerBody, Publish, Reply};
+use heronry_mqtt::Reason;
+
+/// The part of a flush that is about no page of retained values.
+pub(super) const NO_PAGE: u32 = u32::MAX;
+
+#[derive(Debug, Default)]
+pub(super) struct Calls {
+    /// The number of the last one. Each leader begins at random, so a reply to its predecessor matches none.
+    last: Option<u64>,
+    open: BTreeMap<u64, Pending>,
+    /// Calls that are held until a shard has done the durable effects up to a number: that number, and the call's.
+    held: BTreeMap<ShardId, VecDeque<(u64, u64)>>,
+    /// Shards that have let a publish time out, and have not replied since.
+    silent: BTreeSet<ShardId>,
+}
+
+#[derive(Debug)]
+struct Pending {
+    call: Call,
+    since: Duration,
+    is_held: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Call {
+    to: ShardId,
+    query: Query,
+    frame_ref: FrameRef,
+    /// Which filter of the frame it is about, or which page of retained values.
+    part: u32,
+}
+
+#[derive(Debug)]
+enum Query {
+    /// The call only waits.
+    Nothing,
+    /// The message is among the frames of its client.
+    Publish,
+    Other(Box<PeerBody>),
+}
+
+impl Call {
+    /// A call without a query only waits for routes.
+    pub(super) fn new(to: ShardId, query: Option<PeerBody>, frame_ref: FrameRef, part: u32) -> Self {
+        let query = query.map_or(Query::Nothing, |query| Query::Other(Box::new(query)));
+        Self {
+            to,
+            query,
+            frame_ref,
+            part,
+        }
+    }
+}
+
+impl Calls {
+    /// Whether a call waits for routes to be installed.
+    pub(super) fn holds_any(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// How many are sent and not answered.
+    pub(super) fn under_way(&self) -> usize {
+        self.open.values().filter(|pending| !pending.is_held).count()
+    }
+
+    /// No call so far has a higher number.
+    pub(super) fn last(&self) -> u64 {
+        self.last.unwrap_or_default()
+    }
+
+    pub(super) fn is_silent(&self, shard: ShardId) -> bool {
+        self.silent.contains(&shard)
+    }
+
+    /// The client whose message this call publishes.
+    pub(super) fn publisher(&self, number: u64) -> Option<&str> {
+        let Call { query, frame_ref, .. } = &self.open.get(&number)?.call;
+        matches!(query, Query::Publish).then(|| frame_ref.client())
+    }
+
+    /// Adds a call that is not sent, and returns its number. It ends by [`MqttService::call_answered`] or in time.
+    pub(super) fn hold(&mut self, call: Call, io: &mut Io<'_>) -> u64 {
+        self.add(call, true, io)
+    }
+
+    /// Asks a topic's shard about a message, and returns the number of the call.
+    pub(super) fn ask_topic(
+        &mut self,
+        engine: &mut Engine,
+        to: ShardId,
+        publish: &Publish,
+        frame_ref: FrameRef,
+        io: &mut Io<'_>,
+    ) -> u64 {
+        let (query, part) = (Query::Publish, 0);
+        let number = self.add(
+            Call {
+                to,
+                query,
+                frame_ref,
+                part,
+            },
+            false,
+            io,
+        );
+        send_query(engine, to, number, PeerBody::Publish(publish.clone()));
+        number
+    }
+
+    /// Leaves out the number after the last call's, for [`Self::ask_reserved`].
+    pub(super) fn reserve(&mut self) {
+        self.last = self.last.map(|last| last + 1);
+    }
+
+    /// As [`Self::ask_topic`], under a reserved number. Its time counts from `since`, when that was reserved.
+    pub(super) fn ask_reserved(
+        &mut self,
+        engine: &mut Engine,
+        (number, since): (u64, Duration),
+        publish: &Publish,
+        frame_ref: FrameRef,
+    ) {
+        let (to, is_held) = (engine.config().shard_of(&publish.topic), false);
+        let call = Call {
+            query: Query::Publish,
+            ..Call::new(to, None, frame_ref, 0)
+        };
+        self.open.insert(number, Pending { call, since, is_held });
+        send_query(engine, to, number, PeerBody::Publish(publish.clone()));
+    }
+
+    /// The number for the next call, or for [`Self::ask_reserved`].
+    pub(super) fn next_number(&mut self, io: &mut Io<'_>) -> u64 {
+        let last = self.last.get_or_insert_with(|| {
+            let mut start = [0; 8];
+            io.random.fill(&mut start);
+            u64::from_be_bytes(start) >> 1
+        });
+        *last += 1;
+        *last
+    }
+
+    fn add(&mut self, call: Call, is_held: bool, io: &mut Io<'_>) -> u64 {
+        let (number, since) = (self.next_number(io), io.elapsed);
+        self.open.insert(number, Pending { call, since, is_held });
+        number
+    }
+}
+
+impl MqttService<'_> {
+    pub(super) fn call_topic(&mut self, call: Call, io: &mut Io<'_>) {
+        let number = self.mqtt.calls.add(call, false, io);
+        self.send_call(number);
+    }
+
+    /// Sends a call once its shard has installed all routes that it has been sent so far.
+    pub(super) fn call_topic_after_routes(&mut self, call: Call, io: &mut Io<'_>) {
+        let (to, after) = (call.to, self.engine.last_durable(call.to, io));
+        if self.engine.has_done(to, after) {
+            return self.call_topic(call, io);
+        }
+        let number = self.mqtt.calls.add(call, true, io);
+        self.mqtt.calls.held.entry(to).or_default().push_back((after, number));
+    }
+
+    /// Sends a call that was held, or sends one again.
+    fn send_call(&mut self, number: u64) {
+        let Some(Pending { call, is_held, .. }) = self.mqtt.calls.open.get_mut(&number) else {
+            return;
+        };
+        *is_held = false;
+        let query = match &call.query {
+            Query::Nothing => None,
+            Query::Publish => self
+                .mqtt
+                .sessions
+                .to_repeat(&call.frame_ref, number)
+                .map(PeerBody::Publish),
+            Query::Other(query) => Some(PeerBody::clone(query)),
+        };
+        match (call.to, query) {
+            (to, Some(query)) => send_query(self.engine, to, number, query),
+            (_, None) => self
+                .engine
+                .defer(PeerBody::Reply(Reply::default()).to(self.engine.id(), number)),
+        }
+    }
+
+    /// Sends the calls whose routes are installed, and forgets those that have timed out.
+    pub(super) fn release_calls(&mut self) {
+        let mut held = std::mem::take(&mut self.mqtt.calls.held);
+        held.retain(|to, calls| {
+            while let Some((_, number)) = calls.pop_front_if(|(after, number)| {
+                self.engine.has_done(*to, *after) || !self.mqtt.calls.open.contains_key(number)
+            }) {
+                self.send_call(number);
+            }
+            !calls.is_empty()
+        });
+        self.mqtt.calls.held = held;
+    }
+
+    /// A shard has a new leader: unanswered calls are sent again.
+    pub(crate) fn repeat_mqtt_calls(&mut self, to: ShardId) {
+        self.pubsub.topics.credits.remove(&to);
+        let open = self.mqtt.calls.open.iter();
+        let repeated = open.filter(|(_, pending)| pending.call.to == to && !pending.is_held);
+        for number in Vec::from_iter(repeated.map(|(number, _)| *number)) {
+            self.send_call(number);
+        }
+    }
+
+    pub(super) fn call_answered(&mut self, number: u64, reply: Reply, io: &mut Io<'_>) {
+        let Some(Pending { call, .. }) = self.mqtt.calls.open.remove(&number) else {
+            return;
+        };
+        let Call {
+            to,
+            query,
+            frame_ref,
+            part,
+        } = call;
+        match query {
+            Query::Publish => {
+                self.mqtt.calls.silent.remove(&to);
+                self.topic_answered(&frame_ref, number, reply, io);
+            }
+            Query::Nothing => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
+            Query::Other(query) => match *query {
+                PeerBody::Retained(read) => self.retained_page_arrives(frame_ref, to, read, reply, io),
+                PeerBody::Flush(_) if part == NO_PAGE => self.repeats_are_done(to, &frame_ref, io),
+                PeerBody::Flush(_) => self.sequencer_flushed(&frame_ref, part, io),
+                _ => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
+            },
+        }
+    }
+
+    pub(super) fn expire_calls(&mut self, io: &mut Io<'_>) {
+        let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
+        while let Some((&number, Pending { call, since, .. })) = self.mqtt.calls.open.first_key_value()
+            && *since < oldest
+        {
+            io.count_refusal(RefusalReason::ForwardTimeout);
+            let silent = matches!(call.query, Query::Publish).then_some(call.to);
+            let reason = match &call.query {
+                Query::Publish => Reason::UNSPECIFIED_ERROR,
+                Query::Other(query) if matches!(**query, PeerBody::Retained(_)) => Reason::UNSPECIFIED_ERROR,
+                // The subscription holds: its route is in the outbox, and rights are checked for each message.
+                _ => Reason::SUCCESS,
+            };
+            if reason.is_error() {
+                io.report(Incident::of_mqtt_refusal(call.frame_ref.client(), "", reason));
+            }
+            self.call_answered(number, Reply::of(reason), io);
+            self.mqtt.calls.silent.extend(silent);
+        }
+        self.release_calls();
+    }
+}
+
+/// Sends a query, unless its shard has no leader.
+fn send_query(engine: &mut Engine, to: ShardId, number: u64, query: PeerBody) {
+    if to == engine.id() || engine.peers().is_led(to) {
+        engine.defer(query.to(to, number));
+    }
+}

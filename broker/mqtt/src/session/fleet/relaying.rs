@@ -1,0 +1,144 @@
+//! Messages between members and JIDs. Both directions pass the account's shard, which has its block list and decides
+//! whether a message is stored.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use prost::Message as _;
+
+use super::super::messages::Sent;
+use super::super::payloads::BATCH_BYTES;
+use super::super::things;
+use crate::MqttService;
+use crate::rows::{client_key, split_key};
+use heronry_broker_engine::engine::session::Receipt;
+use heronry_broker_engine::engine::{Effect, Gathering, Io, Loss, RefusalReason, Transaction};
+use heronry_broker_engine::link::mqtt::fleet::{Listens, News};
+use heronry_broker_engine::link::mqtt::{Message, Options};
+use heronry_broker_engine::link::{Forward, ShardId};
+use heronry_broker_engine::tables::Table;
+use heronry_mqtt::topic;
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::StanzaError;
+
+impl MqttService<'_> {
+    /// The other shard that has to know of a client's subscription to this filter, if any.
+    pub(in super::super) fn relay_for(&self, name: &str, filter: &str) -> Option<ShardId> {
+        let is_relayed = filter.starts_with("$xmpp/") || things::awaits(self.engine, name, filter);
+        is_relayed.then(|| self.home_of(name)).flatten()
+    }
+
+    /// Reports a hosted client's subscription to messages from JIDs or for a thing, or its end.
+    pub(in super::super) fn report_subscription(
+        &mut self,
+        transaction: &mut Transaction,
+        name: &str,
+        filter: &str,
+        options: Option<Options>,
+        io: &mut Io<'_>,
+    ) {
+        if let Some(home) = self.relay_for(name, filter) {
+            let filter = filter.to_owned();
+            self.send_news(transaction, home, name, News::Listens(Listens { filter, options }), io);
+        }
+    }
+
+    /// The members at an address that have subscribed to the topic `name`.
+    pub(in super::super) fn members_subscribed(&self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Options)> {
+        let directory = &self.mqtt.sessions.fleets.directory;
+        if !directory.may_listen(to.bare_str()) {
+            return Vec::new();
+        }
+        if to.is_bare() {
+            let matching = directory.listeners.matching(&format!("{to}/{name}")).into_iter();
+            let members = matching.filter_map(|(key, options)| Some((key.split_once('\0')?.1.to_owned(), *options)));
+            return members.collect();
+        }
+        // The index would yield the whole fleet.
+        let prefix = client_key(self.engine, Table::MqttMember, to.as_str(), b"$");
+        let max = self.engine.config().limits.mqtt.subscriptions_max as usize;
+        let rows = self.engine.scan_or_log(&prefix, &prefix, max, io).into_iter();
+        rows.filter_map(|(key, row)| {
+            let filter = std::str::from_utf8(split_key(&key)?.1).ok()?;
+            let options = Options::decode(row).ok().filter(|_| topic::matches(filter, name))?;
+            Some((to.to_string(), options))
+        })
+        .collect()
+    }
+
+    /// Sends a message to the hosts of those members that can take it. Returns whether there is any. A host that is
+    /// `forwards_max` effects behind gets nothing, as if its queues were full.
+    pub(in super::super) fn message_for_members(
+        &mut self,
+        transaction: &mut Transaction,
+        to: &Jid,
+        members: &[(String, Options)],
+        message: &Message,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let directory = &self.mqtt.sessions.fleets.directory;
+        let able = members.iter().filter(|(name, options)| {
+            let mut member = directory.at(name);
+            member.any(|(_, is_connected)| is_connected || options.qos.min(message.qos) > 0)
+        });
+        let hosts: BTreeSet<_> = able.filter_map(|(name, _)| self.host_of(name)).collect();
+        let (mut part, mut bytes, mut is_taken) = (Transaction::of_shard(), 0, false);
+        for host in hosts {
+            if self.engine.peers().pressure(host, io.elapsed).owed >= self.engine.config().limits.forwards_max as u64 {
+                io.count_refusal(RefusalReason::MqttQueueFull);
+                self.engine.count_loss(Loss::MqttQueueFull, to.as_str(), 1, io);
+                continue;
+            }
+            if bytes >= BATCH_BYTES {
+                self.engine.finish(part, io);
+                (part, bytes) = (Transaction::of_shard(), 0);
+            }
+            self.send_news(&mut part, host, to.as_str(), News::Message(message.clone()), io);
+            (bytes, is_taken) = (bytes + message.encoded_len(), true);
+        }
+        transaction.writes.extend(part.writes);
+        transaction.effects.extend(part.effects);
+        is_taken
+    }
+
+    /// A host takes a message that the account's shard has accepted for its clients.
+    pub(super) fn message_for_hosted(
+        &mut self,
+        transaction: &mut Transaction,
+        to: &str,
+        message: &Message,
+        io: &mut Io<'_>,
+    ) {
+        let Ok(jid) = Jid::parse(to) else { return };
+        let recipients = self.clients_subscribed(&jid, &message.topic, io);
+        if recipients.is_empty() && message.qos > 0 {
+            self.engine.count_loss(Loss::MqttSessionEnded, to, 1, io);
+        }
+        self.give_to_clients(transaction, recipients, message, io);
+    }
+
+    /// Passes a member's message on to the shard of its recipient, unless the account blocks that address.
+    pub(in super::super) fn relay_message(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+        let Some((from, to)) = forward.stanza.from.as_ref().zip(forward.stanza.to.as_ref()) else {
+            return;
+        };
+        let (account, config) = (from.to_bare(), self.engine.config());
+        let refusal = if self.engine.blocks(&account, to, io) {
+            StanzaError::forbidden()
+        } else if self.engine.peers().forwards() >= config.limits.forwards_max {
+            StanzaError::resource_constraint()
+        } else {
+            let (shard, collector) = (config.shard_of_jid(to), Sent::Relayed(receipt).into());
+            let gathering = Gathering {
+                kind: "mqtt",
+                account,
+                collector,
+            };
+            self.engine
+                .await_answers((forward.session, forward.frame), gathering, 1);
+            return self.engine.defer(Effect::Forward(shard, forward));
+        };
+        let error = forward.stanza.error(&refusal).map(Arc::new);
+        self.engine.defer(Effect::Answer(receipt, error.into_iter().collect()));
+    }
+}

@@ -1,0 +1,114 @@
+//! Flushes: a shard waits until another has sent it all that is published there so far. It does before it delivers a
+//! retained value, for the value's publisher, and before a new leader adds to the subscriptions that it has inherited.
+
+use std::collections::BTreeMap;
+
+use super::{Client, FrameRef, Sessions, State};
+use crate::MqttService;
+use crate::calls::{Call, NO_PAGE};
+use heronry_broker_engine::engine::{Effect, Io, Transaction};
+use heronry_broker_engine::link::ShardId;
+use heronry_broker_engine::link::mqtt::peer::{PeerBody, Reply};
+use heronry_broker_engine::link::mqtt::{Filter, SECOND};
+use heronry_mqtt::Reason;
+
+/// Microseconds of a new term in which edges repeat the frames of their connections.
+const REPEAT_TIME: u64 = SECOND;
+
+/// A [`PeerBody::Flush`] that is not answered.
+#[derive(Debug)]
+pub(super) struct Flush {
+    from: ShardId,
+    call: u64,
+    /// It waits for the turns up to this call; `None` while the edge may be repeating frames.
+    through: Option<u64>,
+}
+
+impl MqttService<'_> {
+    /// A term begins with a subscription, for which a former leader may have delivered messages without rows.
+    pub(super) fn expect_repeats(&mut self) {
+        if self.mqtt.sessions.unflushed.is_empty()
+            && self.engine.feature_level() >= heronry_broker_engine::levels::SEQUENCER
+        {
+            self.mqtt.sessions.unflushed = (0..self.engine.config().map.shards()).map(ShardId).collect();
+        }
+    }
+
+    /// Holds the frames of a client until those messages have come again, and returns whether it does. A further filter
+    /// would match some that are older than what the client has had.
+    pub(super) fn await_repeats(&mut self, name: &str, filters: &[Filter], io: &mut Io<'_>) -> bool {
+        let sessions = &self.mqtt.sessions;
+        if sessions.unflushed.is_empty()
+            || !sessions.is(name, |client| client.subscriptions > 0)
+            || filters.iter().all(|it| self.is_subscribed(name, &it.filter, io))
+        {
+            return false;
+        }
+        let shards = sessions.unflushed.clone();
+        let Some(held) = self.hold_frames(name, shards.len()) else {
+            return false;
+        };
+        for to in shards {
+            let flush = Some(PeerBody::Flush(String::new()));
+            self.call_topic(Call::new(to, flush, held.clone(), NO_PAGE), io);
+        }
+        true
+    }
+
+    /// A shard has answered [`Self::await_repeats`], or has not within `forward_timeout`.
+    pub(crate) fn repeats_are_done(&mut self, from: ShardId, held: &FrameRef, io: &mut Io<'_>) {
+        self.mqtt.sessions.unflushed.remove(&from);
+        self.frame_step(held, 0, Reason::SUCCESS, io);
+    }
+
+    /// Takes a [`PeerBody::Flush`].
+    pub(super) fn flush_asked(&mut self, from: ShardId, call: u64, name: &str, io: &mut Io<'_>) {
+        let flushes = self.mqtt.sessions.flushes.entry(name.to_owned()).or_default();
+        flushes.push(Flush {
+            from,
+            call,
+            through: None,
+        });
+        self.answer_flushes(name, io);
+    }
+
+    /// Answers the flushes for which a client's earlier turns are taken.
+    pub(super) fn answer_flushes(&mut self, name: &str, io: &mut Io<'_>) {
+        let Sessions {
+            clients,
+            flushes: all,
+            wills,
+            ..
+        } = &mut self.mqtt.sessions;
+        let client = clients.get(name).filter(|client| client.has_connection());
+        let is_early = io.now.0 < wills.term_began + REPEAT_TIME;
+        let may_repeat =
+            |client: &Client| client.state == State::Inherited || (is_early && client.connection < wills.term_began);
+        let flushes = all.get_mut(name);
+        let Some(flushes) = flushes.filter(|_| !client.is_some_and(|client| may_repeat(client))) else {
+            return;
+        };
+        let first = client.and_then(|client| client.frames.as_ref()?.turns.first_call());
+        let is_due = |flush: &mut Flush| {
+            let through = *flush.through.get_or_insert_with(|| self.mqtt.calls.last());
+            first.is_none_or(|first| first > through)
+        };
+        for Flush { from, call, .. } in flushes.extract_if(.., is_due) {
+            let reply = || PeerBody::Reply(Reply::default()).to(from, call);
+            let outbox = BTreeMap::from([(from, self.engine.last_durable(from, io))]);
+            let mut transaction = Transaction::of_shard();
+            transaction.cause(Effect::AfterEffects(outbox, Box::new((reply(), reply()))));
+            self.engine.finish(transaction, io);
+        }
+        if flushes.is_empty() {
+            all.remove(name);
+        }
+    }
+
+    /// Answers the flushes of connections that have ended or resumed.
+    pub(crate) fn tick_flushes(&mut self, io: &mut Io<'_>) {
+        for name in Vec::from_iter(self.mqtt.sessions.flushes.keys().cloned()) {
+            self.answer_flushes(&name, io);
+        }
+    }
+}

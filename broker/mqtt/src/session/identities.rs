@@ -1,0 +1,93 @@
+//! Identities of clients: that of the account, which a host has in the row of the fleet, with the grant of the session.
+
+use prost::Message;
+
+use super::{FrameRef, Sessions, transaction_of};
+use crate::MqttService;
+use crate::rows::session_key;
+use heronry_broker_engine::engine::account::management::AccountRow;
+use heronry_broker_engine::engine::{Io, Transaction, restored_account};
+use heronry_broker_engine::identity::{Identity, LoginGrant, SessionIdentity};
+use heronry_broker_engine::link::mqtt::peer::account_of;
+use heronry_broker_engine::tables::mqtt::SessionRow;
+use heronry_mqtt::Reason;
+use heronry_rows::{Key, RowsError, Value};
+use heronry_xmpp::jid::BareJid;
+
+impl Sessions {
+    #[cfg(feature = "testkit")]
+    pub fn identities_of(&self, account: &str) -> Vec<SessionIdentity> {
+        self.of_account(account)
+            .map(|(_, client)| client.identity.clone())
+            .collect()
+    }
+
+    /// Gives an account's clients in this shard its new identity. `sessions_per_account_max` bounds them.
+    pub(super) fn identify_all(&mut self, account: &str, identity: &SessionIdentity) {
+        self.consuming.tried_at = None;
+        let prefix: Box<str> = [account, "/"].concat().into();
+        let clients = self.clients.range_mut(prefix.clone()..);
+        for (_, client) in clients.take_while(|(name, _)| name.starts_with(&*prefix)) {
+            client.identity = identity.with(client.identity.grant());
+        }
+    }
+}
+
+impl MqttService<'_> {
+    /// Gives a client the identity of its account, with the grant in its row.
+    ///
+    /// # Errors
+    /// When the account cannot be read.
+    pub(crate) fn identify(&mut self, name: &str, row: &SessionRow, io: &Io<'_>) -> Result<(), RowsError> {
+        let account = match (self.home_of(name), BareJid::parse(account_of(name))) {
+            (None, Ok(account)) => SessionIdentity::of(self.engine.account(&account, io)?.and_then(|row| row.identity)),
+            _ => self.mqtt.sessions.fleets.identity(account_of(name)),
+        };
+        if let Some(client) = self.mqtt.sessions.clients.get_mut(name) {
+            client.identity = account.with(row.grant.as_deref());
+        }
+        Ok(())
+    }
+
+    /// Gives restored sessions the identity in the row of their account, which is restored after them.
+    pub(crate) fn restore_identity(&mut self, key: &Key, value: &Value) {
+        let identity = AccountRow::decode(value.clone()).ok().and_then(|row| row.identity);
+        if let (Some(account), Some(_)) = (restored_account(key), &identity) {
+            self.mqtt
+                .sessions
+                .identify_all(account.as_str(), &SessionIdentity::of(identity));
+        }
+    }
+
+    /// MQTT 5 §4.12.1: a client has logged in again, and has this grant from now on.
+    pub(super) fn client_renews(&mut self, frame_ref: FrameRef, grant: Box<LoginGrant>, io: &mut Io<'_>) {
+        let (mut transaction, key) = (
+            transaction_of(&frame_ref.client),
+            session_key(self.engine, &frame_ref.client),
+        );
+        let row = self.engine.row_or_log::<SessionRow>(&key, io);
+        let grant = Some(grant);
+        let reason = match row.map(|row| SessionRow { grant, ..row }) {
+            Some(row) if self.identify(&frame_ref.client, &row, io).is_ok() => {
+                self.mqtt.sessions.consuming.tried_at = None;
+                transaction.put(key, &row);
+                Reason::SUCCESS
+            }
+            _ => Reason::SERVER_UNAVAILABLE,
+        };
+        self.finish_step(transaction, frame_ref, reason, io);
+    }
+
+    /// Gives all clients of an account of this shard the identity that the transaction writes.
+    pub(super) fn identity_changed(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &str,
+        identity: Option<&Identity>,
+        io: &mut Io<'_>,
+    ) {
+        let own = SessionIdentity::of(identity.cloned());
+        self.mqtt.sessions.identify_all(account, &own);
+        self.identify_fleet(transaction, account, identity, io);
+    }
+}

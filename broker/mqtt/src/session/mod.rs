@@ -1,0 +1,310 @@
+//! Sessions: the side of MQTT in the shard of a client. A session is named by the client's full JID,
+//! `account/client identifier`. It is in the shard of its account, unless that is a `fleet`.
+//!
+//! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
+//! publishes wills. `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out, and
+//! `sequencing` sends its messages on in that order, or by a `shortcut`. `delivering` finds a message's subscribers,
+//! and `queue` has their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`.
+//! Actors help with a `fanout` to many, for which later work waits in `lines`, and with a long queue, a `backlog`.
+//! `sharing` hands deliveries on within a group, and `retained` fetches retained values, for which `flushing` keeps the
+//! order. `rights` states the facts for every decision. `profiles` is for things that cannot be changed.
+//! `resources` and `messages` are how XMPP sees clients, `things` how twins do, `inspection` how operators do. `in_turn` queues the
+//! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
+//! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
+//! `consuming` makes clients members of the consumers of streams, and `split` announces routes after a split of shards.
+//! `relayed` is for the records that the bridge of another Heronry sends.
+
+mod backlog;
+mod consuming;
+mod counters;
+mod delivering;
+mod fanout;
+mod fleet;
+mod flushing;
+mod frames;
+mod hooks;
+mod identities;
+mod in_turn;
+mod inspection;
+mod lifecycle;
+mod lines;
+mod messages;
+mod payloads;
+mod profiles;
+mod publishing;
+mod queue;
+mod relayed;
+mod resent;
+mod resources;
+mod retained;
+mod rights;
+mod routine;
+mod rowless;
+mod sequencing;
+mod sharing;
+mod shortcut;
+mod split;
+mod subscribing;
+mod takeover;
+pub(super) mod things;
+mod wills;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use heronry_broker_engine::engine::{Config, Effect, Transaction};
+use heronry_broker_engine::identity::SessionIdentity;
+use heronry_broker_engine::link::mqtt::peer::account_of;
+use heronry_broker_engine::link::mqtt::{Notice, Options};
+use heronry_broker_engine::link::{Conn, EdgeId, NodeId, ShardId, ToEdge};
+use heronry_broker_engine::tables::mqtt::SessionRow;
+use heronry_broker_engine::topic_index::{Index, is_private, with_prefix};
+use heronry_broker_pubsub::topic::credit::Credit;
+use heronry_xmpp::jid::BareJid;
+
+pub(super) use delivering::Whom;
+pub(crate) use messages::Sent;
+pub(crate) use queue::Queued;
+pub(crate) use retained::Page;
+pub use routine::{is_routine_message, is_routine_request};
+pub(super) use split::note_cut;
+
+/// Deadlines of one kind that are acted on in one tick.
+const TICK_MAX: usize = 256;
+
+/// The sessions of a shard.
+#[derive(Debug, Default)]
+pub struct Sessions {
+    clients: BTreeMap<Box<str>, Box<Client>>,
+    /// How many sessions an account has besides its first, if any.
+    further: BTreeMap<Box<str>, usize>,
+    /// Subscriptions that are not shared, by qualified filter and client.
+    subscriptions: Index<Options>,
+    /// The deadline of each session without a connection.
+    deadlines: BTreeSet<(u64, Box<str>)>,
+    /// For QoS 0 to edges.
+    credits: BTreeMap<EdgeId, Credit>,
+    /// Until when connections of a former leader may resume.
+    resume_by: Option<Duration>,
+    /// Connections that are being checked for others that want their session.
+    checks: BTreeMap<Box<str>, takeover::Check>,
+    wills: wills::Wills,
+    resending: resent::Resending,
+    fleets: fleet::Fleets,
+    /// The clients whose first publish waits for room in the outbox for a shard.
+    strained: BTreeMap<ShardId, VecDeque<String>>,
+    /// By the client whose publishes they wait for. The pages that other shards have open bound them.
+    flushes: BTreeMap<String, Vec<flushing::Flush>>,
+    /// The shards that may still send messages again which clients have had from a former leader.
+    unflushed: BTreeSet<ShardId>,
+    /// New subscriptions before their SUBACK, as keys of `subscriptions`, and since when. They get only messages with
+    /// RETAIN, so that no other comes before the retained value of its topic.
+    opening: BTreeMap<Box<str>, Duration>,
+    /// Deliveries with QoS 0 and pages of retained values that wait for a commit. Later ones wait behind them.
+    delayed: usize,
+    /// The messages that are being delivered in slices, by qualified topic, and what waits for them.
+    fanouts: BTreeMap<String, fanout::Fanout>,
+    lines: lines::Lines,
+    /// Members of shared subscriptions that have a queue or are busy.
+    watched: BTreeMap<Box<str>, sharing::Watch>,
+    /// When shared payloads are looked at.
+    payload_deadlines: heronry_broker_engine::rows::Deadlines,
+    watchers: counters::Watchers,
+    consuming: consuming::Consuming,
+    splits: split::Splits,
+    /// The changes of the figures of domains in this step.
+    pub tally: heronry_broker_engine::quotas::Tally,
+}
+
+/// A session in memory. An idle one has none of the boxes; its will is only in its row.
+#[derive(Debug, Default)]
+pub(super) struct Client {
+    edge: EdgeId,
+    conn: Conn,
+    /// As in [`SessionRow`].
+    connection: u64,
+    left_at: u64,
+    state: State,
+    is_persistent: bool,
+    window: u16,
+    /// The last packet identifier in its queue.
+    last_id: u16,
+    subscriptions: u32,
+    /// Whether it may have shared subscriptions.
+    shares: bool,
+    /// Whether it may have rows of messages with QoS 2 that it has not released.
+    has_received: bool,
+    /// Whether it may have a [`SequencedRow`](super::rows::SequencedRow).
+    has_sequenced: bool,
+    /// Whether its account has a profile, once that is read.
+    has_profile: std::cell::Cell<Option<bool>>,
+    /// The refusal that ends its connection. No later publish is taken.
+    refusal: Option<heronry_mqtt::Reason>,
+    shortcut: shortcut::Shortcut,
+    /// Whether its edge has not answered a check in time.
+    is_silent: bool,
+    /// Its restored session was announced as new, and nothing shows yet that the CONNACK has arrived.
+    may_miss_restore: bool,
+    /// The identity of its account, with the grant of its last login.
+    identity: SessionIdentity,
+    frames: Option<Box<frames::Frames>>,
+    queue: Option<Box<queue::Queue>>,
+    retrieval: Option<Box<retained::Retrieval>>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Disconnected,
+    /// The row of its connection is being committed.
+    Connecting,
+    /// Its connection was a former leader's, and has not resumed.
+    Inherited,
+    Connected,
+}
+
+/// Names a frame of a connection.
+#[derive(Clone, Debug)]
+pub struct FrameRef {
+    client: String,
+    connection: u64,
+    frame: u64,
+}
+
+impl FrameRef {
+    pub(super) fn client(&self) -> &str {
+        &self.client
+    }
+}
+
+impl Client {
+    fn has_connection(&self) -> bool {
+        self.state != State::Disconnected
+    }
+
+    fn is_at(&self, edge: EdgeId, conn: Conn) -> bool {
+        self.has_connection() && (self.edge, self.conn) == (edge, conn)
+    }
+
+    fn notice(&self, notice: Notice) -> Effect {
+        notice_to(self.edge, self.conn, notice)
+    }
+
+    fn frame_ref(&self, name: impl Into<String>, frame: u64) -> FrameRef {
+        FrameRef {
+            client: name.into(),
+            connection: self.connection,
+            frame,
+        }
+    }
+}
+
+impl Sessions {
+    /// How many have a connection, and how many have none.
+    pub fn counts(&self) -> (usize, usize) {
+        (
+            self.clients.len().saturating_sub(self.deadlines.len()),
+            self.deadlines.len(),
+        )
+    }
+
+    fn client(&self, name: &str) -> Option<&Client> {
+        self.clients.get(name).map(|client| &**client)
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.clients.contains_key(name)
+    }
+
+    /// Whether the client exists and passes the test.
+    fn is(&self, name: &str, test: impl FnOnce(&Client) -> bool) -> bool {
+        self.clients.get(name).is_some_and(|client| test(client))
+    }
+
+    /// The client, if it is [`State::Connected`].
+    fn connected(&mut self, name: &str) -> Option<&mut Client> {
+        let client = self.clients.get_mut(name)?;
+        (client.state == State::Connected).then_some(client)
+    }
+
+    /// Takes a session from its row, in a new term or from a backup.
+    pub(super) fn load(&mut self, name: &str, row: &SessionRow) {
+        let state = if row.left_at == 0 {
+            State::Inherited
+        } else {
+            State::Disconnected
+        };
+        let client = self.update(name, row, state);
+        (client.has_received, client.has_sequenced) = (true, true);
+    }
+
+    /// Brings a session in line with its row; adds it if it is new.
+    fn update(&mut self, name: &str, row: &SessionRow, state: State) -> &mut Client {
+        if state == State::Disconnected {
+            self.deadlines.insert((row.deadline(), name.into()));
+        }
+        if !self.contains(name) && self.count_of(account_of(name)) > 0 {
+            *self.further.entry(account_of(name).into()).or_default() += 1;
+        }
+        if let Some(former) = self.clients.get(name) {
+            self.tally.count_session(name, former.has_connection(), -1);
+        }
+        self.tally.count_session(name, state != State::Disconnected, 1);
+        let client = self.clients.entry(name.into()).or_default();
+        client.edge = EdgeId {
+            node: NodeId(row.edge_node),
+            start: row.edge_start,
+        };
+        (client.conn, client.connection, client.left_at) = (Conn(row.conn), row.connection, row.left_at);
+        client.window = u16::try_from(row.window).unwrap_or(u16::MAX);
+        client.is_persistent = row.expiry > 0;
+        (client.state, client.is_silent, client.refusal) = (state, false, None);
+        client
+    }
+
+    fn remove(&mut self, name: &str) -> Option<Box<Client>> {
+        let client = self.clients.remove(name)?;
+        self.tally.count_session(name, client.has_connection(), -1);
+        if let Some((account, further @ 2..)) = self.further.remove_entry(account_of(name)) {
+            self.further.insert(account, further - 1);
+        }
+        Some(client)
+    }
+
+    fn count_of(&self, account: &str) -> usize {
+        self.of_account(account).take(1).count() + self.further.get(account).copied().unwrap_or_default()
+    }
+
+    fn of_account<'s>(&'s self, account: &str) -> impl Iterator<Item = (&'s str, &'s Client)> + use<'s> {
+        let prefix = (!self.clients.is_empty()).then(|| [account, "/"].concat());
+        let clients = prefix.into_iter().flat_map(|prefix| with_prefix(&self.clients, prefix));
+        clients.map(|(name, client)| (name, &**client))
+    }
+
+    /// The client that has sent a frame, while that connection lasts.
+    pub(super) fn holder(&mut self, frame_ref: &FrameRef) -> Option<&mut Client> {
+        let client = self.clients.get_mut(&*frame_ref.client)?;
+        (client.has_connection() && client.connection == frame_ref.connection).then_some(client)
+    }
+}
+
+fn notice_to(edge: EdgeId, conn: Conn, notice: Notice) -> Effect {
+    let notice = Box::new(notice);
+    Effect::Edge(edge, ToEdge::Mqtt { conn, notice })
+}
+
+/// A transaction of a client's account.
+fn transaction_of(client: &str) -> Transaction {
+    BareJid::parse(account_of(client)).map_or_else(|_| Transaction::of_shard(), |account| Transaction::of(&account))
+}
+
+/// A client's topic or filter with its scope: the pubsub service of its domain, or its account if it is private.
+/// `None` if the domain has no service.
+fn qualified(config: &Config, client: &str, name: &str) -> Option<String> {
+    let account = account_of(client);
+    if is_private(name) {
+        return Some([account, "/", name].concat());
+    }
+    let (label, (_, domain)) = (&*config.pubsub_label, account.split_once('@')?);
+    (!label.is_empty() && config.serves(domain)).then(|| [label, ".", domain, "/", name].concat())
+}

@@ -1,0 +1,151 @@
+//! Clients of things with a profile (`docs/decisions/0046-profiles.md`): the things service hears what they publish, and
+//! says whose messages they get.
+
+use super::rights::label_by_policy;
+use super::{Client, Sessions, things};
+use heronry_broker_engine::engine::rights::{Facts, Party, Target, WritePermit, may_write};
+use heronry_broker_engine::engine::{Engine, Io, Transaction};
+use heronry_broker_engine::link::mqtt::Message;
+use heronry_broker_engine::link::mqtt::peer::{Deliver, EffectBody, account_of};
+use heronry_broker_engine::link::mqtt::things::{Commanded, Subscribed};
+use heronry_broker_engine::policy::{Level, Subject};
+use heronry_broker_engine::topic_index::unqualified;
+use heronry_broker_things::{ProfilePublish, has_profile, may_still_command, thing_hears};
+
+/// Subscribers of a topic that are looked at to find out whether a step is routine.
+const LOOKED_AT_MAX: usize = 64;
+
+impl Client {
+    /// Whether that is known without reading a row.
+    pub(super) fn has_no_profile(&self) -> bool {
+        self.has_profile.get() == Some(false)
+    }
+
+    /// Whether its account has a profile. It reads that once.
+    #[inline]
+    pub(super) fn has_profile(&self, engine: &Engine, name: &str, io: &Io<'_>) -> bool {
+        are_offered(engine) && {
+            self.has_profile.set(
+                self.has_profile
+                    .get()
+                    .or_else(|| has_profile(engine, account_of(name), io)),
+            );
+            // While the row cannot be read, the things service is asked about each message.
+            self.has_profile.get().unwrap_or(true)
+        }
+    }
+}
+
+impl Sessions {
+    /// Whether the account of a client has a profile.
+    #[inline]
+    pub(super) fn has_profile(&self, engine: &Engine, name: &str, io: &Io<'_>) -> bool {
+        are_offered(engine)
+            && match self.client(name) {
+                Some(client) => client.has_profile(engine, name, io),
+                None => has_profile(engine, account_of(name), io).unwrap_or(true),
+            }
+    }
+
+    /// Gives the things service a message that a client may publish, if its account has a profile. Returns whether that
+    /// is left to [`copy_to_twin`] instead, because only the topic knows the message's label.
+    #[inline]
+    pub(super) fn report_to_twin(&self, engine: &mut Engine, publish: &WritePermit<'_, &Message>, io: &Io<'_>) -> bool {
+        let (name, message) = (publish.account(), *publish.object());
+        if !self.has_profile(engine, name, io) {
+            return false;
+        }
+        let awaits_label = has_labels(engine, name);
+        if !awaits_label {
+            copy_to_twin(engine, name, message);
+        }
+        awaits_label
+    }
+
+    /// Whether the twin of a client's account gets a message only when its topic has taken it.
+    pub(super) fn reports_after_topic(&self, engine: &Engine, name: &str, io: &Io<'_>) -> bool {
+        has_labels(engine, name) && self.has_profile(engine, name, io)
+    }
+
+    /// Tells the things service that a client with a profile would now get the commands that match a filter.
+    pub(super) fn await_commands(
+        &self,
+        engine: &mut Engine,
+        transaction: &mut Transaction,
+        (name, filter): (&str, &str),
+        io: &mut Io<'_>,
+    ) {
+        if self.has_profile(engine, name, io) && !things::awaits(engine, name, filter) {
+            let (account, filter, home) = (account_of(name).to_owned(), filter.to_owned(), engine.id());
+            let subscribed = EffectBody::Subscribed(Subscribed { account, filter });
+            engine.enqueue_effect(transaction, home, subscribed.into(), io);
+        }
+    }
+
+    /// The [publisher](QueueRow::publisher) for a row of this client.
+    #[inline]
+    pub(super) fn publisher_for(&self, engine: &Engine, name: &str, deliver: &Deliver, io: &Io<'_>) -> Option<String> {
+        let is_needed = deliver.readers.are_of_shadow || self.has_profile(engine, name, io);
+        (is_needed && !deliver.is_for_members).then(|| account_of(&deliver.publication.publisher).to_owned())
+    }
+
+    /// Whether [`unwanted_command`] is not asked for any subscriber of a qualified topic.
+    pub(super) fn all_hear(&self, topic: &str) -> bool {
+        let is_plain = |(key, _): &(&str, _)| {
+            let client = key.split_once('\0').unwrap_or_default().1;
+            self.is(client, Client::has_no_profile)
+        };
+        let subscribers = self.subscriptions.matching_at_most(topic, LOOKED_AT_MAX);
+        subscribers.is_some_and(|subscribers| subscribers.iter().all(is_plain))
+    }
+}
+
+/// Whether the domain of a client has security labels.
+fn has_labels(engine: &Engine, name: &str) -> bool {
+    engine.config().catalogue_at(Subject::at(name, None).domain()).is_some()
+}
+
+/// Puts a client's message into the twin of its account. A twin keeps no security labels, so it gets nothing above the
+/// lowest.
+pub(super) fn copy_to_twin(engine: &mut Engine, name: &str, message: &Message) {
+    let (facts, label) = (
+        Facts::without_rows(engine.config()),
+        label_by_policy(engine.config(), name, message),
+    );
+    let twin = Target::Copy(label.as_ref(), &Level::LOWEST);
+    if let Ok(permit) = may_write(&facts, &Party::named(name, None), message, &twin) {
+        engine.defer(ProfilePublish::new(permit));
+    }
+}
+
+/// Whether the configuration has any profile.
+#[inline]
+pub(super) fn are_offered(engine: &Engine) -> bool {
+    !engine.config().things.profiles.is_empty()
+}
+
+/// The publisher of a message for a client with a profile, if the thing's owner does not let it command: see
+/// [`Content::unwanted_command_of`](heronry_broker_engine::engine::rights::Content::unwanted_command_of). The topic is qualified.
+pub(super) fn unwanted_command<'p>(
+    engine: &Engine,
+    name: &str,
+    (publisher, topic): (Option<&'p str>, &str),
+    io: &Io<'_>,
+) -> Option<Option<&'p str>> {
+    let (account, publisher) = (account_of(name), publisher.map(account_of));
+    let is_own = publisher.is_some_and(|publisher| publisher.is_empty() || publisher == account);
+    (!is_own && !thing_hears(engine, account, publisher, unqualified(topic), io)).then_some(publisher)
+}
+
+/// A caller that may no longer set what a message sets at the thing of this client. Only the thing's own shard knows.
+#[inline]
+pub(super) fn former_commander<'c>(
+    engine: &Engine,
+    name: &str,
+    commands: &'c [Commanded],
+    io: &Io<'_>,
+) -> Option<&'c str> {
+    let is_here = |thing: &str| thing == account_of(name) && engine.config().shard_of(thing) == engine.id();
+    let has_lapsed = |command: &&Commanded| is_here(&command.thing) && !may_still_command(engine, command, io);
+    commands.iter().find(has_lapsed).map(|command| &*command.caller)
+}

@@ -1,0 +1,349 @@
+//! Rights of MQTT clients: the facts with which a client's own shard asks `engine::rights`. It does so with the identity that
+//! the client has in that moment: when it publishes or subscribes, and again for each message that it is sent.
+
+use super::messages::sender_in;
+use super::payloads::Batch;
+use super::profiles::{former_commander, unwanted_command};
+use super::publishing::{Target, target_of};
+use super::{Client, Sessions, qualified};
+use crate::MqttService;
+use crate::rows::Position;
+use heronry_broker_engine::engine::rights;
+use heronry_broker_engine::engine::rights::{
+    Age, Asking, Audience, Content, Denial, Facts, Party, ReadPermit, WritePermit,
+};
+use heronry_broker_engine::engine::{Config, Engine, Io, Transaction};
+use heronry_broker_engine::identity::{Identity, SessionIdentity};
+use heronry_broker_engine::link::mqtt::peer::{Deliver, HandOn, PeerBody, Publication, Reply, Share, account_of};
+use heronry_broker_engine::link::mqtt::things::Commanded;
+use heronry_broker_engine::link::mqtt::{Connect, LABEL_DENIED, Message};
+use heronry_broker_engine::policy::{Action, Label, Level, Policy, Subject};
+use heronry_broker_engine::tables::mqtt::QueueRow;
+use heronry_broker_engine::topic_index::{is_bridge_state, is_private};
+use heronry_broker_pubsub::topic::things::ShadowTopic;
+use heronry_mqtt::Reason;
+use heronry_xmpp::jid::{BareJid, Jid};
+
+/// The answer to a publish that is acknowledged and dropped. MQTT 3.1.1 has no reason codes, so no client sees it.
+pub(super) const IGNORED: Reason = Reason::NO_MATCHING_SUBSCRIBERS;
+
+/// Whether a client keeps its connection when rules refuse this message: its domain's policy has
+/// `denied_publish = "ignore"`, or it is the state that a bridge sends unasked, and that `#` does not match.
+pub(super) fn ignores_denied(config: &Config, name: &str, message: &Message) -> bool {
+    let policy = config.policies.of(Subject::at(name, None).domain());
+    is_bridge_state(&message.topic) || policy.is_some_and(Policy::ignores_denied_publish)
+}
+
+/// Whether a denial is one of the policy, and [ignored](ignores_denied).
+fn is_ignored(config: &Config, name: &str, message: &Message, denial: &Denial) -> bool {
+    matches!(denial, Denial::Rule(_) | Denial::Label(_)) && ignores_denied(config, name, message)
+}
+
+/// The reason code for a denial.
+pub(super) const fn reason_for(denial: &Denial) -> Reason {
+    match denial {
+        Denial::Label(_) => LABEL_DENIED,
+        _ => Reason::NOT_AUTHORIZED,
+    }
+}
+
+/// A message on its way to a client.
+#[derive(Clone, Copy, Default)]
+struct Offer<'a> {
+    /// Qualified; `None` if it is private to the client's account, or no mechanism asks for it.
+    topic: Option<&'a str>,
+    /// The messages of a publication have one label.
+    message: Option<&'a Message>,
+    /// Empty for the things service; `None` for a retained value, or one that is handed on.
+    publisher: Option<&'a str>,
+    audience: Audience<'a>,
+    /// It is from before the owner of the thing that its topic names.
+    is_former: bool,
+    /// The address that has sent it as a 1:1 message.
+    sender: Option<&'a Jid>,
+    /// What the things service sets with it, if it has waited.
+    commands: &'a [Commanded],
+}
+
+impl Client {
+    /// The client as a party.
+    #[inline]
+    pub(super) fn party<'n>(&self, name: &'n str) -> Party<'n, '_> {
+        Party::of_client(name, &self.identity)
+    }
+
+    /// Asks whether it may be given a publication.
+    #[inline]
+    pub(super) fn may_get<'n, 'd>(
+        &self,
+        engine: &Engine,
+        (name, deliver): (&'n str, &'d Deliver),
+        asking: Asking,
+        io: &mut Io<'_>,
+    ) -> Result<ReadPermit<'n, &'d Publication>, Denial> {
+        let publication = &deliver.publication;
+        let mut shares = deliver.members.iter().filter_map(|member| member.share.as_ref());
+        let offer = Offer {
+            topic: Some(&publication.topic),
+            message: publication.messages.first(),
+            // A message that is handed on names the former member, not its publisher.
+            publisher: (!deliver.is_for_members).then_some(&publication.publisher),
+            audience: Audience::Accounts(&deliver.readers),
+            is_former: deliver.is_for_members && shares.any(|share| share.is_former),
+            sender: None,
+            commands: &[],
+        };
+        self.may_read(engine, (name, publication), &offer, asking, io)
+    }
+
+    /// Asks whether it may be given a delivery that has no publication: one that leaves its queue, a retained value, a 1:1
+    /// message or an event.
+    #[inline]
+    pub(super) fn may_get_row<'n, O>(
+        &self,
+        engine: &Engine,
+        (name, object): (&'n str, O),
+        row: &QueueRow,
+        asking: Asking,
+        io: &mut Io<'_>,
+    ) -> Result<ReadPermit<'n, O>, Denial> {
+        let (config, written) = (
+            engine.config(),
+            row.message.as_ref().map_or("", |message| &message.topic),
+        );
+        let is_named =
+            config.policies.have_rules() || config.policies.have_labels() || self.has_profile(engine, name, io);
+        let topic = (is_named && !is_private(written))
+            .then(|| qualified(config, name, written))
+            .flatten();
+        let sender = sender_in(written);
+        let offer = Offer {
+            topic: topic.as_deref(),
+            message: row.message.as_ref(),
+            publisher: row.publisher.as_deref(),
+            sender: sender.as_ref(),
+            commands: &row.commands,
+            ..Offer::default()
+        };
+        self.may_read(engine, (name, object), &offer, asking, io)
+    }
+
+    #[inline]
+    fn may_read<'n, O>(
+        &self,
+        engine: &Engine,
+        (name, object): (&'n str, O),
+        offer: &Offer<'_>,
+        asking: Asking,
+        io: &mut Io<'_>,
+    ) -> Result<ReadPermit<'n, O>, Denial> {
+        let label = offer
+            .message
+            .and_then(|message| Label::of_message(message, name, engine.config()));
+        let command = offer.topic.filter(|_| self.has_profile(engine, name, io));
+        let content = Content {
+            source: offer.topic.or_else(|| offer.sender.map(Jid::bare_str)).unwrap_or(name),
+            sender: offer.sender,
+            audience: offer.audience,
+            topics: offer.topic.as_slice(),
+            age: offer.topic.filter(|_| offer.is_former).map_or(Age::Live, Age::Former),
+            label: label.as_ref(),
+            unwanted_command_of: command
+                .and_then(|topic| unwanted_command(engine, name, (offer.publisher, topic), io))
+                .or_else(|| former_commander(engine, name, offer.commands, io).map(Some)),
+            ..Content::default()
+        };
+        let may_block = offer.sender.is_some() && has_block_list(engine, name, io);
+        engine.may_read(&self.party(name).blocking(may_block), object, &content, asking, io)
+    }
+}
+
+/// Whether the account of a client is of this shard, and blocks any address.
+fn has_block_list(engine: &Engine, name: &str, io: &Io<'_>) -> bool {
+    BareJid::parse(account_of(name)).is_ok_and(|account| engine.has_block_list(&account, io))
+}
+
+/// Asks whether a client may publish a message to its qualified topic. A denial is recorded.
+#[inline]
+fn may_publish<'n, 'm>(
+    engine: &Engine,
+    (name, identity): (&'n str, &SessionIdentity),
+    topic: &str,
+    message: &'m Message,
+    io: &mut Io<'_>,
+) -> Result<WritePermit<'n, &'m Message>, Denial> {
+    let (writer, config) = (Party::of_client(name, identity), engine.config());
+    let action = if message.retain {
+        Action::Retain
+    } else {
+        Action::Publish
+    };
+    let label = Label::of_message(message, name, config);
+    let permit = engine.may_write(
+        &writer,
+        message,
+        (topic, &rights::Target::Topic(action, topic, label.as_ref())),
+        io,
+    )?;
+    if config.policies.have_labels() && ShadowTopic::of(engine, &message.topic).is_some() {
+        // A shadow keeps no labels.
+        let label = label_by_policy(config, name, message);
+        return engine.may_write(
+            &writer,
+            message,
+            (topic, &rights::Target::Copy(label.as_ref(), &Level::LOWEST)),
+            io,
+        );
+    }
+    Ok(permit)
+}
+
+/// The label of a client's message: its own, or the policy's default for its topic.
+pub(super) fn label_by_policy(config: &Config, name: &str, message: &Message) -> Option<Label> {
+    let catalogue = config.catalogue_at(Subject::at(name, None).domain())?;
+    catalogue
+        .bounds(Some(&message.topic))
+        .label_for(catalogue.level_of(message))
+}
+
+impl Sessions {
+    /// Takes the retained values from before a thing's owner out of a page, unless the client may read them anyway.
+    pub(super) fn hide_former_values(&self, config: &Config, name: &str, filter: &str, page: &mut Reply) {
+        if !page.versions.iter().any(|version| version.is_former) {
+            return;
+        }
+        let reads = |value: &Message| {
+            let topic = [account_of(filter), "/", &value.topic].concat();
+            let content = Content {
+                age: Age::Former(&topic),
+                ..Content::default()
+            };
+            let facts = Facts::without_rows(config);
+            self.is(name, |client| {
+                rights::may_read(&facts, &client.party(name), (), &content).is_ok()
+            })
+        };
+        let values = std::mem::take(&mut page.retained).into_iter();
+        let values = values.zip(std::mem::take(&mut page.versions));
+        let shown = values.filter(|(value, version)| !version.is_former || reads(value));
+        (page.retained, page.versions) = shown.unzip();
+    }
+}
+
+impl MqttService<'_> {
+    /// Asks whether a client may publish a message to its qualified topic. A denial is recorded.
+    #[inline]
+    pub(super) fn may_publish<'n, 'm>(
+        &self,
+        name: &'n str,
+        topic: &str,
+        message: &'m Message,
+        io: &mut Io<'_>,
+    ) -> Result<WritePermit<'n, &'m Message>, Denial> {
+        let plain = SessionIdentity::default();
+        let identity = self
+            .mqtt
+            .sessions
+            .client(name)
+            .map_or(&plain, |client| &client.identity);
+        may_publish(self.engine, (name, identity), topic, message, io)
+    }
+
+    /// Whether a subscription to a qualified filter could get anything. A denial is recorded.
+    pub(super) fn may_subscribe(&self, name: &str, filter: &str, io: &mut Io<'_>) -> bool {
+        let plain = SessionIdentity::default();
+        let identity = self
+            .mqtt
+            .sessions
+            .client(name)
+            .map_or(&plain, |client| &client.identity);
+        let content = Content {
+            filter: Some(filter),
+            ..Content::default()
+        };
+        self.engine
+            .may_read(&Party::of_client(name, identity), filter, &content, Asking::First, io)
+            .is_ok()
+    }
+
+    /// The answer to a publish that is denied. `is_strict`: an error would end the connection.
+    #[cold]
+    pub(super) fn denied_publish(&self, name: &str, message: &Message, denial: &Denial, is_strict: bool) -> Reason {
+        match denial {
+            _ if is_strict && is_ignored(self.engine.config(), name, message, denial) => IGNORED,
+            _ => reason_for(denial),
+        }
+    }
+
+    /// Refuses a connection whose will would be denied now (§3.2.2.2), unless such a publish is ignored.
+    /// `stored` is the identity of the account, if this is its shard.
+    pub(super) fn admit_will(
+        &self,
+        name: &str,
+        connect: &Connect,
+        stored: Option<&Identity>,
+        io: &mut Io<'_>,
+    ) -> Result<(), Reason> {
+        let (Some(will), config) = (&connect.will, self.engine.config()) else {
+            return Ok(());
+        };
+        let Target::Topic(topic) = target_of(self.engine, name, will)? else {
+            return Ok(());
+        };
+        let account = match self.home_of(name) {
+            Some(_) => self.mqtt.sessions.fleets.identity(account_of(name)),
+            None => SessionIdentity::of(stored.cloned()),
+        };
+        let identity = account.with(connect.grant.as_deref());
+        match may_publish(self.engine, (name, &identity), &topic, will, io) {
+            Err(denial) if !is_ignored(config, name, will, &denial) => Err(Reason::NOT_AUTHORIZED),
+            _ => Ok(()),
+        }
+    }
+
+    /// Has the topic choose another member of a group than this one, which may not read a publication with QoS 0.
+    pub(super) fn decline_at_most_once(&mut self, name: &str, publication: &Publication, share: Share) {
+        let to = self.engine.config().shard_of(&publication.topic);
+        let publication = Publication {
+            publisher: name.to_owned(),
+            ..publication.clone()
+        };
+        let share = share.declined_by(name);
+        self.engine
+            .defer(PeerBody::HandOn(HandOn { publication, share }).to(to, 0));
+    }
+
+    /// As [`Self::decline_at_most_once`], durably. A message that is not of a group is dropped.
+    pub(super) fn decline(&mut self, transaction: &mut Transaction, name: &str, row: QueueRow, io: &mut Io<'_>) {
+        self.hand_on(transaction, name, declined(row, name), io);
+    }
+
+    /// Takes rows out of a queue that its client may no longer read, and goes on sending when that is committed. Other
+    /// members get those of a group. A row that is left without a message stands for a PUBREL.
+    pub(super) fn withhold(&mut self, name: &str, rows: Vec<Withheld>, io: &mut Io<'_>) {
+        let mut batch = Batch::new();
+        for Withheld { position, row, is_open } in rows {
+            let key = position.key(self.engine, name);
+            match row.share {
+                _ if is_open => batch.transaction.put(key, &QueueRow::default()),
+                Some(_) => self.hand_on_row(&mut batch, name, position, declined(row, name), io),
+                None => batch.transaction.delete(key),
+            }
+        }
+        self.finish_batch(&mut batch, io);
+        self.mqtt.sessions.hold_queue(name, self.engine, io);
+    }
+}
+
+/// A row of a queue that its client may no longer read.
+pub(super) struct Withheld {
+    pub(super) position: Position,
+    pub(super) row: QueueRow,
+    /// It has QoS 2 and may have been sent, so its packet identifier has to be released (§4.3.3).
+    pub(super) is_open: bool,
+}
+
+fn declined(mut row: QueueRow, name: &str) -> QueueRow {
+    row.share = row.share.map(|share| share.declined_by(name));
+    row
+}

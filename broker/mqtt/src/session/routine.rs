@@ -1,0 +1,101 @@
+//! Routine steps of MQTT (see `engine::routine`): a message with QoS 0 to a topic whose rights are cached.
+
+use super::publishing::{Target, target_of};
+use super::sequencing::births::is_birth;
+use super::sequencing::shadows::asks_twin;
+use super::{Client, profiles};
+use crate::Mqtt;
+use heronry_broker_engine::engine::Engine;
+use heronry_broker_engine::link::mqtt::Request;
+use heronry_broker_engine::link::mqtt::peer::{PeerBody, PeerMessage};
+use heronry_broker_pubsub::Pubsub;
+use heronry_broker_pubsub::topic::recording;
+
+/// Whether a request reads no row: a QoS 0 publish of a client that waits for nothing else, to a topic whose rights
+/// are known and that no stream records.
+pub fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request: &Request) -> bool {
+    let Some(message) = request.volatile_message() else {
+        return false;
+    };
+    let Ok(Target::Topic(topic)) = target_of(engine, &request.client, message) else {
+        return false;
+    };
+    let needs_rows = || {
+        is_birth(engine.config(), &message.topic)
+            || asks_twin(engine, &request.client, &message.topic)
+            || recording::matches(engine, &topic)
+            || (profiles::are_offered(engine) && request_meets_profile(engine, mqtt, &request.client, &topic))
+    };
+    only_publishes(mqtt, &request.client, Some(&topic))
+        && !needs_rows()
+        && (engine.config().shard_of(&topic) != engine.id()
+            || pubsub
+                .topics
+                .cached_access(engine, &topic, &request.client, message)
+                .is_some())
+}
+
+/// Whether a message of another shard reads no row.
+pub fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message: &PeerMessage) -> bool {
+    match &message.body {
+        _ if profiles::are_offered(engine) && message_meets_profile(engine, mqtt, message) => false,
+        Some(PeerBody::Publish(publish)) => pubsub
+            .topics
+            .cached_access(engine, &publish.topic, &publish.publisher, &publish.message)
+            .is_some_and(|_| !publish.is_fence),
+        Some(PeerBody::Reply(_)) => mqtt.calls.publisher(message.call).is_some_and(|client| {
+            only_publishes(mqtt, client, None) && !asks_birth(engine, mqtt, client, message.call)
+        }),
+        Some(PeerBody::Deliver(_) | PeerBody::Probe(_) | PeerBody::Echo(_)) => true,
+        _ => false,
+    }
+}
+
+/// Whether the publisher may have a profile, or a subscriber that this step could deliver to.
+fn request_meets_profile(engine: &Engine, mqtt: &Mqtt, client: &str, topic: &str) -> bool {
+    !mqtt.sessions.is(client, Client::has_no_profile)
+        || (engine.config().shard_of(topic) == engine.id() && !mqtt.sessions.all_hear(topic))
+}
+
+/// Whether a subscriber that this step could deliver to may have a profile, or a publisher whose twin waits for it.
+fn message_meets_profile(engine: &Engine, mqtt: &Mqtt, message: &PeerMessage) -> bool {
+    let meets = |topic: &str| !mqtt.sessions.all_hear(topic);
+    match &message.body {
+        Some(PeerBody::Publish(publish)) => !publish.is_sequenced && meets(&publish.topic),
+        Some(PeerBody::Deliver(deliver)) => meets(&deliver.publication.topic),
+        Some(PeerBody::Reply(reply)) => {
+            let client = mqtt
+                .calls
+                .publisher(message.call)
+                .and_then(|name| mqtt.sessions.client(name));
+            let frames = client.and_then(|client| client.frames.as_deref());
+            let may_report = engine.config().policies.have_labels() && client.is_some_and(|it| !it.has_no_profile());
+            may_report
+                || frames.is_some_and(|frames| frames.turns.delivered_in(engine.id(), message.call, reply).any(meets))
+        }
+        _ => false,
+    }
+}
+
+/// Whether a client's call is about a Sparkplug birth, whose copy needs rows.
+fn asks_birth(engine: &Engine, mqtt: &Mqtt, client: &str, call: u64) -> bool {
+    let (config, clients) = (engine.config(), &mqtt.sessions.clients);
+    let birth = || clients.get(client)?.frames.as_ref()?.turns.birth_of(config, call);
+    config.retains_births && birth().is_some()
+}
+
+/// Whether all open frames of a client are publishes that need no row, and one to `topic` needs no fence.
+fn only_publishes(mqtt: &Mqtt, client: &str, topic: Option<&str>) -> bool {
+    let client = mqtt
+        .sessions
+        .clients
+        .get(client)
+        .filter(|_| !mqtt.sessions.flushes.contains_key(client));
+    client.is_some_and(|client| {
+        client
+            .frames
+            .as_ref()
+            .is_none_or(|frames| frames.are_direct() && frames.turns.are_volatile())
+            && topic.is_none_or(|topic| !client.shortcut.leads_elsewhere(topic))
+    })
+}

@@ -1,0 +1,194 @@
+//! Deliveries without a row: a message with QoS 1 for connected clients is queued in memory, while the outbox that it
+//! has come from keeps it (`docs/decisions/0034-path-of-a-publish.md`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::delivering::{Recipient, Whom, origin_of};
+use super::payloads::{Batch, is_worth_sharing};
+use super::queue::{Open, Queue, Queued, bytes_of};
+use super::{Client, State};
+use crate::{MqttService, Task};
+use heronry_broker_engine::engine::hooks::AtOnce;
+use heronry_broker_engine::engine::rights::{Asking, ReadPermit};
+use heronry_broker_engine::engine::{Effect, Io};
+use heronry_broker_engine::link::ShardId;
+use heronry_broker_engine::link::mqtt::peer::{Deliver, Publication};
+use heronry_broker_engine::tables::mqtt::QueueRow;
+
+/// Bytes of deliveries without a row that may wait behind a client's window. Beyond: they get rows.
+const WAITING_BYTES_MAX: u64 = 512 << 10;
+
+/// A delivery without a row, for all clients that get it alike.
+#[derive(Debug)]
+pub(super) struct Rowless {
+    pub(super) row: QueueRow,
+    /// Whether its rows would share their payload.
+    is_for_many: bool,
+}
+
+impl Rowless {
+    /// The effect that tells the inbox that the message is safe with one more client.
+    pub(super) fn confirmation(&self) -> Effect {
+        let origin = self.row.origin.unwrap_or_default();
+        Effect::Confirmed(ShardId(origin.shard as u16), origin.number)
+    }
+}
+
+impl Client {
+    /// Whether it is connected, and no row waits in its queue.
+    fn takes_rowless(&self, queue_bytes_max: u64) -> bool {
+        let has_room = |queue: &Queue| {
+            let newest = queue.rowless.back().map_or(queue.cursor, |open| open.position);
+            newest.seq >= queue.last.seq && queue.backlog().1 < WAITING_BYTES_MAX.min(queue_bytes_max)
+        };
+        self.state == State::Connected && self.queue.as_deref().is_none_or(has_room)
+    }
+}
+
+impl MqttService<'_> {
+    /// Queues the message of a durable effect in memory. It needs rows instead if it has QoS 2, or some client gets it
+    /// twice, is away, has a backlog, or has to hand it on.
+    pub(super) fn deliver_without_rows(
+        &mut self,
+        source: (ShardId, u64),
+        deliver: &Deliver,
+        whom: Whom<'_>,
+        io: &mut Io<'_>,
+    ) -> AtOnce {
+        let Some(mut recipients) = self.recipients_of(deliver, whom) else {
+            return AtOnce::Later;
+        };
+        let (origin @ Some(_), [message]) = (origin_of(self.engine, source), &deliver.publication.messages[..]) else {
+            return AtOnce::No;
+        };
+        if recipients.windows(2).any(|pair| pair[0].0 == pair[1].0) {
+            return AtOnce::No;
+        }
+        let max = self.engine.config().limits.mqtt.queue_bytes_max;
+        let all = recipients.len();
+        recipients.retain(|(_, recipient)| recipient.qos > 0);
+        let has_volatile = recipients.len() < all;
+        let takes = |(name, recipient): &(&str, Recipient)| {
+            let mut is_handed_on = |client: &Client| {
+                let share = recipient.share.as_ref();
+                share.is_some_and(|share| {
+                    share.is_former || client.may_get(self.engine, (name, deliver), Asking::Ahead, io).is_err()
+                })
+            };
+            let takes = |client: &Client| client.takes_rowless(max as u64) && !is_handed_on(client);
+            recipient.qos.min(message.qos) == 1 && self.mqtt.sessions.client(name).is_some_and(takes)
+        };
+        if !recipients.iter().all(takes) {
+            return AtOnce::No;
+        }
+        let publisher =
+            (recipients.iter()).find_map(|(name, _)| self.mqtt.sessions.publisher_for(self.engine, name, deliver, io));
+        let (is_for_many, mut alike) = (is_worth_sharing(message, recipients.len()), BTreeMap::new());
+        let (mut names, recipients): (Vec<Box<str>>, Vec<Recipient>) = recipients
+            .into_iter()
+            .map(|(name, recipient)| (name.into(), recipient))
+            .unzip();
+        let mut recipients = recipients.into_iter();
+        names.retain(|name| {
+            let ask = |client: &Client| client.may_get(self.engine, (name, deliver), Asking::First, io).ok();
+            let Some((recipient, permit)) = recipients.next().zip(self.mqtt.sessions.client(name).and_then(ask)) else {
+                return false;
+            };
+            let rowless = alike.entry(recipient).or_insert_with_key(|recipient| {
+                let row = QueueRow {
+                    origin,
+                    publisher: publisher.clone(),
+                    commands: deliver.publication.commands.clone(),
+                    ..recipient.gets(message)
+                };
+                Arc::new(Rowless { row, is_for_many })
+            });
+            self.queue_rowless(&permit, Arc::clone(rowless), io);
+            true
+        });
+        match whom {
+            _ if !has_volatile => {}
+            // Its fan-out has waited for the commits that it has to.
+            Whom::Slice(_) => _ = self.deliver_at_most_once(deliver, whom, origin, io),
+            Whom::Few | Whom::All => self.deliver_in_turn(deliver.clone(), origin, io),
+        }
+        AtOnce::Delivered(names)
+    }
+
+    fn queue_rowless(&mut self, permit: &ReadPermit<'_, &Publication>, rowless: Arc<Rowless>, io: &Io<'_>) {
+        let name = permit.account();
+        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+            return;
+        };
+        if self.engine.is_traced() {
+            self.engine
+                .trace_client("queued", name, rowless.row.message.as_ref(), io.now);
+        }
+        let (bytes, is_shared) = (bytes_of(&rowless.row, name), rowless.row.share.is_some());
+        let (_, position) = client.append(self.engine.stamp(io).0, bytes);
+        let Some(queue) = &mut client.queue else { return };
+        queue.rowless.push_back(Open {
+            position,
+            bytes,
+            rowless: Some(rowless),
+        });
+        let is_unwatched = is_shared && !queue.is_watched;
+        // One that has to wait is asked about again.
+        if client.next_rowless().is_some_and(|(next, _)| next == position) {
+            client.send_rowless(permit, self.engine);
+        }
+        client.note_live(permit.object());
+        if is_unwatched {
+            self.mqtt.sessions.watch(name);
+        }
+    }
+
+    /// Precedes new rows for these clients: the deliveries that wait in their memory get theirs first.
+    pub(super) fn make_way_for_rows<'n>(&mut self, clients: impl IntoIterator<Item = &'n str>, io: &mut Io<'_>) {
+        let has_waiting = |client: &Client| client.queue.as_ref().is_some_and(|queue| !queue.rowless.is_empty());
+        let clients: Vec<_> = clients
+            .into_iter()
+            .filter(|name| self.mqtt.sessions.is(name, has_waiting))
+            .collect();
+        self.keep_in_rows(clients, io);
+    }
+
+    /// Writes the rows of all deliveries that these clients have without one, in batches of their own. A next leader
+    /// may find some of the rows and get their effects again; the edge drops those repeats.
+    pub(super) fn keep_in_rows<'n>(&mut self, clients: impl IntoIterator<Item = &'n str>, io: &mut Io<'_>) {
+        let mut batch = Batch::new();
+        for name in clients {
+            let Some(queue) = self
+                .mqtt
+                .sessions
+                .clients
+                .get_mut(name)
+                .and_then(|client| client.queue.as_mut())
+            else {
+                continue;
+            };
+            let mut waiting = std::mem::take(&mut queue.rowless);
+            let open = queue.in_flight.iter_mut().chain(&mut waiting);
+            let deliveries: Vec<_> = open
+                .filter_map(|open| Some((open.position, open.rowless.take()?)))
+                .collect();
+            for (position, rowless) in &deliveries {
+                if batch.is_full() {
+                    self.finish_batch(&mut batch, io);
+                }
+                self.put_queue_row(&mut batch, (name, *position), &rowless.row, rowless.is_for_many, io);
+                batch.transaction.cause(rowless.confirmation());
+            }
+            if let Some(&(position, _)) = deliveries.last() {
+                let queued = Queued {
+                    client: name.to_owned(),
+                    position,
+                    next: None,
+                };
+                batch.transaction.cause(Task::Queued(Box::new(queued)));
+            }
+        }
+        self.finish_batch(&mut batch, io);
+    }
+}

@@ -1,0 +1,114 @@
+//! Sessions under a [split](heronry_broker_engine::split). They stay in their slots, so what changes is the name of their shard.
+//!
+//! A route from before the cut leads to all successors of its shard. Each shard announces the routes of its own
+//! subscriptions anew and then says so to all shards, which drop the former routes when they have heard that from all.
+
+use heronry_rows::RowsError;
+use prost::Message;
+
+use super::subscribing::Scope;
+use super::{Client, State};
+use crate::MqttService;
+use heronry_broker_engine::engine::{Engine, Io, Transaction};
+use heronry_broker_engine::link::ShardId;
+use heronry_broker_engine::link::mqtt::Options;
+use heronry_broker_engine::link::mqtt::peer::EffectBody;
+use heronry_broker_engine::rows::for_each_row;
+use heronry_broker_engine::shard_map::ShardMap;
+use heronry_broker_pubsub::topic::rows::SplitRow;
+
+/// Routes that are announced in one tick, one filter more or less.
+const ANNOUNCED: usize = 512;
+
+/// A leader's state of the splits that its shard has come from. It is empty in a cluster that has had none.
+#[derive(Debug, Default)]
+pub(super) struct Splits {
+    /// The stamp of each cut with the number of shards before it, oldest first.
+    cuts: Vec<(u64, u16)>,
+    /// The filter from which routes are still to be announced. A next leader begins with the first again.
+    unannounced: Option<String>,
+}
+
+impl Splits {
+    /// Whether a client is sent messages with QoS 0. After a cut, one edge may release the messages that it has kept
+    /// before another has resumed its clients, and no sender would repeat them.
+    pub(super) fn reaches(&self, client: &Client) -> bool {
+        let is_from_before = || self.cuts.last().is_some_and(|(cut, _)| client.connection < *cut);
+        client.state == State::Connected || (client.state == State::Inherited && is_from_before())
+    }
+
+    /// The shard in which a connection began, unless that is `here`. Other shards know the frames of the connection by
+    /// that shard, so a repeat after a cut has to name it.
+    pub(super) fn first_shard(&self, connection: u64, here: ShardId) -> Option<ShardId> {
+        let (_, then) = self.cuts.iter().find(|(cut, _)| connection < *cut)?;
+        Some(ShardId(here.0.checked_rem(*then)?)).filter(|first| *first != here)
+    }
+}
+
+/// Notes the time of a cut for all successors of this shard under the new map.
+pub(crate) fn note_cut(engine: &mut Engine, transaction: &mut Transaction, map: &ShardMap, io: &Io<'_>) {
+    let (stamp, then) = (engine.stamp(io).0, engine.config().map.shards());
+    for successor in map.successors(engine.id(), then) {
+        transaction.put(SplitRow::Cut.key(map.own_slot(successor), Some(then)), &stamp);
+    }
+}
+
+impl MqttService<'_> {
+    /// Reads the cuts at the start of a term, after the routes.
+    pub(crate) fn load_splits(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+        if self.engine.config().map.after_split() == 0 {
+            return Ok(());
+        }
+        let splits = &mut self.mqtt.sessions.splits;
+        let prefix = SplitRow::Cut.key(self.engine.own_slot(), None);
+        for_each_row(io.rows, &prefix, |key, value| {
+            let (stamp, then) = (u64::decode(&value[..]).ok()?, u16::from_be_bytes(*key.last_chunk()?));
+            self.engine.advance_clock(stamp);
+            splits.cuts.push((stamp, then));
+            Some(())
+        })?;
+        splits.unannounced = (!self.pubsub.topics.routes.has_heard(self.engine.id())).then(String::new);
+        Ok(())
+    }
+
+    /// Announces the routes of the next filters, as far as the outboxes have room that publishes do not need.
+    pub(crate) fn announce_routes(&mut self, io: &mut Io<'_>) {
+        let mut announced = 0;
+        while announced < ANNOUNCED
+            && let Some(from) = &self.mqtt.sessions.splits.unannounced
+        {
+            let Some(filter) = self.mqtt.sessions.subscriptions.first_filter_from(from) else {
+                return self.end_announcing(io);
+            };
+            let scope = Scope::of_qualified(self.engine.config(), filter.to_owned(), None);
+            let owed_max = self.engine.config().limits.pubsub.outbox_max / 2;
+            let is_behind = |to| self.engine.peers().pressure(to, io.elapsed).owed > owed_max;
+            if scope.shards().any(is_behind) {
+                return;
+            }
+            let mut transaction = Transaction::of_shard();
+            self.send_routes(&mut transaction, "", &scope, Some(Options::default()), false, io);
+            self.engine.finish(transaction, io);
+            announced += scope.shards().count().max(1);
+            // The keys of a filter go on with a zero byte.
+            self.mqtt.sessions.splits.unannounced = Some(scope.filter + "\u{1}");
+        }
+    }
+
+    /// Tells all shards, behind the routes for them, that no further one is missing.
+    fn end_announcing(&mut self, io: &mut Io<'_>) {
+        self.mqtt.sessions.splits.unannounced = None;
+        let mut transaction = Transaction::of_shard();
+        for to in (0..self.engine.config().map.shards()).map(ShardId) {
+            let effect = EffectBody::Announced(()).into();
+            self.engine.enqueue_effect(&mut transaction, to, effect, io);
+        }
+        self.engine.finish(transaction, io);
+    }
+
+    /// The work that the shard finishes before it is sealed. Edges would repeat most of it, but not QoS 0.
+    pub(crate) fn unfinished(&self) -> usize {
+        let sessions = &self.mqtt.sessions;
+        self.mqtt.calls.under_way() + sessions.lines.unfinished() + sessions.delayed
+    }
+}

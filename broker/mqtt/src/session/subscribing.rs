@@ -1,0 +1,452 @@
+//! Subscriptions (§3.8, §3.10). Each is a row of its session; the first one to a filter in a shard adds the filter's
+//! routes, the last one removes them.
+//!
+//! Each filter is a batch of its own, since one with a wildcard has an effect for every shard.
+
+use prost::Message;
+
+use super::frames::Running;
+use super::retained::Retrieval;
+use super::{FrameRef, State, qualified, things, transaction_of};
+use crate::MqttService;
+use crate::calls::Call;
+use crate::rows::{SubscriptionRow, split_key, subscription_key};
+use heronry_broker_engine::devices::Incident;
+use heronry_broker_engine::engine::{Config, Io, RefusalReason, Transaction};
+use heronry_broker_engine::link::ShardId;
+use heronry_broker_engine::link::address::ID_BYTES_MAX;
+use heronry_broker_engine::link::mqtt::peer::RouteRow;
+use heronry_broker_engine::link::mqtt::peer::{EffectBody, PeerBody, Read, Route, account_of};
+use heronry_broker_engine::link::mqtt::{Filter, Options};
+use heronry_broker_engine::quotas::Figure;
+use heronry_broker_engine::topic_index::{is_private, is_system, is_wild, unqualified};
+use heronry_mqtt::{Reason, topic};
+use heronry_rows::{Key, Value};
+
+/// With more frames than these behind it, a SUBACK does not wait for retained values: each would cost a round trip.
+const POSTPONED_MAX: usize = 16;
+
+/// Why `$share/GROUP/$queue/…` is refused.
+const SHARED_QUEUE: &str =
+    "write $queue/STREAM/CONSUMER/# without $share/GROUP/: a consumer's members share its records";
+
+/// A subscription whose SUBACK is not sent yet.
+#[derive(Debug)]
+pub(super) struct Granted {
+    /// Its position in the packet.
+    part: usize,
+    filter: String,
+    /// Its key in the index of subscriptions.
+    pub(super) key: String,
+    row: SubscriptionRow,
+}
+
+impl Granted {
+    /// Whether it is to get the current counters below `$SYS`.
+    pub(super) fn awaits_counters(&self) -> bool {
+        self.row.awaits_retained && is_system(&self.filter)
+    }
+}
+
+/// A client's filter, resolved to its scope and shards.
+pub(super) struct Scope<'f> {
+    /// Qualified, without `$share/group/`.
+    pub(super) filter: String,
+    group: Option<&'f str>,
+    /// The shards with topics that may match.
+    shards: std::ops::Range<u16>,
+}
+
+impl<'f> Scope<'f> {
+    pub(super) fn of(config: &Config, client: &str, written: &'f str) -> Result<Self, Reason> {
+        let (group, levels) = topic::shared(written).map_or((None, written), |(group, levels)| (Some(group), levels));
+        if written.len() > ID_BYTES_MAX || (group.is_some() && is_private(levels)) {
+            return Err(Reason::TOPIC_FILTER_INVALID);
+        }
+        let filter = qualified(config, client, levels).ok_or(Reason::NOT_AUTHORIZED)?;
+        Ok(Self::of_qualified(config, filter, group))
+    }
+
+    /// The scope of a filter that is qualified already.
+    pub(super) fn of_qualified(config: &Config, filter: String, group: Option<&'f str>) -> Self {
+        let shards = match config.shard_of(&filter) {
+            _ if is_private(unqualified(&filter)) => 0..0,
+            _ if is_wild(&filter) => 0..config.map.shards(),
+            ShardId(shard) => shard..shard + 1,
+        };
+        Self { filter, group, shards }
+    }
+
+    pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        self.shards.clone().map(ShardId)
+    }
+
+    pub(super) fn read_by(&self, client: &str) -> Read {
+        Read {
+            account: account_of(client).to_owned(),
+            filter: self.filter.clone(),
+            from: String::new(),
+        }
+    }
+}
+
+impl MqttService<'_> {
+    /// SUBSCRIBE. It is answered when the routes are in place: messages published after the SUBACK are delivered.
+    pub(super) fn client_subscribes(&mut self, frame_ref: FrameRef, filters: Vec<Filter>, io: &mut Io<'_>) -> Running {
+        let (mut steps, mut reasons, mut granted) = (1, Vec::new(), Vec::new());
+        for (part, Filter { filter, options }) in filters.into_iter().enumerate() {
+            match self.grant_subscription(&frame_ref.client, &filter, options, part, io) {
+                Ok((scope, row)) => {
+                    let consumer = self.queue_in(&frame_ref.client, &filter);
+                    let is_topic = consumer.is_none() && !is_wild(&scope.filter);
+                    let query = is_topic.then(|| PeerBody::MayRead(scope.read_by(&frame_ref.client)));
+                    steps += self.await_routes(&frame_ref, part, &scope, query.as_ref(), io);
+                    let (joining, reason) = consumer.map_or((0, Reason(options.qos as u8)), |consumer| {
+                        self.subscribe_to_queue((&frame_ref, part), consumer, options, io)
+                    });
+                    steps += joining;
+                    reasons.push(reason.0);
+                    let key = index_key(&scope.filter, &frame_ref.client);
+                    granted.push(Granted { part, filter, key, row });
+                }
+                Err(reason) => {
+                    io.count_refusal(RefusalReason::MqttSubscribe);
+                    // Access rules report their own refusals, with the rule.
+                    if reason != Reason::NOT_AUTHORIZED {
+                        self.report_refused_filter(&frame_ref.client, &filter, reason, io);
+                    }
+                    reasons.push(reason.0);
+                }
+            }
+        }
+        self.finish_step(transaction_of(&frame_ref.client), frame_ref, Reason::SUCCESS, io);
+        Running {
+            steps,
+            reasons,
+            granted,
+        }
+    }
+
+    fn grant_subscription<'f>(
+        &mut self,
+        name: &str,
+        filter: &'f str,
+        options: Options,
+        part: usize,
+        io: &mut Io<'_>,
+    ) -> Result<(Scope<'f>, SubscriptionRow), Reason> {
+        let max = self.engine.config().limits.mqtt.subscriptions_max;
+        if part >= max as usize {
+            return Err(Reason::QUOTA_EXCEEDED);
+        }
+        let scope = Scope::of(self.engine.config(), name, filter)?;
+        let consumer = self.queue_in(name, unqualified(&scope.filter));
+        let asked = match consumer {
+            Some(_) => super::consuming::without_wildcard(&scope.filter),
+            None => &scope.filter,
+        };
+        if !self.may_subscribe(name, asked, io) {
+            return Err(Reason::NOT_AUTHORIZED);
+        }
+        if consumer.is_some() && scope.group.is_some() {
+            return Err(Reason::TOPIC_FILTER_INVALID);
+        }
+        let is_new = !self.is_subscribed(name, filter, io);
+        if is_new && !self.mqtt.sessions.is(name, |client| client.subscriptions < max) {
+            return Err(Reason::QUOTA_EXCEEDED);
+        }
+        if is_new && self.mqtt.sessions.is(name, |client| client.subscriptions > 0) {
+            self.engine.settle_unconfirmed();
+        }
+        let wants_retained = options.retain_handling == 0 || (options.retain_handling == 1 && is_new);
+        let has_values = scope.group.is_none() && !scope.shards.is_empty() && self.queue_in(name, filter).is_none();
+        let awaits_retained = wants_retained && has_values;
+        let row = SubscriptionRow {
+            options,
+            awaits_retained,
+        };
+        if is_new
+            && awaits_retained
+            && let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+        {
+            client.retrieval.get_or_insert_default();
+            self.mqtt
+                .sessions
+                .opening
+                .insert(index_key(&scope.filter, name).into(), io.elapsed);
+        }
+        self.set_subscription(name, filter, Some(row), io);
+        Ok((scope, row))
+    }
+
+    /// Tells operators that a filter is refused. For a shared subscription to a consumer they and the client get advice.
+    fn report_refused_filter(&mut self, name: &str, filter: &str, reason: Reason, io: &mut Io<'_>) {
+        let mut incident = Incident::of_mqtt_refusal(name, filter, reason);
+        let consumer = topic::shared(filter).and_then(|(_, levels)| self.queue_in(name, levels));
+        if consumer.is_some() && reason == Reason::TOPIC_FILTER_INVALID {
+            incident = incident.with_detail(SHARED_QUEUE);
+            let refusals = &mut self.mqtt.sessions.consuming.refusals;
+            refusals.insert(name.into(), SHARED_QUEUE.to_owned());
+        }
+        io.report(incident);
+    }
+
+    /// Has a frame wait for the shards of a filter. Returns the number of steps.
+    fn await_routes(
+        &mut self,
+        frame_ref: &FrameRef,
+        part: usize,
+        scope: &Scope<'_>,
+        query: Option<&PeerBody>,
+        io: &mut Io<'_>,
+    ) -> usize {
+        for to in scope.shards() {
+            self.call_topic_after_routes(Call::new(to, query.cloned(), frame_ref.clone(), part as u32), io);
+        }
+        let relay = self.relay_for(&frame_ref.client, unqualified(&scope.filter));
+        if let Some(to) = relay {
+            self.call_topic_after_routes(Call::new(to, None, frame_ref.clone(), part as u32), io);
+        }
+        scope.shards.len() + usize::from(relay.is_some())
+    }
+
+    /// The routes of a SUBSCRIBE are in place. Subscriptions that topics have refused are removed, and the others get
+    /// their SUBACK and their retained values.
+    pub(super) fn subscriptions_routed(&mut self, name: &str, frame: u64, done: Running, io: &mut Io<'_>) {
+        let was_retrieving = self.mqtt.sessions.is(name, |client| {
+            client.retrieval.as_deref().is_some_and(Retrieval::has_begun)
+        });
+        for Granted { part, filter, row, .. } in &done.granted {
+            if let Some(reason) = done.reasons.get(*part).filter(|reason| Reason(**reason).is_error()) {
+                io.count_refusal(RefusalReason::MqttSubscribe);
+                if self.queue_in(name, filter).is_none() {
+                    io.report(Incident::of_mqtt_refusal(name, filter, Reason(*reason)));
+                }
+                self.set_subscription(name, filter, None, io);
+            } else if row.awaits_retained {
+                self.request_retained(name, filter, row.options);
+            }
+        }
+        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+            return;
+        };
+        let Some(frames) = &mut client.frames else { return };
+        frames.postpone(frame, done);
+        let may_wait = !was_retrieving && frames.running() <= POSTPONED_MAX && client.state == State::Connected;
+        match client
+            .retrieval
+            .as_mut()
+            .filter(|retrieval| may_wait && retrieval.has_pages())
+        {
+            Some(retrieval) => retrieval.delay_suback(),
+            None => self.answer_first_frame(name),
+        }
+        self.retrieve(name, io);
+    }
+
+    /// UNSUBSCRIBE.
+    pub(super) fn client_unsubscribes(
+        &mut self,
+        frame_ref: FrameRef,
+        repeat: bool,
+        filters: &[Filter],
+        io: &mut Io<'_>,
+    ) -> Running {
+        let (mut steps, mut reasons) = (1, Vec::new());
+        for Filter { filter, .. } in filters {
+            let existed = self.set_subscription(&frame_ref.client, filter, None, io);
+            reasons.push(if existed || repeat {
+                Reason::SUCCESS.0
+            } else {
+                Reason::NO_SUBSCRIPTION_EXISTED.0
+            });
+            // Members of a shared subscription are chosen by the topic's shard.
+            if existed
+                && let Ok(scope @ Scope { group: Some(_), .. }) =
+                    Scope::of(self.engine.config(), &frame_ref.client, filter)
+            {
+                steps += self.await_routes(&frame_ref, 0, &scope, None, io);
+            }
+        }
+        self.finish_step(transaction_of(&frame_ref.client), frame_ref, Reason::SUCCESS, io);
+        let granted = Vec::new();
+        Running {
+            steps,
+            reasons,
+            granted,
+        }
+    }
+
+    pub(super) fn is_subscribed(&self, name: &str, filter: &str, io: &Io<'_>) -> bool {
+        let row = || {
+            self.engine
+                .row_or_log::<SubscriptionRow>(&subscription_key(self.engine, name, filter), io)
+        };
+        self.mqtt.sessions.is(name, |client| client.subscriptions > 0) && row().is_some()
+    }
+
+    /// Adds, changes or removes a subscription with its routes. Returns whether there was one.
+    pub(crate) fn set_subscription(
+        &mut self,
+        name: &str,
+        filter: &str,
+        row: Option<SubscriptionRow>,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let existed = self.is_subscribed(name, filter, io);
+        let client = self.mqtt.sessions.clients.get_mut(name);
+        let Some(client) = client.filter(|_| existed || row.is_some()) else {
+            return false;
+        };
+        client.subscriptions = client.subscriptions + u32::from(row.is_some()) - u32::from(existed);
+        let change = i64::from(row.is_some()) - i64::from(existed);
+        self.mqtt.sessions.tally.count(name, Figure::Subscriptions, change);
+        let connected = client.has_connection();
+        let mut transaction = transaction_of(name);
+        match row {
+            Some(row) => transaction.put(subscription_key(self.engine, name, filter), &row),
+            None => transaction.delete(subscription_key(self.engine, name, filter)),
+        }
+        self.engine.note_confirmed(&mut transaction);
+        if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
+            let options = row.map(|row| row.options);
+            if let Some(retrieval) = client
+                .retrieval
+                .as_mut()
+                .filter(|_| row.is_none() && scope.group.is_none())
+            {
+                retrieval.cancel(&scope.filter);
+            }
+            // Subscriptions below `$SYS` that were stored at feature level 9 have no routes.
+            if self.index_subscription(name, &scope, options) || (is_system(filter) && row.is_some()) {
+                self.send_routes(&mut transaction, name, &scope, options, connected, io);
+            }
+            self.report_subscription(&mut transaction, name, filter, options, io);
+            if row.is_some() {
+                things::subscribes(self.engine, &mut transaction, name, filter, io);
+                self.mqtt
+                    .sessions
+                    .await_commands(self.engine, &mut transaction, (name, filter), io);
+            }
+            self.mqtt.sessions.consuming.note(name, filter, options);
+            self.want_records(name);
+        }
+        self.engine.finish(transaction, io);
+        existed
+    }
+
+    /// Takes a subscription from its row, in a new term.
+    pub(crate) fn load_subscription(&mut self, name: &str, filter: &str, row: SubscriptionRow) {
+        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+            return;
+        };
+        client.subscriptions += 1;
+        self.expect_repeats();
+        self.mqtt.sessions.tally.count(name, Figure::Subscriptions, 1);
+        if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
+            self.index_subscription(name, &scope, Some(row.options));
+            self.mqtt.sessions.consuming.note(name, filter, Some(row.options));
+        }
+        if row.awaits_retained {
+            self.request_retained(name, filter, row.options);
+        }
+    }
+
+    /// Updates the index of subscriptions, and returns whether routes change.
+    fn index_subscription(&mut self, name: &str, scope: &Scope<'_>, options: Option<Options>) -> bool {
+        let sessions = &mut self.mqtt.sessions;
+        if scope.group.is_some() {
+            if let Some(client) = sessions.clients.get_mut(name) {
+                client.shares = true;
+            }
+            return true;
+        }
+        if options.is_some() && is_system(unqualified(&scope.filter)) {
+            sessions.watch_counters(name);
+        }
+        let was_routed = sessions.subscriptions.contains(&scope.filter);
+        sessions.subscriptions.set(&index_key(&scope.filter, name), options);
+        let is_routed = sessions.subscriptions.contains(&scope.filter);
+        self.subscription_changed(name, &scope.filter);
+        is_routed != was_routed
+    }
+
+    /// Sends the route of a filter, or without options its end. Only that of a shared subscription is about a client.
+    pub(super) fn send_routes(
+        &mut self,
+        transaction: &mut Transaction,
+        name: &str,
+        scope: &Scope<'_>,
+        options: Option<Options>,
+        connected: bool,
+        io: &mut Io<'_>,
+    ) {
+        let shards = self.engine.config().map.after_split();
+        let key = match scope.group {
+            Some(group) => format!("{}\0{group}\0{name}", scope.filter),
+            None if shards == 0 => format!("{}\0{}", scope.filter, self.engine.id().0),
+            // An inherited route leads to other shards too, so this one must neither replace nor remove it.
+            None => format!("{}\0{}/{shards}", scope.filter, self.engine.id().0),
+        };
+        let row = options.map(|options| RouteRow {
+            shard: self.engine.id().0.into(),
+            shards: shards.into(),
+            shared: scope.group.map(|_| options),
+            connected: connected && scope.group.is_some(),
+            is_busy: connected && scope.group.is_some() && self.mqtt.sessions.is_busy(name),
+        });
+        // A member's shard needs to know whether there are others.
+        let is_everywhere =
+            scope.group.is_some() && self.engine.feature_level() >= heronry_broker_engine::levels::HANDING_ON;
+        let everywhere = is_everywhere.then(|| 0..self.engine.config().map.shards());
+        for to in everywhere.unwrap_or_else(|| scope.shards.clone()).map(ShardId) {
+            let route = EffectBody::Route(Route { key: key.clone(), row });
+            self.engine.enqueue_effect(transaction, to, route.into(), io);
+        }
+    }
+
+    /// Records in the routes of a client's shared subscriptions whether it is connected.
+    pub(super) fn update_shared_routes(&mut self, name: &str, connected: bool, io: &mut Io<'_>) {
+        if !self.mqtt.sessions.is(name, |client| client.shares) {
+            return;
+        }
+        for (filter, row) in self.subscriptions_of_client(name, "$share/", io) {
+            if let Ok(scope @ Scope { group: Some(_), .. }) = Scope::of(self.engine.config(), name, &filter) {
+                let mut transaction = transaction_of(name);
+                self.send_routes(&mut transaction, name, &scope, Some(row.options), connected, io);
+                self.engine.finish(transaction, io);
+            }
+        }
+    }
+
+    /// A session ends: it leaves all its subscriptions, and other members get its messages of the shared ones.
+    pub(super) fn unsubscribe_all(&mut self, name: &str, io: &mut Io<'_>) {
+        for (filter, _) in self.subscriptions_of_client(name, "", io) {
+            self.set_subscription(name, &filter, None, io);
+        }
+        self.hand_on_all(name, io);
+    }
+
+    /// The subscriptions whose filters begin with `start`.
+    pub(super) fn subscriptions_of_client(
+        &self,
+        name: &str,
+        start: &str,
+        io: &Io<'_>,
+    ) -> Vec<(String, SubscriptionRow)> {
+        let Some(count @ 1..) = self.mqtt.sessions.clients.get(name).map(|client| client.subscriptions) else {
+            return Vec::new();
+        };
+        let prefix = subscription_key(self.engine, name, start);
+        let rows = self.engine.scan_or_log(&prefix, &prefix, count as usize, io);
+        let decoded = |(key, row): (Key, Value)| {
+            let filter = std::str::from_utf8(split_key(&key)?.1).ok()?;
+            Some((filter.to_owned(), SubscriptionRow::decode(row).ok()?))
+        };
+        rows.into_iter().filter_map(decoded).collect()
+    }
+}
+
+fn index_key(filter: &str, client: &str) -> String {
+    [filter, "\0", client].concat()
+}

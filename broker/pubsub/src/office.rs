@@ -1,0 +1,79 @@
+//! Subscriptions by office: those that a node has allowed only because their account administers the service.
+//!
+//! The rows of such a subscription are marked, in the node's shard and in the subscriber's. It counts only while the
+//! account is an administrator. The mark goes when the node admits the account anyway.
+
+use super::access::Found;
+use super::evaluation::{Evaluation, Node};
+use heronry_broker_engine::engine::Config;
+use heronry_broker_engine::engine::rights::{Audience, Content, Facts, Party, Standing, may_read};
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::StanzaError;
+
+/// Whether a subscription of this address, with or without the mark, gives a right at a node of this service.
+#[inline]
+pub(super) fn counts(config: &Config, service: &BareJid, subscriber: &Jid, is_by_office: bool) -> bool {
+    !is_by_office || admits(config, subscriber, Audience::Office(service.domain()))
+}
+
+fn admits(config: &Config, reader: &Jid, audience: Audience<'_>) -> bool {
+    let content = Content {
+        audience,
+        ..Content::default()
+    };
+    may_read(&Facts::without_rows(config), &Party::at(reader, None), (), &content).is_ok()
+}
+
+impl Evaluation<'_> {
+    /// Whether a subscription is approved, and has not outlived the office that allowed it.
+    pub(super) fn is_in_force(&self, found: &Found) -> bool {
+        !found.row.pending && counts(self.config, &self.address.service, &found.jid, found.row.is_by_office)
+    }
+
+    /// Whether the requester subscribes its own account, and may do so only as an administrator.
+    pub(super) fn subscribes_by_office(&self, node: &Node, jid: &Jid) -> Result<bool, StanzaError> {
+        Ok(jid.bare_str() == self.origin.bare_str()
+            && !self.address.is_of_account()
+            && self.config.administers(jid, self.address.service.domain())
+            && !self.admits_without_office(node, jid)?)
+    }
+
+    /// Takes the mark off a subscription if the node admits its account anyway.
+    pub(super) fn review_office(&mut self, node: &Node, found: &mut Found) -> Result<(), StanzaError> {
+        match found.row.is_by_office && self.admits_without_office(node, &found.jid)? {
+            true => self.clear_office(node, found),
+            false => Ok(()),
+        }
+    }
+
+    /// Takes the mark off a subscription.
+    pub(super) fn clear_office(&mut self, node: &Node, found: &mut Found) -> Result<(), StanzaError> {
+        found.row.is_by_office = false;
+        self.put_subscription(node, found);
+        self.follow(node, found)
+    }
+
+    /// Ends the subscriptions of an address that have outlived its office, so that a new request replaces them.
+    pub(super) fn end_dismissed(&mut self, node: &mut Node, jid: &Jid) -> Result<(), StanzaError> {
+        if !node.state.has_had_office {
+            return Ok(());
+        }
+        for found in self.subscriptions_at(node, jid)? {
+            if found.row.is_by_office && !self.is_in_force(&found) {
+                self.end_subscription(node, &found)?;
+                self.put_state(node);
+            }
+        }
+        Ok(())
+    }
+
+    /// No roster is asked for an administrator, and no owner.
+    fn admits_without_office(&self, node: &Node, jid: &Jid) -> Result<bool, StanzaError> {
+        let affiliation = node.in_effect(jid.bare_str(), self.affiliation(node, &jid.to_bare())?);
+        let standing = Standing {
+            is_of_open_domain: self.is_open_to(node, jid),
+            ..node.standing_of(affiliation)
+        };
+        Ok(admits(self.config, jid, Audience::Node(standing)))
+    }
+}

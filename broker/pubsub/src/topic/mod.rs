@@ -1,0 +1,67 @@
+//! Topics: the side of MQTT in the shard of a pubsub node.
+//!
+//! `node` is MQTT's part of a node's evaluation, `access` has the rights to publish and read, and `cache` keeps them so
+//! that QoS 0 reads no row. `publishing` takes messages, or `passing` if they need no row. `routes` and `group` find
+//! their subscribers, `sending` delivers them, and `retained` finds retained values.
+//! `history` applies a policy's `keep`, and `home` keeps other domains from making topics.
+//! `import` takes the retained values of another broker, and `recording` gives messages to streams.
+//! `states` has the retained values that say whether devices are connected, and `bridging` takes what sinks bring in.
+//! `index` matches filters, `credit` bounds QoS 0, `peer` has the messages between shards, and `rows` the stored forms.
+//! `usage` removes the topics that nobody needs, and `things` has those of things and their shadows.
+//! `screening` keeps all other publishes off those.
+//! `browsing` answers operators, with `level` for the tree of topics and `watch` for live views and rates.
+
+mod access;
+mod bridging;
+mod browsing;
+mod cache;
+pub mod credit;
+mod explaining;
+mod group;
+mod history;
+mod home;
+mod import;
+mod level;
+mod node;
+mod passing;
+mod publishing;
+pub mod recording;
+mod retained;
+mod routes;
+pub mod rows;
+pub(super) mod screening;
+mod sending;
+pub(super) mod states;
+pub mod things;
+pub mod usage;
+mod watch;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use credit::Credit;
+use heronry_broker_engine::link::ShardId;
+pub(crate) use node::AsTopic;
+
+/// A leader's state of the topics in its shard.
+#[derive(Debug, Default)]
+pub struct Topics {
+    /// The shards and members that subscribe to them.
+    pub routes: routes::Routes,
+    /// For QoS 0 to the shards of subscribers.
+    pub credits: BTreeMap<ShardId, Credit>,
+    /// Their counts, and those that no client needs.
+    pub usage: usage::Usage,
+    pub(crate) watches: watch::Watches,
+    cache: cache::Cache,
+    /// Publishes that wait for their topic, in order. The open frames of connections bound them.
+    parked: BTreeMap<String, VecDeque<publishing::Parked>>,
+    /// Requests of operators that wait for a thing's shard, by the number of the query. Beyond `forwards_max`: refused.
+    pub(crate) screenings: BTreeMap<u64, screening::Screening>,
+}
+
+impl Topics {
+    /// An account of the shard `home` has become a fleet: rights that name it for that shard alone are read again.
+    pub fn spread_reader(&mut self, account: &str, home: ShardId) {
+        self.cache.remove_if(|access| access.lists_reader(account, home));
+    }
+}

@@ -1,0 +1,176 @@
+//! Queries of a new subscription to topics: whether it may read one, and the retained values that match its filter.
+
+use std::time::Duration;
+
+use prost::Message as _;
+
+use super::access::reads;
+use super::rows::shard_of_session;
+use super::things::ShadowTopic;
+use heronry_broker_engine::engine::{Administered, Effect, Io, Transaction};
+use heronry_broker_engine::link::ShardId;
+use heronry_broker_engine::link::streams::{Answer, RetainedPage};
+use heronry_broker_engine::policy::Owners;
+
+use crate::PubsubService;
+use crate::topic::rows::{RetainedRow, retained_key, topic_of_retained};
+use heronry_broker_engine::link::mqtt::peer::Sequencer;
+use heronry_broker_engine::link::mqtt::peer::{PeerBody, Read, Reply, Version, transaction_of_topic};
+use heronry_broker_engine::topic_index::{is_wild, literal_prefix, seek_after, unqualified};
+use heronry_mqtt::{Reason, topic};
+use heronry_rows::{Key, Value};
+
+/// Rows that are read at once, and how often for one page.
+const ROWS: usize = 8;
+const SEEKS: usize = 16;
+
+/// Bytes of a page, one message more or less.
+const PAGE_BYTES: usize = 32 << 10;
+
+impl PubsubService<'_> {
+    /// A topic that does not exist yet may be subscribed to.
+    pub fn answer_may_read(&mut self, from: ShardId, call: u64, read: &Read, io: &mut Io<'_>) {
+        let may_read = self.look_at_topic(&read.filter, &read.account, io, |evaluation| {
+            let node = evaluation.node().ok()?;
+            Some(reads(&node, evaluation.asks_as(&node).ok()?))
+        });
+        let reason = match may_read {
+            // Whoever makes a node of this name must not keep a thing from its shadow. Each message names its readers.
+            _ if ShadowTopic::of(self.engine, unqualified(&read.filter)).is_some() => Reason::SUCCESS,
+            Some(false) => Reason::NOT_AUTHORIZED,
+            Some(true) | None => Reason::SUCCESS,
+        };
+        let mut transaction = transaction_of_topic(&read.filter);
+        transaction.cause(PeerBody::Reply(Reply::of(reason)).to(from, call));
+        self.engine.finish(transaction, io);
+    }
+
+    /// Answers the call of a shard for a page of retained values.
+    pub fn answer_retained(&mut self, from: ShardId, call: u64, read: &Read, io: &mut Io<'_>) {
+        let mut reply = Reply::default();
+        if self.engine.is_departing(&read.account) {
+            // Nodes still take it for the account that had its address before: it asks again.
+            reply.next = Some(read.from.clone());
+        } else if is_wild(&read.filter) {
+            reply.next = self.search_retained(read, io, |name, row| {
+                self.add_retained(&mut reply, &read.account, name, row, io)
+            });
+        } else {
+            let key = retained_key(self.engine.own_slot(), &read.filter);
+            if let Some(row) = self.engine.row_or_log(&key, io) {
+                self.add_retained(&mut reply, &read.account, &read.filter, row, io);
+            }
+        }
+        // A value may be in a batch of any node.
+        let mut transaction = Transaction::of_shard();
+        transaction.cause(PeerBody::Reply(reply).to(from, call));
+        self.engine.finish(transaction, io);
+    }
+
+    /// A sink reads all values, as it reads all records.
+    pub(crate) fn answer_sink(&mut self, ticket: u64, domain: &str, mut page: RetainedPage, io: &mut Io<'_>) {
+        let read = Read {
+            account: domain.to_owned(),
+            filter: format!("{}.{domain}/{}", self.engine.config().pubsub_label, page.filter),
+            from: page.next.take().unwrap_or_default(),
+        };
+        page.shards = self.engine.config().map.shards().into();
+        page.next = self.search_retained(&read, io, |name, row| {
+            let value = self.look_at_topic(name, domain, io, |it| it.retained_message(&it.node().ok()?, &row));
+            let bytes = value.as_ref().map_or(0, prost::Message::encoded_len);
+            page.values.extend(value);
+            bytes
+        });
+        let (retained, mut transaction) = (Some(page), Transaction::of_shard());
+        let answer = Box::new(Answer {
+            retained,
+            ..Answer::default()
+        });
+        transaction.cause(Effect::Administered(ticket, Administered::Streams(answer)));
+        self.engine.finish(transaction, io);
+    }
+
+    /// Fills a page by `add`, which returns the bytes of a value. Returns where the next page begins.
+    fn search_retained(
+        &self,
+        read: &Read,
+        io: &Io<'_>,
+        mut add: impl FnMut(&str, RetainedRow) -> usize,
+    ) -> Option<String> {
+        let literal = literal_prefix(&read.filter);
+        let prefix = retained_key(self.engine.own_slot(), literal);
+        let (mut from, mut bytes) = (literal.max(&read.from).to_owned(), 0);
+        for _ in 0..SEEKS {
+            let rows = self
+                .engine
+                .scan_or_log(&prefix, &retained_key(self.engine.own_slot(), &from), ROWS, io);
+            for (key, value) in &rows {
+                let name = topic_of_retained(key)?;
+                if bytes >= PAGE_BYTES {
+                    return Some(name.to_owned());
+                }
+                if topic::matches(unqualified(&read.filter), unqualified(name))
+                    && let Ok(row) = RetainedRow::decode(value.clone())
+                {
+                    bytes += add(name, row);
+                }
+            }
+            let (last, _) = rows.get(ROWS - 1)?;
+            from = seek_after(&read.filter, topic_of_retained(last)?);
+            if !from.starts_with(literal) {
+                return None;
+            }
+        }
+        Some(from)
+    }
+
+    /// Adds a retained value to a page, if the account may read it. Returns its bytes.
+    fn add_retained(&self, page: &mut Reply, account: &str, topic: &str, row: RetainedRow, io: &Io<'_>) -> usize {
+        if ShadowTopic::of(self.engine, unqualified(topic)).is_some_and(ShadowTopic::is_response) {
+            // Anybody may have left it there before the name became a thing's.
+            return 0;
+        }
+        let message = self.look_at_topic(topic, account, io, |evaluation| {
+            let node = evaluation.node().ok()?;
+            let may_read = evaluation.has_topic_name() && reads(&node, evaluation.asks_as(&node).ok()?);
+            evaluation.retained_message(&node, &row).filter(|_| may_read)
+        });
+        let Some(message) = message else { return 0 };
+        if self.engine.feature_level() >= heronry_broker_engine::levels::SEQUENCER {
+            let (at, here) = (row.item.at, self.engine.id().0.into());
+            let is_recent =
+                Duration::from_micros(io.now.0.saturating_sub(at)) < self.engine.config().limits.forward_timeout;
+            let sequencer = row.sequencer.map(|Sequencer { shard, client, shards }| Sequencer {
+                shard: shard_of_session(self.engine.config(), &client, shard, shards),
+                client,
+                shards: 0,
+            });
+            // A restored value may name a shard that this cluster does not have.
+            let sequencer =
+                sequencer.filter(|sequencer| sequencer.shard < u32::from(self.engine.config().map.shards()));
+            let own = || Sequencer {
+                shard: here,
+                ..Sequencer::default()
+            };
+            let sequencer = is_recent.then(|| sequencer.unwrap_or_else(own));
+            let (config, rows) = (self.engine.config(), self.engine.rows(io));
+            let since = || config.owned_since(&Owners::new(&rows, self.engine.own_slot(), config), topic);
+            let is_former = config.policies.name_things() && since().is_none_or(|since| at < since);
+            page.versions.push(Version {
+                at,
+                sequencer,
+                is_former,
+            });
+        }
+        let bytes = message.encoded_len();
+        page.retained.push(message);
+        bytes
+    }
+
+    /// Restores a retained value to the shard that has its topic now.
+    pub(crate) fn restore_retained(&self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
+        let key = retained_key(self.engine.own_slot(), topic_of_retained(key)?);
+        transaction.put_bytes(key, value.clone());
+        Some(())
+    }
+}

@@ -1,0 +1,269 @@
+//! State documents: the reported and desired values of a twin as JSON, in the form of AWS IoT's device shadows.
+//!
+//! A twin keeps the *leaves* of a document: the members that are no objects. Rules know one by its name, `light.red`.
+
+use serde_json::{Map, Value as Json, json};
+
+use crate::Result;
+use heronry_broker_engine::link::mqtt::SECOND;
+use heronry_xmpp::xep::iot::json::{self as forms, DEPTH_MAX, NAME_BYTES_MAX};
+use heronry_xmpp::xep::iot::{Field, FieldTypes, Selection, Value, ValueType, malformed};
+use heronry_xmpp::xml::are_chars;
+
+/// Bytes of a `clientToken`.
+const TOKEN_BYTES_MAX: usize = 64;
+
+/// A value with its place in a document.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Leaf {
+    /// Those of the objects around it, and its own. Only a deletion of everything has none.
+    #[prost(string, repeated, tag = "1")]
+    pub(super) keys: Vec<String>,
+    /// The value as JSON. In an update, `null` deletes what is there.
+    #[prost(string, tag = "2")]
+    pub(super) json: String,
+    /// When it was set, in the shard's microseconds.
+    #[prost(uint64, tag = "3")]
+    pub(super) at: u64,
+    /// The account that desires it; empty for a caller whose right is that of a token.
+    #[prost(string, tag = "4")]
+    pub(super) by: String,
+    /// The [`FieldTypes`] of a reported one.
+    #[prost(uint32, tag = "5")]
+    pub(super) types: u32,
+}
+
+impl Leaf {
+    /// The leaf for a field or parameter.
+    pub(super) fn named(name: &str, json: &Json, at: u64) -> Self {
+        Self {
+            keys: keys_of(name),
+            json: json.to_string(),
+            at,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.keys.join(".")
+    }
+
+    pub(super) fn is_deletion(&self) -> bool {
+        self.json == "null"
+    }
+
+    pub(super) fn to_json(&self) -> Json {
+        serde_json::from_str(&self.json).unwrap_or_default()
+    }
+
+    /// As a field or parameter has it. An array is a string with its JSON.
+    pub(super) fn to_value(&self) -> Value {
+        forms::value(&self.to_json()).unwrap_or_else(|| Value::new(ValueType::String, &self.json))
+    }
+
+    /// Whether it takes the place of the leaf with these keys: as the same, or as a member or the object of that.
+    pub(super) fn replaces(&self, keys: &[String]) -> bool {
+        keys.starts_with(&self.keys) || (!self.is_deletion() && self.keys.starts_with(keys)) || self.is_named_as(keys)
+    }
+
+    /// `{"a.b": 1}` and `{"a": {"b": 1}}` are one field.
+    fn is_named_as(&self, keys: &[String]) -> bool {
+        fn levels(keys: &[String]) -> impl Iterator<Item = &str> {
+            keys.iter().flat_map(|key| key.split('.'))
+        }
+        levels(&self.keys).eq(levels(keys))
+    }
+
+    fn is_met_by(&self, reported: &Self) -> bool {
+        self.is_named_as(&reported.keys)
+            && match (self.to_json(), reported.to_json()) {
+                (Json::Number(one), Json::Number(other)) if one.is_f64() || other.is_f64() => {
+                    one.as_f64() == other.as_f64()
+                }
+                (Json::Array(_), Json::String(text)) => text == self.json,
+                (one, other) => one == other,
+            }
+    }
+
+    fn is_in(&self, rights: &Selection) -> bool {
+        rights.has_field(&Field {
+            name: self.name(),
+            types: FieldTypes(self.types),
+            ..Field::default()
+        })
+    }
+}
+
+/// The values of a twin at one version, or those that an update changes.
+#[derive(Clone, Default)]
+pub(super) struct State {
+    pub(super) desired: Vec<Leaf>,
+    pub(super) reported: Vec<Leaf>,
+    pub(super) version: u64,
+}
+
+impl State {
+    pub(super) fn is_empty(&self) -> bool {
+        self.desired.is_empty() && self.reported.is_empty()
+    }
+
+    /// What a reader with these rights knows of it.
+    pub(super) fn within(&self, rights: &Selection) -> Self {
+        let known = |leaves: &[Leaf]| leaves.iter().filter(|leaf| leaf.is_in(rights)).cloned().collect();
+        Self {
+            desired: known(&self.desired),
+            reported: known(&self.reported),
+            version: self.version,
+        }
+    }
+
+    /// The desired values that are not reported.
+    pub(super) fn delta(&self) -> Vec<Leaf> {
+        let is_open = |desired: &&Leaf| !self.reported.iter().any(|reported| desired.is_met_by(reported));
+        self.desired.iter().filter(is_open).cloned().collect()
+    }
+
+    /// `state`, `metadata` and `version`.
+    pub(super) fn to_json(&self) -> Json {
+        let mut document = json!({"state": {}, "metadata": {}, "version": self.version});
+        for (part, leaves) in [("desired", &self.desired), ("reported", &self.reported)] {
+            if !leaves.is_empty() {
+                document["state"][part] = nested(leaves, Leaf::to_json);
+                document["metadata"][part] = nested(leaves, metadata);
+            }
+        }
+        document
+    }
+
+    /// The same with the delta, as a read gets it.
+    pub(super) fn to_whole_json(&self) -> Json {
+        let (mut document, delta) = (self.to_json(), self.delta());
+        if !delta.is_empty() {
+            document["state"]["delta"] = nested(&delta, Leaf::to_json);
+        }
+        document
+    }
+
+    /// The delta as a document of its own, if there is one.
+    pub(super) fn to_delta_json(&self) -> Option<Json> {
+        let delta = Some(self.delta()).filter(|delta| !delta.is_empty())?;
+        Some(json!({
+            "state": nested(&delta, Leaf::to_json),
+            "metadata": nested(&delta, metadata),
+            "version": self.version,
+        }))
+    }
+
+    /// Reads the `state` of an update at this time.
+    pub(super) fn of_update(document: &Map<String, Json>, at: u64) -> Result<Self> {
+        let state = document.get("state").and_then(Json::as_object);
+        let mut changes = Self::default();
+        for (part, json) in state.ok_or_else(|| malformed("an update needs the object `state`"))? {
+            let leaves = match part.as_str() {
+                "desired" => &mut changes.desired,
+                "reported" => &mut changes.reported,
+                _ => return Err(malformed("`state` has only `desired` and `reported`")),
+            };
+            if !json.is_object() && !json.is_null() {
+                return Err(malformed(format!("`{part}` is no object")));
+            }
+            if depth(json) > DEPTH_MAX {
+                return Err(malformed(format!("`{part}` has {DEPTH_MAX} levels at most")));
+            }
+            add_leaves(leaves, &mut Vec::new(), json, at)?;
+        }
+        Ok(changes)
+    }
+}
+
+/// The `version` that a request expects.
+pub(super) fn version(document: &Map<String, Json>) -> Result<Option<u64>> {
+    let version = document.get("version").filter(|version| !version.is_null());
+    let number = |version: &Json| {
+        version
+            .as_u64()
+            .ok_or_else(|| malformed("`version` is no whole number"))
+    };
+    version.map(number).transpose()
+}
+
+/// The `clientToken` that the answers to a request repeat.
+pub(super) fn token(document: &Map<String, Json>) -> Result<Option<&str>> {
+    match document.get("clientToken") {
+        None | Some(Json::Null) => Ok(None),
+        Some(Json::String(token)) if token.len() <= TOKEN_BYTES_MAX && are_chars(token) => Ok(Some(token)),
+        Some(_) => Err(malformed(format!(
+            "`clientToken` is no text of up to {TOKEN_BYTES_MAX} bytes"
+        ))),
+    }
+}
+
+/// A document as it is sent at this time.
+pub(super) fn stamped(mut document: Json, at: u64, token: Option<&str>) -> Json {
+    document["timestamp"] = json!(at / SECOND);
+    if let Some(token) = token {
+        document["clientToken"] = json!(token);
+    }
+    document
+}
+
+/// The keys of a name with dots.
+pub(super) fn keys_of(name: &str) -> Vec<String> {
+    name.splitn(DEPTH_MAX, '.').map(str::to_owned).collect()
+}
+
+fn metadata(leaf: &Leaf) -> Json {
+    json!({"timestamp": leaf.at / SECOND})
+}
+
+/// Of the fields `a` and `a.b`, a document can have only one: the later.
+fn nested(leaves: &[Leaf], value: fn(&Leaf) -> Json) -> Json {
+    let mut root = Json::Null;
+    for leaf in leaves {
+        let place = leaf.keys.iter().fold(&mut root, |place, key| {
+            if !place.is_object() {
+                *place = Json::Object(Map::new());
+            }
+            &mut place[key.as_str()]
+        });
+        *place = value(leaf);
+    }
+    root
+}
+
+/// The parser bounds the recursion.
+fn depth(json: &Json) -> usize {
+    match json {
+        Json::Object(members) => 1 + members.values().map(depth).max().unwrap_or_default(),
+        Json::Array(items) => 1 + items.iter().map(depth).max().unwrap_or_default(),
+        _ => 0,
+    }
+}
+
+fn add_leaves(leaves: &mut Vec<Leaf>, keys: &mut Vec<String>, json: &Json, at: u64) -> Result<()> {
+    let Json::Object(members) = json else {
+        let (keys, text) = (keys.clone(), json.to_string());
+        if !are_chars(json.as_str().unwrap_or(&text)) {
+            return Err(malformed("a text has a control character"));
+        }
+        leaves.push(Leaf {
+            keys,
+            json: text,
+            at,
+            ..Leaf::default()
+        });
+        return Ok(());
+    };
+    let around: usize = keys.iter().map(|key| key.len() + 1).sum();
+    for (key, member) in members {
+        if key.is_empty() || around + key.len() > NAME_BYTES_MAX || !are_chars(key) {
+            return Err(malformed(format!(
+                "the name of a field has 1 to {NAME_BYTES_MAX} bytes, and no control character"
+            )));
+        }
+        keys.push(key.clone());
+        add_leaves(leaves, keys, member, at)?;
+        keys.pop();
+    }
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! Commands: control of a thing with a profile becomes messages for its own clients, and its twin confirms it.
+
+use super::{BRIDGE, descriptions, nodes, of_thing};
+use crate::Result;
+use crate::bridge::{asleep, commanded, control, twin};
+use crate::calls;
+use crate::calls::{CallRow, Purpose};
+use crate::evaluation::Evaluation;
+use crate::provisioning::CommandPermit;
+use crate::route::{Request, service_of};
+use heronry_broker_engine::engine::Activity;
+use heronry_broker_engine::engine::rights::Accounts;
+use heronry_broker_engine::link::mqtt::Message;
+use heronry_broker_engine::link::mqtt::peer::Deliver;
+use heronry_broker_engine::profiles::template::Bindings;
+use heronry_broker_engine::profiles::{Command, values};
+use heronry_broker_engine::rows::at_most;
+use heronry_mqtt::topic;
+use heronry_xmpp::stanza::StanzaError;
+use heronry_xmpp::xep::iot::control::{SetRequest, parameter_error};
+use heronry_xmpp::xep::iot::{self, NodeRef, Selection};
+
+/// A command, with the node and the name of its parameter.
+type Order = (NodeRef, String, Command);
+
+/// Sends all commands of a call, or none. One that may wait does so until the thing has subscribed to their topics.
+pub(crate) fn actuate(
+    cx: &mut Evaluation<'_>,
+    _: &CommandPermit<'_>,
+    mut call: CallRow,
+    request: &Request,
+) -> Result<()> {
+    let orders = orders(cx, &call, request)?;
+    if orders.is_empty() || !orders.iter().all(|(.., command)| cx.listens(&command.topic)) {
+        return match call.replied {
+            _ if is_delta(cx, request) => Ok(()),
+            true => call.store(cx).map(|()| cx.count(Activity::Bridge("queued"))),
+            false => Err(asleep()),
+        };
+    }
+    let service = cx.engine.config().pubsub_service_of(cx.home.domain());
+    let service = service.ok_or_else(asleep)?;
+    call.session = BRIDGE.into();
+    call.store(cx)?;
+    let seconds = u32::try_from(cx.limits.answer_timeout.as_secs()).unwrap_or(u32::MAX);
+    for (node, name, command) in &orders {
+        let message = Message {
+            topic: command.topic.clone(),
+            payload: command.payload.clone(),
+            qos: command.qos,
+            expiry: Some(seconds.max(1)),
+            ..Message::default()
+        };
+        let (topic, readers) = (
+            format!("{service}/{}", command.topic),
+            Accounts::of_shadow(true, [cx.home.as_str()]),
+        );
+        let shard = cx.engine.config().shard_of(&topic);
+        cx.caused
+            .told
+            .push((shard, Deliver::of_things(topic, message, readers, cx.now)));
+        cx.note_commands(commanded::by_request(cx, request, node, std::slice::from_ref(name))?);
+        cx.count(Activity::Profile("sent"));
+    }
+    end_if_set(cx, &call, request, &orders)
+}
+
+/// The thing has subscribed to a filter. A call that waits is sent if it has a command for that, also once more.
+pub(crate) fn resume(cx: &mut Evaluation<'_>, number: u32, filter: &str) -> Result<()> {
+    let waits = |call: &CallRow| call.replied && call.deadline > cx.now;
+    let Some(call) = CallRow::find(cx, &number.to_string())?.filter(waits) else {
+        return Ok(());
+    };
+    let request = call.reopen(cx)?;
+    match orders(cx, &call, &request) {
+        Ok(orders)
+            if !orders
+                .iter()
+                .any(|(.., command)| topic::matches(filter, &command.topic)) =>
+        {
+            Ok(())
+        }
+        Ok(_) => control::send(cx, call, &request),
+        Err(error) => control::report(cx, &call, &request, Err(error)),
+    }
+}
+
+/// Ends the calls whose values the twin has now.
+pub(super) fn confirm(cx: &mut Evaluation<'_>) -> Result<()> {
+    for call in calls::with_purpose(cx, Purpose::Set)? {
+        let request = call.request()?;
+        // A control that the thing no longer describes is left to its deadline.
+        if let Some(orders) = orders(cx, &call, &request).ok().filter(|_| !call.session.is_empty()) {
+            end_if_set(cx, &call, &request, &orders)?;
+        }
+    }
+    Ok(())
+}
+
+fn end_if_set(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, orders: &[Order]) -> Result<()> {
+    for of_node in orders.chunk_by(|one, other| one.0 == other.0) {
+        let fields = twin::fields(cx, std::slice::from_ref(&of_node[0].0))?;
+        let is_set = |(_, name, command): &Order| {
+            let field = fields.iter().find(|(field, _)| field.name == *name);
+            let has = |awaited| field.is_some_and(|(field, _)| values::are_equal(awaited, &field.value));
+            command.awaited.as_ref().is_none_or(has)
+        };
+        if !of_node.iter().all(is_set) {
+            return Ok(());
+        }
+    }
+    let set = Selection {
+        nodes: call.nodes.clone(),
+        names: call.names.clone(),
+        ..Selection::default()
+    };
+    control::report(cx, call, request, Ok(set))
+}
+
+/// The commands for the nodes and names that a call is allowed, node by node.
+fn orders(cx: &Evaluation<'_>, call: &CallRow, request: &Request) -> Result<Vec<Order>> {
+    let gone = || StanzaError::service_unavailable().with_text("the profile of the thing is not in the configuration");
+    let (profile, thing) = of_thing(cx)?.ok_or_else(gone)?;
+    let SetRequest {
+        mut parameters, form, ..
+    } = control::set_request(cx, request)?;
+    if form.is_some() {
+        return Err(iot::malformed("a thing with a profile has no forms"));
+    }
+    parameters.retain(|(name, _)| call.names.contains(name));
+    let device = [NodeRef::default()];
+    let nodes = if call.nodes.is_empty() {
+        &device[..]
+    } else {
+        &call.nodes[..]
+    };
+    at_most(cx.limits.twin_fields_max, "commands", nodes.len() * parameters.len())?;
+    let mut orders = Vec::new();
+    for node in nodes {
+        let bound = Bindings {
+            name: &thing,
+            node: &node.id,
+            key: "",
+        };
+        let is_known = node.is_device() || nodes::exists(cx, node)?;
+        for (name, value) in &parameters {
+            let command = match is_known.then(|| profile.mapping.command(bound, name, value)).flatten() {
+                None if *node == NodeRef::new(&*node.id) => descriptions::command(cx, profile, bound, (name, value))?,
+                command => command,
+            };
+            let refusal = match command {
+                Some(Ok(command)) if command.awaited.is_some() || !is_delta(cx, request) => {
+                    orders.push((node.clone(), name.clone(), command));
+                    continue;
+                }
+                // A desired value that no report meets would be sent again and again.
+                _ if is_delta(cx, request) => continue,
+                Some(Err(problem)) => iot::malformed(format!("`{name}` {problem}")),
+                _ => StanzaError::item_not_found().with_text(format!("there is no such node, or no control `{name}`")),
+            };
+            let reason = parameter_error(request.generation, name, refusal.text.as_deref().unwrap_or_default());
+            return Err(refusal.with_application(reason));
+        }
+    }
+    Ok(orders)
+}
+
+/// Whether a request is the service's own, for the desired state. Nobody waits for its answer.
+fn is_delta(cx: &Evaluation<'_>, request: &Request) -> bool {
+    service_of(&cx.home).is_some_and(|service| service == request.sender)
+}

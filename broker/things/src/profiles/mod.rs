@@ -1,0 +1,195 @@
+//! Profiles: an MQTT device that cannot be changed is a thing by its own topics and payloads
+//! (`docs/decisions/0046-profiles.md`).
+//!
+//! [`Profile`] has the mapping. A device that describes itself, by `discovery` or in `sparkplug`, has `descriptions` as rows. `commands`
+//! go to the device, and `nodes` lists the devices behind it.
+
+pub(super) mod commands;
+pub(super) mod descriptions;
+mod discovery;
+pub(super) mod nodes;
+mod sparkplug;
+
+pub use heronry_broker_engine::profiles::file::Profile;
+
+use super::bridge::twin;
+use super::evaluation::{Evaluation, Reply};
+use super::registry::{self, RecordRow};
+use super::{Result, notices, provisioning};
+use heronry_broker_engine::engine::Activity;
+use heronry_broker_engine::engine::account::management;
+use heronry_broker_engine::engine::account::management::AccountRow;
+use heronry_broker_engine::engine::rights::{Content, Denial, Facts, Party, may_read};
+use heronry_broker_engine::link::mqtt::Message;
+use heronry_broker_engine::link::mqtt::fleet::FleetRow;
+use heronry_broker_engine::profiles::{Heard, sparkplug_command};
+use heronry_broker_pubsub::topic::rows::fleet_key;
+use heronry_mqtt::topic;
+use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::stanza::StanzaError;
+use heronry_xmpp::xep::date_time::date_time;
+use heronry_xmpp::xep::iot::json::NAME_BYTES_MAX;
+use heronry_xmpp::xep::iot::provisioning::{Action, Query};
+use heronry_xmpp::xep::iot::{self, Field, FieldTypes, NodeRef, Selection, Value};
+use heronry_xmpp::xml::are_chars;
+
+/// The `bridge` of a device that has a profile.
+pub(super) const BRIDGE: &str = "profile";
+
+/// The status fields of a twin that count what could not be read, and show the last of it.
+const UNREADABLE: &str = "Unreadable";
+const LAST_UNREADABLE: &str = "LastUnreadable";
+
+/// Characters of [`LAST_UNREADABLE`].
+const PROBLEM_CHARS_MAX: usize = 256;
+
+/// The profile that an account has chosen.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Choice {
+    #[prost(string, tag = "1")]
+    profile: String,
+    /// `${name}`.
+    #[prost(string, tag = "2")]
+    name: String,
+}
+
+/// A registered account accepts the bridge by a profile. Without a name, the thing has that of its account.
+pub(super) fn accept(cx: &mut Evaluation<'_>, profile: &str, name: Option<&str>) -> Result<()> {
+    if cx.engine.feature_level() < heronry_broker_engine::levels::EVERY_THING {
+        return Err(StanzaError::service_unavailable().with_text("profiles need feature level 16"));
+    }
+    if configured(cx, profile).is_none() {
+        return Err(iot::malformed(format!(
+            "there is no profile `{profile}`; `things.profiles` in the configuration lists them"
+        )));
+    }
+    let account = cx.rows.read::<AccountRow>(&management::key(&cx.home))?;
+    let identity = account.and_then(|account| account.identity).unwrap_or_default();
+    let name = name.unwrap_or_else(|| identity.name_of(&cx.home));
+    if !topic::is_name(name) || name.contains("${") || name.len() > NAME_BYTES_MAX {
+        return Err(iot::malformed(format!(
+            "the name of a thing in its topics has 1 to {NAME_BYTES_MAX} bytes, and none of `+`, `#` and `${{`"
+        )));
+    }
+    let fleet = cx
+        .rows
+        .read::<FleetRow>(&fleet_key(cx.engine.own_slot(), cx.home.as_str()))?;
+    if fleet.is_some_and(|fleet| !fleet.is_removed) {
+        return Err(StanzaError::not_allowed()
+            .with_text("many MQTT clients share this account; a thing with a profile needs one of its own"));
+    }
+    registry::check_registered(cx)?;
+    let choice = Choice {
+        profile: profile.to_owned(),
+        name: name.to_owned(),
+    };
+    cx.change_device(|device| (device.bridge, device.profile) = (BRIDGE.to_owned(), Some(choice)))?;
+    if let Some(clients) = cx.listeners {
+        clients.profile_changes(&cx.home);
+    }
+    // The device would never answer them.
+    notices::withdraw(cx, &NodeRef::default())
+}
+
+/// Puts a message that the home's account has published into its twin.
+pub(super) fn published(cx: &mut Evaluation<'_>, message: &Message) -> Result<()> {
+    let Some((profile, name)) = of_thing(cx)? else {
+        return Ok(());
+    };
+    let mut heard = Heard {
+        fields: Vec::new(),
+        problems: Vec::new(),
+        timestamp: date_time(cx.now),
+        bytes_max: cx.limits.row_bytes_max,
+    };
+    let sent = (message.topic.as_str(), &message.payload[..]);
+    profile.mapping.read(&name, sent, &mut heard);
+    descriptions::read(cx, (profile, &name), sent, &mut heard)?;
+    if !heard.fields.is_empty() {
+        twin::update(cx, &heard.fields)?;
+        cx.count(Activity::Profile("read"));
+        commands::confirm(cx)?;
+    }
+    note_unreadable(cx, &message.topic, &heard.problems)
+}
+
+/// Counts the problems of a message in the twin, and shows the last one there.
+pub(super) fn note_unreadable(cx: &mut Evaluation<'_>, topic: &str, problems: &[String]) -> Result<()> {
+    let Some(last) = problems.last() else { return Ok(()) };
+    problems.iter().for_each(|_| cx.count(Activity::Profile("unreadable")));
+    let known = twin::fields(cx, &[NodeRef::default()])?;
+    let before = known.iter().find(|(field, _)| field.name == UNREADABLE);
+    let before = before.and_then(|(field, _)| field.value.text.parse::<i64>().ok());
+    let count = before.unwrap_or_default().saturating_add(problems.len() as i64);
+    let last = format!("{topic}: {last}");
+    let last = last.chars().filter(|c| are_chars(c.encode_utf8(&mut [0; 4])));
+    let last = String::from_iter(last.take(PROBLEM_CHARS_MAX));
+    let fields = [(UNREADABLE, Value::from(count)), (LAST_UNREADABLE, last.into())].map(|(name, value)| Field {
+        types: FieldTypes::STATUS,
+        ..Field::momentary(name, value, date_time(cx.now))
+    });
+    twin::update_if_room(cx, &fields)
+}
+
+/// Whether the home's clients may be given a message of another account. Any topic may be a command, so a claimed thing
+/// hears only those who may set all of it. Nobody knows the publisher of a retained value.
+pub(super) fn hears(cx: &Evaluation<'_>, publisher: Option<&str>, topic: &str) -> Result<bool> {
+    let Some((profile, _)) = of_thing(cx)? else {
+        return Ok(true);
+    };
+    let device = NodeRef::default();
+    let is_open = profile.open.iter().any(|filter| topic::matches(filter, topic));
+    if is_open || RecordRow::of(cx, &device)?.is_none_or(|record| record.owner.is_empty()) {
+        return Ok(true);
+    }
+    let Some(publisher) = publisher.and_then(|publisher| Jid::parse(publisher).ok()) else {
+        return Ok(false);
+    };
+    let query = Query {
+        action: Action::Control,
+        caller: publisher.to_bare(),
+        selection: Selection::default(),
+    };
+    provisioning::is_unrestricted(cx, &query)
+}
+
+/// Answers whether a publish would be withheld from the home as a command. `redirect` says that it is an ordinary one.
+pub(super) fn screen_command(cx: &Evaluation<'_>, publisher: &BareJid, topic: &str) -> Result<Reply> {
+    Err(command_denial(cx, publisher, topic)?.map_or_else(StanzaError::redirect, |denial| denial.error()))
+}
+
+/// Why the home would not get a publish, if that is to a topic at which its profile sends it commands.
+pub(super) fn command_denial(cx: &Evaluation<'_>, publisher: &BareJid, topic: &str) -> Result<Option<Denial>> {
+    let Some((profile, name)) = of_thing(cx)?.filter(|_| *publisher != cx.home) else {
+        return Ok(None);
+    };
+    let is_own = profile.commanded_name(topic) == Some(&*name)
+        && match sparkplug_command(topic).filter(|_| profile.is_sparkplug) {
+            // Another group may have an edge node of the same name.
+            Some((_, device)) => descriptions::is_born_at(cx, device, topic)?,
+            None => true,
+        };
+    if !is_own {
+        return Ok(None);
+    }
+    let content = Content {
+        unwanted_command_of: (!hears(cx, Some(publisher.as_str()), topic)?).then_some(Some(publisher.as_str())),
+        ..Content::default()
+    };
+    let (facts, thing) = (
+        Facts::without_rows(cx.engine.config()),
+        Party::named(cx.home.as_str(), None),
+    );
+    Ok(may_read(&facts, &thing, (), &content).err())
+}
+
+/// The home's profile and its name in topics. A profile that the configuration no longer has counts as none.
+fn of_thing<'a>(cx: &Evaluation<'a>) -> Result<Option<(&'a Profile, String)>> {
+    let choice = cx.device()?.choice();
+    Ok(choice.and_then(|choice| Some((configured(cx, &choice.profile)?, choice.name))))
+}
+
+fn configured<'a>(cx: &Evaluation<'a>, name: &str) -> Option<&'a Profile> {
+    let profiles = &cx.engine.config().things.profiles;
+    profiles.iter().find(|profile| profile.name == name)
+}

@@ -1,0 +1,322 @@
+//! Rollouts: a job reaches the things that a search finds, at a rate, until too many fail
+//! (docs/decisions/0048-rollouts.md).
+//!
+//! A rollout and a row for each of its `members` are at the service's home, which alone decides who gets the job. The
+//! `search` and the `jobs` of things are in other shards, and speak with it in durable effects. `requests` are those of
+//! operators.
+
+pub(super) mod jobs;
+pub(super) mod members;
+pub(super) mod requests;
+mod search;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::evaluation::Evaluation;
+use super::index::IndexTerm;
+use super::row::Row;
+use super::{Limits, Result};
+use heronry_broker_engine::engine::Activity;
+use heronry_broker_engine::link::rollouts::{Found, Phase, Report, RolloutEffect, Search, Step, slot_of};
+use heronry_broker_engine::rollouts::{Pace, RATE_MAX, State};
+use heronry_broker_engine::rows::Quota;
+use heronry_broker_engine::tables::Table;
+use heronry_rows::{Key, Value};
+use heronry_xmpp::jid::BareJid;
+use members::MemberRow;
+
+/// Things that a rollout changes in one turn, and that one slice of its search finds, about.
+const SLICE: usize = 128;
+
+/// Offers that shards have not answered. Full: the rollout waits, so a shard that was away gets no more at once.
+const OFFERS_MAX: u64 = 2 * SLICE as u64;
+
+/// Microseconds of its rate that a rollout makes up for in one turn.
+const ALLOWANCE: u64 = 500_000;
+
+/// A rollout, by its name.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct RolloutRow {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(uint64, tag = "2")]
+    created: u64,
+    #[prost(string, repeated, tag = "3")]
+    target: Vec<String>,
+    /// The `<search/>` with these conditions.
+    #[prost(bytes = "bytes", tag = "13")]
+    query: Bytes,
+    #[prost(message, required, tag = "4")]
+    pace: Pace,
+    #[prost(enumeration = "State", tag = "5")]
+    state: i32,
+    /// Where its search goes on, until it has ended.
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    search: Option<Bytes>,
+    /// A shard is asked for that slice.
+    #[prost(bool, tag = "7")]
+    is_asked: bool,
+    /// Its members, by the number of their [`Phase`].
+    #[prost(message, repeated, tag = "8")]
+    queues: Vec<members::Queue>,
+    /// When its rate allows the next offer.
+    #[prost(uint64, tag = "9")]
+    due: u64,
+    /// When it has its next turn; none while it has nothing to do.
+    #[prost(uint64, optional, tag = "10")]
+    deadline: Option<u64>,
+    /// Results since it was made, or resumed after it had stopped itself.
+    #[prost(uint64, tag = "11")]
+    results: u64,
+    /// The failures and time-outs among them.
+    #[prost(uint64, tag = "12")]
+    failures: u64,
+}
+
+/// The document of a rollout, by its name. It is apart from the row that every report changes.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct DocumentRow {
+    #[prost(string, tag = "1")]
+    json: String,
+}
+
+impl Row for DocumentRow {
+    const TABLE: Table = Table::RolloutDocument;
+}
+
+impl Row for RolloutRow {
+    const TABLE: Table = Table::Rollout;
+
+    fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
+        Vec::from_iter(self.deadline.map(IndexTerm::deadline))
+    }
+
+    fn quota(&self, limits: &Limits) -> Option<Quota> {
+        Some(Quota::new("rollouts", "", limits.rollouts_max))
+    }
+
+    fn expire(self, cx: &mut Evaluation<'_>, _: &Key) -> Result<()> {
+        self.turn(cx)
+    }
+}
+
+impl RolloutRow {
+    fn named(cx: &Evaluation<'_>, name: &str) -> Result<Option<Self>> {
+        cx.get(&cx.key::<Self>(name))
+    }
+
+    /// Does a slice of its work.
+    fn turn(mut self, cx: &mut Evaluation<'_>) -> Result<()> {
+        self.deadline = None;
+        self.ask(cx);
+        match self.state() {
+            State::Running => self.offer(cx)?,
+            State::Cancelled | State::Deleting => self.sweep(cx)?,
+            State::Paused | State::Stopped | State::Finished => {}
+        }
+        self.save(cx)
+    }
+
+    /// Asks for the next slice of its search.
+    fn ask(&mut self, cx: &mut Evaluation<'_>) {
+        if let Some(from) = self.search.clone().filter(|_| !self.is_asked) {
+            let (service, query) = (cx.home.clone(), self.query.clone());
+            self.send(cx, service.as_str(), Step::Search(Search { query, from }));
+            self.is_asked = true;
+        }
+    }
+
+    fn found(&mut self, cx: &mut Evaluation<'_>, found: &Found) -> Result<()> {
+        let Some(from) = self.search.take() else {
+            return Ok(());
+        };
+        for thing in &found.things {
+            self.admit(cx, thing)?;
+        }
+        (self.search, self.is_asked) = (found.next.clone(), false);
+        let shard = |from: &Bytes| cx.engine.config().map.shard_of(slot_of(from));
+        // One shard reads a slice in a tick, but a small registry need not wait a tick for each shard.
+        if found.next.as_ref().is_some_and(|next| shard(next) != shard(&from)) {
+            self.ask(cx);
+        }
+        Ok(())
+    }
+
+    /// Offers the job to as many things as the rate allows.
+    fn offer(&mut self, cx: &mut Evaluation<'_>) -> Result<()> {
+        self.due = self.due.max(cx.now.saturating_sub(ALLOWANCE));
+        let Some(passed) = cx.now.checked_sub(self.due) else {
+            return Ok(());
+        };
+        let count = (1 + passed / self.interval()).min(self.room());
+        let document: DocumentRow = cx.existing(&cx.key::<DocumentRow>(&self.name))?;
+        for member in self.take(cx, &[Phase::Woken, Phase::Found], count as usize, document.json.len())? {
+            self.send(cx, &member.thing, Step::Offer(document.json.clone()));
+            self.shift(cx, member, Phase::Offered, "")?;
+            self.due += self.interval();
+        }
+        Ok(())
+    }
+
+    /// Cancels or deletes a slice of its members.
+    fn sweep(&mut self, cx: &mut Evaluation<'_>) -> Result<()> {
+        for member in self.take(cx, self.swept(), SLICE, 0)? {
+            if (Phase::Offered..=Phase::Running).contains(&member.phase()) {
+                self.send(cx, &member.thing, Step::Withdraw(()));
+            }
+            match self.state() {
+                State::Deleting => self.dismiss(cx, &member)?,
+                _ => self.shift(cx, member, Phase::Cancelled, "")?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The phases that its state leaves no member in. A thing that has the job is still heard after a cancellation.
+    fn swept(&self) -> &'static [Phase] {
+        match self.state() {
+            State::Cancelled => &[Phase::Woken, Phase::Found, Phase::Asleep],
+            State::Deleting => &Phase::ALL,
+            _ => &[],
+        }
+    }
+
+    fn reported(&mut self, cx: &mut Evaluation<'_>, member: MemberRow, report: &Report) -> Result<()> {
+        match (member.phase(), report.phase()) {
+            // It has cost no download, so another thing may have its turn.
+            (Phase::Offered, Phase::Asleep) => self.due = self.due.saturating_sub(self.interval()),
+            (Phase::Asleep, Phase::Woken) => {}
+            (old, new) if new >= old.max(Phase::Sent) => {}
+            _ => return Ok(()),
+        }
+        self.shift(cx, member, report.phase(), &report.detail)
+    }
+
+    /// Counts a result, and stops if too many are failures.
+    fn judge(&mut self, cx: &mut Evaluation<'_>, is_failure: bool) {
+        self.results += 1;
+        self.failures += u64::from(is_failure);
+        let is_too_many = self.failures * 100 >= self.results * u64::from(self.pace.stop_percent);
+        let is_judged = matches!(self.state(), State::Running | State::Paused);
+        if is_judged && is_too_many && self.results >= self.pace.stop_after.into() {
+            self.enter(cx, State::Stopped);
+        }
+    }
+
+    fn enter(&mut self, cx: &mut Evaluation<'_>, state: State) {
+        self.set_state(state);
+        cx.count(Activity::Rollout(state.name()));
+    }
+
+    /// Things a minute.
+    fn rate(&self) -> u32 {
+        let doublings = self
+            .count(&[Phase::Succeeded])
+            .checked_div(self.pace.double_after.unwrap_or(0).into());
+        let grown = self.pace.rate.saturating_mul(1 << doublings.unwrap_or(0).min(31));
+        grown.min(self.pace.rate_max.unwrap_or(RATE_MAX))
+    }
+
+    /// Microseconds between two things.
+    fn interval(&self) -> u64 {
+        60_000_000 / u64::from(self.rate().clamp(1, RATE_MAX))
+    }
+
+    /// How many more things may be offered the job before one answers.
+    fn room(&self) -> u64 {
+        let busy = self.count(&[Phase::Offered, Phase::Sent, Phase::Running]);
+        let at_once = self.pace.at_once.map_or(u64::MAX, u64::from).saturating_sub(busy);
+        at_once.min(OFFERS_MAX.saturating_sub(self.count(&[Phase::Offered])))
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(self.pace.timeout_seconds.into())
+    }
+
+    /// Stores it with the time of its next turn, or deletes what is left of it.
+    fn save(mut self, cx: &mut Evaluation<'_>) -> Result<()> {
+        if self.state() == State::Deleting && self.count(&Phase::ALL) == 0 {
+            cx.delete::<DocumentRow>(&cx.key::<DocumentRow>(&self.name))?;
+            return cx.delete::<Self>(&cx.key::<Self>(&self.name));
+        }
+        if self.state() == State::Running && self.search.is_none() && self.count(Phase::OPEN) == 0 {
+            self.enter(cx, State::Finished);
+        }
+        let may_offer = self.state() == State::Running && self.room() > 0;
+        let next = match (self.search.is_some() && !self.is_asked) || self.count(self.swept()) > 0 {
+            true => Some(0),
+            false => (may_offer && self.count(&[Phase::Woken, Phase::Found]) > 0).then_some(self.due),
+        };
+        // Never in this tick, and never later than it was: reports must not put the turn off.
+        self.deadline = next.map(|at| at.max(cx.now + 1).min(self.deadline.unwrap_or(u64::MAX)));
+        cx.store(&self.name, &self)
+    }
+
+    fn send(&self, cx: &mut Evaluation<'_>, home: &str, step: Step) {
+        send(cx, home, (&self.name, self.created), step);
+    }
+}
+
+/// Has another home take a step of the rollout with this name and time of creation.
+fn send(cx: &mut Evaluation<'_>, home: &str, (name, created): (&str, u64), step: Step) {
+    cx.caused.rollouts.push(RolloutEffect {
+        home: home.to_owned(),
+        name: name.to_owned(),
+        created,
+        step: Some(step),
+    });
+}
+
+/// Carries out an effect at its home.
+pub(super) fn arrives(cx: &mut Evaluation<'_>, effect: &RolloutEffect) -> Result<()> {
+    let id = (effect.name.as_str(), effect.created);
+    let rollout = |cx: &Evaluation<'_>| -> Result<_> {
+        Ok(RolloutRow::named(cx, &effect.name)?.filter(|rollout| rollout.created == effect.created))
+    };
+    match &effect.step {
+        Some(Step::Search(search)) => {
+            let found = search::slice(cx, search)?;
+            send(cx, &effect.home, id, Step::Found(found));
+        }
+        Some(Step::Found(found)) => {
+            if let Some(mut rollout) = rollout(cx)? {
+                rollout.found(cx, found)?;
+                rollout.save(cx)?;
+            }
+        }
+        Some(Step::Offer(document)) => jobs::offered(cx, id, document)?,
+        Some(Step::Withdraw(())) => jobs::withdrawn(cx, id)?,
+        Some(Step::Report(report)) => {
+            let member = MemberRow::of(cx, &effect.name, &report.thing)?.filter(|member| member.phase().is_open());
+            match rollout(cx)?.zip(member) {
+                Some((mut rollout, member)) => {
+                    rollout.reported(cx, member, report)?;
+                    rollout.save(cx)?;
+                }
+                None if report.phase().is_open() => send(cx, &report.thing, id, Step::Withdraw(())),
+                None => {}
+            }
+        }
+        None => {}
+    }
+    Ok(())
+}
+
+/// A row of a backup as it is restored. The shards were read at different times and effects are left out, so whatever
+/// waits for another shard asks again.
+pub(super) fn restored(key: &Key, value: &Value) -> Value {
+    let changed = match Table::of_key(key) {
+        Some(Table::Rollout) => (RolloutRow::decode(value.clone()).ok())
+            .filter(|rollout| rollout.is_asked)
+            .map(|mut rollout| {
+                (rollout.is_asked, rollout.deadline) = (false, Some(0));
+                rollout.encode_to_vec()
+            }),
+        Some(Table::RolloutMember) => MemberRow::decode(value.clone()).ok().and_then(MemberRow::restored),
+        _ => None,
+    };
+    changed.map_or_else(|| value.clone(), Value::from)
+}

@@ -1,0 +1,54 @@
+//! Search of a rollout. Only public things are in the index of tags, so it reads the records, slot by slot.
+
+use bytes::Bytes;
+
+use super::SLICE;
+use crate::evaluation::Evaluation;
+use crate::index::after;
+use crate::registry::RecordRow;
+use crate::registry::search::matchers;
+use crate::route::domain_of;
+use crate::row::{home_of, stored_element};
+use crate::{Limits, Result};
+use heronry_broker_engine::link::rollouts::{Found, Search, slot_of};
+use heronry_broker_engine::rows::decode;
+use heronry_broker_engine::tables::{SHARD_SLOTS, Table, key};
+
+/// Records that are read at once, and records or empty slots in one slice.
+const ROWS: usize = 32;
+const READ_MAX: usize = 512;
+
+/// Bytes of addresses after which a slice ends.
+const FOUND_BYTES: usize = 16 << 10;
+
+/// The devices of the home's domain in the next records of this shard that meet all conditions.
+pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
+    let domain = domain_of(&cx.home);
+    // The limit held when the rollout was made, and may have been lowered.
+    let limits = Limits {
+        tags_max: usize::MAX,
+        ..cx.limits.clone()
+    };
+    let conditions = matchers(domain, &stored_element(&search.query)?, &limits)?;
+    let slots = cx.engine.config().map.slots_of(cx.engine.id());
+    let (mut from, mut things, mut read, mut bytes) = (search.from.clone(), Vec::new(), 0, 0);
+    while slots.contains(&slot_of(&from)) && read < READ_MAX && things.len() < SLICE && bytes < FOUND_BYTES {
+        let slot = slot_of(&from);
+        let records = cx.scan(&key(slot, Table::ThingRecord, &[]), &from, ROWS)?;
+        read += records.len().max(1);
+        from = match records.get(ROWS - 1) {
+            Some((last, _)) => after(last),
+            None => Bytes::copy_from_slice(&(slot + 1).to_be_bytes()),
+        };
+        for (place, row) in records {
+            let (thing, record) = (home_of(&place)?, decode::<RecordRow>(row)?);
+            let is_met = conditions.iter().all(|condition| condition.matches(domain, &record));
+            if is_met && thing.domain() == domain && record.node.is_device() {
+                bytes += thing.as_str().len();
+                things.push(thing.as_str().to_owned());
+            }
+        }
+    }
+    let next = (slot_of(&from) < SHARD_SLOTS).then_some(from);
+    Ok(Found { things, next })
+}

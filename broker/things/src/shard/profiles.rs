@@ -1,0 +1,119 @@
+//! Profiles in a shard: what MQTT asks and tells the service about the clients of an account.
+
+use super::ThingsService;
+use crate::bridge::commanded;
+use crate::calls;
+use crate::calls::Purpose;
+use crate::device::DeviceRow;
+use crate::evaluation::Evaluation;
+use crate::profiles;
+use heronry_broker_engine::engine::ServiceTask;
+use heronry_broker_engine::engine::rights::{Denial, Explained, WritePermit};
+use heronry_broker_engine::engine::{Effect, Engine, Io};
+use heronry_broker_engine::link::mqtt::Message;
+use heronry_broker_engine::link::mqtt::things::Commanded;
+use heronry_broker_engine::policy::{Action, Subject};
+use heronry_broker_engine::rows::read_row;
+use heronry_broker_engine::tables::{Table, account_key};
+use heronry_xmpp::jid::{self, BareJid, local_account};
+
+/// A message of an account with a profile, on its way to the twin within one step.
+#[derive(Debug)]
+pub struct ProfilePublish {
+    account: String,
+    message: Message,
+}
+
+impl ProfilePublish {
+    /// What a client has published, and may copy into the twin of its account.
+    pub fn new(permit: WritePermit<'_, &Message>) -> Self {
+        Self {
+            account: Subject::at(permit.account(), None).account.to_owned(),
+            message: permit.into_object().clone(),
+        }
+    }
+}
+
+impl From<ProfilePublish> for Effect {
+    fn from(publish: ProfilePublish) -> Self {
+        Self::Service(ServiceTask::of::<ThingsService>(publish))
+    }
+}
+
+impl ThingsService<'_> {
+    /// Puts a message into its twin. What the twin has no room for is counted there, as the device cannot be told.
+    pub(super) fn profile_publishes(&mut self, publish: &ProfilePublish, io: &mut Io<'_>) {
+        let (Ok(home), message) = (BareJid::parse(&publish.account), &publish.message) else {
+            return;
+        };
+        if !self.engine.is_departing(home.as_str())
+            && let Err(error) = self.transact_at_home(&home, io, |cx| profiles::published(cx, message))
+        {
+            let problem = [error
+                .text
+                .as_deref()
+                .unwrap_or_else(|| error.condition.name())
+                .to_owned()];
+            let noted = self.transact_at_home(&home, io, |cx| profiles::note_unreadable(cx, &message.topic, &problem));
+            if let Err(error) = noted {
+                tracing::error!(%error, "a message of a thing cannot be put into its twin");
+            }
+        }
+    }
+
+    /// What the owner of a thing adds to an operator's explanation of a publish to one of its command topics.
+    pub(super) fn explain_command(&self, attempt: &mut Explained<'_>, io: &Io<'_>) -> Result<(), Denial> {
+        let config = self.engine.config();
+        let (service, topic) = attempt.topic.split_once('/').unwrap_or_default();
+        let name = config.things.commanded_name(topic);
+        let name = name.filter(|_| attempt.action != Action::Subscribe);
+        let home = name.and_then(|name| local_account(name, config.domain_of(service)?).ok());
+        let (Some(home), Ok(publisher)) = (home, BareJid::parse(attempt.party.account())) else {
+            return Ok(());
+        };
+        if config.shard_of(home.as_str()) != self.engine.id() {
+            attempt.further_slots.push(jid::slot(home.as_str()));
+            return Ok(());
+        }
+        let denial = look_at_home(self.engine, home, io, |cx| {
+            profiles::command_denial(cx, &publisher, topic)
+        });
+        denial.unwrap_or(Some(Denial::Unreadable)).map_or(Ok(()), Err)
+    }
+
+    /// Sends what waits for a thing that has subscribed to a filter. Returns whether it has a profile.
+    pub(super) fn profile_subscribes(&mut self, account: &BareJid, filter: &str, io: &mut Io<'_>) -> bool {
+        if has_profile(self.engine, account.as_str(), io) != Some(true) {
+            return false;
+        }
+        let waiting = self.transact_at_home(account, io, |cx| calls::with_purpose(cx, Purpose::Set));
+        let numbers = waiting.iter().flatten().map(|call| call.number).collect();
+        let resume = |cx: &mut Evaluation<'_>, number| profiles::commands::resume(cx, number, filter);
+        self.send_waiting(account, (numbers, resume), None, io);
+        true
+    }
+}
+
+/// Whether an account of this shard has chosen a profile; `None` if its row cannot be read.
+pub fn has_profile(engine: &Engine, account: &str, io: &Io<'_>) -> Option<bool> {
+    let device = read_row::<DeviceRow>(&engine.rows(io), &account_key(Table::ThingDevice, account, &[]));
+    Some(device.ok()?.is_some_and(|device| device.choice().is_some()))
+}
+
+/// Whether the owner of a thing with a profile allows it a message of another account, or a retained value.
+pub fn thing_hears(engine: &Engine, account: &str, from: Option<&str>, topic: &str, io: &Io<'_>) -> bool {
+    let hears = |home| look_at_home(engine, home, io, |cx| profiles::hears(cx, from, topic));
+    BareJid::parse(account).is_ok_and(|home| hears(home).unwrap_or_default())
+}
+
+/// Whether the caller of a command for a thing of this shard still has the right to it.
+pub fn may_still_command(engine: &Engine, command: &Commanded, io: &Io<'_>) -> bool {
+    let is_allowed = |home| look_at_home(engine, home, io, |cx| commanded::is_allowed(cx, command));
+    BareJid::parse(&command.thing).is_ok_and(|home| is_allowed(home).unwrap_or_default())
+}
+
+/// Reads the rows of a home. That needs no randomness.
+fn look_at_home<T>(engine: &Engine, home: BareJid, io: &Io<'_>, look: impl FnOnce(&Evaluation<'_>) -> T) -> T {
+    let (rows, mut random) = (engine.rows(io), |bytes: &mut [u8]| bytes.fill(0));
+    look(&Evaluation::new(engine, &rows, home, io.now.0, &mut random))
+}
