@@ -1,5 +1,7 @@
 //! Rights: a session's questions to the broker about what a gateway passes on from its own rows or memory.
 
+use std::time::Duration;
+
 use heronry_client::{Request, RequestError, jid::BareJid, stanza::Condition, xml::Element};
 use heronry_xmpp::xep::{
     gateway_store,
@@ -11,6 +13,9 @@ use crate::{Error, ErrorKind, Payload, Session, Topic, payload::check_size, topi
 
 /// Fields in one question, so that it fits a stanza.
 const FIELDS_PER_QUESTION: usize = 16;
+
+/// The pause before a question that has had no answer is repeated.
+const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 /// Bytes of the name of a label that a client gives.
 const LABEL_BYTES_MAX: usize = 256;
@@ -37,7 +42,7 @@ impl Session {
     /// Asks the broker whether this account may give a device a request that the gateway delivers itself.
     ///
     /// # Errors
-    /// `Forbidden` when it may not, and `NotFound` when there is no such account for it.
+    /// `Forbidden` when it may not, and `NotFound` when there is no such account.
     pub async fn check_request(
         &self,
         device: &BareJid,
@@ -57,7 +62,9 @@ impl Session {
                 Err(RequestError::Refused(error)) => match error.condition {
                     // A broker of an older version does not know the question.
                     Condition::ServiceUnavailable => {}
-                    Condition::ItemNotFound => return Err(Error::new(ErrorKind::NotFound, "there is no such account")),
+                    Condition::Forbidden if !self.gateway.store("rights").of(device).has_account().await? => {
+                        return Err(Error::new(ErrorKind::NotFound, "there is no such account"));
+                    }
                     // XEP-0191 §3.3: this account blocks the device.
                     Condition::NotAcceptable => {
                         return Err(Error::new(ErrorKind::Forbidden, "the account blocks this device"));
@@ -95,31 +102,53 @@ impl Session {
     }
 
     /// Whether the broker's catalog for this account lacks one of these labels (XEP-0258 §4).
-    async fn lacks_clearance(&self, labels: &[String]) -> bool {
+    async fn lacks_clearance(&self, labels: &[String]) -> Result<bool, Error> {
         if labels.is_empty() {
-            return false;
+            return Ok(false);
         }
         let request = Request::get(Element::new("catalog", NS_CATALOG)).to(self.account().to_domain());
-        let Ok(Some(catalog)) = self.client().request(request).await else {
-            return false;
+        let catalog = match self.client().request(request).await {
+            // The domain has no labels.
+            Err(RequestError::Refused(error)) if error.condition == Condition::ServiceUnavailable => None,
+            answer => answer?,
         };
-        let cleared: Vec<_> = catalog.children().filter_map(|item| item.attr("selector")).collect();
-        !cleared.is_empty() && labels.iter().any(|label| !cleared.contains(&label.as_str()))
+        let items = catalog.iter().flat_map(Element::children);
+        let cleared: Vec<_> = items.filter_map(|item| item.attr("selector")).collect();
+        Ok(!cleared.is_empty() && labels.iter().any(|label| !cleared.contains(&label.as_str())))
     }
 }
 
 impl Topic {
-    /// Whether the broker now refuses the account a value of this topic with these security labels.
+    /// Whether the broker now refuses the account a value of this topic with these security labels. While the broker
+    /// cannot say, it is asked again, for as long as the session is open.
     pub(crate) async fn is_withheld(&self, labels: &[String]) -> bool {
-        let position = self.position().await;
-        position.is_err_and(|error| error.kind == ErrorKind::Forbidden) || self.session.lacks_clearance(labels).await
+        use ErrorKind::{Busy, Timeout, Unavailable};
+        let ask = async {
+            loop {
+                let answer = match self.position().await {
+                    Err(error) if error.kind != ErrorKind::NotFound => Err(error),
+                    _ => self.session.lacks_clearance(labels).await,
+                };
+                match answer {
+                    Err(Error {
+                        kind: Busy | Unavailable | Timeout,
+                        ..
+                    }) => tokio::time::sleep(ASK_AGAIN).await,
+                    answer => return answer.unwrap_or_else(|error| error.kind == ErrorKind::Forbidden),
+                }
+            }
+        };
+        self.session.while_open(ask).await.unwrap_or(true)
     }
 }
 
 impl Payload {
     /// The names of its security labels.
     pub(crate) fn labels(&self) -> Vec<String> {
-        let labels = self.properties.iter().filter(|(name, _)| name == PROPERTY);
+        let labels = self
+            .properties
+            .iter()
+            .filter(|(name, _)| name.eq_ignore_ascii_case(PROPERTY));
         labels.map(|(_, label)| label.clone()).collect()
     }
 }

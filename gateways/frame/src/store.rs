@@ -117,6 +117,15 @@ impl Store {
         entries.into_iter().take(max).map(|entry| self.record(entry)).collect()
     }
 
+    /// Whether its account exists. Only a write says so, and this one expects a version that no record has.
+    pub(crate) async fn has_account(&self) -> Result<bool, Error> {
+        match self.replace("none", u64::MAX, &()).await {
+            Err(error) if error.kind == ErrorKind::NotFound => Ok(false),
+            Err(error) if error.kind != ErrorKind::Conflict => Err(error),
+            _ => Ok(true),
+        }
+    }
+
     async fn write(&self, key: &str, version: Option<u64>, value: Vec<u8>) -> Result<u64, Error> {
         let page = self
             .ask(Operation::Put {

@@ -157,7 +157,7 @@ impl Subscription {
         if held.since.elapsed() > RIGHT_HOLDS {
             let labels = held.value.payload.labels();
             if self.confirmed_at.elapsed() > RIGHT_HOLDS || labels != self.confirmed_labels {
-                if topic.session.while_open(Box::pin(topic.is_withheld(&labels))).await? {
+                if Box::pin(topic.is_withheld(&labels)).await {
                     return None;
                 }
                 (self.confirmed_at, self.confirmed_labels) = (Instant::now(), labels);

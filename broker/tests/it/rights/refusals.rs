@@ -7,6 +7,8 @@ use super::writing::control;
 use crate::mqtt::message;
 use heronry_mqtt::Connect;
 
+const QUESTION_OF_GATEWAY: &str = "<may xmlns='urn:heronry:gateway:0' action='control'/>";
+
 #[test]
 fn an_account_that_blocks_answers_as_one_that_does_not_exist() {
     let mut scene = after(Loss::Blocked);
@@ -19,6 +21,7 @@ fn an_account_that_blocks_answers_as_one_that_does_not_exist() {
             "<query xmlns='http://jabber.org/protocol/disco#info'/>",
         ),
         pubsub("get", "bob@example.org", "<items node='mood'/>"),
+        iq("get", "bob@example.org", QUESTION_OF_GATEWAY),
     ] {
         assert_alike(&mut scene, &request, "bob");
     }
@@ -40,6 +43,7 @@ fn a_thing_that_is_not_for_a_caller_answers_as_one_that_does_not_exist() {
             iq("get", TWIN, READ_OF_TWIN),
             iq("get", TWIN, "<state xmlns='urn:heronry:things:0'/>"),
             control("1", ""),
+            iq("get", "bob@example.org", QUESTION_OF_GATEWAY),
             pubsub("get", PUBSUB, &format!("<items node='{STATE}'/>")),
         ] {
             assert_alike(&mut scene, &request, "bob");

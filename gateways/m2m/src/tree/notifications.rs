@@ -164,8 +164,8 @@ impl Tree {
             _ => None,
         };
         if let Some(topic) = topic {
-            let metadata = subscriber.session.topic(topic)?.node().metadata().await;
-            unless(&[ErrorKind::NotFound], metadata)?;
+            let position = subscriber.session.topic(topic)?.position().await;
+            unless(&[ErrorKind::NotFound], position)?;
         }
         subscriber.notifications(subscription, event, resource).await
     }

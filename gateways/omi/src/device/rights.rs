@@ -62,23 +62,26 @@ fn is_final(error: &Error) -> bool {
     matches!(error.kind, BadRequest | Forbidden | NotFound | TooLarge | Unauthorized)
 }
 
-/// An InfoItem is the field with its path below the top-level Object. An Object stands for all fields.
+/// An InfoItem is the field with its path below the top-level Object. An Object stands for all fields, and so does a message
+/// that is no O-DF. Topics begin with the device's name, whatever the requester calls that Object.
 fn fields(device: &BareJid, msg: Option<&Msg>) -> Vec<DeviceField> {
-    let Some(Msg::Odf(tree)) = msg else {
-        return Vec::new();
-    };
+    let own = Path::default().object(device.local().unwrap_or_default());
     let field = |path: Path| {
-        let path = match path.depth() {
-            0 => path.object(device.local().unwrap_or_default()),
-            _ => path,
-        };
+        let below = path.as_str().split_once('/').unwrap_or_default().1;
         let name = match path.depth() {
             _ if !path.is_item() => None,
             2 => Some(path.name()),
-            _ => path.as_str().split_once('/').map(|(_, below)| below.to_owned()),
+            _ => Some(below.to_owned()),
         };
-        let topic = Some(path.as_str().trim_end_matches('/').to_owned());
+        let topic = Some([own.as_str(), below].concat().trim_end_matches('/').to_owned());
         DeviceField { name, topic }
     };
-    tree.leaves().into_iter().map(field).collect()
+    match msg {
+        Some(Msg::Odf(tree)) => tree.leaves().into_iter().map(field).collect(),
+        Some(Msg::Other { format, .. }) => vec![DeviceField {
+            name: None,
+            ..field(own.item(format))
+        }],
+        None => Vec::new(),
+    }
 }

@@ -119,6 +119,13 @@ def check_the_broker_decides_when_a_request_is_queued_handed_over_and_answered(b
     for ask in (write, read):
         holds(ask, lambda: deny("message", 'to = ["romeo"]'), apply)
 
+    # Neither another name for the Object nor another format passes the rules.
+    own = '[[rule]]\nwho = ["juliet"]\nallow = ["publish"]\ntopics = ["juliet/#"]\n'
+    apply(own + '[[rule]]\nwho = ["juliet"]\ndeny = ["publish"]\ntopics = ["romeo/#"]\n')
+    to_romeo = "<nodeList><node>xmpp:romeo@localhost</node></nodeList>"
+    juliet.send(f"<write msgformat='csv'>{to_romeo}<msg>1,2</msg></write>", -1).expect(403)
+    juliet.send(request("write", odf("juliet/door", "open"), "xmpp:romeo@localhost"), -1).expect(403)
+
     # The answer to a read of an Object has what the request has not named.
     deny("subscribe", door)
     juliet.poll(answered(lambda: juliet.read("romeo/", -1, **DEVICE))).expect(403)

@@ -76,13 +76,11 @@ impl<H: Hooks> Router<'_, H> {
         let error = match self.decide_request(&requester, &request, io) {
             Ok(()) => match self.engine.account(&request.device, io) {
                 Ok(Some(_)) => return Some(stanza.result(None)),
-                Ok(None) => StanzaError::item_not_found(),
+                Ok(None) => StanzaError::forbidden(),
                 Err(_) => Denial::Unreadable.error(),
             },
-            // XEP-0191 §3.3: as if there were no such account.
-            Err(Denial::Blocked) => StanzaError::item_not_found(),
-            // Its own error would name the label.
-            Err(Denial::Label(_)) => StanzaError::forbidden(),
+            // As if there were no such account: the asker learns of no block, label or thing.
+            Err(Denial::Blocked | Denial::Label(_) | Denial::Owner) => StanzaError::forbidden(),
             Err(denial) => denial.error(),
         };
         stanza.error(&error)
@@ -94,7 +92,6 @@ impl<H: Hooks> Router<'_, H> {
         request: &DeviceRequest,
         io: &mut Io<'_>,
     ) -> Result<(), Denial> {
-        self.services().check_request(request, io)?;
         let (engine, device) = (&*self.engine, Jid::from(&request.device));
         let (config, domain) = (&engine.config, device.domain());
         let service = config.pubsub_service_of(domain);
@@ -115,15 +112,14 @@ impl<H: Hooks> Router<'_, H> {
                 drop(engine.may_read(requester, (), &content, Asking::First, io)?);
             }
         }
-        // This is last, as it ends with the device's block list.
         let identity = engine.identity_at(&device, io)?;
         let target = Target::Arriving {
             to: &Party::at(&device, identity.as_deref()).blocking(engine.has_block_list(&request.device, io)),
             label: None,
             is_message: true,
         };
-        engine
-            .may_write(requester, (), (device.as_str(), &target), io)
-            .map(drop)
+        drop(engine.may_write(requester, (), (device.as_str(), &target), io)?);
+        // The owner is asked last, so that no other refusal shows whether the device is a thing.
+        self.services().check_request(request, io)
     }
 }
