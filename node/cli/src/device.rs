@@ -181,7 +181,7 @@ fn report(found: &WhyNot) -> Vec<String> {
 fn decision(action: &str, rule: &WhyNotRule) -> Vec<String> {
     let said = match (rule.allowed, rule.line) {
         (true, None) => "allowed, there are no rules".to_owned(),
-        (false, None) => "denied, no rule allows it".to_owned(),
+        (false, None) => format!("denied, {}", rule.denial.as_deref().unwrap_or("no rule allows it")),
         (true, Some(line)) => format!("allowed by the rule in line {line}"),
         (false, Some(line)) => format!("denied by the rule in line {line}"),
     };

@@ -254,7 +254,7 @@ function explainer(domain) {
       notice(
         found.allowed ? "good" : "bad",
         `${found.account} may ${found.allowed ? "" : "not "}${verbs[action]} ${target}`,
-        reason(found.allowed, found.line, found.rule),
+        reason(found.allowed, found.line, found.rule, found.denial ?? found.label_denial),
         ownerRule(found.owner_rule),
         found.roles.length > 0 && h("p", { class: "muted" }, `Its roles: ${found.roles.join(", ")}.`),
         found.account_missing && h("p", { class: "muted" }, "This account does not exist."),

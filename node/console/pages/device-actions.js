@@ -2,7 +2,7 @@
 
 import { call } from "../lib/api.js";
 import { counted, readable } from "../lib/format.js";
-import { ask, reveal } from "../ui/dialog.js";
+import { ask, reveal, toast } from "../ui/dialog.js";
 import { field, names, pairs, textArea } from "../ui/form.js";
 
 /** @typedef {() => void} Done Called after a success. */
@@ -94,7 +94,8 @@ export function addAccount(done) {
     async run({ jid, password, roles, attributes }) {
       const made = password ? "" : randomPassword();
       const body = { jid: jid.trim(), password: password || made, roles: names(roles), attributes: pairs(attributes) };
-      const account = (await call("POST /accounts", { body })).jid;
+      const { jid: account, warnings = [] } = await call("POST /accounts", { body });
+      for (const warning of warnings) toast(warning);
       return made ? () => showPassword(account, made) : `Created ${readable(account)}.`;
     },
     done,
@@ -124,7 +125,8 @@ export function editIdentity(account, before, done) {
         remove_roles: before.roles.filter((role) => !roles.includes(role)),
         attributes: Object.fromEntries([...removed, ...changed]),
       };
-      await call("PATCH /accounts/{account}", { params: { account }, body });
+      const { warnings = [] } = await call("PATCH /accounts/{account}", { params: { account }, body });
+      for (const warning of warnings) toast(warning);
       return `Changed ${readable(account)}.`;
     },
     done,

@@ -126,22 +126,24 @@ function answer({ outcome, verdict, device, incidents, silent_nodes: silent, top
  * @param {string} topic
  * @param {Schema<"WhyNotRule">} rule
  */
-function decision(action, topic, { allowed, line, rule, owner_rule }) {
+function decision(action, topic, { allowed, line, rule, owner_rule, denial }) {
   return notice(
     allowed ? "good" : "bad",
     `It may ${allowed ? "" : "not "}${action} ${topic}`,
-    reason(allowed, line, rule),
+    reason(allowed, line, rule, denial),
     ownerRule(owner_rule),
   );
 }
 
 /**
- * Why the access rules allow or refuse something.
+ * Why something is allowed or refused.
  * @param {boolean} isAllowed
  * @param {number | null} line
  * @param {string | null} rule
+ * @param {string | null} [denial] What else than rules refuses it, as a clause.
  */
-export function reason(isAllowed, line, rule) {
+export function reason(isAllowed, line, rule, denial) {
+  if (denial) return `It is refused: ${denial}.`;
   if (!line) return isAllowed ? "No rule restricts it." : "No rule allows it.";
   return [h("p", {}, `The rule in line ${line} ${isAllowed ? "allows" : "denies"} it.`), h("pre", {}, rule)];
 }
@@ -151,7 +153,7 @@ export function reason(isAllowed, line, rule) {
  * @param {string | null} clause
  */
 export function ownerRule(clause) {
-  return clause !== null && h("p", {}, `The rule in ${clause}.`);
+  return clause !== null && h("p", {}, `${clause.startsWith("line ") ? "The rule in" : "Note that"} ${clause}.`);
 }
 
 /**

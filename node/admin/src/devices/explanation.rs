@@ -87,6 +87,9 @@ pub struct WhyNotRule {
     pub rule: Option<String>,
     /// What the owner of a thing has to do with it, as a clause; null when no rule with `thing:` was tried.
     pub owner_rule: Option<String>,
+    /// What else than rules denies it, as a clause: a security label, isolation, a block, or the topic's node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub denial: Option<String>,
 }
 
 /// Something that has gone wrong for a device, once or several times.
@@ -166,6 +169,7 @@ impl From<proto::PolicyExplainReply> for WhyNotRule {
             line: (reply.line > 0).then_some(reply.line),
             rule: non_empty(reply.rule),
             owner_rule: non_empty(reply.owner_rule),
+            denial: non_empty(reply.denial).or_else(|| non_empty(reply.label_denial)),
         }
     }
 }
