@@ -176,7 +176,7 @@ pub trait Nodes: Service {
     fn peer_message(&mut self, from: ShardId, message: ToPeer, io: &mut Io<'_>);
 
     /// The relation query with this number has had no reply in time.
-    fn query_expired(&mut self, number: u64);
+    fn query_expired(&mut self, number: u64, io: &mut Io<'_>);
 
     /// An edge has reported progress, so it can take another burst of notifications.
     fn edge_keeps_up(&mut self);

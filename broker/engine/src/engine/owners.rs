@@ -51,7 +51,7 @@ impl Engine {
     }
 
     /// Whether those of any domain are.
-    pub(super) fn shares_owners(&self) -> bool {
+    pub fn shares_owners(&self) -> bool {
         !self.sharing.domains.is_empty()
     }
 

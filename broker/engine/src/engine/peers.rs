@@ -311,7 +311,7 @@ impl<H: Hooks> Router<'_, H> {
                 Ephemeral::PresenceBroadcast(_, Some(pending)) => self.engine.broadcast_expired(pending, io),
                 Ephemeral::PresenceBroadcast(_, None) | Ephemeral::LastItemsRequest(_) => {}
                 // The requester's shard gives up the request at the same time.
-                Ephemeral::RelationQuery(query) => self.nodes().query_expired(query.number),
+                Ephemeral::RelationQuery(query) => self.nodes().query_expired(query.number, io),
             }
         }
     }

@@ -184,14 +184,7 @@ impl<'a> Owners<'a> {
     /// Whether an account has a relation to a thing, which the policy's rule in this line asks.
     pub(super) fn relate(&self, account: &str, relation: Relation, thing: &str, line: u32) -> bool {
         let copy = self.copy(thing).filter(|copy| self.counts(&copy.access.owner, copy));
-        let is_gone = |rule: &OwnerRule, copy: &CopyRow| rule.names_account() && !self.counts(account, copy);
-        let rule = copy.as_ref().and_then(|copy| {
-            let is_in_force = |id: &str| {
-                self.has_contracts && matches!(self.rows.row(&Kept::Contract.key(self.slot, id)), Ok(Some(_)))
-            };
-            let rule = copy.access.deciding(account, relation, is_in_force);
-            rule.filter(|rule| !is_gone(rule, copy))
-        });
+        let rule = copy.as_ref().and_then(|copy| self.deciding(copy, account, relation));
         let access = copy.as_ref().map(|copy| &copy.access);
         if let Some(finding) = self.finding {
             let fact = access.map_or_else(
@@ -201,6 +194,23 @@ impl<'a> Owners<'a> {
             finding.replace(format!("line {line} is for `thing:{}`, and {fact}", relation.name()));
         }
         access.is_some_and(|access| access.owner == account) || rule.is_some_and(OwnerRule::allows_everything)
+    }
+
+    /// Whether an account owns a thing, or may read anything of it by the owner's rules or a contract.
+    pub fn lets_read(&self, account: &str, thing: &str) -> bool {
+        let copy = self.copy(thing).filter(|copy| self.counts(&copy.access.owner, copy));
+        copy.is_some_and(|copy| {
+            let rule = self.deciding(&copy, account, Relation::Reader);
+            copy.access.owner == account || rule.is_some_and(|rule| rule.extent() != Extent::Nothing)
+        })
+    }
+
+    /// The rule or contract of a copy that holds for an account.
+    fn deciding<'c>(&self, copy: &'c CopyRow, account: &str, relation: Relation) -> Option<&'c OwnerRule> {
+        let is_in_force =
+            |id: &str| self.has_contracts && matches!(self.rows.row(&Kept::Contract.key(self.slot, id)), Ok(Some(_)));
+        let rule = copy.access.deciding(account, relation, is_in_force);
+        rule.filter(|rule| !rule.names_account() || self.counts(account, copy))
     }
 
     /// The time from which a thing's values are its owner's, by this shard's clock; `None` if it has no owner.

@@ -125,6 +125,10 @@ pub struct QueueRow {
     /// What it sets at a thing, if it is of the things service. Older programs neither set nor read it.
     #[prost(message, repeated, tag = "97")]
     pub commands: Vec<crate::link::mqtt::things::Commanded>,
+    /// The thing whose shadow it shows, if this shard's copy of the owners lets the client read that thing. Older
+    /// programs neither set nor read it.
+    #[prost(string, optional, tag = "98")]
+    pub shadow_of: Option<String>,
 }
 
 impl QueueRow {

@@ -17,9 +17,10 @@ use heronry_broker_engine::identity::{Identity, SessionIdentity};
 use heronry_broker_engine::link::mqtt::peer::{Deliver, HandOn, PeerBody, Publication, Reply, Share, account_of};
 use heronry_broker_engine::link::mqtt::things::Commanded;
 use heronry_broker_engine::link::mqtt::{Connect, LABEL_DENIED, Message};
-use heronry_broker_engine::policy::{Action, Label, Level, Policy, Subject};
+use heronry_broker_engine::policy::{Action, Label, Level, Owners, Policy, Subject};
 use heronry_broker_engine::tables::mqtt::QueueRow;
 use heronry_broker_engine::topic_index::{is_bridge_state, is_private};
+use heronry_broker_pubsub::topic::screening::thing_named_by;
 use heronry_broker_pubsub::topic::things::ShadowTopic;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -123,6 +124,9 @@ impl Client {
             publisher: row.publisher.as_deref(),
             sender: sender.as_ref(),
             commands: &row.commands,
+            audience: row.shadow_of.as_ref().map_or(Audience::All, |thing| {
+                Audience::Owner(owner_lets_read(engine, name, thing, io))
+            }),
             ..Offer::default()
         };
         self.may_read(engine, (name, object), &offer, asking, io)
@@ -156,6 +160,19 @@ impl Client {
         let may_block = offer.sender.is_some() && has_block_list(engine, name, io);
         engine.may_read(&self.party(name).blocking(may_block), object, &content, asking, io)
     }
+}
+
+/// The [thing](QueueRow::shadow_of) whose owner is asked again when a delivery leaves the queue of this client.
+#[inline]
+pub(super) fn shadow_of(engine: &Engine, name: &str, deliver: &Deliver, io: &Io<'_>) -> Option<String> {
+    let topic = deliver.readers.are_of_shadow.then_some(&deliver.publication.topic)?;
+    let thing = thing_named_by(engine, topic).filter(|thing| thing.as_str() != account_of(name))?;
+    (engine.shares_owners() && owner_lets_read(engine, name, thing.as_str(), io)).then(|| thing.to_string())
+}
+
+/// Whether this shard's copy of the owners lets the account of a client read a thing.
+fn owner_lets_read(engine: &Engine, name: &str, thing: &str, io: &Io<'_>) -> bool {
+    Owners::new(&engine.rows(io), engine.own_slot(), engine.config()).lets_read(account_of(name), thing)
 }
 
 /// Whether the account of a client is of this shard, and blocks any address.

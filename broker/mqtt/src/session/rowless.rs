@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::delivering::{Recipient, Whom, origin_of};
 use super::payloads::{Batch, is_worth_sharing};
 use super::queue::{Open, Queue, Queued, bytes_of};
+use super::rights::shadow_of;
 use super::{Client, State};
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::hooks::AtOnce;
@@ -89,22 +90,28 @@ impl MqttService<'_> {
             .into_iter()
             .map(|(name, recipient)| (name.into(), recipient))
             .unzip();
-        let mut recipients = recipients.into_iter();
+        let rowless_for = |(recipient, shadow_of): &(Recipient, Option<String>)| {
+            let row = QueueRow {
+                origin,
+                publisher: publisher.clone(),
+                commands: deliver.publication.commands.clone(),
+                shadow_of: shadow_of.clone(),
+                ..recipient.gets(message)
+            };
+            Arc::new(Rowless { row, is_for_many })
+        };
+        let (is_for_one, mut recipients) = (recipients.len() == 1, recipients.into_iter());
         names.retain(|name| {
             let ask = |client: &Client| client.may_get(self.engine, (name, deliver), Asking::First, io).ok();
             let Some((recipient, permit)) = recipients.next().zip(self.mqtt.sessions.client(name).and_then(ask)) else {
                 return false;
             };
-            let rowless = alike.entry(recipient).or_insert_with_key(|recipient| {
-                let row = QueueRow {
-                    origin,
-                    publisher: publisher.clone(),
-                    commands: deliver.publication.commands.clone(),
-                    ..recipient.gets(message)
-                };
-                Arc::new(Rowless { row, is_for_many })
-            });
-            self.queue_rowless(&permit, Arc::clone(rowless), io);
+            let kind = (recipient, shadow_of(self.engine, name, deliver, io));
+            let rowless = match is_for_one {
+                true => rowless_for(&kind),
+                false => Arc::clone(alike.entry(kind).or_insert_with_key(rowless_for)),
+            };
+            self.queue_rowless(&permit, rowless, io);
             true
         });
         match whom {

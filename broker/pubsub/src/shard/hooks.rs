@@ -97,9 +97,9 @@ impl Nodes for PubsubService<'_> {
         }
     }
 
-    fn query_expired(&mut self, number: u64) {
+    fn query_expired(&mut self, number: u64, io: &mut Io<'_>) {
         self.pubsub.parked.remove(&number);
-        self.pubsub.topics.screenings.remove(&number);
+        self.screening_expired(number, io);
     }
 
     fn edge_keeps_up(&mut self) {

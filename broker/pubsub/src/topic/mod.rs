@@ -29,7 +29,7 @@ pub mod recording;
 mod retained;
 mod routes;
 pub mod rows;
-pub(super) mod screening;
+pub mod screening;
 mod sending;
 pub(super) mod states;
 pub mod things;

@@ -60,7 +60,7 @@ impl Publishing {
 
 /// The account whose shadow has a qualified topic, if that account is a thing.
 #[inline]
-pub(super) fn thing_named_by(engine: &Engine, topic: &str) -> Option<BareJid> {
+pub fn thing_named_by(engine: &Engine, topic: &str) -> Option<BareJid> {
     let shadow = ShadowTopic::of(engine, unqualified(topic))?;
     let domain = account_of(topic).strip_prefix(&*engine.config().pubsub_label)?;
     shadow.account(domain.strip_prefix('.').filter(|domain| !domain.contains('@'))?)
@@ -151,6 +151,15 @@ impl PubsubService<'_> {
     pub(crate) fn screening_answered(&mut self, mut screening: Screening, is_thing: bool, io: &mut Io<'_>) {
         screening.things.insert(screening.asked, is_thing);
         self.publish_screened(screening.ticket, screening.request, screening.things, io);
+    }
+
+    /// Refuses the operator's request whose query with this number has had no reply, if there is one.
+    pub(crate) fn screening_expired(&mut self, number: u64, io: &mut Io<'_>) {
+        if let Some(screening) = self.pubsub.topics.screenings.remove(&number) {
+            let mut transaction = Transaction::of_shard();
+            transaction.cause(Effect::Administered(screening.ticket, Administered::Unavailable));
+            self.engine.finish(transaction, io);
+        }
     }
 
     /// Takes a will, or a message with QoS 2, from a session of `from`. A will for a shadow visits the thing's shard first.

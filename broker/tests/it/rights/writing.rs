@@ -143,6 +143,8 @@ pub(super) fn command_by_profile_window(loss: Loss) -> Rounds {
             let earlier = scene.next_publish(SET, 1);
             scene.world.publish(client, earlier);
             scene.lose();
+            // For a sale the lamp has registered in JSON, which replaces its profile.
+            scene.order("bob", &iq("set", "things.example.org", choice));
             let later = scene.next_publish(SET, 1);
             send(scene, client, later);
         });
