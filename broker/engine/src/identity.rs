@@ -193,6 +193,7 @@ impl SessionIdentity {
     }
 
     /// What access rules see; `None` for a plain account without a grant.
+    #[inline]
     pub fn as_deref(&self) -> Option<&Identity> {
         self.0.as_ref().map(|both| &both.0)
     }

@@ -42,12 +42,14 @@ impl Bound {
     }
 
     /// The bound on a stanza or an MQTT packet at a feature level.
+    #[inline]
     pub const fn stanza(bytes: usize, former: usize, level: u32) -> Self {
         let key = "limits.stanza_bytes_max, which by default follows limits.payload_bytes_max";
         Self::new("a stanza or packet", key, bytes).at(level, former)
     }
 
     /// The bound on the XML of an item at a feature level.
+    #[inline]
     pub const fn item(bytes: usize, former: usize, level: u32) -> Self {
         let key = "limits.pubsub.payload_bytes_max, which by default follows limits.payload_bytes_max";
         Self::new("a payload as XML", key, bytes).at(level, former)

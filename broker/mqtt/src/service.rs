@@ -31,6 +31,7 @@ pub struct MqttService<'a> {
 
 impl<'a> MqttService<'a> {
     /// The service for one step.
+    #[inline]
     pub fn new(engine: &'a mut Engine, mqtt: &'a mut Mqtt, pubsub: &'a mut Pubsub, streams: &'a mut Streams) -> Self {
         Self {
             engine,

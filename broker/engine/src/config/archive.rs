@@ -174,6 +174,7 @@ impl Default for Limits {
 
 impl Config {
     /// The archive policy of a served domain, or of a service within one.
+    #[inline]
     pub fn archive_policy(&self, domain: &str) -> &Policy {
         let Policies { default, domains } = &self.archive;
         if domains.is_empty() {

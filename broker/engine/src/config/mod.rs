@@ -225,6 +225,7 @@ impl Config {
     }
 
     /// The shard an address belongs to.
+    #[inline]
     pub fn shard_of(&self, bare: &str) -> ShardId {
         self.map.shard_of(jid::slot(bare))
     }

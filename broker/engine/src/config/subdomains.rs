@@ -30,7 +30,12 @@ impl Subdomain {
     /// Whether an address is the service's. A served domain or a pubsub service that has the name may keep it.
     #[inline]
     pub(crate) fn has(self, config: &Config, to: &Jid) -> bool {
-        let domain = to.domain();
+        self.has_at(config, to, to.domain())
+    }
+
+    /// The same for a caller that has the address's domain at hand.
+    #[inline]
+    fn has_at(self, config: &Config, to: &Jid, domain: &str) -> bool {
         let is_below = |prefix| domain.strip_prefix(prefix).is_some_and(|of| config.serves(of));
         match self {
             Self::Pubsub => to.local().is_none() && config.is_pubsub_service(domain),
@@ -81,12 +86,13 @@ impl Subdomain {
 impl Config {
     /// Whether an address is a service's.
     pub fn is_service(&self, to: &Jid) -> bool {
-        Subdomain::Pubsub.has(self, to)
-            || Subdomain::Rooms.has(self, to)
-            || Subdomain::Things.has(self, to)
-            || Subdomain::Trust.has(self, to)
-            || Subdomain::Upload.has(self, to)
-            || Subdomain::Streams.has(self, to)
+        let domain = to.domain();
+        Subdomain::Pubsub.has_at(self, to, domain)
+            || Subdomain::Rooms.has_at(self, to, domain)
+            || Subdomain::Things.has_at(self, to, domain)
+            || Subdomain::Trust.has_at(self, to, domain)
+            || Subdomain::Upload.has_at(self, to, domain)
+            || Subdomain::Streams.has_at(self, to, domain)
     }
 
     /// The domains that the services of `domain` have (XEP-0030 §4). A configured domain may have taken such a name.

@@ -45,6 +45,7 @@ impl Engine {
     }
 
     /// Whether services may still take an account for the removed one that had its address.
+    #[inline]
     pub fn is_departing(&self, account: &str) -> bool {
         !self.departing.is_empty() && BareJid::parse(account).is_ok_and(|account| self.departing.contains(&account))
     }

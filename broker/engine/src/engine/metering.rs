@@ -12,6 +12,7 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 impl Engine {
     /// The usage and the quotas of domains.
+    #[inline]
     pub fn meter(&self) -> &Meter {
         &self.meter
     }

@@ -308,6 +308,7 @@ impl Engine {
     }
 
     /// See `Shard::id`.
+    #[inline]
     pub fn id(&self) -> ShardId {
         self.id
     }
@@ -361,12 +362,14 @@ impl Engine {
     }
 
     /// The next timestamp of the shard. Stamps strictly increase (docs/design.md §4.8).
+    #[inline]
     pub fn stamp(&mut self, io: &Io<'_>) -> Timestamp {
         self.clock = io.now.0.max(self.clock + 1);
         Timestamp(self.clock)
     }
 
     /// The configuration.
+    #[inline]
     pub fn config(&self) -> &Arc<Config> {
         &self.config
     }
@@ -378,11 +381,13 @@ impl Engine {
     }
 
     /// The cluster's feature level.
+    #[inline]
     pub fn feature_level(&self) -> u32 {
         self.feature_level
     }
 
     /// Whether this is the only cluster node.
+    #[inline]
     pub fn is_alone(&self) -> bool {
         self.alone
     }
@@ -393,6 +398,7 @@ impl Engine {
     }
 
     /// All sessions.
+    #[inline]
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
     }
@@ -418,6 +424,7 @@ impl Engine {
     }
 
     /// The rows, with the writes of all finished transactions.
+    #[inline]
     pub fn rows<'a, 'r: 'a>(&'a self, io: &Io<'r>) -> View<'a> {
         self.overlay.over(io.rows)
     }
@@ -444,6 +451,7 @@ impl Engine {
     }
 
     /// Whether everything that an entity has written is committed.
+    #[inline]
     pub fn is_settled(&self, entity: &str) -> bool {
         self.pipeline.is_committed(self.pipeline.waits_for(Some(entity)))
     }

@@ -58,6 +58,7 @@ impl Engine {
     }
 
     /// See `Shard::flush_may_read`.
+    #[inline]
     pub fn flush_may_read(&self) -> bool {
         self.peers.unreported.contains_key(&self.id) || self.split.is_draining()
     }

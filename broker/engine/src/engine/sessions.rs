@@ -170,6 +170,12 @@ impl Sessions {
         }
     }
 
+    /// Whether an account has more than one session. That is cheaper to know than its sessions.
+    #[inline]
+    pub(crate) fn has_several(&self, bare: &str) -> bool {
+        !self.by_shared_account.is_empty() && self.by_shared_account.contains_key(bare)
+    }
+
     /// The session of an account with this resource.
     pub fn of_resource(&self, bare: &str, resource: &str) -> Option<SessionIndex> {
         let mut indexes = self.of_account(bare).iter().copied();

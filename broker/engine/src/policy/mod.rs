@@ -168,6 +168,7 @@ impl Policies {
     }
 
     /// A number that changes whenever this shard takes on or drops any policy. It means nothing in another process.
+    #[inline]
     pub const fn changes(&self) -> u64 {
         self.changes
     }
@@ -191,6 +192,7 @@ impl Policies {
     }
 
     /// Whether a verdict may read rows: those of owners, or of contracts.
+    #[inline]
     pub const fn read_rows(&self) -> bool {
         self.name_things || self.granted_levels != 0
     }

@@ -51,6 +51,7 @@ pub struct PubsubService<'a> {
 
 impl<'a> PubsubService<'a> {
     /// The service for one step.
+    #[inline]
     pub fn new(engine: &'a mut Engine, pubsub: &'a mut Pubsub) -> Self {
         Self { engine, pubsub }
     }

@@ -18,6 +18,7 @@ pub struct Credit {
 
 impl Credit {
     /// Counts a message, and returns whether there is room for it.
+    #[inline]
     pub fn take(&mut self, bytes: usize, bytes_max: usize) -> bool {
         let has_room = self.offered - self.echoed <= bytes_max as u64;
         self.offered += bytes as u64;
@@ -25,6 +26,7 @@ impl Credit {
     }
 
     /// The number of the probe that is due.
+    #[inline]
     pub fn probe(&mut self, bytes_max: usize) -> Option<u64> {
         (self.offered - self.probed > bytes_max as u64 / PROBES).then(|| {
             self.probed = self.offered;

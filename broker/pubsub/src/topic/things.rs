@@ -20,6 +20,7 @@ pub const THINGS: &str = "$things/";
 pub const CLAIM: &str = "$things/claim";
 
 /// Whether a publish to this topic is for the things service. Other topics below [`THINGS`] are ordinary.
+#[inline]
 pub fn is_for_service(topic: &str) -> bool {
     let action = topic.strip_prefix(THINGS);
     matches!(

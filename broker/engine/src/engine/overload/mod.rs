@@ -175,6 +175,7 @@ impl Overload {
 
 impl Engine {
     /// See `Shard::has_shed`.
+    #[inline]
     pub fn has_shed(&self) -> bool {
         matches!(self.overload.state, State::Shedding { offered, .. } if offered.all > 0)
     }

@@ -49,6 +49,7 @@ impl Accounts {
     }
 
     /// Whether no account is left out.
+    #[inline]
     pub fn is_everybody(&self) -> bool {
         !self.only && self.listed.is_empty()
     }

@@ -77,7 +77,7 @@ fn decide(facts: &Facts<'_>, writer: &Party<'_, '_>, target: &Target<'_>) -> Res
     match *target {
         Target::Topic(action, topic, label) => {
             facts.check_bars(writer)?;
-            let service_bytes = topic.bytes().position(|byte| byte == b'/').map_or(0, |at| at + 1);
+            let service_bytes = memchr::memchr(b'/', topic.as_bytes()).map_or(0, |at| at + 1);
             reserved_for_broker(config, &topic[service_bytes..]).map_or(Ok(()), Err)?;
             facts.check_rules(writer, Attempt::Topic(action, topic))?;
             label.map_or(Ok(()), |label| check_clearance(writer, label, Holder::Sender))

@@ -67,6 +67,7 @@ impl Repeats {
     }
 
     /// Whether this stanza has come before; remembers it.
+    #[inline]
     pub fn is_repeat(&mut self, origin: Origin, elapsed: Duration) -> bool {
         self.next_period(elapsed);
         let repeat = self.contains(origin);

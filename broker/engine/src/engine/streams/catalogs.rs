@@ -22,6 +22,7 @@ pub struct Definition {
 
 impl Catalogs {
     /// Whether no domain has a stream.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -40,6 +40,7 @@ pub(super) struct State {
 
 impl Engine {
     /// The catalogs of all domains, with the changes of all finished transactions.
+    #[inline]
     pub fn catalogs(&self) -> &Catalogs {
         &self.streams.catalogs
     }

@@ -92,6 +92,7 @@ impl Message {
     }
 
     /// The bound that the message exceeds in every stored form: that on payloads, or that on an `item`.
+    #[inline]
     pub fn exceeds(&self, payload_bytes_max: usize, item: Bound) -> Option<Bound> {
         if self.payload.len() > payload_bytes_max {
             return Some(Bound::payload(payload_bytes_max));
@@ -100,6 +101,7 @@ impl Message {
     }
 
     /// Whether it asks to be kept: by its QoS, or as a retained value. One that deletes a retained value does not.
+    #[inline]
     pub fn needs_room(&self) -> bool {
         if self.retain {
             !self.payload.is_empty()

@@ -445,6 +445,7 @@ pub const SECOND: u64 = 1_000_000;
 
 impl Request {
     /// The message that it publishes, if that has QoS 0 and is not retained.
+    #[inline]
     pub fn volatile_message(&self) -> Option<&Message> {
         match &self.action {
             Some(Action::Publish(publish)) if publish.message.is_volatile() => Some(&publish.message),

@@ -68,6 +68,7 @@ pub enum PeerBody {
 
 impl PeerBody {
     /// The effect that sends it.
+    #[inline]
     pub fn to(self, shard: ShardId, call: u64) -> Effect {
         let body = Some(self);
         Effect::Peer(shard, ToPeer::Mqtt(Box::new(PeerMessage { call, body })))
@@ -128,6 +129,7 @@ pub struct Publish {
 
 impl Publish {
     /// Whether it is a will, which no connection has sent.
+    #[inline]
     pub fn is_will(&self) -> bool {
         self.connection == 0
     }
@@ -217,6 +219,7 @@ impl Audience {
     }
 
     /// The shard that delivers to it.
+    #[inline]
     pub fn shard(&self) -> ShardId {
         ShardId(self.shard as u16)
     }
@@ -298,6 +301,7 @@ impl Deliver {
     }
 
     /// The service, which is the entity whose batches keep deliveries in order.
+    #[inline]
     pub fn service(&self) -> &str {
         account_of(&self.publication.topic)
     }
@@ -505,6 +509,7 @@ pub fn transaction_of_topic(topic: &str) -> Transaction {
 
 impl Message {
     /// Whether it is neither acknowledged nor retained, and so needs no row.
+    #[inline]
     pub fn is_volatile(&self) -> bool {
         self.qos == 0 && !self.retain
     }
@@ -519,8 +524,7 @@ impl Message {
 
 /// The bare JID in a client's full JID.
 pub fn account_of(client: &str) -> &str {
-    // For a few bytes this is faster than a search for a character.
-    let end = client.bytes().position(|byte| byte == b'/');
+    let end = memchr::memchr(b'/', client.as_bytes());
     end.and_then(|end| client.get(..end)).unwrap_or(client)
 }
 

@@ -23,7 +23,7 @@ impl Engine {
         let (Some(session), Kind::Message(kind)) = (self.sessions.get(sender), stanza.kind) else {
             return;
         };
-        if self.sessions.of_account(session.full.bare_str()).len() < 2 {
+        if !self.sessions.has_several(session.full.bare_str()) {
             return;
         }
         let (account, session) = (session.full.bare(), session.id);
@@ -46,6 +46,9 @@ impl Engine {
         forward: &Forward,
         io: &mut Io<'_>,
     ) {
+        if !indexes.is_empty() && !self.sessions.has_several(account.as_str()) {
+            return;
+        }
         let (session, frame, stanza) = (forward.session, forward.frame, &forward.stanza);
         // A message from one of the account's own resources was copied when it was sent.
         let from = stanza.from.as_ref();
