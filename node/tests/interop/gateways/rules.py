@@ -38,9 +38,9 @@ def apply(node: Node, text: str) -> None:
     node.command("policy", "apply", str(file))
 
 
-def ruled(bench: Bench) -> tuple[Node, Api, Api]:
+def ruled(bench: Bench, open_topics: str = "false") -> tuple[Node, Api, Api]:
     listeners = [f"gateway.{name}.listen={bench.host}:{port}" for name, port in PORTS.items()]
-    node, device = single(bench, f"gateway.callbacks.allow={bench.host}", "pubsub.open_topics=false", *listeners)
+    node, device = single(bench, f"gateway.callbacks.allow={bench.host}", f"pubsub.open_topics={open_topics}", *listeners)
     node.command("user", "set", "romeo", "--role", "backend")
     apply(node, RULES)
     backend = device.as_user("romeo")
@@ -129,7 +129,7 @@ def check_open_subscriptions_get_nothing_once_the_right_is_gone(bench: Bench) ->
 
 
 def check_onem2m_announces_no_container_that_the_subscriber_may_not_read(bench: Bench) -> None:
-    node, _, _ = ruled(bench)
+    node, _, _ = ruled(bench, open_topics="true")
     everything = '[[rule]]\nwho = ["*"]\nallow = ["publish", "subscribe"]\ntopics = ["#"]\n'
     apply(node, f'{everything}[[rule]]\nwho = ["juliet"]\ndeny = ["subscribe"]\ntopics = ["closed"]\n')
     juliet, romeo = (Mca(bench, name, PORTS["onem2m"]) for name in ("juliet", "romeo"))
