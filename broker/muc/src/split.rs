@@ -7,7 +7,7 @@ use heronry_broker_engine::engine::Config;
 use heronry_broker_engine::split::Heirs;
 use heronry_broker_engine::tables::Table;
 
-/// The heirs of a row, as [`heronry_broker_top::services::heirs::heirs`] defines them.
+/// The heirs of a row, as `broker/src/services/heirs.rs` defines them.
 pub fn heirs(config: &Config, table: Table, rest: &[u8]) -> Heirs {
     let last = std::str::from_utf8(rest).ok().and_then(|rest| rest.split_once('\0'));
     let last = last.map(|(_, last)| last);

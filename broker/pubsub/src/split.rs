@@ -12,7 +12,7 @@ use heronry_broker_engine::split::Heirs;
 use heronry_broker_engine::tables::Table;
 use heronry_broker_engine::topic_index::is_wild;
 
-/// The heirs of a row, as [`heronry_broker_top::services::heirs::heirs`] defines them.
+/// The heirs of a row, as `broker/src/services/heirs.rs` defines them.
 pub fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&Value>) -> Heirs {
     let of_subscriber = |jid: Jid| jid::slot(config.entity_of(&jid).as_str());
     let slot = match table {

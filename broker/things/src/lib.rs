@@ -30,7 +30,6 @@ pub(crate) use info::SPECS;
 pub(crate) use listing::Listing;
 pub use profiles::Profile;
 pub use rollouts::requests::check_rollout;
-#[cfg(feature = "testkit")]
 pub use row::is_row;
 
 pub use shard::profiles::{ProfilePublish, has_profile, may_still_command, thing_hears};

@@ -1,5 +1,5 @@
 //! MQTT connection at its edge, without I/O: login, keep-alive, aliases and flow control. Sessions and topics are the
-//! shards' ([`heronry_broker_mqtt::link`]).
+//! shards' ([`heronry_broker_engine::link::mqtt`]).
 //!
 //! It is a state of [`Connection`], so sockets, admission, bans and leader changes are handled as for XMPP. Section
 //! numbers refer to MQTT 5.

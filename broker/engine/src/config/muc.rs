@@ -1,5 +1,5 @@
 //! Settings and limits of room services: what the operator decides. What a room's owner decides is in
-//! [`super::config`].
+//! the room's configuration.
 
 use crate::engine::Creators;
 use heronry_units as units;

@@ -82,7 +82,7 @@ impl Sessions {
         }
     }
 
-    /// The [publisher](QueueRow::publisher) for a row of this client.
+    /// The `publisher` for a row of this client.
     #[inline]
     pub(super) fn publisher_for(&self, engine: &Engine, name: &str, deliver: &Deliver, io: &Io<'_>) -> Option<String> {
         let is_needed = deliver.readers.are_of_shadow || self.has_profile(engine, name, io);

@@ -7,8 +7,8 @@
 //! - Access: [`relations`] queries rosters; [`grants`] reports their changes; [`closing`] applies a stricter access
 //!   model; [`blocked`] applies blocklists.
 //! - Notifications: [`notifying`] notifies this shard's subscribers, [`fanout`] one slice of them, and
-//!   [`shortcuts`] those whose session the node's actor knows; [`followers`] writes their rows and [`subscribers`] reads
-//!   them; [`digests`] combines notifications; [`contacts`] and [`directed_presence`] have the recipients of accounts'
+//!   [`shortcuts`] those whose session the node's actor knows; [`followers`] writes their rows;
+//!   [`digests`] combines notifications; [`contacts`] and [`directed_presence`] have the recipients of accounts'
 //!   nodes that need no subscription.
 //! - Cleanup: [`housekeeping`] does periodic work; [`departing`] forgets removed accounts.
 

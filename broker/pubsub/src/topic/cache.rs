@@ -23,7 +23,7 @@ pub(super) struct Cache {
 struct Entry {
     access: Arc<Access>,
     unstored: Option<Unstored>,
-    /// The count of [changes](owners::changes) of owners when it was made.
+    /// The count of [changes](Engine::owner_changes) of owners when it was made.
     owner_changes: u64,
 }
 

@@ -6,7 +6,7 @@
 //! `history` applies a policy's `keep`, and `home` keeps other domains from making topics.
 //! `import` takes the retained values of another broker, and `recording` gives messages to streams.
 //! `states` has the retained values that say whether devices are connected, and `bridging` takes what sinks bring in.
-//! `index` matches filters, `credit` bounds QoS 0, `peer` has the messages between shards, and `rows` the stored forms.
+//! `credit` bounds QoS 0, and `rows` has the stored forms.
 //! `usage` removes the topics that nobody needs, and `things` has those of things and their shadows.
 //! `screening` keeps all other publishes off those.
 //! `browsing` answers operators, with `level` for the tree of topics and `watch` for live views and rates.

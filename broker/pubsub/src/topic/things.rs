@@ -37,12 +37,12 @@ pub const PUBLISHED: &str = "published";
 /// would get the publish.
 pub const COMMAND: &str = "command";
 
-/// The application condition of a refusal that the client has been told on [`EVENTS`].
+/// The application condition of a refusal that the client has been told on `$things/events`.
 pub const TOLD: &str = "told";
 
 /// A view of the MQTT clients of a shard's accounts, wherever their sessions are.
 pub trait Listeners {
-    /// Whether a connected client of the account has subscribed to [`EVENTS`], to a delta of the account's shadows, or to
+    /// Whether a connected client of the account has subscribed to `$things/events`, to a delta of the account's shadows, or to
     /// a command of its profile.
     fn listens(&self, config: &Config, account: &BareJid, topic: &str) -> bool;
 

@@ -255,7 +255,7 @@ impl StreamsService<'_> {
         }
     }
 
-    /// A part that was [awaited](heronry_broker_engine::engine::streams::Parts::await_records) has committed records.
+    /// A part that was awaited has committed records.
     pub(super) fn feed_consumers(&mut self, part: PartId, io: &mut Io<'_>) {
         let waiting = self
             .streams

@@ -17,7 +17,7 @@ pub enum Progress {
     NeedsRows,
     /// All its slices are delivered without a row, to these clients.
     Delivered(Vec<Box<str>>),
-    /// Its last slice is committed, with its [note].
+    /// Its last slice is committed, with its note.
     Noted,
 }
 

@@ -348,7 +348,7 @@ impl Parts {
         (records, woken)
     }
 
-    /// See [`cut`](super::cut).
+    /// See `Engine::cut_part`.
     pub(super) fn cut(
         &mut self,
         meter: &Meter,
