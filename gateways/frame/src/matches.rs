@@ -123,8 +123,7 @@ impl Matches {
     /// Says that a value is dealt with. The broker hears of it when [`next`](Self::next) reads again.
     pub fn accept(&mut self, found: &Match) {
         // A closed session cannot ask for the right to a value, so the broker has to keep that for the next connection.
-        let is_open = || unconstrained(self.wildcards.session.closed()).now_or_never().is_none();
-        if found.packet_id != 0 && is_open() {
+        if found.packet_id != 0 && !self.wildcards.session.is_closed() {
             self.connection.send(&Packet::PubAck(Ack::new(found.packet_id)));
         }
     }

@@ -9,6 +9,7 @@ mod migration;
 pub(crate) mod mqtt;
 mod omi;
 mod smallest;
+mod wildcards;
 
 use std::{path::Path, process::Command};
 
