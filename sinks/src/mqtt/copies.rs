@@ -1,10 +1,12 @@
 //! Copies of a site's disks, and earlier states of them. Their hops have the stream and the generation of the original, so
 //! the centre would take the records of one for repeats of the other's.
 //!
-//! The centre drops no record that is later than the last of its part, which it names in CONNACK. A site sends an earlier
-//! one only if it has that last record, or else under a new generation.
+//! The centre drops no record that is later than the last of its part, which it names in CONNACK. A site that lacks
+//! that record takes a new generation. A restored site cannot tell a copy's record from its original's, so no hop covers the
+//! time before its sender's start.
 
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
 use super::{Bridge, Note};
 use crate::{Problem, RecordId};
@@ -24,38 +26,70 @@ impl Bridge {
         fork.map_or(self.context.generation, |fork| fork.generation)
     }
 
-    /// Notes a fork if the centre would drop one of these records because of a copy's. That ends the connection with a
+    /// The stream in the hop of a record with this time. The original of a restored cluster may have sent the older ones.
+    pub(super) fn stream_of(&self, at: u64) -> u64 {
+        let mut restores = self.context.cluster.restores().into_iter();
+        restores
+            .rfind(|restored_at| *restored_at <= at)
+            .unwrap_or(self.context.stream_id)
+    }
+
+    /// The time after which a part has had no other record before the one of `at`, whose predecessor has the time
+    /// `former`. This process may run on a copy, whose original has got records before it started.
+    pub(super) fn vouched_after(&self, former: u64, at: u64) -> u64 {
+        let started_at = self.context.cluster.started_at();
+        if started_at < at {
+            former.max(started_at)
+        } else {
+            former
+        }
+    }
+
+    /// Notes a fork if the centre's last record in the part of one of these is a copy's. That ends the connection with a
     /// problem, and the next one has the new generation.
     pub(super) async fn part_from_copy(&mut self, ids: &[RecordId]) -> Result<(), Problem> {
         if self.link.crossed.is_empty() {
             return Ok(());
         }
-        let (cluster, generation) = (&self.context.cluster, self.generation());
-        // A restored cluster lacks the last records of its original, and has all older ones in common with it.
-        let (stream, restored_at) = (self.context.copy(), cluster.restores().pop().unwrap_or_default());
-        for id in ids.iter().filter(|id| id.at >= restored_at) {
+        for id in ids {
+            let (stream, generation) = (self.stream_of(id.at), self.generation());
             let key = (stream, generation, id.part);
-            let Some(&last) = self.link.crossed.get(&key).filter(|last| id.at <= **last) else {
+            let Some(&last) = self.link.crossed.get(&key) else {
                 continue;
             };
-            if !cluster.has_position(id.part, last).await? {
-                let fork = Some(Fork {
-                    of: self.context.generation,
-                    generation: (cluster.now().as_micros() as u64).max(generation + 1),
-                });
-                let note = Note {
-                    fork,
-                    ..self.note.clone()
-                };
-                note.save(&self.context).await?;
-                return Err(Problem(
-                    "a copy or a later state of this cluster's disks has sent records to the other broker, so the bridge \
-                     connects again and keeps its own apart from them"
-                        .to_owned(),
-                ));
+            if !self.context.cluster.has_position(id.part, last).await? {
+                if stream == self.context.copy() {
+                    return self.fork().await;
+                }
+                // A restored cluster lacks the last records of its original, and has all older ones in common with it.
+                if id.at <= last {
+                    warn!(
+                        sink = self.context.sink,
+                        "records from before the restore count as sent by the original; if a copy of its disks has run \
+                         beside it and used the bridge, `heronry sink seek` sends them again"
+                    );
+                    self.link.crossed.retain(|(it, ..), _| *it != stream);
+                }
             }
             self.link.crossed.remove(&key);
         }
         Ok(())
+    }
+
+    async fn fork(&mut self) -> Result<(), Problem> {
+        let fork = Some(Fork {
+            of: self.context.generation,
+            generation: (self.context.cluster.now().as_micros() as u64).max(self.generation() + 1),
+        });
+        let note = Note {
+            fork,
+            ..self.note.clone()
+        };
+        note.save(&self.context).await?;
+        Err(Problem(
+            "a copy or a later state of this cluster's disks has sent records to the other broker, so the bridge connects \
+             again and keeps its own apart from them"
+                .to_owned(),
+        ))
     }
 }

@@ -306,19 +306,11 @@ impl Bridge {
             .get_mut(&part)
             .filter(|_| publish.qos == QoS::AtLeastOnce);
         let after = last.map_or(at, |last| std::mem::replace(last, at));
-        // The original of a restored cluster may have sent the older records already.
-        let copy = self
-            .context
-            .cluster
-            .restores()
-            .into_iter()
-            .rfind(|restored_at| *restored_at <= at);
-        let (stream, generation) = (copy.unwrap_or(self.context.stream_id), self.generation());
         let hop = Hop {
-            stream,
-            generation,
+            stream: self.stream_of(at),
+            generation: self.generation(),
             part,
-            after,
+            after: self.vouched_after(after, at),
             at,
             digest: digest(&record.topic, &record.payload),
         };

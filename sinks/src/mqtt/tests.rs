@@ -226,7 +226,7 @@ fn original(restores: Vec<u64>) -> Arc<Memory> {
 
 #[tokio::test]
 async fn a_record_behind_that_of_a_copy_crosses_under_a_new_generation() {
-    for lasts in [&[20][..], &[1, 20]] {
+    for lasts in [&[20][..], &[1, 20], &[5]] {
         let site = original(Vec::new());
         assert_eq!(hop_behind(lasts, 1, &site).await, None);
         let hop = hop_behind(&[20], 1, &site).await.unwrap();
@@ -238,10 +238,21 @@ async fn a_record_behind_that_of_a_copy_crosses_under_a_new_generation() {
 }
 
 #[tokio::test]
-async fn a_repeat_keeps_its_generation_and_so_does_a_record_that_no_copy_covers() {
-    for (last, restores) in [(10, vec![]), (15, vec![]), (5, vec![]), (20, vec![30])] {
+async fn a_site_that_has_the_last_record_keeps_its_generation_and_so_does_a_restored_one() {
+    for (last, restores) in [(10, vec![]), (15, vec![]), (4, vec![]), (20, vec![30])] {
         let hop = hop_behind(&[last], 1, &original(restores)).await.unwrap();
         assert_eq!((hop.stream, hop.generation), (1, 1));
+    }
+}
+
+#[tokio::test]
+async fn no_hop_covers_the_time_before_the_start_of_its_sender() {
+    for (started_at, after) in [(7, 7), (10, 0), (12, 0)] {
+        let site = Arc::new(Memory {
+            started_at,
+            ..Memory::default()
+        });
+        assert_eq!(hop_behind(&[1], 1, &site).await.unwrap().after, after);
     }
 }
 
