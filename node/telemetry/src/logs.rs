@@ -10,7 +10,7 @@ use std::{
 };
 
 use heronry_node_config::{LogFormat, StartError};
-use tracing::{Event, Level, Subscriber};
+use tracing::{Event, Level, Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::{
     EnvFilter, Layer, Registry, fmt,
     layer::{Context, SubscriberExt as _},
@@ -70,6 +70,19 @@ fn with_crate_of_broker(path: &str) -> String {
     }
 }
 
+/// Refuses a filter that is one word, and neither a level nor a known module. It would be taken for a module, and let no
+/// line pass.
+fn check_spelling(filter: &str) -> Result<(), StartError> {
+    let word = filter.trim();
+    let is_module = word.starts_with("heronry") || word == "audit" || QUIET.iter().any(|(it, _)| *it == word);
+    if is_module || !word.chars().all(char::is_alphabetic) || word.parse::<LevelFilter>().is_ok() {
+        return Ok(());
+    }
+    Err(StartError::Failed(format!(
+        "`{word}` is no log level: write error, warn, info, debug or trace, or `info,{word}=debug` for a module"
+    )))
+}
+
 /// The filter with what holds whatever it says, and what holds unless it says otherwise.
 fn complete(filter: &str) -> Result<EnvFilter, StartError> {
     let unreadable = |error| StartError::Failed(format!("the log filter `{filter}` cannot be read: {error}"));
@@ -99,6 +112,7 @@ static FILTER: OnceLock<(Mutex<String>, reload::Handle<EnvFilter, Registry>)> = 
 /// # Errors
 /// When it cannot be read, or lines are not written by [`logs`].
 pub fn set_log_filter(filter: &str) -> Result<(), StartError> {
+    check_spelling(filter)?;
     let complete = complete(filter)?;
     let no_logs = || StartError::Failed("this process has no log of its own".to_owned());
     let (said, handle) = FILTER.get().ok_or_else(no_logs)?;
@@ -125,6 +139,9 @@ pub fn log_filter() -> String {
 /// # Errors
 /// When the filter cannot be read, or logs have been set up before.
 pub fn logs(filter: &str, format: LogFormat, bytes_max: usize) -> Result<(), StartError> {
+    // A misspelt level does not keep a broker from starting.
+    let misspelt = check_spelling(filter).err();
+    let filter = if misspelt.is_some() { "info" } else { filter };
     let (layer, handle) = reload::Layer::new(complete(filter)?);
     let writer = LogWriter::start(std::io::stderr(), bytes_max)
         .map_err(|error| StartError::Failed(format!("the thread that writes the log cannot be started: {error}")))?;
@@ -141,6 +158,9 @@ pub fn logs(filter: &str, format: LogFormat, bytes_max: usize) -> Result<(), Sta
     let _ = WRITER.set(writer);
     let _ = FILTER.set((Mutex::new(filter.to_owned()), handle));
     panic::set_hook(Box::new(log_panic));
+    if let Some(error) = misspelt {
+        tracing::warn!(%error, "the log filter is `info`");
+    }
     Ok(())
 }
 
@@ -238,6 +258,27 @@ mod tests {
             enabled("heronry_node=debug,heronry_node::node::split=off"),
             [true, true, false]
         );
+    }
+
+    #[test]
+    fn a_misspelt_level_is_not_taken_for_a_module() {
+        for filter in ["debgu", "warning", " verbose"] {
+            let error = set_log_filter(filter).unwrap_err().to_string();
+            assert!(error.contains("is no log level"), "{error}");
+        }
+        for filter in [
+            "",
+            "DEBUG",
+            "off",
+            "audit",
+            "heronry",
+            "openraft",
+            "tokio_postgres",
+            "warn,tower",
+            "tower=debug",
+        ] {
+            assert!(check_spelling(filter).is_ok(), "{filter}");
+        }
     }
 
     #[test]
