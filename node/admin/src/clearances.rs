@@ -25,12 +25,18 @@ pub(super) struct Clearances {
     labels: BTreeMap<String, Vec<String>>,
     /// By domain and clearance: the first account that has it, and how many do.
     unknown: BTreeMap<(String, String), (BareJid, u64)>,
+    /// The first attribute that is [`CLEARANCE`] in other capitals, and its account.
+    misspelt: Option<(String, BareJid)>,
 }
 
 impl Clearances {
     /// Compares the clearance among an account's attributes, if it has one.
     pub(super) async fn add(&mut self, admin: &AdminService, account: &BareJid, attributes: &BTreeMap<String, String>) {
         let Some(clearance) = attributes.get(CLEARANCE).filter(|name| !name.is_empty()) else {
+            let mut keys = attributes.iter().filter(|(_, value)| !value.is_empty());
+            if let Some((key, _)) = keys.find(|(key, _)| key.eq_ignore_ascii_case(CLEARANCE)) {
+                self.misspelt.get_or_insert_with(|| (key.clone(), account.clone()));
+            }
             return;
         };
         if !self.labels.contains_key(account.domain()) {
@@ -53,7 +59,10 @@ impl Clearances {
                 labels.unwrap_or_default()
             )
         };
-        self.unknown.iter().map(sentence).collect()
+        let misspelt = self.misspelt.iter().map(|(key, account)| {
+            format!("the attribute {key:?} of {account} gives no clearance, because only {CLEARANCE:?} does")
+        });
+        self.unknown.iter().map(sentence).chain(misspelt).collect()
     }
 
     fn compare(&mut self, account: &BareJid, clearance: &String) {

@@ -173,7 +173,8 @@ fn no_subscription(found: &WhyNotReply, device: &Device) -> Option<(Outcome, Str
 fn is_trouble(incident: &Incident, found: &WhyNotReply, now: u64) -> bool {
     let is_denial = [Cause::DeniedPublish, Cause::DeniedSubscribe, Cause::DeniedDelivery].map(Cause::name);
     let is_about_topic = match (&*found.topic, &*incident.topic) {
-        ("", _) | (_, "") => true,
+        ("", _) => true,
+        (_, "") => incident.cause != Cause::DeniedMessage.name(),
         // What rules say now is known.
         (asked, filter) => topic::matches(filter, asked) && !is_denial.contains(&&*incident.cause),
     };
@@ -311,6 +312,7 @@ mod tests {
             Incident { last: LATELY, ..full },
             incident(Kind::Loss, Cause::TooLarge, "other", 1),
             incident(Kind::Loss, Cause::DeniedDelivery, "t", 1),
+            incident(Kind::Refusal, Cause::DeniedMessage, "", 1),
             incident(Kind::Login, Cause::WrongPassword, "", 5),
             incident(Kind::Disconnect, Cause::SocketClosed, "", 1),
         ] {

@@ -49,6 +49,7 @@ async def slixmpp_labels_and_reads(node: Node) -> None:
     send("too early")
     error = (await heard.get())["error"]
     assert (error["condition"], error["text"]) == ("forbidden", "the security label `secret` is above the recipient's clearance")
+    assert "gives no clearance" in node.attempt("user", "set", "romeo", "--attribute", "Clearance=secret").stderr
     node.command("user", "set", "romeo", "--attribute", "clearance=secret")
     send("cleared")
     message = await heard.get()
