@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Administered, Engine, Hooks, Io, Output, Router};
-use crate::policy::{Attempt, Refusal, Rules, RulesAnswer, RulesQuery, RulesRequest, Subject, Tally, Trial, Verdict};
+use crate::policy::{Attempt, Refusal, RulesAnswer, RulesQuery, RulesRequest, Subject, Tally, Trial, Verdict};
 
 /// A dry run ends when its command has not been heard for so long.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -79,11 +79,11 @@ impl<H: Hooks> Router<'_, H> {
     /// Answers `Unknown` if it needs the rules, and `Full` if the domain has another dry run.
     fn go_on_with_trial(&mut self, domain: String, step: &Trial, io: &Io<'_>) -> Administered {
         let Some(at) = self.engine.trials.iter().position(|trial| trial.domain == domain) else {
-            let Some(rules) = Rules::new(&domain, &step.rules) else {
+            if step.rules.is_empty() {
                 return Administered::Unknown;
-            };
+            }
             let policies = &mut Arc::make_mut(&mut self.engine.config).policies;
-            policies.put_on_trial(&domain, Some(rules));
+            policies.put_on_trial(&domain, &step.rules);
             self.engine.trials.push(DryRun {
                 id: step.id,
                 domain,
@@ -112,6 +112,6 @@ impl<H: Hooks> Router<'_, H> {
     fn end_trial(&mut self, at: usize) {
         let trial = self.engine.trials.remove(at);
         let policies = &mut Arc::make_mut(&mut self.engine.config).policies;
-        policies.put_on_trial(&trial.domain, None);
+        policies.put_on_trial(&trial.domain, &[]);
     }
 }

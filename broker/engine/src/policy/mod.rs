@@ -6,10 +6,11 @@
 //! `rules` decides about a `subject` by a `trie` of the rules' `template`s, and `overlap` about a filter. `asking` finds
 //! the rules that govern a topic or a message, and `trial` has operators' questions and the counts of a dry run.
 //! `things` has the rules that follow the `owners` of things, and `grants` the topics that contracts pass on.
-//! `labels` has the catalogue of security labels.
+//! `labels` has the catalogue of security labels. By `interning`, all shards of a process share the index of the rules.
 
 mod asking;
 mod grants;
+mod interning;
 mod labels;
 mod overlap;
 mod owners;
@@ -30,6 +31,7 @@ use std::time::Duration;
 pub use self::asking::Attempt;
 pub(crate) use self::grants::GrantedLevels;
 pub use self::grants::stem_of;
+use self::interning::Interned;
 pub(crate) use self::labels::Holder;
 pub use self::labels::{Bounds, Catalogue, Label, LabelDenial, Level};
 pub use self::labels::{CLEARANCE, LABEL_BYTES_MAX, is_label_name};
@@ -67,7 +69,7 @@ pub struct Policy {
     /// The entries of `[[topics]]`, by their filter with an empty qualifier.
     topics: Index<Entry>,
     shortest_expiry: Option<Duration>,
-    rules: Option<Rules>,
+    rules: Option<Arc<Rules>>,
     catalogue: Option<Arc<Catalogue>>,
     ignores_denied_publish: bool,
     is_provisional: bool,
@@ -94,13 +96,14 @@ pub struct Policies {
     pub granted_levels: u32,
     has_labels: bool,
     changes: u64,
+    interned: Interned,
 }
 
 /// The `expire_after` of an entry that exempts its topics from that of a wider filter.
 const NEVER: Duration = Duration::ZERO;
 
 impl Policy {
-    fn of(domain: &str, row: &PolicyRow) -> Self {
+    fn of(domain: &str, row: &PolicyRow, interned: &Interned) -> Self {
         let mut topics = Index::default();
         for (rank, entry) in row.topics.iter().enumerate() {
             let settings = TopicSettings {
@@ -114,7 +117,7 @@ impl Policy {
             version: row.version,
             topics,
             shortest_expiry: expiries.map(Duration::from_secs).filter(|after| *after != NEVER).min(),
-            rules: Rules::new(domain, &row.rules),
+            rules: interned.rules(domain, &row.rules),
             catalogue: row.catalogue.as_ref().and_then(|row| Catalogue::new(domain, row)),
             ignores_denied_publish: row.ignores_denied_publish,
             is_provisional: row.is_provisional,
@@ -122,8 +125,9 @@ impl Policy {
     }
 
     /// The access rules; `None` if the policy has none.
-    pub const fn rules(&self) -> Option<&Rules> {
-        self.rules.as_ref()
+    #[inline]
+    pub fn rules(&self) -> Option<&Rules> {
+        self.rules.as_deref()
     }
 
     /// Whether a publish that rules refuse is acknowledged to a client of MQTT 3.1.1, instead of ending its connection.
@@ -226,10 +230,10 @@ impl Policies {
         !self.on_trial.is_empty()
     }
 
-    /// Begins a dry run of these rules, or ends the domain's for `None`.
-    pub(crate) fn put_on_trial(&mut self, domain: &str, rules: Option<Rules>) {
-        match rules {
-            Some(rules) => self.on_trial.insert(domain.into(), Arc::new(rules)),
+    /// Begins a dry run of these rules, or ends the domain's if there are none.
+    pub(crate) fn put_on_trial(&mut self, domain: &str, rules: &[RuleRow]) {
+        match self.interned.rules(domain, rules) {
+            Some(rules) => self.on_trial.insert(domain.into(), rules),
             None => self.on_trial.remove(domain),
         };
         self.changed();
@@ -246,7 +250,8 @@ impl Policies {
     }
 
     pub(crate) fn replace(&mut self, domain: &str, row: &PolicyRow) {
-        self.by_domain.insert(domain.into(), Arc::new(Policy::of(domain, row)));
+        self.by_domain
+            .insert(domain.into(), Arc::new(Policy::of(domain, row, &self.interned)));
         self.changed();
     }
 
@@ -256,9 +261,12 @@ impl Policies {
     }
 
     pub(crate) fn replace_all(&mut self, rows: &[(String, PolicyRow)]) {
-        let policies = rows
-            .iter()
-            .map(|(domain, row)| (domain.as_str().into(), Arc::new(Policy::of(domain, row))));
+        let policies = rows.iter().map(|(domain, row)| {
+            (
+                domain.as_str().into(),
+                Arc::new(Policy::of(domain, row, &self.interned)),
+            )
+        });
         self.by_domain = policies.collect();
         self.changed();
     }

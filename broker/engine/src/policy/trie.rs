@@ -1,7 +1,7 @@
 //! The trie of a policy's rules: paths lead through an entry of `who` and then through the levels of a filter.
 //!
-//! A walk costs a few lookups for each level of the topic, however many rules there are, and allocates nothing. Every
-//! shard has its own copy, so nodes are small and lie in one vector.
+//! A walk costs a few lookups for each level of the topic, however many rules there are, and allocates nothing. Nodes
+//! are small and lie in one vector.
 
 use std::hash::BuildHasher as _;
 
