@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 18;
+pub const HIGHEST: u32 = 19;
 
 // Level 2
 
@@ -192,3 +192,8 @@ pub const SHADOW_TOPICS: u32 = 18;
 pub const CHECKED_PARTIES: u32 = 18;
 /// Publishes to the command topics of a profile, about which the thing's shard is asked first.
 pub const COMMAND_TOPICS: u32 = 18;
+
+// Level 19
+
+/// One route for all MQTT clients of a shard that subscribe below their own names.
+pub const PATTERN_ROUTES: u32 = 19;

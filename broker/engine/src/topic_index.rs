@@ -103,17 +103,33 @@ impl<V> Index<V> {
 
     /// Adds or replaces an entry, or removes it for `None`.
     pub fn set(&mut self, key: &str, value: Option<V>) {
+        self.replace(key, value);
+    }
+
+    /// As [`Self::set`]; returns the former value.
+    pub fn replace(&mut self, key: &str, value: Option<V>) -> Option<V> {
         let map = if is_wild(key) { &mut self.wild } else { &mut self.exact };
         match value {
             Some(value) => map.insert(key.into(), value),
             None => map.remove(key),
-        };
+        }
     }
 
     /// Whether an entry has exactly this filter.
     pub fn contains(&self, filter: &str) -> bool {
+        self.owners_of(filter).next().is_some()
+    }
+
+    /// The owners of exactly this filter, in their order.
+    pub fn owners_of<'i, 'f>(&'i self, filter: &'f str) -> impl Iterator<Item = &'i str> + use<'i, 'f, V> {
         let map = if is_wild(filter) { &self.wild } else { &self.exact };
-        of_filter(map, filter).next().is_some()
+        of_filter(map, filter).map(|(key, _)| &key[filter.len() + 1..])
+    }
+
+    /// The keys with a wildcard that are not before this text.
+    pub fn wild_keys_from(&self, from: &str) -> impl Iterator<Item = &str> + use<'_, V> {
+        let later = self.wild.range::<str, _>((Bound::Included(from), Bound::Unbounded));
+        later.map(|(key, _)| &**key)
     }
 
     /// The filter of the first key that is not before this text.

@@ -72,6 +72,7 @@ impl Service for MqttService<'_> {
         self.tick_counters(io);
         self.tick_queues(io);
         self.announce_routes(io);
+        self.sweep_routes(io);
     }
 
     fn drain(&mut self, io: &mut Io<'_>) -> u64 {
@@ -135,7 +136,7 @@ impl Service for MqttService<'_> {
             EffectBody::Screened(screened) => self.topics().screen(transaction, screened, io),
             subscribed @ EffectBody::Subscribed(_) => return Some(subscribed.into()),
             EffectBody::State(state) => self.topics().state_arrives(transaction, state, io),
-            EffectBody::Route(route) => self.topics().set_route(transaction, route),
+            EffectBody::Route(route) => self.route_arrives(transaction, route),
             EffectBody::Announced(()) => self.topics().routes_announced(transaction, source.0),
             EffectBody::Publish(publish) => self.topics().topic_takes_durably(transaction, source.0, publish, io),
             EffectBody::Returned(returned) => self.will_returns(transaction, returned, io),

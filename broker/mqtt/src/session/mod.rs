@@ -11,7 +11,8 @@
 //! `resources` and `messages` are how XMPP sees clients, `things` how twins do, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 //! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
-//! `consuming` makes clients members of the consumers of streams, and `split` announces routes after a split of shards.
+//! `consuming` makes clients members of the consumers of streams, `routing` gives subscriptions their routes, and `split`
+//! announces those after a split of shards.
 //! `relayed` is for the records that the bridge of another Heronry sends.
 
 mod backlog;
@@ -39,6 +40,7 @@ mod resources;
 mod retained;
 mod rights;
 mod routine;
+mod routing;
 mod rowless;
 mod sequencing;
 mod sharing;
@@ -80,6 +82,7 @@ pub struct Sessions {
     further: BTreeMap<Box<str>, usize>,
     /// Subscriptions that are not shared, by qualified filter and client.
     subscriptions: Index<Options>,
+    routing: routing::Routing,
     /// The deadline of each session without a connection.
     deadlines: BTreeSet<(u64, Box<str>)>,
     /// For QoS 0 to edges.

@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::delivering::Recipient;
 use super::lines::Work;
-use super::subscribing::Scope;
+use super::subscribing::{BATCH_WRITES, Scope};
 use super::{FrameRef, Sessions, transaction_of};
 use crate::calls::Call;
 use crate::rows::{SubscriptionRow, subscription_key};
 use crate::{MqttService, Task};
-use heronry_broker_engine::engine::Io;
+use heronry_broker_engine::engine::{Io, Transaction};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::Sequencer;
 use heronry_broker_engine::link::mqtt::peer::{PeerBody, Publication, Read, Reply, account_of, transaction_of_service};
@@ -28,6 +28,9 @@ const LARGE_PAGE_BYTES: usize = 160 << 10;
 /// Topics whose newest message is remembered from one round to the next. Beyond: a value may follow a message without
 /// RETAIN that came before its round.
 const NEWEST_MAX: usize = 16_384;
+
+/// Rounds without a value that the SUBACK of an unchanged subscription waits for, to save a commit.
+const EMPTY_ROUNDS_MAX: u8 = 8;
 
 /// The retained values that a session has not been sent yet.
 #[derive(Debug, Default)]
@@ -44,6 +47,8 @@ pub(super) struct Retrieval {
     flushing: BTreeMap<u32, (Page, usize)>,
     /// The pages of the first round, while a SUBACK waits for all of them.
     before_suback: Option<Vec<Page>>,
+    /// How many further rounds it may wait for, if that has no value.
+    rounds_left: u8,
     /// The stamp of the newest message that the client has been given meanwhile, by topic.
     newest: BTreeMap<Box<str>, u64>,
 }
@@ -86,7 +91,18 @@ impl Retrieval {
 
     /// The first frame of the connection is a SUBSCRIBE, which is answered right before the values of the next round.
     pub(super) fn delay_suback(&mut self) {
-        self.before_suback = Some(Vec::new());
+        (self.before_suback, self.rounds_left) = (Some(Vec::new()), EMPTY_ROUNDS_MAX);
+    }
+
+    /// Has the SUBACK wait for the next round, if the one that ends with this page has no value. Returns whether it does.
+    fn skip_round(&mut self, last: &Page) -> bool {
+        let pages = self.before_suback.iter().flatten().chain([last]);
+        let is_skipped = pages.map(Page::count).sum::<usize>() == 0 && self.rounds_left > 0;
+        if is_skipped {
+            (self.before_suback, self.rounds_left) = (Some(Vec::new()), self.rounds_left - 1);
+            (self.asked, self.open) = (0, 0);
+        }
+        is_skipped
     }
 
     /// Notes that the client is given a publication.
@@ -169,8 +185,12 @@ impl MqttService<'_> {
         };
         let is_done = |retrieval: &mut Box<Retrieval>| retrieval.open == 0 && retrieval.pages.is_empty();
         if let Some(done) = client.retrieval.take_if(is_done) {
-            let filters = done.filters.keys();
-            return filters.for_each(|filter| self.note_retrieved(name, unqualified(filter), io));
+            for filters in Vec::from_iter(done.filters.keys().map(|filter| unqualified(filter))).chunks(BATCH_WRITES) {
+                if let Some(transaction) = self.note_awaiting(name, filters.iter().copied(), false, io) {
+                    self.engine.finish(transaction, io);
+                }
+            }
+            return;
         }
         let frame_ref = client.frame_ref(name, 0);
         let Some(retrieval) = &mut client.retrieval else { return };
@@ -186,14 +206,28 @@ impl MqttService<'_> {
         }
     }
 
-    fn note_retrieved(&mut self, name: &str, filter: &str, io: &mut Io<'_>) {
-        let key = subscription_key(self.engine, name, filter);
-        if let Some(mut row) = self.engine.row_or_log::<SubscriptionRow>(&key, io) {
-            row.awaits_retained = false;
-            let mut transaction = transaction_of(name);
-            transaction.put(key, &row);
-            self.engine.finish(transaction, io);
+    /// The writes that tell a next leader whether subscriptions await retained values; `None` if their rows say so already.
+    pub(super) fn note_awaiting<'f>(
+        &self,
+        name: &str,
+        filters: impl Iterator<Item = &'f str>,
+        awaits_retained: bool,
+        io: &Io<'_>,
+    ) -> Option<Transaction> {
+        let mut transaction = None;
+        for filter in filters {
+            if let Some(row) = self
+                .subscription(name, filter, io)
+                .filter(|row| row.awaits_retained != awaits_retained)
+            {
+                let (key, row) = (
+                    subscription_key(self.engine, name, filter),
+                    SubscriptionRow { awaits_retained, ..row },
+                );
+                transaction.get_or_insert_with(|| transaction_of(name)).put(key, &row);
+            }
         }
+        transaction
     }
 
     pub(crate) fn retained_page_arrives(
@@ -217,6 +251,7 @@ impl MqttService<'_> {
             if reply.reason().is_error() {
                 // That shard has no leader: it is asked again after the others.
                 retrieval.pages.push_back((from, read));
+                retrieval.rounds_left = 0;
             } else if let Some(next) = reply.next {
                 retrieval.pages.push_back((from, Read { from: next, ..read }));
             }
@@ -284,9 +319,35 @@ impl MqttService<'_> {
         self.engine.finish(transaction, io);
     }
 
+    /// The writes that have to precede a SUBACK which waits for this page alone, if values are found or may follow.
+    fn note_before_suback(&self, page: &Page, io: &Io<'_>) -> Option<Transaction> {
+        let name = page.frame_ref.client();
+        let retrieval = self.mqtt.sessions.client(name)?.retrieval.as_deref()?;
+        let earlier = retrieval
+            .before_suback
+            .as_ref()
+            .filter(|it| it.len() + 1 >= retrieval.open)?;
+        let has_values = retrieval.has_pages() || earlier.iter().chain([page]).any(|page| page.count() > 0);
+        let filters = retrieval.filters.keys().map(|filter| unqualified(filter));
+        has_values.then(|| self.note_awaiting(name, filters, true, io))?
+    }
+
     pub(crate) fn deliver_page(&mut self, page: Page, io: &mut Io<'_>) {
         self.mqtt.sessions.delayed -= 1;
         let frame_ref = page.frame_ref.clone();
+        if let Some(mut transaction) = self.note_before_suback(&page, io) {
+            if self
+                .mqtt
+                .sessions
+                .retrieval_of(&frame_ref)
+                .is_some_and(|it| it.skip_round(&page))
+            {
+                return self.retrieve(frame_ref.client(), io);
+            }
+            transaction.cause(Task::Page(Box::new(page)));
+            self.mqtt.sessions.delayed += 1;
+            return self.engine.finish(transaction, io);
+        }
         let Some(retrieval) = self.mqtt.sessions.retrieval_of(&frame_ref) else {
             return;
         };

@@ -6,6 +6,7 @@
 use heronry_rows::RowsError;
 use prost::Message;
 
+use super::routing::TICK_EFFECTS;
 use super::subscribing::Scope;
 use super::{Client, State};
 use crate::MqttService;
@@ -16,9 +17,6 @@ use heronry_broker_engine::link::mqtt::peer::EffectBody;
 use heronry_broker_engine::rows::for_each_row;
 use heronry_broker_engine::shard_map::ShardMap;
 use heronry_broker_pubsub::topic::rows::SplitRow;
-
-/// Routes that are announced in one tick, one filter more or less.
-const ANNOUNCED: usize = 512;
 
 /// A leader's state of the splits that its shard has come from. It is empty in a cluster that has had none.
 #[derive(Debug, Default)]
@@ -74,22 +72,22 @@ impl MqttService<'_> {
     /// Announces the routes of the next filters, as far as the outboxes have room that publishes do not need.
     pub(crate) fn announce_routes(&mut self, io: &mut Io<'_>) {
         let mut announced = 0;
-        while announced < ANNOUNCED
+        while announced < TICK_EFFECTS
             && let Some(from) = &self.mqtt.sessions.splits.unannounced
         {
             let Some(filter) = self.mqtt.sessions.subscriptions.first_filter_from(from) else {
                 return self.end_announcing(io);
             };
             let scope = Scope::of_qualified(self.engine.config(), filter.to_owned(), None);
-            let owed_max = self.engine.config().limits.pubsub.outbox_max / 2;
-            let is_behind = |to| self.engine.peers().pressure(to, io.elapsed).owed > owed_max;
-            if scope.shards().any(is_behind) {
+            if self.is_behind(scope.shards(), io) {
                 return;
             }
             let mut transaction = Transaction::of_shard();
-            self.send_routes(&mut transaction, "", &scope, Some(Options::default()), false, io);
+            if self.needs_route(&mut transaction, &scope.filter, io) {
+                self.send_routes(&mut transaction, "", &scope, Some(Options::default()), false, io);
+            }
+            announced += transaction.effects.len().max(1);
             self.engine.finish(transaction, io);
-            announced += scope.shards().count().max(1);
             // The keys of a filter go on with a zero byte.
             self.mqtt.sessions.splits.unannounced = Some(scope.filter + "\u{1}");
         }

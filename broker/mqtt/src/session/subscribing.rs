@@ -1,12 +1,12 @@
-//! Subscriptions (§3.8, §3.10). Each is a row of its session; the first one to a filter in a shard adds the filter's
-//! routes, the last one removes them.
+//! Subscriptions (§3.8, §3.10). Each is a row of its session, and needs a [route](super::routing).
 //!
-//! Each filter is a batch of its own, since one with a wildcard has an effect for every shard.
+//! Each filter of a request is a batch of its own, since one with a wildcard may have an effect for every shard.
 
 use prost::Message;
 
 use super::frames::Running;
 use super::retained::Retrieval;
+use super::routing::Withdrawal;
 use super::{FrameRef, State, qualified, things, transaction_of};
 use crate::MqttService;
 use crate::calls::Call;
@@ -15,8 +15,7 @@ use heronry_broker_engine::devices::Incident;
 use heronry_broker_engine::engine::{Config, Io, RefusalReason, Transaction};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::address::ID_BYTES_MAX;
-use heronry_broker_engine::link::mqtt::peer::RouteRow;
-use heronry_broker_engine::link::mqtt::peer::{EffectBody, PeerBody, Read, Route, account_of};
+use heronry_broker_engine::link::mqtt::peer::{PeerBody, Read, account_of};
 use heronry_broker_engine::link::mqtt::{Filter, Options};
 use heronry_broker_engine::quotas::Figure;
 use heronry_broker_engine::topic_index::{is_private, is_system, is_wild, unqualified};
@@ -25,6 +24,12 @@ use heronry_rows::{Key, Value};
 
 /// With more frames than these behind it, a SUBACK does not wait for retained values: each would cost a round trip.
 const POSTPONED_MAX: usize = 16;
+
+/// A session that ends with more subscriptions than these leaves the routes of its wildcards to the sweep.
+const FEW_FILTERS: usize = 8;
+
+/// Writes of subscriptions in one batch, one filter more or less. With the longest filters they have about 128 KiB.
+pub(super) const BATCH_WRITES: usize = 64;
 
 /// Why `$share/GROUP/$queue/…` is refused.
 const SHARED_QUEUE: &str =
@@ -52,7 +57,7 @@ impl Granted {
 pub(super) struct Scope<'f> {
     /// Qualified, without `$share/group/`.
     pub(super) filter: String,
-    group: Option<&'f str>,
+    pub(super) group: Option<&'f str>,
     /// The shards with topics that may match.
     shards: std::ops::Range<u16>,
 }
@@ -151,7 +156,8 @@ impl MqttService<'_> {
         if consumer.is_some() && scope.group.is_some() {
             return Err(Reason::TOPIC_FILTER_INVALID);
         }
-        let is_new = !self.is_subscribed(name, filter, io);
+        let former = self.subscription(name, filter, io);
+        let is_new = former.is_none();
         if is_new && !self.mqtt.sessions.is(name, |client| client.subscriptions < max) {
             return Err(Reason::QUOTA_EXCEEDED);
         }
@@ -175,7 +181,9 @@ impl MqttService<'_> {
                 .opening
                 .insert(index_key(&scope.filter, name).into(), io.elapsed);
         }
-        self.set_subscription(name, filter, Some(row), io);
+        // A client that returns has often no retained value to get, so its row says so only when one is found.
+        let unchanged = former.filter(|former| former.options == options && awaits_retained);
+        self.set_subscription(name, filter, unchanged.or(Some(row)), io);
         Ok((scope, row))
     }
 
@@ -213,9 +221,23 @@ impl MqttService<'_> {
     /// The routes of a SUBSCRIBE are in place. Subscriptions that topics have refused are removed, and the others get
     /// their SUBACK and their retained values.
     pub(super) fn subscriptions_routed(&mut self, name: &str, frame: u64, done: Running, io: &mut Io<'_>) {
-        let was_retrieving = self.mqtt.sessions.is(name, |client| {
-            client.retrieval.as_deref().is_some_and(Retrieval::has_begun)
-        });
+        let Some(client) = self.mqtt.sessions.client(name) else {
+            return;
+        };
+        let may_wait = client.state == State::Connected
+            && !client.retrieval.as_deref().is_some_and(Retrieval::has_begun)
+            && client
+                .frames
+                .as_ref()
+                .is_some_and(|frames| frames.running() < POSTPONED_MAX);
+        let awaiting = done.granted.iter().filter(|it| it.row.awaits_retained && !may_wait);
+        if let Some(transaction) = self.note_awaiting(name, awaiting.map(|it| &*it.filter), true, io) {
+            let frame_ref = client.frame_ref(name, frame);
+            if let Some(frames) = self.mqtt.sessions.frames_of(&frame_ref) {
+                frames.postpone(frame, done);
+            }
+            return self.finish_step(transaction, frame_ref, Reason::SUCCESS, io);
+        }
         for Granted { part, filter, row, .. } in &done.granted {
             if let Some(reason) = done.reasons.get(*part).filter(|reason| Reason(**reason).is_error()) {
                 io.count_refusal(RefusalReason::MqttSubscribe);
@@ -232,7 +254,6 @@ impl MqttService<'_> {
         };
         let Some(frames) = &mut client.frames else { return };
         frames.postpone(frame, done);
-        let may_wait = !was_retrieving && frames.running() <= POSTPONED_MAX && client.state == State::Connected;
         match client
             .retrieval
             .as_mut()
@@ -278,11 +299,12 @@ impl MqttService<'_> {
     }
 
     pub(super) fn is_subscribed(&self, name: &str, filter: &str, io: &Io<'_>) -> bool {
-        let row = || {
-            self.engine
-                .row_or_log::<SubscriptionRow>(&subscription_key(self.engine, name, filter), io)
-        };
-        self.mqtt.sessions.is(name, |client| client.subscriptions > 0) && row().is_some()
+        self.subscription(name, filter, io).is_some()
+    }
+
+    pub(super) fn subscription(&self, name: &str, filter: &str, io: &Io<'_>) -> Option<SubscriptionRow> {
+        let has_any = self.mqtt.sessions.is(name, |client| client.subscriptions > 0);
+        has_any.then(|| self.engine.row_or_log(&subscription_key(self.engine, name, filter), io))?
     }
 
     /// Adds, changes or removes a subscription with its routes. Returns whether there was one.
@@ -293,46 +315,67 @@ impl MqttService<'_> {
         row: Option<SubscriptionRow>,
         io: &mut Io<'_>,
     ) -> bool {
-        let existed = self.is_subscribed(name, filter, io);
-        let client = self.mqtt.sessions.clients.get_mut(name);
-        let Some(client) = client.filter(|_| existed || row.is_some()) else {
-            return false;
-        };
-        client.subscriptions = client.subscriptions + u32::from(row.is_some()) - u32::from(existed);
-        let change = i64::from(row.is_some()) - i64::from(existed);
-        self.mqtt.sessions.tally.count(name, Figure::Subscriptions, change);
-        let connected = client.has_connection();
-        let mut transaction = transaction_of(name);
-        match row {
-            Some(row) => transaction.put(subscription_key(self.engine, name, filter), &row),
-            None => transaction.delete(subscription_key(self.engine, name, filter)),
-        }
-        self.engine.note_confirmed(&mut transaction);
-        if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
-            let options = row.map(|row| row.options);
-            if let Some(retrieval) = client
-                .retrieval
-                .as_mut()
-                .filter(|_| row.is_none() && scope.group.is_none())
-            {
-                retrieval.cancel(&scope.filter);
-            }
-            // Subscriptions below `$SYS` that were stored at feature level 9 have no routes.
-            if self.index_subscription(name, &scope, options) || (is_system(filter) && row.is_some()) {
-                self.send_routes(&mut transaction, name, &scope, options, connected, io);
-            }
-            self.report_subscription(&mut transaction, name, filter, options, io);
-            if row.is_some() {
-                things::subscribes(self.engine, &mut transaction, name, filter, io);
-                self.mqtt
-                    .sessions
-                    .await_commands(self.engine, &mut transaction, (name, filter), io);
-            }
-            self.mqtt.sessions.consuming.note(name, filter, options);
-            self.want_records(name);
-        }
+        let (former, mut transaction) = (self.subscription(name, filter, io), transaction_of(name));
+        self.change_subscription(&mut transaction, (name, filter), (former, row), Withdrawal::Now, io);
         self.engine.finish(transaction, io);
-        existed
+        self.want_records(name);
+        former.is_some()
+    }
+
+    /// Replaces the `former` row of a subscription. One that stays as it is causes no write.
+    fn change_subscription(
+        &mut self,
+        transaction: &mut Transaction,
+        (name, filter): (&str, &str),
+        (former, row): (Option<SubscriptionRow>, Option<SubscriptionRow>),
+        withdrawal: Withdrawal,
+        io: &mut Io<'_>,
+    ) {
+        let client = self.mqtt.sessions.clients.get_mut(name);
+        let Some(client) = client.filter(|_| former.is_some() || row.is_some()) else {
+            return;
+        };
+        client.subscriptions = client.subscriptions + u32::from(row.is_some()) - u32::from(former.is_some());
+        let change = i64::from(row.is_some()) - i64::from(former.is_some());
+        self.mqtt.sessions.tally.count(name, Figure::Subscriptions, change);
+        let (connected, is_changed) = (client.has_connection(), former != row);
+        if is_changed {
+            match row {
+                Some(row) => transaction.put(subscription_key(self.engine, name, filter), &row),
+                None => transaction.delete(subscription_key(self.engine, name, filter)),
+            }
+            self.engine.note_confirmed(transaction);
+        }
+        let Ok(scope) = Scope::of(self.engine.config(), name, filter) else {
+            return;
+        };
+        let options = row.map(|row| row.options);
+        if let Some(retrieval) = client
+            .retrieval
+            .as_mut()
+            .filter(|_| row.is_none() && scope.group.is_none())
+        {
+            retrieval.cancel(&scope.filter);
+        }
+        match (self.index_subscription(name, &scope, options), options) {
+            _ if scope.group.is_some() && !is_changed => {}
+            _ if scope.group.is_some() => self.send_routes(transaction, name, &scope, options, connected, io),
+            // Subscriptions below `$SYS` that were stored at feature level 9 have no routes.
+            (_, Some(_)) if is_system(filter) => self.send_routes(transaction, name, &scope, options, connected, io),
+            (true, Some(_)) => self.add_route(transaction, name, &scope, io),
+            (true, None) => self.remove_route(transaction, name, &scope, withdrawal, io),
+            (false, _) => {}
+        }
+        if is_changed {
+            self.report_subscription(transaction, name, filter, options, io);
+        }
+        if row.is_some() {
+            things::subscribes(self.engine, transaction, name, filter, io);
+            self.mqtt
+                .sessions
+                .await_commands(self.engine, transaction, (name, filter), io);
+        }
+        self.mqtt.sessions.consuming.note(name, filter, options);
     }
 
     /// Takes a subscription from its row, in a new term.
@@ -344,7 +387,9 @@ impl MqttService<'_> {
         self.expect_repeats();
         self.mqtt.sessions.tally.count(name, Figure::Subscriptions, 1);
         if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
-            self.index_subscription(name, &scope, Some(row.options));
+            if self.index_subscription(name, &scope, Some(row.options)) {
+                self.inherit_route(name, &scope);
+            }
             self.mqtt.sessions.consuming.note(name, filter, Some(row.options));
         }
         if row.awaits_retained {
@@ -352,57 +397,21 @@ impl MqttService<'_> {
         }
     }
 
-    /// Updates the index of subscriptions, and returns whether routes change.
+    /// Updates the index of subscriptions, and returns whether it has gained or lost one. Shared ones are not in it.
     fn index_subscription(&mut self, name: &str, scope: &Scope<'_>, options: Option<Options>) -> bool {
         let sessions = &mut self.mqtt.sessions;
         if scope.group.is_some() {
             if let Some(client) = sessions.clients.get_mut(name) {
                 client.shares = true;
             }
-            return true;
+            return false;
         }
         if options.is_some() && is_system(unqualified(&scope.filter)) {
             sessions.watch_counters(name);
         }
-        let was_routed = sessions.subscriptions.contains(&scope.filter);
-        sessions.subscriptions.set(&index_key(&scope.filter, name), options);
-        let is_routed = sessions.subscriptions.contains(&scope.filter);
+        let former = sessions.subscriptions.replace(&index_key(&scope.filter, name), options);
         self.subscription_changed(name, &scope.filter);
-        is_routed != was_routed
-    }
-
-    /// Sends the route of a filter, or without options its end. Only that of a shared subscription is about a client.
-    pub(super) fn send_routes(
-        &mut self,
-        transaction: &mut Transaction,
-        name: &str,
-        scope: &Scope<'_>,
-        options: Option<Options>,
-        connected: bool,
-        io: &mut Io<'_>,
-    ) {
-        let shards = self.engine.config().map.after_split();
-        let key = match scope.group {
-            Some(group) => format!("{}\0{group}\0{name}", scope.filter),
-            None if shards == 0 => format!("{}\0{}", scope.filter, self.engine.id().0),
-            // An inherited route leads to other shards too, so this one must neither replace nor remove it.
-            None => format!("{}\0{}/{shards}", scope.filter, self.engine.id().0),
-        };
-        let row = options.map(|options| RouteRow {
-            shard: self.engine.id().0.into(),
-            shards: shards.into(),
-            shared: scope.group.map(|_| options),
-            connected: connected && scope.group.is_some(),
-            is_busy: connected && scope.group.is_some() && self.mqtt.sessions.is_busy(name),
-        });
-        // A member's shard needs to know whether there are others.
-        let is_everywhere =
-            scope.group.is_some() && self.engine.feature_level() >= heronry_broker_engine::levels::HANDING_ON;
-        let everywhere = is_everywhere.then(|| 0..self.engine.config().map.shards());
-        for to in everywhere.unwrap_or_else(|| scope.shards.clone()).map(ShardId) {
-            let route = EffectBody::Route(Route { key: key.clone(), row });
-            self.engine.enqueue_effect(transaction, to, route.into(), io);
-        }
+        former.is_some() != options.is_some()
     }
 
     /// Records in the routes of a client's shared subscriptions whether it is connected.
@@ -421,8 +430,23 @@ impl MqttService<'_> {
 
     /// A session ends: it leaves all its subscriptions, and other members get its messages of the shared ones.
     pub(super) fn unsubscribe_all(&mut self, name: &str, io: &mut Io<'_>) {
-        for (filter, _) in self.subscriptions_of_client(name, "", io) {
-            self.set_subscription(name, &filter, None, io);
+        let all = self.subscriptions_of_client(name, "", io);
+        let withdrawal = if all.len() > FEW_FILTERS {
+            Withdrawal::Later
+        } else {
+            Withdrawal::Now
+        };
+        let mut transaction = transaction_of(name);
+        for (filter, row) in &all {
+            self.change_subscription(&mut transaction, (name, filter), (Some(*row), None), withdrawal, io);
+            if transaction.writes.len() >= BATCH_WRITES {
+                self.engine
+                    .finish(std::mem::replace(&mut transaction, transaction_of(name)), io);
+            }
+        }
+        if !all.is_empty() {
+            self.engine.finish(transaction, io);
+            self.want_records(name);
         }
         self.hand_on_all(name, io);
     }

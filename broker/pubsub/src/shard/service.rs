@@ -73,6 +73,7 @@ impl Service for PubsubService<'_> {
         self.retry_parked_publishes(io);
         self.drop_inherited_routes(io);
         self.pubsub.topics.watches.expire(io.elapsed);
+        self.pubsub.topics.retained_indexes.expire(io.elapsed);
     }
 
     /// The closing of a node goes on with each commit, and causes durable effects. Successors replay the notifications.

@@ -1,8 +1,8 @@
 //! Topics: the side of MQTT in the shard of a pubsub node.
 //!
 //! `node` is MQTT's part of a node's evaluation, `access` has the rights to publish and read, and `cache` keeps them so
-//! that QoS 0 reads no row. `publishing` takes messages, or `passing` if they need no row. `routes` and `group` find
-//! their subscribers, `sending` delivers them, and `retained` finds retained values.
+//! that QoS 0 reads no row. `publishing` takes messages, or `passing` if they need no row. `routes`, `patterns` and
+//! `group` find their subscribers, `sending` delivers them, and `retained` finds retained values, also by a `retained_index`.
 //! `history` applies a policy's `keep`, and `home` keeps other domains from making topics.
 //! `import` takes the retained values of another broker, and `recording` gives messages to streams.
 //! `states` has the retained values that say whether devices are connected, and `bridging` takes what sinks bring in.
@@ -24,9 +24,11 @@ mod import;
 mod level;
 mod node;
 mod passing;
+pub mod patterns;
 mod publishing;
 pub mod recording;
 mod retained;
+mod retained_index;
 mod routes;
 pub mod rows;
 pub mod screening;
@@ -53,6 +55,7 @@ pub struct Topics {
     pub usage: usage::Usage,
     pub(crate) watches: watch::Watches,
     cache: cache::Cache,
+    pub(crate) retained_indexes: retained_index::Indexes,
     /// Publishes that wait for their topic, in order. The open frames of connections bound them.
     parked: BTreeMap<String, VecDeque<publishing::Parked>>,
     /// Requests of operators that wait for a thing's shard, by the number of the query. Beyond `forwards_max`: refused.

@@ -51,6 +51,7 @@ pub(crate) struct AsTopic<'a> {
     /// What is published, for the watches of operators; `None` if they are not to see it.
     pub(crate) watched: Option<Vec<browse::Publication>>,
     has_published: bool,
+    has_retained: bool,
     /// The messages for subscribers.
     messages: Vec<Message>,
     /// Those for streams.
@@ -61,6 +62,7 @@ pub(crate) struct AsTopic<'a> {
 pub(crate) struct Outcome {
     changes_access: bool,
     has_published: bool,
+    has_retained: bool,
     /// The rights at the topic, if there are messages for subscribers or for streams.
     access: Option<Arc<Access>>,
     routed: Option<Publication>,
@@ -230,6 +232,7 @@ impl Evaluation<'_> {
         if is_native {
             row.item.payload.clear();
         }
+        self.topic.has_retained = true;
         self.rows
             .put(retained_key(self.own_slot(), self.address.entity()), &row);
     }
@@ -353,6 +356,7 @@ impl Evaluation<'_> {
         let mut outcome = Outcome {
             changes_access: self.changes_access(),
             has_published: self.topic.has_published,
+            has_retained: self.topic.has_retained,
             access: None,
             routed: None,
             recorded: None,
@@ -401,6 +405,9 @@ impl PubsubService<'_> {
         for publication in outcome.watched.iter().flatten() {
             let watches = &mut self.pubsub.topics.watches;
             watches.published(address.entity(), || publication.clone());
+        }
+        if outcome.has_retained {
+            self.pubsub.topics.retained_indexes.add(address.entity());
         }
         let cache = &mut self.pubsub.topics.cache;
         if outcome.changes_access {

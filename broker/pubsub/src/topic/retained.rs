@@ -18,7 +18,7 @@ use heronry_broker_engine::link::mqtt::peer::Sequencer;
 use heronry_broker_engine::link::mqtt::peer::{PeerBody, Read, Reply, Version, transaction_of_topic};
 use heronry_broker_engine::topic_index::{is_wild, literal_prefix, seek_after, unqualified};
 use heronry_mqtt::{Reason, topic};
-use heronry_rows::{Key, Value};
+use heronry_rows::{Key, Rows as _, Value};
 
 /// Rows that are read at once, and how often for one page.
 const ROWS: usize = 8;
@@ -52,9 +52,13 @@ impl PubsubService<'_> {
             // Nodes still take it for the account that had its address before: it asks again.
             reply.next = Some(read.from.clone());
         } else if is_wild(&read.filter) {
+            self.extend_index(&read.filter, io);
             reply.next = self.search_retained(read, io, |name, row| {
                 self.add_retained(&mut reply, &read.account, name, row, io)
             });
+            if reply.next.is_some() && reply.retained.len() < ROWS && reply.encoded_len() < PAGE_BYTES {
+                self.pubsub.topics.retained_indexes.begin(&read.filter, io.elapsed);
+            }
         } else {
             let key = retained_key(self.engine.own_slot(), &read.filter);
             if let Some(row) = self.engine.row_or_log(&key, io) {
@@ -90,6 +94,20 @@ impl PubsubService<'_> {
         self.engine.finish(transaction, io);
     }
 
+    /// Adds as many topics as a page reads to the index for a filter, if one is being made.
+    fn extend_index(&mut self, filter: &str, io: &Io<'_>) {
+        let key = |topic: &str| retained_key(self.engine.own_slot(), topic);
+        self.pubsub
+            .topics
+            .retained_indexes
+            .extend(filter, io.elapsed, |prefix, from| {
+                let rows = self.engine.rows(io).scan(&key(prefix), &key(from), ROWS * SEEKS).ok()?;
+                rows.iter()
+                    .map(|(key, _)| topic_of_retained(key).map(str::to_owned))
+                    .collect()
+            });
+    }
+
     /// Fills a page by `add`, which returns the bytes of a value. Returns where the next page begins.
     fn search_retained(
         &self,
@@ -100,6 +118,19 @@ impl PubsubService<'_> {
         let literal = literal_prefix(&read.filter);
         let prefix = retained_key(self.engine.own_slot(), literal);
         let (mut from, mut bytes) = (literal.max(&read.from).to_owned(), 0);
+        if let Some(names) = self.pubsub.topics.retained_indexes.candidates(&read.filter, &from) {
+            for (count, name) in names.enumerate() {
+                if bytes >= PAGE_BYTES || count == ROWS * SEEKS {
+                    return Some(name.to_owned());
+                }
+                if topic::matches(unqualified(&read.filter), unqualified(name))
+                    && let Some(row) = self.engine.row_or_log(&retained_key(self.engine.own_slot(), name), io)
+                {
+                    bytes += add(name, row);
+                }
+            }
+            return None;
+        }
         for _ in 0..SEEKS {
             let rows = self
                 .engine
@@ -168,9 +199,10 @@ impl PubsubService<'_> {
     }
 
     /// Restores a retained value to the shard that has its topic now.
-    pub(crate) fn restore_retained(&self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
-        let key = retained_key(self.engine.own_slot(), topic_of_retained(key)?);
-        transaction.put_bytes(key, value.clone());
+    pub(crate) fn restore_retained(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
+        let topic = topic_of_retained(key)?;
+        self.pubsub.topics.retained_indexes.add(topic);
+        transaction.put_bytes(retained_key(self.engine.own_slot(), topic), value.clone());
         Some(())
     }
 }

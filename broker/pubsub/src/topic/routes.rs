@@ -1,7 +1,8 @@
 //! Routes: which shards have subscribers to which filters, and which clients are in which shared subscription.
 //!
 //! A filter without a wildcard has its route in the shard of its topic. One with a wildcard, and a member of a shared
-//! subscription, has one in every shard.
+//! subscription, has one in every shard. Filters that differ only in the names of their subscribers share the route of a
+//! [pattern](super::patterns).
 //!
 //! A route from before a [split](heronry_broker_engine::split) is *inherited*: it leads to all successors of its shard, until all shards
 //! have announced their routes anew. That of a member needs no such care, since its client's name tells the successor.
@@ -12,6 +13,7 @@ use prost::Message;
 
 use super::access::Access;
 use super::group::Group;
+use super::patterns::Patterns;
 use super::rows::{SplitRow, shard_of_session};
 use crate::PubsubService;
 use heronry_broker_engine::engine::{Io, Loss, RefusalReason, Transaction};
@@ -41,6 +43,7 @@ const DROPPED: usize = 512;
 pub struct Routes {
     /// By filter and shard, each with the number of shards when it was made.
     plain: Index<(ShardId, u16)>,
+    patterns: Patterns,
     /// By filter and group.
     shared: Index<Group>,
     /// The keys of the inherited routes.
@@ -51,17 +54,36 @@ pub struct Routes {
 
 impl Routes {
     pub(super) fn is_empty(&self) -> bool {
-        self.plain.is_empty() && self.shared.is_empty()
+        self.plain.is_empty() && self.patterns.is_empty() && self.shared.is_empty()
     }
 
-    /// The key is a filter and a shard, or a filter, a group and a client, with zero bytes between them.
+    /// The key is a filter and a shard, or a filter, a group and a client, with zero bytes between them; or that of a
+    /// pattern.
     pub(crate) fn set(&mut self, key: &str, row: Option<RouteRow>) {
         let Some((name, client)) = group_and_client(key) else {
-            return self.plain.set(key, row.map(|row| (row.target(), row.shards as u16)));
+            if self.patterns.set(key, row.is_some()).is_none() {
+                self.plain.set(key, row.map(|row| (row.target(), row.shards as u16)));
+            }
+            return;
         };
         let mut group = self.shared.get_mut(name).map(std::mem::take).unwrap_or_default();
         group.set(client, row);
         self.shared.set(name, Some(group).filter(|group| !group.is_empty()));
+    }
+
+    /// Whether a filter has a route to a shard, by this key.
+    pub fn contains(&self, key: &str) -> bool {
+        self.plain.get(key).is_some()
+    }
+
+    /// The keys of the routes of filters with a wildcard, from this text on.
+    pub fn wild_keys_from(&self, from: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.plain.wild_keys_from(from)
+    }
+
+    /// Whether a shard may announce a route for this pattern.
+    pub fn admits(&self, pattern: &str) -> bool {
+        !self.patterns.is_taken(pattern)
     }
 
     /// Whether a shard has announced all its routes since the last split.
@@ -96,12 +118,15 @@ impl Routes {
     /// The same without shared subscriptions.
     fn plain_shards(&self, topic: &str, map: &ShardMap) -> Vec<ShardId> {
         let routes = self.plain.matching(topic).into_iter();
-        match self.inherited.is_empty() {
+        let mut shards = match self.inherited.is_empty() {
             true => routes.map(|(_, (shard, _))| *shard).collect(),
             false => routes
                 .flat_map(|(_, (shard, then))| map.successors(*shard, *then))
                 .collect(),
-        }
+        };
+        self.patterns
+            .add_shards(&mut shards, topic, map, !self.inherited.is_empty());
+        shards
     }
 }
 

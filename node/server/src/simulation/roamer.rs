@@ -1,6 +1,6 @@
 //! A roaming MQTT client: a persistent session that connects at any edge, drops its connection now and then, and
 //! repeats what was not answered. It publishes bursts across topics with every QoS, and subscribes to retained counters
-//! while they change. What it sees goes into the history.
+//! while they change, and to an inbox below its own name. What it sees goes into the history.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +24,7 @@ use super::{
     world::World,
 };
 
-/// Clients that subscribe. In a fleet the others only publish.
+/// Clients that subscribe to everything. In a fleet the others have only their inboxes.
 const SUBSCRIBERS: usize = 3;
 
 /// Clients of a world in which all share one account.
@@ -50,7 +50,8 @@ struct Roamer {
     /// Its version of MQTT, and whether that is 3.1.
     speaks: (Version, bool),
     edges: Vec<HostId>,
-    pause_max: u64,
+    /// The number of clients in its world.
+    count: usize,
     random: fastrand::Rng,
     devices: Arc<Devices>,
     /// The number of its last message.
@@ -85,19 +86,21 @@ pub(super) fn start(world: &mut World) {
     };
     for (number, name) in names.iter().enumerate() {
         let (mut random, subscribes) = (world.random.fork(), number < SUBSCRIBERS);
+        let mut filters = counters(if subscribes { &names } else { &[] }, &mut random);
+        filters.push(format!("inbox/+/{name}/#"));
         let roamer = Roamer {
             account: accounts[number % accounts.len()].clone(),
             name: name.clone(),
             speaks: [(newest, false), (Version::V3_1_1, false), (Version::V3_1_1, true)][number % 3],
             edges: world.edges(),
-            pause_max: PAUSE_MAX * count as u64,
+            count,
             devices: Arc::clone(&world.devices),
             published: 0,
             unanswered: BTreeMap::new(),
             released: BTreeSet::new(),
             received: BTreeSet::new(),
             subscribing: subscribes.then(|| "plant/#".to_owned()),
-            filters: counters(if subscribes { &names } else { &[] }, &mut random),
+            filters,
             out: Vec::new(),
             random,
         };
@@ -168,7 +171,7 @@ impl Roamer {
         let pause_max = if self.devices.is_calm() {
             PAUSE_MAX
         } else {
-            self.pause_max
+            PAUSE_MAX * self.count as u64
         };
         Instant::now() + Duration::from_millis(self.random.u64(20..pause_max))
     }
@@ -208,6 +211,7 @@ impl Roamer {
             let retain = self.random.bool();
             let topic = match retain {
                 true => format!("counter/{}/{qos}", self.name),
+                false if self.random.bool() => format!("inbox/{}/roamer{}", self.name, self.random.usize(..self.count)),
                 false => format!("plant/{}/{}", self.name, self.random.u8(..4)),
             };
             self.published += 1;
