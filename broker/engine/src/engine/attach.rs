@@ -1,6 +1,9 @@
 //! Session attachment at the beginning of a term (docs/design.md §4.5). Session rows name the edges that held sessions;
 //! each of them attaches the sessions that it still holds or counts as dead. Nothing is evaluated until then, so no
 //! connected device is reported as gone.
+//!
+//! An MQTT session is whole in its rows, and its messages wait in its queue. So the shard leads without an edge that nobody
+//! hears and that has held only MQTT clients, and ends their connections when that edge's time is over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,12 +30,10 @@ use heronry_xmpp::stream::StreamError;
 /// The state of a shard while its edges attach.
 #[derive(Debug)]
 pub(super) struct CatchingUp {
-    /// When the edges that have not attached count as dead.
-    deadline: Duration,
-    /// The latest time to which live edges can extend the deadline.
-    deadline_max: Duration,
     /// Edges that session rows name and that have not attached yet.
-    waiting: BTreeSet<EdgeId>,
+    waiting: Awaited,
+    /// The edges that only rows of MQTT name.
+    of_clients: BTreeSet<EdgeId>,
     /// The rows, until an attachment is found for them.
     rows: BTreeMap<SessionId, Found>,
     /// Sessions that have rows in their queue.
@@ -50,6 +51,37 @@ pub(super) struct CatchingUp {
     pub(super) former_leaders: FormerLeaders,
     /// Sessions that had been lost to an earlier term, and whose edge is back.
     regained: Vec<SessionIndex>,
+}
+
+/// Edges that have not attached.
+#[derive(Debug, Default)]
+pub(super) struct Awaited {
+    edges: BTreeSet<EdgeId>,
+    /// When they count as dead.
+    deadline: Duration,
+    /// The latest time to which live edges can extend the deadline.
+    deadline_max: Duration,
+}
+
+impl Awaited {
+    /// Stops waiting for an edge.
+    pub(super) fn remove(&mut self, edge: EdgeId) {
+        self.edges.remove(&edge);
+    }
+
+    /// Stops waiting once the deadline has passed, and returns the edges that count as dead from now on.
+    pub(super) fn take_late(&mut self, elapsed: Duration) -> BTreeSet<EdgeId> {
+        match elapsed >= self.deadline {
+            true => std::mem::take(&mut self.edges),
+            false => BTreeSet::new(),
+        }
+    }
+
+    fn extend_if(&mut self, lives: impl Fn(EdgeId) -> bool, until: Duration) {
+        if self.edges.iter().copied().any(lives) {
+            self.deadline = self.deadline.max(until.min(self.deadline_max));
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -76,11 +108,6 @@ impl Found {
 }
 
 impl CatchingUp {
-    /// Whether the edges that have not attached by now count as dead.
-    pub(super) fn is_late(&self, elapsed: Duration) -> bool {
-        elapsed >= self.deadline
-    }
-
     /// Sessions that could be resumed and that no edge has attached, with the edge that had them.
     pub(super) fn missing(&self) -> impl Iterator<Item = (EdgeId, SessionId)> {
         let is_missing = |found: &Found| {
@@ -91,9 +118,9 @@ impl CatchingUp {
         missing.map(|(session, found)| (found.edge(), *session))
     }
 
-    /// Stops waiting for edges.
-    pub(super) fn give_up(&mut self) {
-        self.waiting.clear();
+    /// Stops waiting for edges if their time is over.
+    pub(super) fn give_up_if_late(&mut self, elapsed: Duration) {
+        self.waiting.take_late(elapsed);
     }
 
     /// Notes a former leader that has reported all of its deliveries in flight.
@@ -103,7 +130,7 @@ impl CatchingUp {
 
     /// Stops waiting for an edge.
     pub(super) fn edge_died(&mut self, edge: EdgeId) {
-        self.waiting.remove(&edge);
+        self.waiting.remove(edge);
     }
 }
 
@@ -147,15 +174,21 @@ impl<H: Hooks> Router<'_, H> {
             })?;
         }
         let attached = rows.values().filter(|found| found.row.detached_until == 0);
-        let edges = attached.map(Found::edge).chain(self.hooks.client_index().edges());
-        let waiting: BTreeSet<EdgeId> = edges.collect();
-        let deadline = io.elapsed + self.engine.config.limits.attach_timeout;
+        let of_sessions = BTreeSet::from_iter(attached.map(Found::edge));
+        let of_clients = &BTreeSet::from_iter(self.hooks.client_index().edges()) - &of_sessions;
+        let waiting = &of_sessions | &of_clients;
+        let awaited = |edges| Awaited {
+            edges,
+            deadline: io.elapsed + self.engine.config.limits.attach_timeout,
+            deadline_max: io.elapsed + self.engine.config.limits.forward_timeout,
+        };
+        let (awaited, unheard) = (awaited(waiting.clone()), awaited(BTreeSet::new()));
+        self.engine.unheard = unheard;
         self.engine.term = term;
         self.engine.sessions_bound = 0;
         self.engine.role = Role::CatchingUp(Box::new(CatchingUp {
-            deadline,
-            deadline_max: io.elapsed + self.engine.config.limits.forward_timeout,
-            waiting: waiting.clone(),
+            waiting: awaited,
+            of_clients,
             rows,
             queued,
             unavailables,
@@ -190,6 +223,10 @@ impl<H: Hooks> Router<'_, H> {
         let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return;
         };
+        if self.engine.unheard.edges.remove(&edge) {
+            catching_up.waiting.edges.insert(edge);
+            catching_up.waiting.deadline = catching_up.waiting.deadline.max(self.engine.unheard.deadline);
+        }
         catching_up.asking.extend(asking.iter().map(|conn| (edge, *conn)));
         for attachment in sessions {
             let (id, conn) = (attachment.session, attachment.conn);
@@ -236,6 +273,7 @@ impl<H: Hooks> Router<'_, H> {
     /// Takes the attachment of an edge that is no longer awaited. Sessions that it no longer owns have ended or moved,
     /// so their devices have to reconnect.
     pub(super) fn attach_late(&mut self, edge: EdgeId, sessions: Vec<Attachment>, io: &mut Io<'_>) {
+        self.engine.unheard.remove(edge);
         for attachment in sessions {
             let (session, conn) = (attachment.session, attachment.conn);
             self.end_now(&Subject::Session(session), io);
@@ -257,7 +295,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Begins to lead once no edge and no former leader is awaited.
     pub(super) fn try_to_lead(&mut self, io: &mut Io<'_>) {
-        if matches!(&self.engine.role, Role::CatchingUp(catching_up) if catching_up.waiting.is_empty())
+        if matches!(&self.engine.role, Role::CatchingUp(catching_up) if catching_up.waiting.edges.is_empty())
             && !self.waits_for_former_leaders(io)
             && let Role::CatchingUp(caught_up) = std::mem::replace(&mut self.engine.role, Role::Leading)
         {
@@ -366,12 +404,20 @@ impl<H: Hooks> Router<'_, H> {
 impl Engine {
     /// See `Shard::await_living_edges`.
     pub fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
-        if let Role::CatchingUp(catching_up) = &mut self.role
-            && catching_up.waiting.iter().copied().any(lives)
-        {
-            let later = elapsed + self.config.limits.attach_timeout;
-            catching_up.deadline = catching_up.deadline.max(later.min(catching_up.deadline_max));
+        let until = elapsed + self.config.limits.attach_timeout;
+        if let Role::CatchingUp(catching_up) = &mut self.role {
+            let is_unheard = |edge: &EdgeId| !self.alone && catching_up.of_clients.contains(edge) && !lives(*edge);
+            self.unheard
+                .edges
+                .extend(catching_up.waiting.edges.extract_if(.., is_unheard));
+            catching_up.waiting.extend_if(&lives, until);
         }
+        self.unheard.extend_if(lives, until);
+    }
+
+    /// Whether the shard leads without an edge that may still attach its MQTT clients.
+    pub fn is_unheard(&self, edge: EdgeId) -> bool {
+        self.unheard.edges.contains(&edge)
     }
 }
 

@@ -223,6 +223,8 @@ pub struct Engine {
     /// Sessions whose accepted prefix grew since the last [`Router::flush`].
     accepted: Vec<SessionIndex>,
     resumptions: resumptions::Resumptions,
+    /// The edges without which it leads, and that may still attach their MQTT clients.
+    unheard: attach::Awaited,
     /// The notification interests of devices (XEP-0115).
     capabilities: Capabilities,
     /// How stanzas are spread over the connections of components.
@@ -290,6 +292,7 @@ impl Engine {
             peers: Peers::default(),
             accepted: Vec::new(),
             resumptions: resumptions::Resumptions::default(),
+            unheard: attach::Awaited::default(),
             capabilities: Capabilities::default(),
             components: Components::default(),
             commands: Commands::default(),

@@ -332,6 +332,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// See `Shard::edge_died`.
     pub fn edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
+        self.engine.unheard.remove(edge);
         match &mut self.engine.role {
             Role::Following | Role::Sealed => {}
             Role::CatchingUp(catching_up) => {
@@ -354,14 +355,15 @@ impl<H: Hooks> Router<'_, H> {
         match &mut self.engine.role {
             Role::Following | Role::Sealed => {}
             Role::CatchingUp(catching_up) => {
-                if catching_up.is_late(io.elapsed) {
-                    catching_up.give_up();
-                }
+                catching_up.give_up_if_late(io.elapsed);
                 self.try_to_lead(io);
             }
             Role::Leading if self.engine.split.is_draining() => self.tick_drain(io),
             Role::Leading => {
                 self.engine.announce_to_edges(io);
+                for edge in self.engine.unheard.take_late(io.elapsed) {
+                    self.clients().edge_died(edge);
+                }
                 self.engine.copy_slice(io);
                 self.expire_forwards(io);
                 self.resume_overdue(io);
@@ -449,6 +451,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.federation = Queues::default();
         self.engine.endings = Endings::default();
         self.engine.gone = Gone::default();
+        self.engine.unheard = super::attach::Awaited::default();
         self.engine.revocations = Revocations::default();
         self.engine.components = Components::default();
         self.engine.push_deadlines = Deadlines::default();

@@ -87,7 +87,7 @@ impl Clients for MqttService<'_> {
 
     fn edge_died(&mut self, edge: EdgeId) {
         self.mqtt.sessions.credits.remove(&edge);
-        self.lose_clients(|client| client.edge == edge);
+        self.lose_clients(|client, _| client.edge == edge);
     }
 
     fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {

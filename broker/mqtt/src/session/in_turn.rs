@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::Client;
 use super::lifecycle::Ending as How;
 use crate::{MqttService, Task};
-use heronry_broker_engine::engine::Io;
 use heronry_broker_engine::engine::ServiceTask;
 use heronry_broker_engine::engine::endings::{Ending, Subject};
 use heronry_broker_engine::engine::hooks::Cause;
+use heronry_broker_engine::engine::{Engine, Io};
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
 
@@ -17,10 +17,10 @@ const AT_ONCE_MAX: usize = 16;
 
 impl MqttService<'_> {
     /// Queues the ends of the connections that are lost.
-    pub(super) fn lose_clients(&mut self, is_lost: impl Fn(&Client) -> bool) {
+    pub(super) fn lose_clients(&mut self, is_lost: impl Fn(&Client, &Engine) -> bool) {
         let clients = self.mqtt.sessions.clients.iter();
-        let lost = clients.filter(|(_, client)| client.has_connection() && is_lost(client));
-        let lost = lost.map(|(name, client)| ending(name, Cause::Lost(client.connection)));
+        let lost = clients.filter(|(_, client)| client.has_connection() && is_lost(client, self.engine));
+        let lost = Vec::from_iter(lost.map(|(name, client)| ending(name, Cause::Lost(client.connection))));
         self.engine.queue_endings(lost);
     }
 

@@ -420,7 +420,7 @@ impl MqttService<'_> {
         self.tick_wills(io);
         self.tick_fleets(io);
         if self.mqtt.sessions.resume_by.take_if(|by| *by <= io.elapsed).is_some() {
-            self.lose_clients(|client| client.state == State::Inherited);
+            self.lose_clients(|client, _| client.state == State::Inherited);
         }
     }
 
@@ -432,11 +432,13 @@ impl MqttService<'_> {
         }
     }
 
-    /// A term begins: connections that their edge has not named are gone.
+    /// A term begins: connections that their edge has not named are gone, unless it still may.
     pub(crate) fn attach_mqtt_clients(&mut self, attached: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
         self.begin_term_of_wills(io);
         self.mqtt.sessions.resume_by = Some(io.elapsed + self.engine.config().limits.asking_timeout);
-        self.lose_clients(|client| !attached.contains(&(client.edge, client.conn)));
+        self.lose_clients(|client, engine| {
+            !attached.contains(&(client.edge, client.conn)) && !engine.is_unheard(client.edge)
+        });
         self.resume_revocations();
         self.resume_graces();
     }

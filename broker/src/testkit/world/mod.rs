@@ -91,7 +91,7 @@ pub struct World {
     to_come: Option<(usize, Fault)>,
     /// Nothing arrives at these parties, or from them.
     stalled: Vec<Party>,
-    /// A shard that is never told that an edge has died.
+    /// A shard that is never told that an edge has died. It only does not hear one that is dead or stalled.
     pub unaware_of_deaths: Option<usize>,
 }
 
@@ -302,6 +302,10 @@ impl World {
         self.elapsed += time;
         self.coordinator.stir();
         for shard in 0..self.hosts.len() {
+            if self.unaware_of_deaths == Some(shard) {
+                let lives = |edge| !self.dead.contains(&edge) && !self.stalled.contains(&Party::Edge(edge));
+                self.hosts[shard].shard.await_living_edges(lives, self.elapsed);
+            }
             self.with_shard(shard, Shard::tick);
         }
         for edge in 0..self.edges.len() {
