@@ -29,7 +29,15 @@ const TEST: &str = "instructions_per_operation_do_not_grow";
 const BASELINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/instructions.txt");
 
 /// In the order of [`workload`].
-const OPERATIONS: [&str; 5] = ["message", "publish", "mqtt-qos0", "mqtt-qos1", "mqtt-qos1-keep-0"];
+const OPERATIONS: [&str; 7] = [
+    "mqtt-qos0-five-topics",
+    "mqtt-qos1-five-topics",
+    "message",
+    "publish",
+    "mqtt-qos0",
+    "mqtt-qos1",
+    "mqtt-qos1-keep-0",
+];
 
 /// After these comes `mqtt-qos0` again, with 10 000 access rules of each shape: its name, and the rule with a
 /// number. They may add a tenth.
@@ -159,6 +167,7 @@ fn number_after(label: &str, text: &str) -> f64 {
 }
 
 fn workload() {
+    count_five_topics();
     let mut broker = lone();
     let [juliet, romeo] = ["juliet", "romeo"].map(|name| log_in(&mut broker, name));
     broker.say(juliet, &pubsub("<create node='n'/>"));
@@ -204,22 +213,42 @@ fn lone() -> Lone {
     Lone::unchecked(|responder, _, _| responder.mechanisms = vec![Mechanism::Plain])
 }
 
+/// Counts a device that takes turns among five topics below its name, under a rule and with `keep = 0`.
+fn count_five_topics() {
+    let mut broker = lone();
+    let clients = ["juliet", "romeo"].map(|name| {
+        log_in(&mut broker, name);
+        connect_mqtt(&mut broker, name)
+    });
+    let below = |name, filter: &str| rule(PartyRow::new(PartyKind::Account, name), false, filter.to_owned());
+    let rules = vec![below("juliet", "+/${account}/#"), below("romeo", "#")];
+    keep_nothing(&mut broker, rules);
+    for qos in [QoS::AtMostOnce, QoS::AtLeastOnce] {
+        count_mqtt(&mut broker, clients, "plant/juliet/+", qos, &"21.5 ".repeat(20));
+    }
+}
+
 /// Counts QoS 1 to a topic with a history, and then with `keep = 0`.
 fn count_qos_1(broker: &mut Lone, clients: [Conn; 2], text: &str) {
     count_mqtt(broker, clients, "plant/1", QoS::AtLeastOnce, text);
+    keep_nothing(broker, Vec::new());
+    count_mqtt(broker, clients, "plant/2", QoS::AtLeastOnce, text);
+}
+
+fn keep_nothing(broker: &mut Lone, rules: Vec<RuleRow>) {
+    let topics = TopicsRow {
+        filter: "#".into(),
+        keep: Some(0),
+        expire_after_seconds: None,
+    };
     broker.administer(Administer::Policy(PolicyRequest {
         domain: "example.org".into(),
-        policy: Some(PolicyRow::new(
-            "",
-            vec![TopicsRow {
-                filter: "#".into(),
-                keep: Some(0),
-                expire_after_seconds: None,
-            }],
-        )),
+        policy: Some(PolicyRow {
+            rules,
+            ..PolicyRow::new("", vec![topics])
+        }),
         ..PolicyRequest::default()
     }));
-    count_mqtt(broker, clients, "plant/2", QoS::AtLeastOnce, text);
 }
 
 fn count_rules(broker: &mut Lone, clients: [Conn; 2], text: &str) {
@@ -256,7 +285,8 @@ fn counted(operation: &mut dyn FnMut()) {
     }
 }
 
-/// Counts a message to a persistent session, with both acknowledgements if it has QoS 1.
+/// Counts a message to a persistent session, with both acknowledgements if it has QoS 1. A `+` in the topic stands
+/// for five levels in turn.
 fn count_mqtt(broker: &mut Lone, [publisher, subscriber]: [Conn; 2], topic: &str, qos: QoS, text: &str) {
     let options = SubscriptionOptions {
         qos,
@@ -269,15 +299,18 @@ fn count_mqtt(broker: &mut Lone, [publisher, subscriber]: [Conn; 2], topic: &str
     };
     broker.write(subscriber, &encoded(&Packet::Subscribe(subscribe)));
     assert!(matches!(packet(broker, subscriber), Packet::SubAck(_)));
-    let publish = encoded(&Packet::Publish(Publish {
-        qos,
-        id: 1,
-        topic: topic.into(),
-        payload: text.to_owned().into(),
-        ..Publish::default()
-    }));
+    let publishes = ["a", "b", "c", "d", "e"].map(|level| {
+        encoded(&Packet::Publish(Publish {
+            qos,
+            id: 1,
+            topic: topic.replace('+', level).into(),
+            payload: text.to_owned().into(),
+            ..Publish::default()
+        }))
+    });
+    let mut publishes = publishes.iter().cycle();
     let mut operation = || {
-        broker.write(publisher, &publish);
+        broker.write(publisher, publishes.next().expect("a cycle"));
         let Packet::Publish(message) = packet(broker, subscriber) else {
             panic!("no message");
         };
@@ -286,8 +319,8 @@ fn count_mqtt(broker: &mut Lone, [publisher, subscriber]: [Conn; 2], topic: &str
             assert_eq!(packet(broker, publisher), Packet::PubAck(Ack::new(1)));
         }
     };
-    // The first message makes the topic.
-    operation();
+    // The first message makes its topic.
+    (0..if topic.contains('+') { 5 } else { 1 }).for_each(|_| operation());
     counted(&mut operation);
 }
 

@@ -11,9 +11,14 @@ cluster   Cores and two edges are processes on all processors, with the generato
           A publish counts for the phase in which it was due, so more than the capacity means a growing queue: see the latency.
 costs     Half load is half of what the slower of Heronry and mosquitto carries with window 1. Idle CPU is the process's with its
           sessions less that without them, so noise can make it negative.
+failover  Three cores behind edges, with the shipped time-outs. Each device has an account and a persistent session, logs in once and
+          subscribes below its name. Then 100 further devices publish 200 messages a second to 100 others, and a core gets SIGKILL.
+fleet     Three nodes have both roles. Devices with five topics each publish below their names with QoS 1, under access rules and with
+          `keep = 0`, and one reader gets all. CPU is that of all nodes. The cluster of --old takes turns with this one.
 mqtt      CPU is for each delivered message. RabbitMQ has quorum queues, and so fsyncs before its PUBACK as Heronry does.
           pairs, window: each publisher has a topic and a subscriber, and one message in flight, or eight.
           fan-in: each publisher sends ten messages a second to its own topic, and one subscriber gets all.
+          five: each publisher takes turns among five topics below its name; Heronry has access rules and `keep = 0`.
           shared: each message reaches one of four members.
           bridge: one publisher with 256 messages in flight takes turns among its topics.
           log-entries: the proposals of three quiet cores over the messages that their edge has received.
@@ -47,13 +52,14 @@ from pathlib import Path
 from typing import Any
 
 import bench_cluster
+import bench_fleet
 import bench_manual
 import bench_streams
 import bench_tables
 import command
 import host
 from cluster import MQTT_PORT, START_SECONDS, Cluster, say, until
-from servers import Heronry, Mosquitto, RabbitMq, has_policies, keep_nothing
+from servers import FLEET_RULES, Heronry, Mosquitto, RabbitMq, has_policies, keep_nothing
 
 TIMEOUT_SECONDS = 900
 # By default mosquitto saves every 30 minutes. With `saving` it writes and fsyncs its whole database after each change.
@@ -69,6 +75,8 @@ LONG_BACKLOG = {"stored_messages_max": "1000000", "stored_bytes_max": "1GiB"}
 SHARD_LIMITS = {"xmpp-early": EARLY_SHEDDING, "xmpp-backlog": LONG_BACKLOG}
 # The end of the name of a server whose topics keep no history.
 KEEP_0 = "-keep-0"
+# The same under `FLEET_RULES`.
+RULED = "mqtt-rules" + KEEP_0
 # The domain of a tenant that sends all it can, its pairs of clients, and its quota of messages in a second.
 TENANT, TENANT_PAIRS, TENANT_RATE = "tenant.example", 50, 1000
 # Scenarios that take long, or whose figures do not depend on the machine's speed.
@@ -111,6 +119,8 @@ class Size:
     records: int = 500_000
     # For how long log entries are counted.
     quiet: float = 4
+    # The devices beside which a core is killed.
+    devices: int = 2000
 
 
 FULL = Size(warm_up=0.5, duration=1.5, settle=35, watch=30, idle_sessions=19_000, rounds=3, patience=30)
@@ -125,7 +135,8 @@ class Bench:
     """Measures what the tables ask for, each thing once in a round.
 
     A server is `xmpp` or `mqtt` (Heronry by that protocol), one of `SHARD_LIMITS`, `mqtt-cluster` (three cores and an
-    edge), `relay`, `rabbitmq`, or one of `MOSQUITTOS`. `KEEP_0` may follow `mqtt` and `mqtt-cluster`.
+    edge), `relay`, `rabbitmq`, or one of `MOSQUITTOS`. `KEEP_0` may follow `mqtt` and `mqtt-cluster`;
+    `RULED` has access rules too.
     Those of `bench_streams.SERVERS` have a stream. Heronry is the program `heronry`.
     A result is that of a scenario of `heronry-loadtest`; it is empty if the scenario has failed.
     """
@@ -205,6 +216,12 @@ class Bench:
         # The longer warm-up creates the topics.
         timing = f"--warm-up {6 * self.size.warm_up} --duration {self.size.duration}"
         return self.result(server, f"mqtt --wildcard --pairs 1 --window 256 --qos {qos} --topics {topics} {timing}", 2)
+
+    def five_topics(self, server: str, window: int) -> dict[str, Any]:
+        return self.messages(RULED if server == "mqtt" else server, f"--by-name --topics 5 --window {window}", pairs=self.size.mqtt_pairs)
+
+    def five_shared(self, server: str, has_rules: bool = False) -> dict[str, Any]:
+        return self.fan_in(RULED if has_rules else server, "--qos 1 --shared --by-name --topics 5", subscribers=4)
 
     def log_entries(self, server: str) -> dict[str, Any]:
         """With `entries_per_message`. The load outlasts the time in which they are counted."""
@@ -299,7 +316,7 @@ class Bench:
             if isinstance(server, Heronry):
                 server.create_accounts(accounts, command.PASSWORD)
                 if name.endswith(KEEP_0):
-                    keep_nothing(heronry, server.directory, server.arguments())
+                    keep_nothing(heronry, server.directory, server.arguments(), rules=FLEET_RULES * (name == RULED))
             plain, direct = (server.port, server.port_tls) if name.startswith("xmpp") else (server.port_mqtt, server.port_mqtt_tls)
             result = self.loadtest(
                 f"{scenario} --server 127.0.0.1:{direct if tls == 'direct' else plain} --tls {tls} --pid {server.pid} "
@@ -388,7 +405,8 @@ def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
 # Those with long measurements come early, so that a run which meets its deadline ends soon after it.
 TABLES: dict[str, Callable[[Bench], str]] = {
     "cluster": bench_cluster.table, "cluster-overload": bench_cluster.overload_table,
-    "manual": bench_manual.tables, "streams": bench_streams.table, "overload": bench_tables.overload, "storm": bench_tables.storm,
+    "fleet": bench_fleet.messages_table, "failover": bench_fleet.failover_table, "manual": bench_manual.tables,
+    "streams": bench_streams.table, "overload": bench_tables.overload, "storm": bench_tables.storm,
     "tenants": bench_tables.tenants, "bystander": bench_tables.bystander, "costs": bench_tables.costs, "mqtt": bench_tables.mqtt,
 }
 
@@ -454,6 +472,7 @@ def main(options: argparse.Namespace) -> bool:
     host.raise_open_files()
     size = QUICK if options.quick else FULL
     size = replace(size, rounds=options.rounds, overload_rounds=options.rounds) if options.rounds else size
+    size = replace(size, devices=options.devices)
     rows = bench_cluster.Rows(tuple(options.cores), tuple(options.rates), options.pairs, options.seconds, options.old, dict(options.settings))
     bench = Bench(options, size, options.rabbitmq, rows)
     tables = {name: TABLES[name] for name in options.only if name in TABLES}
@@ -475,7 +494,7 @@ def main(options: argparse.Namespace) -> bool:
     for bench.heronry, name in progress.complete:
         bench.table = name
         rounds = min((len(bench.rounds[it]) for it in bench.repeated.get(name, {})),
-                     default={"cluster": size.rounds, "cluster-overload": size.overload_rounds}.get(name, 1))
+                     default={"cluster": size.rounds, "fleet": size.rounds, "cluster-overload": size.overload_rounds}.get(name, 1))
         beside = f", with mosquitto {Mosquitto().version()}" if name.startswith(("costs", "mqtt", "streams", "manual")) else ""
         if options.rabbitmq and name.startswith("mqtt"):
             beside += f" and RabbitMQ {RabbitMq(options.rabbitmq).version()}"
@@ -506,10 +525,11 @@ if __name__ == "__main__":
                        help="further builds of heronry, each with its own tables, in the same rounds")
     flags.add_argument("--rabbitmq", type=Path, metavar="DIRECTORY", help="also measure the RabbitMQ there (tools/rabbitmq.sh)")
     usual = bench_cluster.Rows()
-    flags.add_argument("--old", type=command.program, metavar="PROGRAM", help="an older heronry to compare clusters with; the targets are for commit 8403b22")
+    flags.add_argument("--old", type=command.program, metavar="PROGRAM", help="an older heronry to compare clusters with; the targets are for commit 8403b22, and in `fleet` for 3d166918")
     flags.add_argument("--cores", nargs="+", type=command.at_least(1), default=usual.cores, help="the sizes of `cluster` %(default)s")
     flags.add_argument("--rates", nargs="+", type=command.at_least(1), default=usual.rates, help="its messages a second %(default)s")
     flags.add_argument("--pairs", type=command.at_least(1), default=usual.pairs, help="its pairs of clients (%(default)s)")
     flags.add_argument("--seconds", type=command.above_zero, default=usual.seconds, help="the length of its measurements (%(default)s)")
-    command.add_settings(flags, "the nodes of both cluster tables, but for those of --old")
+    flags.add_argument("--devices", type=command.at_least(1), default=FULL.devices, help="the devices of `failover` (%(default)s)")
+    command.add_settings(flags, "the nodes of the tables of clusters, but for those of --old")
     command.run(main, flags)

@@ -49,13 +49,14 @@ def key(bench: "Bench", build: str, cores: int, load: object) -> str:
 
 @contextmanager
 def clusters(bench: "Bench", cores: int, edges: int, accounts: int) -> Iterator[dict[str, Cluster]]:
-    """A cluster of each program, as shipped but for `limits.rate`. All run at once, so that their measurements can take turns."""
+    """A cluster of each program, as shipped but for `limits.rate`. All run at once, so that their measurements can take turns.
+    With no edges, the cores have both roles."""
     def start(cluster: Cluster) -> None:
         cluster.start()
         cluster.create_accounts(accounts, command.PASSWORD)
 
     with ExitStack() as running:
-        found = {build: running.enter_context(Cluster(program, range(1, cores + 1), range(cores + 1, cores + edges + 1), mqtt=True,
+        found = {build: running.enter_context(Cluster(program, range(1, cores + 1), range(cores + 1, cores + edges + 1) or range(1, cores + 1), mqtt=True,
                                                       settings=bench.rows.settings if build == "new" else None))
                  for build, program in programs(bench).items()}
         # The data is thrown away, so nothing is shut down in order.

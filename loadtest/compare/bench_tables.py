@@ -145,6 +145,12 @@ def qos0_pairs(bench: "Bench", window: int, bound: float) -> Rows:
     yield message_row(bench, "mqtt", what, Target(bound, "mosquitto"), flags=f"--window {window}", pairs=pairs)
 
 
+def qos0_five(bench: "Bench", window: int, bound: float) -> Rows:
+    ours, theirs = (cpu(bench.five_topics(server, window)) for server in ("mqtt", "mosquitto"))
+    what = f"CPU per QoS 0 message, {bench.size.mqtt_pairs} pairs with five topics, rules, window {window}, µs"
+    yield row(what, ours, Target(bound, "mosquitto"), mosquitto=theirs)
+
+
 def qos0_fan_in(bench: "Bench") -> Rows:
     sensors, rate = bench.size.sensors, 10 * bench.size.sensors
     ours, theirs = (cpu(bench.fan_in(server, f"--rate {rate}")) for server in ("mqtt", "mosquitto"))
@@ -186,6 +192,13 @@ def qos1_shared(bench: "Bench") -> Rows:
     return variants(bench, what, cost, QOS1_TARGETS, mosquitto=cost(PERSISTENT))
 
 
+def qos1_five(bench: "Bench") -> Rows:
+    theirs = cpu(bench.five_shared(PERSISTENT))
+    what = f"CPU per QoS 1 message, {number(bench.size.sensors)} publishers with five topics into a shared subscription of 4, µs"
+    yield row(what, cpu(bench.five_shared("mqtt")), Target(3, "mosquitto"), mosquitto=theirs)
+    yield row("… with rules and `keep = 0`", cpu(bench.five_shared("mqtt", has_rules=True)), Target(1.7, "mosquitto"), mosquitto=theirs)
+
+
 def qos1_fanout(bench: "Bench") -> Rows:
     def cost(server: str) -> float | None:
         return cpu(bench.fanout(server, subscribers, "--qos 1"))
@@ -213,11 +226,12 @@ def bridge(bench: "Bench", qos: int) -> Rows:
 
 QOS0_ROWS: dict[str, Callable[["Bench"], Rows]] = {
     "qos0-pairs": partial(qos0_pairs, window=1, bound=0.9), "qos0-window": partial(qos0_pairs, window=8, bound=0.25),
+    "qos0-five": partial(qos0_five, window=1, bound=1), "qos0-five-window": partial(qos0_five, window=8, bound=0.35),
     "qos0-fan-in": qos0_fan_in, "qos0-bridge": partial(bridge, qos=0), "mqtt-memory": mqtt_memory,
 }
 QOS1_ROWS: dict[str, Callable[["Bench"], Rows]] = {
-    "qos1-pairs": qos1_pairs, "qos1-shared": qos1_shared, "qos1-fan-out": qos1_fanout, "qos1-bridge": partial(bridge, qos=1),
-    "log-entries": log_entries,
+    "qos1-pairs": qos1_pairs, "qos1-shared": qos1_shared, "qos1-five": qos1_five, "qos1-fan-out": qos1_fanout,
+    "qos1-bridge": partial(bridge, qos=1), "log-entries": log_entries,
 }
 MQTT_ROWS = [*QOS0_ROWS, *QOS1_ROWS]
 

@@ -67,7 +67,7 @@ class Node:
         }
         if number in cluster.founders:
             settings["peer.bootstrap"] = len(cluster.founders)
-        if role == "edge" and cluster.mqtt:
+        if "edge" in role and cluster.mqtt:
             settings["gateway.mqtt.listen"] = f"{self.address}:{MQTT_PORT}"
             settings["gateway.mqtt.listen_tls"] = f"{self.address}:{MQTT_TLS_PORT}"
         self.flags = ["--data", str(cluster.directory / f"node-{number}")]
@@ -131,7 +131,7 @@ class Cluster:
     def __enter__(self):
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="heronry-figures-"))
         make_certificate(self.directory)
-        roles = [(core, "core") for core in self.cores] + [(edge, "edge") for edge in self.edges]
+        roles = [(number, ",".join(["core"] * (number in self.cores) + ["edge"] * (number in self.edges))) for number in sorted({*self.cores, *self.edges})]
         self.nodes = {number: Node(self, number, role) for number, role in roles}
         return self
 

@@ -2,7 +2,8 @@
 """A million devices on one machine: three cores, and as many edges as the limit of open files needs, each with a generator.
 
 Half of the devices speak MQTT and half XMPP, each with its own account, a password and a persistent session. All log in, edge after
-edge. Then each publishes a reading every five minutes into a stream, with QoS 1 or as a pubsub item; topics have `keep = 0`. After
+edge, and those of MQTT subscribe to their commands. Then each publishes a reading every five minutes into a stream, with QoS 1 or as a
+pubsub item; topics have `keep = 0`, and access rules keep each device below its own name. After
 40 % of that time the core that leads the first shard gets SIGKILL, and stays dead. No socket may close, and at the end each record of
 the stream is compared with what the devices were acknowledged. The idle CPU of all nodes is measured before and after the logins.
 

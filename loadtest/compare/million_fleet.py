@@ -16,7 +16,7 @@ import pipeline
 import runs
 from command import Table, number
 from host import GIB
-from servers import keep_nothing
+from servers import FLEET_RULES, keep_nothing
 from testbed import Memory, Testbed
 
 STREAM = "readings"
@@ -129,7 +129,7 @@ class Run:
                                    "link_us": round(1e6 * sum(idle.core_seconds) / len(testbed.cores) / links, 1)}
         if not result.sessions:
             return
-        keep_nothing(testbed.cluster.binary, testbed.cluster.directory, testbed.cores[0].flags)
+        keep_nothing(testbed.cluster.binary, testbed.cluster.directory, testbed.cores[0].flags, rules=FLEET_RULES)
         testbed.cores[0].tell("stream", "add", STREAM, "--topics", "devices/#")
         self.connect()
         cost, killed_at = self.report()
@@ -161,7 +161,9 @@ class Run:
         for name, protocol, tls, count in groups(self.result.sessions, self.result.tls_sessions):
             scenario["servers"][name] = runs.server([edge], protocol, tls)
             scenario["groups"][name] = {"server": name, "behaviour": "meter", "count": count, "first": first, "keep_alive": "20m",
-                                        "publish": {"topic": "devices/{n}/reading", "interval": runs.duration(options.interval)}}
+                                        "publish": {"topic": "devices/u{n}/reading", "interval": runs.duration(options.interval)}}
+            # An XMPP device gets its commands as messages to its address.
+            scenario["groups"][name] |= {"subscribe": {"topic": "commands/u{n}/#"}} if protocol == "mqtt" else {}
             first += count
         return scenario
 

@@ -353,10 +353,14 @@ def has_policies(binary):
     return subprocess.run([binary, "policy", "--help"], capture_output=True).returncode == 0
 
 
-def keep_nothing(binary, directory, flags, topics="#"):
-    """Applies a policy by which these topics of a Heronry keep no history."""
+# Each account publishes below its own name. Any may read, since any may be a benchmark's back end.
+FLEET_RULES = """rule = [{who = ["*"], allow = ["publish"], topics = ["+/${account}/#"]}, {who = ["*"], allow = ["subscribe"], topics = ["#"]}]\n"""
+
+
+def keep_nothing(binary, directory, flags, topics="#", rules=""):
+    """Applies a policy by which these topics of a Heronry keep no history. It begins with the text `rules`."""
     file = directory / "policy.toml"
-    file.write_text(f'[[topics]]\nfilter = "{topics}"\nkeep = 0\n')
+    file.write_text(f'{rules}[[topics]]\nfilter = "{topics}"\nkeep = 0\n')
     subprocess.run([str(binary), "policy", "apply", str(file), *flags], check=True, stdout=subprocess.DEVNULL)
 
 

@@ -14,6 +14,7 @@ from xml.etree import ElementTree
 
 import bench
 import bench_cluster
+import bench_fleet
 import bench_manual
 import bench_streams
 import bench_tables
@@ -87,7 +88,7 @@ class Scenarios(unittest.TestCase):
     def setUp(self) -> None:
         size = bench.Size(warm_up=0, duration=1, overload=1, settle=0, watch=0.1, idle_sessions=10, pairs=2, publishers=4,
                           subscribers=(3,), audience=20, backlog=1200, mqtt_pairs=2, sensors=6, bridge_topics=5, quiet=1,
-                          records=2000)
+                          records=2000, devices=40)
         self.bench = bench.Bench(argparse.Namespace(bin=BIN), size)
 
     def test_mqtt_clients_work_with_mosquitto(self) -> None:
@@ -103,7 +104,7 @@ class Scenarios(unittest.TestCase):
 
     def test_mqtt_rows_are_measured_without_a_loss_and_in_order(self) -> None:
         self.bench.timing = "--warm-up 0 --duration 0.5"
-        table = bench_tables.mqtt(self.bench, ["qos0-bridge", "qos1-shared"])
+        table = bench_tables.mqtt(self.bench, ["qos0-bridge", "qos0-five", "qos1-shared", "qos1-five"])
         self.assertNotIn(bench_tables.FAILED, table)
         self.assertIn("`keep = 0`", table)
         self.assertEqual({result["missing"] for result in self.bench.results.values()}, {0})
@@ -123,6 +124,11 @@ class Scenarios(unittest.TestCase):
         table = bench_cluster.table(self.bench)
         self.assertNotIn(bench_tables.FAILED, table)
         self.assertIn("CPU over that of the older build", table)
+
+    def test_a_fleet_is_measured_at_three_nodes_and_while_one_is_killed(self) -> None:
+        self.bench.rows = bench_cluster.Rows(seconds=1)
+        with mock.patch.object(bench_fleet, "RATES", (50, 0)):
+            self.assertNotIn(bench_tables.FAILED, bench_fleet.messages_table(self.bench) + bench_fleet.failover_table(self.bench))
 
     def test_every_publish_of_an_overload_is_accounted_for(self) -> None:
         result = self.bench.overload("xmpp-early")

@@ -36,8 +36,9 @@ POLICY = b'topics = [{filter = "#", keep = 0}]\nrule = [{who = ["*"], allow = ["
 MQTT = [
     (f"mqtt --pairs 20 --window 4 {TIMED}", "none"),
     (f"mqtt --pairs {{some}} --qos 1 {TIMED}", "direct"),
+    (f"mqtt --by-name --topics 5 --pairs {{some}} {TIMED}", "none"),
     (f"mqtt --wildcard --pairs 4 --window 32 --topics {{some}} {TIMED}", "none"),
-    (f"mqtt --wildcard --pairs {{some}} --subscribers 4 --qos 1 --shared {TIMED}", "none"),
+    (f"mqtt --wildcard --pairs {{some}} --subscribers 4 --qos 1 --shared --by-name --topics 5 {TIMED}", "none"),
     (f"mqtt --pairs 1 --subscribers {{some}} --qos 1 {TIMED}", "none"),
 ]
 # In a cluster: a quiet fleet, whose messages each have an entry, and a busy one.

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::bail;
-use clap::{Args, value_parser};
+use clap::{ArgGroup, Args, value_parser};
 use heronry_mqtt::{Ack, Packet, Publish, QoS, Text};
 use tokio::{sync::Notify, task::JoinSet, time::sleep};
 
@@ -36,6 +36,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// and messages that are lost or out of their publisher's order.
 #[derive(Debug, Args)]
 #[command(mut_arg("server", |server| server.default_value(DEFAULT_SERVER)))]
+#[command(group(ArgGroup::new("below").args(["wildcard", "by_name"]).multiple(true)))]
 pub struct MqttOptions {
     #[command(flatten)]
     #[allow(missing_docs, reason = "options common to scenarios")]
@@ -62,13 +63,19 @@ pub struct MqttOptions {
     #[arg(long, value_name = "NAME", requires = "wildcard", conflicts_with = "shared")]
     pub stream: Option<String>,
     /// Topics among which each publisher takes turns, like a bridge. The warm-up begins after the first turn, which creates them.
-    #[arg(long, default_value_t = 1, requires = "wildcard", value_parser = value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, default_value_t = 1, requires = "below", value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub topics: u32,
+    /// The second level of a topic is its publisher's user name, as access rules often want. A subscriber's filter ends with `#`.
+    #[arg(long)]
+    pub by_name: bool,
 }
 
-/// What all clients of a run share. Topics are `PREFIX/NUMBER`, and each publisher has a range of the numbers.
+/// What all clients of a run share. Topics are `PREFIX/NUMBER` or `PREFIX/USER/NUMBER`, and each publisher has a range of the
+/// numbers.
 struct Load {
     prefix: String,
+    /// What gives the user names in topics, if they have any.
+    named_by: Option<ServerOptions>,
     qos: QoS,
     traffic: TrafficOptions,
     /// Topics of each publisher.
@@ -155,6 +162,7 @@ impl MqttOptions {
         match (self.wildcard, self.shared) {
             (_, true) => format!("$share/{prefix}/{prefix}/#").into(),
             (true, false) => format!("{prefix}/#").into(),
+            (false, false) if self.by_name => format!("{prefix}/{}/#", self.server.user(publisher)).into(),
             (false, false) => format!("{prefix}/{publisher}").into(),
         }
     }
@@ -164,6 +172,7 @@ impl Load {
     fn new(options: &MqttOptions) -> Self {
         Self {
             prefix: Service::new_node(),
+            named_by: options.by_name.then(|| options.server.clone()),
             qos: if options.qos == 0 {
                 QoS::AtMostOnce
             } else {
@@ -239,8 +248,13 @@ impl Load {
 
     fn topics_of(&self, publisher: usize) -> Vec<Text> {
         let numbers = publisher * self.topics..(publisher + 1) * self.topics;
+        let name = self
+            .named_by
+            .as_ref()
+            .map(|server| server.user(publisher) + "/")
+            .unwrap_or_default();
         numbers
-            .map(|number| format!("{}/{number}", self.prefix).into())
+            .map(|number| format!("{}/{name}{number}", self.prefix).into())
             .collect()
     }
 
@@ -345,6 +359,7 @@ mod tests {
     fn order_is_that_of_each_publisher_across_its_topics() {
         let in_order = [(0, 1, 0), (0, 1, 1), (0, 0, 0), (0, 0, 1), (0, 1, 2), (0, 0, 2)];
         assert_eq!(judge("--topics 3", &in_order), (0, 0));
+        assert_eq!(judge("--topics 3 --by-name", &in_order), (0, 0));
         assert_eq!(judge("--topics 3", &[(0, 1, 1), (0, 1, 0), (0, 1, 2)]), (1, 3));
     }
 

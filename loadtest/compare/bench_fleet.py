@@ -1,0 +1,118 @@
+"""The tables `fleet` and `failover` of bench.py: three nodes under the load of real devices, and the death of one."""
+
+import math
+import time
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import bench_cluster
+import command
+import runs
+from bench_cluster import REPLICAS
+from bench_manual import cell
+from bench_tables import FAILED, Target, latency
+from cluster import MQTT_PORT, Cluster
+from command import markdown, number
+from servers import FLEET_RULES, keep_nothing
+
+if TYPE_CHECKING:
+    from bench import Bench
+
+# Messages a second; 0 stands for all that the cluster carries.
+RATES = 400, 1500, 0
+COST_TARGET, WAIT_TARGET = Target(0.6), Target(1.5)
+# An edge has other files open than its devices' sockets.
+PER_EDGE = 18_000
+# The pairs that talk while a core is killed, their messages a second, and the seconds before and after the kill.
+PROBES, PROBE_RATE, BEFORE_KILL, AFTER_KILL = 100, 200, 2, 8
+
+
+def messages(bench: "Bench", cluster: Cluster, rate: int) -> dict[str, Any]:
+    nodes = cluster.of(cluster.cores)
+    publishers = bench.size.publishers
+    scenario: runs.Scenario = {
+        "name": "fleet", "warmup": runs.duration(max(bench.size.warm_up, 5 * publishers / rate)), "duration": runs.duration(bench.rows.seconds),
+        "drain": "60s", "servers": {"nodes": runs.server(nodes)}, "thresholds": {"disconnects": 0, "delivered_per_second": "> 0"},
+        "groups": {"devices": {"count": publishers, "publish": {"topic": "fleet/u{n}/{thing}", "things": 5, "rate": float(rate), "qos": 1}},
+                   "reader": {"first": publishers, "subscribe": {"topic": "fleet/#"}}}}
+    with runs.Run([bench.programs / "heronry-loadtest"], cluster.directory / "load", scenario, *runs.watching(node=nodes)) as run:
+        run.release()
+        outcome = run.outcome()
+    return {"cpu_us": sum(runs.cpu_us(outcome, "node")), "delivery": outcome["totals"]["delivery"]}
+
+
+def saturated(bench: "Bench", cluster: Cluster) -> dict[str, Any]:
+    """All clients are at the first node. The CPU of the others is its figure for a message, by their shares of the whole run."""
+    first, before = cluster.nodes[1], cluster.cpu_seconds()
+    result = bench.loadtest(
+        f"mqtt --qos 1 --wildcard --by-name --topics 5 --pairs {bench.size.publishers} --warm-up {bench.size.warm_up} --duration {bench.rows.seconds} "
+        f"--server {first.address}:{MQTT_PORT} --pid {first.pid} --password-template {command.PASSWORD}", pinned=False)
+    used = {node: seconds - before[node] for node, seconds in cluster.cpu_seconds().items()}
+    return {"cpu_us": result["server_cpu_us_per_message"] * sum(used.values()) / used[1], "delivery": result["latency"]}
+
+
+def messages_table(bench: "Bench") -> str:
+    def key(build: str, rate: int) -> str:
+        return bench_cluster.key(bench, build, REPLICAS, f"fleet at {rate}")
+
+    if key("new", RATES[0]) not in bench.results:
+        with bench_cluster.clusters(bench, REPLICAS, 0, bench.size.publishers + 1) as running:
+            for cluster in running.values():
+                keep_nothing(cluster.binary, cluster.directory, cluster.nodes[1].flags, rules=FLEET_RULES)
+            # The last load leaves a persistent session, whose filter no later one matches.
+            for rate in bench.size.rounds * RATES:
+                for build, cluster in running.items():
+                    bench.add_round(key(build, rate), partial(messages, bench, cluster, rate) if rate else partial(saturated, bench, cluster))
+    results = {build: [bench.results[key(build, rate)] for rate in RATES] for build in bench_cluster.programs(bench)}
+    lines = [[f"three nodes, {number(bench.size.publishers)} devices with five topics", *(f"{number(rate)} a second" if rate else "saturated" for rate in RATES)]]
+    for build, found in results.items():
+        lines += [["CPU for a message, µs" if build == "new" else "the older build: CPU", *(cell(result.get("cpu_us")) for result in found)],
+                  ["… latency p50 / p99, ms", *(latency(result["delivery"]) if result else FAILED for result in found)]]
+    if "old" in results:
+        ratios = [new["cpu_us"] / old["cpu_us"] if new and old else None for new, old in zip(results["new"], results["old"])]
+        lines += [["CPU over that of the older build", *(f"{ratio:.2f} ({COST_TARGET.judge(ratio, {})})" if ratio else FAILED for ratio in ratios)]]
+    return markdown(lines)
+
+
+def failover(bench: "Bench", program: Path, settings: dict[str, str]) -> dict[str, Any]:
+    devices, launcher = bench.size.devices, [bench.programs / "heronry-loadtest"]
+    parts = math.ceil(devices / PER_EDGE)
+    with Cluster(program, edges=range(REPLICAS + 1, REPLICAS + parts + 1), settings=settings, mqtt=True) as cluster, ExitStack() as running:
+        running.callback(cluster.kill)
+        cluster.start()
+        cluster.create_accounts(devices + 2 * PROBES, command.PASSWORD)
+        cores, edges = cluster.of(cluster.cores), cluster.of(cluster.edges)
+        keep_nothing(program, cluster.directory, cores[0].flags)
+        before = runs.Usage.now(cores, edges)
+        for part, edge in enumerate(edges):
+            group = {"count": devices, "session": "persistent", "keep_alive": "1h", "subscribe": {"topic": "c/u{n}/#"}}
+            scenario = {"name": "devices", "servers": {"edge": runs.server([edge])}, "groups": {"devices": group}}
+            running.enter_context(runs.Run(launcher, cluster.directory / f"devices-{part}", scenario, f"--part={part}/{parts}")).wait("hold")
+        login = runs.Usage.now(cores, edges).less(before).cost(devices)
+        victim = cluster.nodes[cluster.leaders()[0].get(0) or 1]
+        probes = runs.pairs(edges, PROBES, PROBE_RATE, 1, BEFORE_KILL + AFTER_KILL, first=devices)
+        run = running.enter_context(runs.Run(launcher, cluster.directory / "probes", probes))
+        run.wait("hold")
+        run.release()
+        run.wait("measure")
+        time.sleep(BEFORE_KILL)
+        victim.kill()
+        return login | {"wait_seconds": run.outcome()["totals"]["delivery"]["max_us"] / 1e6}
+
+
+def failover_table(bench: "Bench") -> str:
+    def column(build: str, program: Path) -> list[str]:
+        name = bench_cluster.key(bench, build, REPLICAS, "failover")
+        if name not in bench.results:
+            bench.add_round(name, partial(failover, bench, program, bench.rows.settings if build == "new" else {}))
+        head, result = "Heronry" if build == "new" else "the older build", bench.results[name]
+        if not result:
+            return [head, FAILED, FAILED]
+        verdict = f" ({WAIT_TARGET.judge(result['wait_seconds'], {})})" * (build == "new")
+        return [head, number(result["wait_seconds"]) + verdict, f"{number(result['core_us'])} + {number(result['edge_us'])}"]
+
+    what = [f"three cores, {number(bench.size.devices)} devices", "longest wait after a core is killed, s",
+            "CPU for a first login and subscription, cores + edges, µs"]
+    return markdown(zip(what, *(column(*each) for each in bench_cluster.programs(bench).items())))
