@@ -9,7 +9,7 @@ use super::{Mqtt, Task};
 use heronry_broker_engine::actors::{Answer, Entity};
 use heronry_broker_engine::browse::Browse;
 use heronry_broker_engine::engine::ServiceTask;
-use heronry_broker_engine::engine::{Departure, Effect, Engine, Io, Next, NotRestored, Service, Transaction};
+use heronry_broker_engine::engine::{Departure, Effect, Engine, Io, Next, NotRestored, Output, Service, Transaction};
 use heronry_broker_engine::link::mqtt::peer::EffectBody;
 use heronry_broker_engine::link::{Conn, Durable, EdgeId, ShardId};
 use heronry_broker_engine::shard_map::ShardMap;
@@ -113,6 +113,7 @@ impl Service for MqttService<'_> {
             Task::RevocationCommitted(home) => self.revocation_committed(home),
             Task::Counters(key) => self.send_retained_counters(&key, io),
             Task::Tail(part, slice) => self.tail_is_read(part, slice, io),
+            Task::StartOver => io.out.push(Output::StartOver),
             Task::EffectsDone => {
                 self.release_calls();
                 self.relieve_strained(io);

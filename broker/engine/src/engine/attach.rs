@@ -32,7 +32,7 @@ use heronry_xmpp::stream::StreamError;
 pub(super) struct CatchingUp {
     /// Edges that session rows name and that have not attached yet.
     waiting: Awaited,
-    /// The edges that only rows of MQTT name.
+    /// The edges that only rows of MQTT name, and none of a consumer's member.
     of_clients: BTreeSet<EdgeId>,
     /// The rows, until an attachment is found for them.
     rows: BTreeMap<SessionId, Found>,
@@ -61,6 +61,8 @@ pub(super) struct Awaited {
     deadline: Duration,
     /// The latest time to which live edges can extend the deadline.
     deadline_max: Duration,
+    /// The connections in the parts of their attachments that have come since the shard leads.
+    named: BTreeSet<(EdgeId, Conn)>,
 }
 
 impl Awaited {
@@ -174,13 +176,18 @@ impl<H: Hooks> Router<'_, H> {
             })?;
         }
         let attached = rows.values().filter(|found| found.row.detached_until == 0);
-        let of_sessions = BTreeSet::from_iter(attached.map(Found::edge));
+        let of_sessions = BTreeSet::from_iter(
+            attached
+                .map(Found::edge)
+                .chain(self.hooks.client_index().edges_of_members()),
+        );
         let of_clients = &BTreeSet::from_iter(self.hooks.client_index().edges()) - &of_sessions;
         let waiting = &of_sessions | &of_clients;
         let awaited = |edges| Awaited {
             edges,
             deadline: io.elapsed + self.engine.config.limits.attach_timeout,
             deadline_max: io.elapsed + self.engine.config.limits.forward_timeout,
+            named: BTreeSet::new(),
         };
         let (awaited, unheard) = (awaited(waiting.clone()), awaited(BTreeSet::new()));
         self.engine.unheard = unheard;
@@ -273,7 +280,6 @@ impl<H: Hooks> Router<'_, H> {
     /// Takes the attachment of an edge that is no longer awaited. Sessions that it no longer owns have ended or moved,
     /// so their devices have to reconnect.
     pub(super) fn attach_late(&mut self, edge: EdgeId, sessions: Vec<Attachment>, io: &mut Io<'_>) {
-        self.engine.unheard.remove(edge);
         for attachment in sessions {
             let (session, conn) = (attachment.session, attachment.conn);
             self.end_now(&Subject::Session(session), io);
@@ -291,6 +297,30 @@ impl<H: Hooks> Router<'_, H> {
                 None => {}
             }
         }
+    }
+
+    /// Takes the connections that an edge names after the shard has begun to lead without it.
+    pub(super) fn attach_unheard(&mut self, edge: EdgeId, asking: &[Conn], last: bool) {
+        let unheard = &mut self.engine.unheard;
+        if unheard.edges.contains(&edge) {
+            unheard.named.extend(asking.iter().map(|conn| (edge, *conn)));
+            if last {
+                self.settle_unheard(edge);
+            }
+        }
+    }
+
+    /// Ends the wait for the unheard edges if their time is over.
+    pub(super) fn tick_unheard(&mut self, elapsed: Duration) {
+        for edge in self.engine.unheard.take_late(elapsed) {
+            self.settle_unheard(edge);
+        }
+    }
+
+    fn settle_unheard(&mut self, edge: EdgeId) {
+        self.engine.unheard.remove(edge);
+        let named = BTreeSet::from_iter(self.engine.unheard.named.extract_if(.., |(of, _)| *of == edge));
+        self.clients().edge_settled(edge, &named);
     }
 
     /// Begins to lead once no edge and no former leader is awaited.
@@ -413,6 +443,11 @@ impl Engine {
             catching_up.waiting.extend_if(&lives, until);
         }
         self.unheard.extend_if(lives, until);
+    }
+
+    /// Whether any edge [is unheard](Self::is_unheard).
+    pub fn has_unheard(&self) -> bool {
+        !self.unheard.edges.is_empty()
     }
 
     /// Whether the shard leads without an edge that may still attach its MQTT clients.

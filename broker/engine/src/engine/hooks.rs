@@ -238,6 +238,10 @@ pub trait Clients {
     /// An edge is gone with its sockets. The ends of its clients are queued.
     fn edge_died(&mut self, edge: EdgeId);
 
+    /// An [unheard](super::Engine::is_unheard) edge has attached, or its time is over. The ends of its clients are queued that
+    /// have neither resumed nor been `named`.
+    fn edge_settled(&mut self, edge: EdgeId, named: &std::collections::BTreeSet<(EdgeId, Conn)>);
+
     /// Gives a message to the clients of its recipient that have subscribed to messages. Returns whether one took it.
     fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool;
 
@@ -294,6 +298,9 @@ pub enum AtOnce {
 pub trait ClientIndex {
     /// The edges that hold connections.
     fn edges(&self) -> impl Iterator<Item = EdgeId>;
+
+    /// The edges that hold members of consumers, whose records go to others unless they claim them soon.
+    fn edges_of_members(&self) -> impl Iterator<Item = EdgeId>;
 
     /// Whether a client of the account may have subscribed to messages.
     fn may_take_messages(&self, account: &str) -> bool;

@@ -222,7 +222,10 @@ impl<H: Hooks> Router<'_, H> {
             }
             ToShard::Mqtt { conn, request } => self.mqtt_request(edge, conn, request, io),
             ToShard::Federation { conn, report } => self.engine.stream_reported(edge, conn, *report, io),
-            ToShard::Attach { sessions, .. } => self.attach_late(edge, sessions, io),
+            ToShard::Attach { sessions, asking, last } => {
+                self.attach_unheard(edge, &asking, last);
+                self.attach_late(edge, sessions, io);
+            }
         }
     }
 
@@ -361,9 +364,7 @@ impl<H: Hooks> Router<'_, H> {
             Role::Leading if self.engine.split.is_draining() => self.tick_drain(io),
             Role::Leading => {
                 self.engine.announce_to_edges(io);
-                for edge in self.engine.unheard.take_late(io.elapsed) {
-                    self.clients().edge_died(edge);
-                }
+                self.tick_unheard(io.elapsed);
                 self.engine.copy_slice(io);
                 self.expire_forwards(io);
                 self.resume_overdue(io);

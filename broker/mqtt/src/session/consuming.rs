@@ -90,6 +90,11 @@ impl Consuming {
         self.subscriptions.is_empty()
     }
 
+    /// The clients that have subscribed to a consumer.
+    pub(super) fn subscribers(&self) -> impl Iterator<Item = &str> {
+        self.subscriptions.keys().map(|name| &**name)
+    }
+
     /// Notes a subscription or its end, if it may be to a consumer.
     pub(super) fn note(&mut self, name: &str, filter: &str, options: Option<Options>) {
         let Some(consumer) = consumer_in(filter) else { return };

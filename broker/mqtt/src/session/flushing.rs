@@ -78,10 +78,11 @@ impl MqttService<'_> {
             clients,
             flushes: all,
             wills,
+            unheard_at,
             ..
         } = &mut self.mqtt.sessions;
         let client = clients.get(name).filter(|client| client.has_connection());
-        let is_early = io.now.0 < wills.term_began + REPEAT_TIME;
+        let is_early = io.now.0 < wills.term_began.max(*unheard_at) + REPEAT_TIME;
         let may_repeat =
             |client: &Client| client.state == State::Inherited || (is_early && client.connection < wills.term_began);
         let flushes = all.get_mut(name);
@@ -107,6 +108,9 @@ impl MqttService<'_> {
 
     /// Answers the flushes of connections that have ended or resumed.
     pub(crate) fn tick_flushes(&mut self, io: &mut Io<'_>) {
+        if self.engine.has_unheard() {
+            self.mqtt.sessions.unheard_at = io.now.0;
+        }
         for name in Vec::from_iter(self.mqtt.sessions.flushes.keys().cloned()) {
             self.answer_flushes(&name, io);
         }

@@ -1,7 +1,9 @@
 //! Hooks through which the router reaches MQTT clients ([`Clients`]).
 
-use super::Whom;
+use std::collections::BTreeSet;
+
 use super::lines::{Work, delivery_in};
+use super::{State, Whom};
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::endings::Ending;
 use heronry_broker_engine::engine::hooks::{AtOnce, Cause, Clients};
@@ -88,6 +90,12 @@ impl Clients for MqttService<'_> {
     fn edge_died(&mut self, edge: EdgeId) {
         self.mqtt.sessions.credits.remove(&edge);
         self.lose_clients(|client, _| client.edge == edge);
+    }
+
+    fn edge_settled(&mut self, edge: EdgeId, named: &BTreeSet<(EdgeId, Conn)>) {
+        self.lose_clients(|client, _| {
+            client.edge == edge && client.state == State::Inherited && !named.contains(&(edge, client.conn))
+        });
     }
 
     fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {

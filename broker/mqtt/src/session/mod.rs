@@ -89,6 +89,8 @@ pub struct Sessions {
     credits: BTreeMap<EdgeId, Credit>,
     /// Until when connections of a former leader may resume.
     resume_by: Option<Duration>,
+    /// When the shard last led without an edge that might still attach, in its microseconds.
+    unheard_at: u64,
     /// Connections that are being checked for others that want their session.
     checks: BTreeMap<Box<str>, takeover::Check>,
     wills: wills::Wills,

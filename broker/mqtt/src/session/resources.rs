@@ -24,6 +24,13 @@ impl ClientIndex for Sessions {
         connected.map(|client| client.edge)
     }
 
+    fn edges_of_members(&self) -> impl Iterator<Item = EdgeId> {
+        let members = self.consuming.subscribers().filter_map(|name| self.client(name));
+        members
+            .filter(|client| client.has_connection())
+            .map(|client| client.edge)
+    }
+
     fn connections_at<'s>(&'s self, jid: &'s Jid) -> impl Iterator<Item = ((EdgeId, Conn), &'s str)> {
         let one = self.clients.get(jid.as_str()).map(|client| (jid.as_str(), &**client));
         let all = self.of_account(jid.bare_str()).take_while(|_| jid.is_bare());

@@ -185,12 +185,8 @@ impl MqttService<'_> {
         };
         let is_done = |retrieval: &mut Box<Retrieval>| retrieval.open == 0 && retrieval.pages.is_empty();
         if let Some(done) = client.retrieval.take_if(is_done) {
-            for filters in Vec::from_iter(done.filters.keys().map(|filter| unqualified(filter))).chunks(BATCH_WRITES) {
-                if let Some(transaction) = self.note_awaiting(name, filters.iter().copied(), false, io) {
-                    self.engine.finish(transaction, io);
-                }
-            }
-            return;
+            let batches = self.note_awaiting(name, done.filters.keys().map(|filter| unqualified(filter)), false, io);
+            return self.finish_batches(batches, None, io);
         }
         let frame_ref = client.frame_ref(name, 0);
         let Some(retrieval) = &mut client.retrieval else { return };
@@ -206,28 +202,33 @@ impl MqttService<'_> {
         }
     }
 
-    /// The writes that tell a next leader whether subscriptions await retained values; `None` if their rows say so already.
+    /// The batches that tell a next leader whether subscriptions await retained values; none if their rows say so already.
     pub(super) fn note_awaiting<'f>(
         &self,
         name: &str,
         filters: impl Iterator<Item = &'f str>,
         awaits_retained: bool,
         io: &Io<'_>,
-    ) -> Option<Transaction> {
-        let mut transaction = None;
-        for filter in filters {
-            if let Some(row) = self
-                .subscription(name, filter, io)
-                .filter(|row| row.awaits_retained != awaits_retained)
-            {
-                let (key, row) = (
-                    subscription_key(self.engine, name, filter),
-                    SubscriptionRow { awaits_retained, ..row },
-                );
-                transaction.get_or_insert_with(|| transaction_of(name)).put(key, &row);
+    ) -> Vec<Transaction> {
+        let rows = filters.filter_map(|filter| Some((filter, self.subscription(name, filter, io)?)));
+        let changed = Vec::from_iter(rows.filter(|(_, row)| row.awaits_retained != awaits_retained));
+        let batch = |rows: &[(&str, SubscriptionRow)]| {
+            let mut transaction = transaction_of(name);
+            for &(filter, row) in rows {
+                let key = subscription_key(self.engine, name, filter);
+                transaction.put(key, &SubscriptionRow { awaits_retained, ..row });
             }
+            transaction
+        };
+        changed.chunks(BATCH_WRITES).map(batch).collect()
+    }
+
+    /// Commits the batches of one client, and then performs a task.
+    pub(super) fn finish_batches(&mut self, mut batches: Vec<Transaction>, task: Option<Task>, io: &mut Io<'_>) {
+        if let Some((last, task)) = batches.last_mut().zip(task) {
+            last.cause(task);
         }
-        transaction
+        batches.into_iter().for_each(|batch| self.engine.finish(batch, io));
     }
 
     pub(crate) fn retained_page_arrives(
@@ -319,8 +320,8 @@ impl MqttService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// The writes that have to precede a SUBACK which waits for this page alone, if values are found or may follow.
-    fn note_before_suback(&self, page: &Page, io: &Io<'_>) -> Option<Transaction> {
+    /// The batches that have to precede a SUBACK which waits for this page alone, if values are found or may follow.
+    fn note_before_suback(&self, page: &Page, io: &Io<'_>) -> Option<Vec<Transaction>> {
         let name = page.frame_ref.client();
         let retrieval = self.mqtt.sessions.client(name)?.retrieval.as_deref()?;
         let earlier = retrieval
@@ -329,13 +330,15 @@ impl MqttService<'_> {
             .filter(|it| it.len() + 1 >= retrieval.open)?;
         let has_values = retrieval.has_pages() || earlier.iter().chain([page]).any(|page| page.count() > 0);
         let filters = retrieval.filters.keys().map(|filter| unqualified(filter));
-        has_values.then(|| self.note_awaiting(name, filters, true, io))?
+        has_values
+            .then(|| self.note_awaiting(name, filters, true, io))
+            .filter(|batches| !batches.is_empty())
     }
 
     pub(crate) fn deliver_page(&mut self, page: Page, io: &mut Io<'_>) {
         self.mqtt.sessions.delayed -= 1;
         let frame_ref = page.frame_ref.clone();
-        if let Some(mut transaction) = self.note_before_suback(&page, io) {
+        if let Some(batches) = self.note_before_suback(&page, io) {
             if self
                 .mqtt
                 .sessions
@@ -344,9 +347,8 @@ impl MqttService<'_> {
             {
                 return self.retrieve(frame_ref.client(), io);
             }
-            transaction.cause(Task::Page(Box::new(page)));
             self.mqtt.sessions.delayed += 1;
-            return self.engine.finish(transaction, io);
+            return self.finish_batches(batches, Some(Task::Page(Box::new(page))), io);
         }
         let Some(retrieval) = self.mqtt.sessions.retrieval_of(&frame_ref) else {
             return;

@@ -5,18 +5,18 @@
 //! [pattern](heronry_broker_pubsub::topic::patterns). A route too many costs only needless deliveries, so those of wildcards
 //! may be withdrawn late. They are in every shard, this one too, where a *sweep* finds the ones that nobody needs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::qualified;
 use super::subscribing::Scope;
-use crate::MqttService;
-use heronry_broker_engine::engine::{Io, Transaction};
+use crate::{MqttService, Task};
+use heronry_broker_engine::engine::{Config, Io, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::Options;
-use heronry_broker_engine::link::mqtt::peer::{EffectBody, Route, RouteRow};
+use heronry_broker_engine::link::mqtt::peer::{EffectBody, Route, RouteRow, account_of};
 use heronry_broker_engine::topic_index::is_wild;
-use heronry_broker_pubsub::topic::patterns::{pattern_key, pattern_of, route_owner};
+use heronry_broker_pubsub::topic::patterns::{pattern_in, pattern_key, pattern_of, route_owner};
 
 /// Subscriptions of one pattern in a shard from which it gets a route.
 const PATTERN_MIN: usize = 2;
@@ -35,8 +35,10 @@ const LEFT_MAX: usize = 65_536;
 #[derive(Debug, Default)]
 pub(super) struct Routing {
     patterns: BTreeMap<Box<str>, Pattern>,
-    /// The key at which the sweep goes on, and whether another one follows.
-    sweep_from: Option<String>,
+    /// The domains that were not served when the term began. Their subscriptions are only rows, and keep their routes.
+    unserved: BTreeSet<Box<str>>,
+    /// Where the sweep goes on, and whether another one follows.
+    sweep_from: Option<(Swept, String)>,
     wants_sweep: bool,
     /// The feature level at the last tick; 0 in a new term.
     level: u32,
@@ -49,8 +51,13 @@ struct Pattern {
     subscriptions: usize,
     /// This leader has sent its route.
     is_announced: bool,
-    /// A former leader may have.
-    is_inherited: bool,
+}
+
+/// The routes that a sweep is at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Swept {
+    Filters,
+    Patterns,
 }
 
 /// When the route of a wildcard that has lost its last subscriber is withdrawn.
@@ -60,13 +67,38 @@ pub(super) enum Withdrawal {
     Later,
 }
 
+impl Routing {
+    /// Counts a subscription less, and returns whether it was the pattern's last.
+    fn release(&mut self, pattern: &str) -> bool {
+        let Some(known) = self.patterns.get_mut(pattern) else {
+            return false;
+        };
+        known.subscriptions -= 1;
+        known.subscriptions == 0 && self.patterns.remove(pattern).is_some()
+    }
+
+    /// Has the sweep withdraw a route, if that is wanted and there is room. Returns whether it does.
+    fn leaves_to_sweep(&mut self, withdrawal: Withdrawal) -> bool {
+        let is_left = withdrawal == Withdrawal::Later && self.left < LEFT_MAX;
+        (self.left, self.wants_sweep) = (self.left + usize::from(is_left), self.wants_sweep || is_left);
+        is_left
+    }
+}
+
 impl MqttService<'_> {
     /// Counts a subscription that a new leader has read.
     pub(super) fn inherit_route(&mut self, name: &str, scope: &Scope<'_>) {
         if let Some(pattern) = self.pattern_of(&scope.filter, name) {
             let known = self.mqtt.sessions.routing.patterns.entry(pattern.into()).or_default();
-            (known.subscriptions, known.is_inherited) = (known.subscriptions + 1, true);
+            known.subscriptions += 1;
         }
+    }
+
+    /// Notes a client whose subscription a new leader cannot index.
+    pub(super) fn leave_unrouted(&mut self, name: &str) {
+        let domain = account_of(name).split_once('@').map(|(_, domain)| domain);
+        let domain = domain.filter(|domain| service_of(self.engine.config(), domain).is_none());
+        self.mqtt.sessions.routing.unserved.extend(domain.map(Box::from));
     }
 
     /// Gives a subscription that has entered the index a route, unless it has one.
@@ -94,40 +126,38 @@ impl MqttService<'_> {
         withdrawal: Withdrawal,
         io: &mut Io<'_>,
     ) {
+        // A route that this shard does not have yet starts a sweep when it arrives.
         let pattern = self.pattern_of(&scope.filter, name);
-        let patterns = &mut self.mqtt.sessions.routing.patterns;
         if let Some(pattern) = &pattern
-            && let Some(known) = patterns.get_mut(pattern.as_str())
+            && self.mqtt.sessions.routing.release(pattern)
+            && self
+                .pubsub
+                .topics
+                .routes
+                .has_pattern(pattern, self.engine.id(), &self.engine.config().map)
+            && !self.mqtt.sessions.routing.leaves_to_sweep(withdrawal)
         {
-            known.subscriptions -= 1;
-            if known.subscriptions == 0
-                && patterns
-                    .remove(pattern.as_str())
-                    .is_some_and(|it| it.is_announced || it.is_inherited)
-                && self.engine.feature_level() >= levels::PATTERN_ROUTES
-            {
-                self.send_pattern(transaction, pattern, false, io);
-            }
+            self.send_pattern(transaction, pattern, false, io);
         }
-        // A route that is still under way starts a sweep when it arrives.
-        let may_have_route = || pattern.is_none() || self.pubsub.topics.routes.contains(&self.key_of(&scope.filter));
-        if self.mqtt.sessions.subscriptions.contains(&scope.filter) || !may_have_route() {
-            return;
-        }
-        let routing = &mut self.mqtt.sessions.routing;
-        if withdrawal == Withdrawal::Later && is_wild(&scope.filter) && routing.left < LEFT_MAX {
-            (routing.left, routing.wants_sweep) = (routing.left + 1, true);
-        } else {
+        if !self.mqtt.sessions.subscriptions.contains(&scope.filter)
+            && (pattern.is_none() || self.pubsub.topics.routes.contains(&self.key_of(&scope.filter)))
+            && !(is_wild(&scope.filter) && self.mqtt.sessions.routing.leaves_to_sweep(withdrawal))
+        {
             self.send_routes(transaction, name, scope, None, false, io);
         }
     }
 
     /// Takes a route of any shard.
     pub(crate) fn route_arrives(&mut self, transaction: &mut Transaction, route: Route) {
-        if let Some(filter) = route.row.and_then(|_| self.own_filter_in(&route.key))
-            && !self.mqtt.sessions.subscriptions.contains(filter)
-        {
-            self.mqtt.sessions.routing.wants_sweep = true;
+        if route.row.is_some_and(|row| row.target() == self.engine.id()) {
+            let sessions = &self.mqtt.sessions;
+            let is_unneeded = match pattern_in(&route.key) {
+                Some(pattern) => !sessions.routing.patterns.contains_key(pattern),
+                None => self
+                    .own_filter_in(&route.key)
+                    .is_some_and(|filter| !sessions.subscriptions.contains(filter)),
+            };
+            self.mqtt.sessions.routing.wants_sweep |= is_unneeded;
         }
         self.topics().set_route(transaction, route);
     }
@@ -146,40 +176,76 @@ impl MqttService<'_> {
     /// Withdraws the next routes of wildcards that no subscription needs. Each term and each feature level begins with a sweep.
     pub(crate) fn sweep_routes(&mut self, io: &mut Io<'_>) {
         let (routing, level) = (&mut self.mqtt.sessions.routing, self.engine.feature_level());
+        if routing
+            .unserved
+            .iter()
+            .any(|domain| service_of(self.engine.config(), domain).is_some())
+        {
+            let mut transaction = Transaction::of_shard();
+            transaction.cause(Task::StartOver);
+            return self.engine.finish(transaction, io);
+        }
         routing.wants_sweep |= std::mem::replace(&mut routing.level, level) != level;
         if routing.sweep_from.is_none() && std::mem::take(&mut routing.wants_sweep) {
-            routing.sweep_from = Some(String::new());
+            routing.sweep_from = Some((Swept::Filters, String::new()));
         }
-        let Some(from) = routing.sweep_from.clone() else {
+        let Some((swept, from)) = routing.sweep_from.clone() else {
             routing.left = 0;
             return;
         };
-        let shards = self.engine.config().map.shards();
-        if self.is_behind((0..shards).map(ShardId), io) {
+        if self.is_behind((0..self.engine.config().map.shards()).map(ShardId), io) {
             return;
         }
-        let mut keys = self.pubsub.topics.routes.wild_keys_from(&from);
-        let own = keys.by_ref().take(SWEPT).filter_map(|key| self.own_filter_in(key));
-        let (own, mut next) = (Vec::from_iter(own.map(str::to_owned)), keys.next().map(str::to_owned));
-        drop(keys);
-        let mut effects = 0;
-        for filter in own {
+        let ((own, mut next), mut effects) = (self.own_routes(swept, &from), 0);
+        for name in own {
             if effects >= TICK_EFFECTS {
-                next = Some(filter);
+                next = Some(name);
                 break;
             }
             let mut transaction = Transaction::of_shard();
-            if self.is_served(&filter) && !self.needs_route(&mut transaction, &filter, io) {
-                let scope = Scope::of_qualified(self.engine.config(), filter, None);
-                self.send_routes(&mut transaction, "", &scope, None, false, io);
-                self.mqtt.sessions.routing.left = self.mqtt.sessions.routing.left.saturating_sub(1);
-            }
+            self.sweep_route(&mut transaction, swept, name, io);
             if !transaction.effects.is_empty() {
                 effects += transaction.effects.len();
+                self.mqtt.sessions.routing.left = self.mqtt.sessions.routing.left.saturating_sub(1);
                 self.engine.finish(transaction, io);
             }
         }
-        self.mqtt.sessions.routing.sweep_from = next;
+        let patterns = (swept == Swept::Filters).then(|| (Swept::Patterns, String::new()));
+        self.mqtt.sessions.routing.sweep_from = next.map(|next| (swept, next)).or(patterns);
+    }
+
+    /// The filters or patterns among the next routes that lead here, and where the routes go on.
+    fn own_routes(&self, swept: Swept, from: &str) -> (Vec<String>, Option<String>) {
+        let (routes, here, map) = (&self.pubsub.topics.routes, self.engine.id(), &self.engine.config().map);
+        let keys = match swept {
+            Swept::Filters => Vec::from_iter(routes.wild_keys_from(from).take(SWEPT + 1)),
+            Swept::Patterns => Vec::from_iter(routes.patterns_from(from).take(SWEPT + 1)),
+        };
+        let own = keys.iter().take(SWEPT).filter_map(|key| match swept {
+            Swept::Filters => self.own_filter_in(key),
+            Swept::Patterns => routes.has_pattern(key, here, map).then_some(*key),
+        });
+        (
+            own.map(str::to_owned).collect(),
+            keys.get(SWEPT).map(|key| (*key).to_owned()),
+        )
+    }
+
+    /// Withdraws the route of a filter or a pattern, unless it is needed or its domain is not served.
+    fn sweep_route(&mut self, transaction: &mut Transaction, swept: Swept, name: String, io: &mut Io<'_>) {
+        let config = self.engine.config();
+        let service = config
+            .domain_of(account_of(&name))
+            .and_then(|domain| service_of(config, domain));
+        if !service.is_some_and(|service| name.starts_with(&service)) {
+            return;
+        }
+        if swept == Swept::Filters && !self.needs_route(transaction, &name, io) {
+            let scope = Scope::of_qualified(self.engine.config(), name, None);
+            self.send_routes(transaction, "", &scope, None, false, io);
+        } else if swept == Swept::Patterns && !self.mqtt.sessions.routing.patterns.contains_key(&*name) {
+            self.send_pattern(transaction, &name, false, io);
+        }
     }
 
     /// Whether the outbox for one of these shards has no room that publishes do not need.
@@ -282,14 +348,9 @@ impl MqttService<'_> {
         let (filter, owner) = key.split_once('\0')?;
         (owner == route_owner(self.engine.id(), &self.engine.config().map) && is_wild(filter)).then_some(filter)
     }
+}
 
-    /// Whether the subscriptions of a qualified filter are in the index. Those of a domain that is not served are only rows.
-    fn is_served(&self, filter: &str) -> bool {
-        let (config, (service, levels)) = (self.engine.config(), filter.split_once('/').unwrap_or_default());
-        let of_domain = |domain| qualified(config, &format!("@{domain}"), levels);
-        config
-            .domain_of(service)
-            .and_then(of_domain)
-            .is_some_and(|it| it == filter)
-    }
+/// What the qualified topics of a domain begin with; `None` if it has none.
+fn service_of(config: &Config, domain: &str) -> Option<String> {
+    qualified(config, &format!("@{domain}"), "")
 }

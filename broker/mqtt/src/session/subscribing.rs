@@ -8,9 +8,9 @@ use super::frames::Running;
 use super::retained::Retrieval;
 use super::routing::Withdrawal;
 use super::{FrameRef, State, qualified, things, transaction_of};
-use crate::MqttService;
 use crate::calls::Call;
 use crate::rows::{SubscriptionRow, split_key, subscription_key};
+use crate::{MqttService, Task};
 use heronry_broker_engine::devices::Incident;
 use heronry_broker_engine::engine::{Config, Io, RefusalReason, Transaction};
 use heronry_broker_engine::link::ShardId;
@@ -231,12 +231,13 @@ impl MqttService<'_> {
                 .as_ref()
                 .is_some_and(|frames| frames.running() < POSTPONED_MAX);
         let awaiting = done.granted.iter().filter(|it| it.row.awaits_retained && !may_wait);
-        if let Some(transaction) = self.note_awaiting(name, awaiting.map(|it| &*it.filter), true, io) {
+        let batches = self.note_awaiting(name, awaiting.map(|it| &*it.filter), true, io);
+        if !batches.is_empty() {
             let frame_ref = client.frame_ref(name, frame);
             if let Some(frames) = self.mqtt.sessions.frames_of(&frame_ref) {
                 frames.postpone(frame, done);
             }
-            return self.finish_step(transaction, frame_ref, Reason::SUCCESS, io);
+            return self.finish_batches(batches, Some(Task::Step(frame_ref, Reason::SUCCESS)), io);
         }
         for Granted { part, filter, row, .. } in &done.granted {
             if let Some(reason) = done.reasons.get(*part).filter(|reason| Reason(**reason).is_error()) {
@@ -391,6 +392,8 @@ impl MqttService<'_> {
                 self.inherit_route(name, &scope);
             }
             self.mqtt.sessions.consuming.note(name, filter, Some(row.options));
+        } else {
+            self.leave_unrouted(name);
         }
         if row.awaits_retained {
             self.request_retained(name, filter, row.options);

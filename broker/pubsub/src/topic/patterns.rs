@@ -52,6 +52,12 @@ pub fn pattern_key(pattern: &str, owner: &str) -> String {
     format!("{pattern}{SEPARATOR}{owner}")
 }
 
+/// The pattern in the key of a route, if that is a pattern's.
+pub fn pattern_in(key: &str) -> Option<&str> {
+    let (pattern, owner) = key.rsplit_once(SEPARATOR)?;
+    (pattern.contains('\0') && !owner.contains('\0')).then_some(pattern)
+}
+
 /// The name of a shard in the keys of its routes. An inherited route leads to other shards too, so a route from after a split
 /// must neither replace nor remove it.
 pub fn route_owner(shard: ShardId, map: &ShardMap) -> String {
@@ -68,7 +74,8 @@ impl Patterns {
 
     /// Adds or removes a route. `None`: the key is not that of a pattern.
     pub(super) fn set(&mut self, key: &str, exists: bool) -> Option<()> {
-        let (pattern, owner) = key.rsplit_once(SEPARATOR).filter(|(it, _)| it.contains('\0'))?;
+        let pattern = pattern_in(key)?;
+        let owner = &key[pattern.len() + SEPARATOR.len_utf8()..];
         let (shard, then) = owner.split_once('/').unwrap_or((owner, "0"));
         let route = (ShardId(shard.parse().ok()?), then.parse().ok()?);
         let mut routes = self.0.get_mut(pattern).map(std::mem::take).unwrap_or_default();
@@ -78,6 +85,17 @@ impl Patterns {
         };
         self.0.set(pattern, Some(routes).filter(|routes| !routes.is_empty()));
         Some(())
+    }
+
+    /// Whether a shard has announced a pattern since the last split.
+    pub(super) fn contains(&self, pattern: &str, shard: ShardId, map: &ShardMap) -> bool {
+        self.0
+            .get(pattern)
+            .is_some_and(|routes| routes.contains(&(shard, map.after_split())))
+    }
+
+    pub(super) fn keys_from(&self, from: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.0.wild_keys_from(from)
     }
 
     /// Whether a pattern is for the clients of an account, and only other accounts have one with its filter. Each would send a

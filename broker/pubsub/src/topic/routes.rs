@@ -81,6 +81,16 @@ impl Routes {
         self.plain.wild_keys_from(from)
     }
 
+    /// Whether a pattern has a route to a shard, from after the last split.
+    pub fn has_pattern(&self, pattern: &str, shard: ShardId, map: &ShardMap) -> bool {
+        self.patterns.contains(pattern, shard, map)
+    }
+
+    /// The patterns that have routes, from this text on.
+    pub fn patterns_from(&self, from: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.patterns.keys_from(from)
+    }
+
     /// Whether a shard may announce a route for this pattern.
     pub fn admits(&self, pattern: &str) -> bool {
         !self.patterns.is_taken(pattern)

@@ -87,3 +87,21 @@ fn a_name_behind_a_wildcard_is_found_without_reading_all_retained_values() {
     world.replace_all_leaders();
     steps_of(&mut world, 6, &["s6/d6/state on"]);
 }
+
+#[test]
+fn a_long_request_that_is_repeated_makes_no_large_batch() {
+    let mut world = world();
+    let (device, publisher) = (
+        world.client(&format!("bob/{}", "c".repeat(200))),
+        world.client("ann/pub"),
+    );
+    let filters = Vec::from_iter((0..600).map(|number| format!("c/{number}")));
+    world.publish(publisher, retained("c/0", "x"));
+    for _ in 0..2 {
+        world.mqtt_send(device, subscribe_to(&filters));
+        while world.step() {
+            assert!(world.proposed_bytes().iter().all(|bytes| *bytes < 64 << 10));
+        }
+        assert_eq!(world.got(device), ["c/0 x"]);
+    }
+}

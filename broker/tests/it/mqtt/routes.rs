@@ -179,19 +179,40 @@ fn commands_arrive_across_splits() {
 
 #[test]
 fn the_many_wildcards_of_a_session_are_withdrawn_in_slices_also_by_a_next_leader() {
-    for fails in [false, true] {
+    for (fails, name) in [(false, "x"), (true, "x"), (false, "bob"), (true, "bob")] {
         let mut world = world();
-        let (client, publisher) = (world.client("bob/c"), world.client("ann/pub"));
+        let (clients, publisher) = (
+            ["bob/c", "bob/d"].map(|name| world.client(name)),
+            world.client("ann/pub"),
+        );
         // The kit fails a step that has an effect for each filter and shard.
-        (0..2000).for_each(|number| _ = world.subscribe(client, &format!("plant/{number}/#"), options(1)));
-        world.leave_silently(client);
+        for client in clients {
+            (0..2000).for_each(|number| _ = world.subscribe(client, &format!("plant/{number}/{name}/#"), options(1)));
+        }
+        world.get_over_split();
+        clients.into_iter().for_each(|client| world.leave_silently(client));
         assert_eq!(world.rows_in(Table::MqttSubscription), 0);
         let next = world.subscriber("bob/c", "plant/999/#", 1);
         if fails {
             world.replace_all_leaders();
         }
+        world.get_over_split();
         assert_eq!(world.routes(), 3);
         world.publish(publisher, message("plant/999/t", "x", 1));
         assert_eq!(world.got(next), ["plant/999/t x"]);
     }
+}
+
+#[test]
+fn subscriptions_work_again_when_their_domain_has_topics_again() {
+    let mut world = world();
+    let (fleet, reader) = (world.named_fleet(), world.subscriber("cy/c", "c/7/+", 1));
+    let label = world.shard_config().pubsub_label.clone();
+    world.configure(|config| config.pubsub_label = "".into());
+    world.replace_all_leaders();
+    world.get_over_split();
+    world.configure(|config| config.pubsub_label = label.clone());
+    world.get_over_split();
+    world.commands_arrive(&fleet);
+    assert_eq!(world.got(reader), ["c/7/set on"]);
 }

@@ -62,3 +62,13 @@ fn their_connections_end_when_its_time_is_over_and_their_messages_wait() {
     assert!(world.clients[device].edge.is_none() && world.reconnect(device));
     assert_eq!(world.got(device), ["t 1"]);
 }
+
+#[test]
+fn a_connection_that_it_no_longer_names_ends_when_it_attaches() {
+    let (mut world, _, [device, reader, _]) = failover();
+    world.mqtt_cut(device);
+    world.go_on();
+    world.sleep(1);
+    (0..world.shard_config().will_grace.as_secs()).for_each(|_| world.sleep(1));
+    assert_eq!(world.got(reader), ["will gone"]);
+}
