@@ -2,8 +2,8 @@
 //! the centre would take the records of one for repeats of the other's.
 //!
 //! The centre drops no record that is later than the last of its part, which it names in CONNACK. A site that lacks
-//! that record takes a new generation. A restored site cannot tell a copy's record from its original's, so no hop covers the
-//! time before its sender's start.
+//! that record takes a new generation. A restored site cannot tell a copy's record from its original's, so no hop covers a
+//! time in which its sender has started.
 
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -35,14 +35,10 @@ impl Bridge {
     }
 
     /// The time after which a part has had no other record before the one of `at`, whose predecessor has the time
-    /// `former`. This process may run on a copy, whose original has got records before it started.
+    /// `former`. This process may run on a copy, whose original has got records meanwhile.
     pub(super) fn vouched_after(&self, former: u64, at: u64) -> u64 {
-        let started_at = self.context.cluster.started_at();
-        if started_at < at {
-            former.max(started_at)
-        } else {
-            former
-        }
+        let spans_start = (former + 1..at).contains(&self.context.cluster.started_at());
+        if spans_start { at - 1 } else { former }
     }
 
     /// Notes a fork if the centre's last record in the part of one of these is a copy's. That ends the connection with a

@@ -246,8 +246,8 @@ async fn a_site_that_has_the_last_record_keeps_its_generation_and_so_does_a_rest
 }
 
 #[tokio::test]
-async fn no_hop_covers_the_time_before_the_start_of_its_sender() {
-    for (started_at, after) in [(7, 7), (10, 0), (12, 0)] {
+async fn no_hop_covers_a_time_in_which_its_sender_has_started() {
+    for (started_at, after) in [(7, 9), (0, 0), (12, 0)] {
         let site = Arc::new(Memory {
             started_at,
             ..Memory::default()
