@@ -104,7 +104,9 @@ impl BackEnds {
         let mut sent = BTreeMap::new();
         for event in history.events() {
             match &event.what {
-                What::MqttSent(message) if !message.retain => _ = sent.insert((&event.by, message.number), message.qos),
+                What::MqttSent(message) if message.topic.starts_with("plant/") => {
+                    _ = sent.insert((&event.by, message.number), message.qos)
+                }
                 What::MqttAcknowledged { number } => {
                     let Some(qos) = sent.get(&(&event.by, *number)) else {
                         continue;

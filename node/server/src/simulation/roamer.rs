@@ -211,7 +211,9 @@ impl Roamer {
             let retain = self.random.bool();
             let topic = match retain {
                 true => format!("counter/{}/{qos}", self.name),
-                false if self.random.bool() => format!("inbox/{}/roamer{}", self.name, self.random.usize(..self.count)),
+                false if self.random.u8(..3) == 0 => {
+                    format!("inbox/{}/roamer{}", self.name, self.random.usize(..self.count))
+                }
                 false => format!("plant/{}/{}", self.name, self.random.u8(..4)),
             };
             self.published += 1;
