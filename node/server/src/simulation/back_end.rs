@@ -105,7 +105,7 @@ impl BackEnds {
         for event in history.events() {
             match &event.what {
                 What::MqttSent(message) if message.topic.starts_with("plant/") => {
-                    _ = sent.insert((&event.by, message.number), message.qos)
+                    _ = sent.insert((&event.by, message.number), message.qos);
                 }
                 What::MqttAcknowledged { number } => {
                     let Some(qos) = sent.get(&(&event.by, *number)) else {
