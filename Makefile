@@ -27,6 +27,7 @@ help:
 	@echo 'make pipeline 2 000 devices write into PostgreSQL while a core, an edge, the sink and the database are killed; then count'
 	@echo 'make bikes    500 simulated e-bikes, their riders and a live map (ARGS="--bikes 50 --once" adds flags)'
 	@echo 'make build    leave target/release/heronry and target/release/heronry-loadtest'
+	@echo 'make build-quick  the programs of make run in target/quick, without starting them'
 	@echo 'make build-incremental  optimized programs in target/incremental, soon again after a change: BIN=target/incremental measures them'
 	@echo 'make pgo      record the execution profile by which make build optimizes (make build PGO=no does without)'
 	@echo 'make bench    costs of a node and a cluster, beside mosquitto and RabbitMQ; 15 minutes (ARGS="--only cluster" for one table)'
@@ -49,6 +50,7 @@ help:
 	@echo 'make check    formatting, lints and links only'
 	@echo 'make docs     write the pages that the program generates'
 	@echo 'make book     the manual as a web site with search, in target/book'
+	@echo 'make clean    remove what Cargo has built'
 	@echo 'make deny     check licences and sources of dependencies, installing cargo-deny first'
 
 setup:

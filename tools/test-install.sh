@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 checkout=$PWD
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-# Profile, flags and directory of `make run`, so that what one has compiled the other need not.
+# Profile, flags and directory of `make run`, so that most libraries are not compiled again.
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 export CARGO_TARGET_DIR RUSTFLAGS=${RUSTFLAGS:-}
 

@@ -30,5 +30,8 @@ mv target/break-{build,b}
 expect 'a part that fails does not stop the others' 'build a b c | passed passed FAILED passed | 1'
 rm target/break-b
 expect 'the next run repeats only that part' 'build b | passed passed passed passed | 0'
+! tools/verify.sh a nonsense 2>target/out || exit 1
+[[ $(<target/out) = *"'nonsense' is no target"* && $(<target/ran) = 'build b ' ]]
+echo 'ok      a misspelt part is refused before the build'
 touch new-source
 expect 'other sources are verified anew' 'build a b c | passed passed passed passed | 0'

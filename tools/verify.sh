@@ -6,6 +6,9 @@ cd "$(dirname "$0")/.."
 sources=$({ git rev-parse 'HEAD^{tree}'; git diff --binary HEAD; git ls-files -z --others --exclude-standard | xargs -0r sha256sum; } | sha256sum)
 record=target/verify/${sources:0:12}.txt
 parts=("$@")
+for part; do
+  grep -qE "^([a-z-]+ )*$part( [a-z-]+)*:" Makefile || { echo "heronry: '$part' is no target of the Makefile" >&2; exit 2; }
+done
 
 report() {
   tools/phases.sh table "$record" build "${parts[@]}" && exit
