@@ -40,8 +40,8 @@ impl Handler for Answers {
                 }
                 Some(Request::MapNews(news)) => map::news_heard(&inner, &news).map(|()| Bytes::new()),
                 Some(Request::Ask(ask)) => Ok(command::admit(&inner, &ask).await.encode()),
-                Some(Request::Command(command)) => command::asked(&inner, from.node, &command).await,
-                Some(Request::ChangeBans(changes)) => bans::asked_to_change(&inner, from.node, &changes).await,
+                Some(Request::Command(command)) => command::asked(&inner, from.node, command).await,
+                Some(Request::ChangeBans(changes)) => bans::asked_to_change(&inner, from.node, changes).await,
                 Some(Request::Bans(wanted)) => bans::asked(&inner, &wanted).await,
                 Some(Request::OpenReserve(_)) => {
                     inner.store.open_reserve();

@@ -9,7 +9,7 @@ use prost::Message;
 
 use super::{
     CommandError, Inner, Member,
-    command::{self, CALL_TIMEOUT},
+    command::{self, CALL_TIMEOUT, ELECTION_TIMEOUT, Routed},
 };
 use crate::{
     Group,
@@ -27,7 +27,6 @@ impl Member {
     /// # Errors
     /// See [`CommandError`].
     pub async fn change_bans(&self, changes: &[Change]) -> Result<(), CommandError> {
-        command::await_leader(&self.0).await;
         let level = self.0.map.borrow().as_ref().map_or(0, |map| map.feature_level);
         if level < FEATURE_LEVEL {
             return change_settings(&self.0, changes, level).await;
@@ -87,29 +86,20 @@ async fn change_settings(inner: &Inner, changes: &[Change], level: u32) -> Resul
         if let Some(map) = inner.map.borrow().as_ref() {
             command.evaluate(map)?;
         }
-        command::change(inner, &command).await?;
+        command::change(inner, &command, ELECTION_TIMEOUT).await?;
     }
     Ok(())
 }
 
 async fn change(inner: &Inner, changes: &[Change]) -> Result<(), CommandError> {
-    match command::leads(inner) {
-        (Leads::Here, Some(group)) => here(inner, &group, changes).await,
-        (Leads::There(node), _) => {
-            let request = message::encode(Request::ChangeBans(bans::encode_changes(changes)));
-            let answer = inner.call(node, request, CALL_TIMEOUT).await;
-            let answer = BansChanged::decode(answer.map_err(CommandError::Elsewhere)?);
-            match answer
-                .map_err(|error| CommandError::Elsewhere(error.to_string()))?
-                .refused
-            {
-                refused if refused.is_empty() => Ok(()),
-                refused => Err(CommandError::Refused(Refused::Bans(refused))),
-            }
-        }
-        _ => Err(CommandError::Unavailable(
-            "nobody leads the cluster's metadata group at present".to_owned(),
-        )),
+    let request = Request::ChangeBans(bans::encode_changes(changes));
+    match command::route(inner, request, ELECTION_TIMEOUT).await? {
+        Routed::Here(group) => here(inner, &group, changes).await,
+        Routed::Answered(answer) => match BansChanged::decode(answer) {
+            Ok(BansChanged { refused }) if refused.is_empty() => Ok(()),
+            Ok(BansChanged { refused }) => Err(CommandError::Refused(Refused::Bans(refused))),
+            Err(error) => Err(CommandError::Elsewhere(error.to_string())),
+        },
     }
 }
 
@@ -124,15 +114,11 @@ async fn here(inner: &Inner, group: &Group, changes: &[Change]) -> Result<(), Co
     changed.await.map(drop)
 }
 
-/// Another member wants bans changed. As for commands: who has no replica of the metadata group cannot know who leads
-/// it.
-pub(super) async fn asked_to_change(inner: &Inner, from: NodeId, changes: &[u8]) -> Result<Bytes, String> {
-    let decoded = bans::decode_changes(changes).map_err(|error| error.to_string())?;
-    if !command::has_metadata(inner, from) {
-        command::await_leader(inner).await;
-    }
-    match command::leads(inner) {
-        (Leads::Here, Some(group)) => {
+/// Another member wants bans changed.
+pub(super) async fn asked_to_change(inner: &Inner, from: NodeId, changes: Bytes) -> Result<Bytes, String> {
+    let decoded = bans::decode_changes(&changes).map_err(|error| error.to_string())?;
+    match command::route_for(inner, from, Request::ChangeBans(changes)).await? {
+        Routed::Here(group) => {
             let refused = match here(inner, &group, &decoded).await {
                 Ok(()) => String::new(),
                 Err(CommandError::Refused(refused)) => refused.to_string(),
@@ -140,11 +126,7 @@ pub(super) async fn asked_to_change(inner: &Inner, from: NodeId, changes: &[u8])
             };
             Ok(BansChanged { refused }.encode_to_vec().into())
         }
-        (Leads::There(leader), Some(_)) if !command::has_metadata(inner, from) => {
-            let request = message::encode(Request::ChangeBans(Bytes::copy_from_slice(changes)));
-            inner.call(leader, request, CALL_TIMEOUT).await
-        }
-        _ => Err("this node does not lead the metadata group".to_owned()),
+        Routed::Answered(answer) => Ok(answer),
     }
 }
 

@@ -13,10 +13,17 @@ use crate::{
     map::{ClusterMap, Command, METADATA},
     message::{self, Request},
     metrics,
+    transport::CallError,
 };
 
 /// How long another member may take.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long an operator's change waits for a leader of the metadata group.
+pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The answer of a node that has neither made a change nor passed it on. Other versions say and compare it too.
+const NOT_LEADING: &str = "this node does not lead the metadata group";
 
 /// The rounds of this node's proposals to the metadata group: each is a chain of one, since each is waited for.
 #[derive(Debug, Default)]
@@ -39,40 +46,70 @@ impl Member {
     /// # Errors
     /// See [`CommandError`].
     pub async fn command(&self, command: &Command) -> Result<Arc<ClusterMap>, CommandError> {
-        await_leader(&self.0).await;
-        change(&self.0, command).await
+        change(&self.0, command, ELECTION_TIMEOUT).await
     }
 }
 
-/// Waits while the metadata group is electing a leader.
-pub(super) async fn await_leader(inner: &Inner) {
-    let is_led = || match leads(inner).0 {
-        Leads::Here => control::led(inner).is_some(),
-        Leads::There(node) => inner.transport.get().is_some_and(|it| it.connected(node).is_some()),
-        Leads::Nowhere => false,
-    };
-    let until = Instant::now() + CALL_TIMEOUT;
-    while !is_led() && inner.has_majority(METADATA) && Instant::now() < until {
+/// Changes the map, here or by whoever leads the metadata group within `patience`. The map that has it.
+pub(super) async fn change(
+    inner: &Inner,
+    command: &Command,
+    patience: Duration,
+) -> Result<Arc<ClusterMap>, CommandError> {
+    match route(inner, Request::Command(command.encode()), patience).await? {
+        Routed::Here(group) => here(inner, &group, command).await,
+        Routed::Answered(answer) => {
+            let map = ClusterMap::decode(&answer).map_err(|error| CommandError::Elsewhere(error.to_string()))?;
+            map::heard(inner, map.clone());
+            Ok(Arc::new(map))
+        }
+    }
+}
+
+/// Where a change of the metadata has come to.
+pub(super) enum Routed {
+    /// This node leads the group, and has yet to make it.
+    Here(Group),
+    /// The leader's answer.
+    Answered(Bytes),
+}
+
+/// Brings a change to the leader of the metadata group. During an election it is offered again, for `patience`, as
+/// long as no node can have made it: followers know of a leader before that is ready, and after it has handed over.
+pub(super) async fn route(inner: &Inner, request: Request, patience: Duration) -> Result<Routed, CommandError> {
+    let (request, until) = (message::encode(request), Instant::now() + patience);
+    let is_linked = |node| inner.transport.get().is_some_and(|it| it.connected(node).is_some());
+    loop {
+        let is_last = !inner.has_majority(METADATA) || Instant::now() >= until;
+        match leads(inner) {
+            (Leads::Here, Some(group)) if is_last || control::led(inner).is_some() => return Ok(Routed::Here(group)),
+            (Leads::There(node), _) if is_last || is_linked(node) => {
+                match inner.try_call(node, request.clone(), CALL_TIMEOUT).await {
+                    Ok(answer) => return Ok(Routed::Answered(answer)),
+                    Err(CallError::NotConnected) if !is_last => {}
+                    Err(CallError::Failed(sentence)) if !is_last && sentence == NOT_LEADING => {}
+                    Err(error) => return Err(CommandError::Elsewhere(error.to_string())),
+                }
+            }
+            _ if is_last => {
+                let sentence = "nobody leads the cluster's metadata group at present";
+                return Err(CommandError::Unavailable(sentence.to_owned()));
+            }
+            _ => {}
+        }
         sleep_until(inner.groups.beats().next(1)).await;
     }
 }
 
-/// Changes the map, here or by whoever leads the metadata group. The map that has it.
-pub(super) async fn change(inner: &Inner, command: &Command) -> Result<Arc<ClusterMap>, CommandError> {
-    match leads(inner) {
-        (Leads::Here, Some(group)) => here(inner, &group, command).await,
-        (Leads::There(node), _) => {
-            let request = message::encode(Request::Command(command.encode()));
-            let answer = inner.call(node, request, CALL_TIMEOUT).await;
-            let map = ClusterMap::decode(&answer.map_err(CommandError::Elsewhere)?);
-            let map = map.map_err(|error| CommandError::Elsewhere(error.to_string()))?;
-            map::heard(inner, map.clone());
-            Ok(Arc::new(map))
-        }
-        _ => Err(CommandError::Unavailable(
-            "nobody leads the cluster's metadata group at present".to_owned(),
-        )),
+/// The same for another member's change. Who has no replica of the metadata group cannot know who leads it, and asks
+/// any that has: what it asks for is passed on. Those who have one are not: each could take the other for the leader.
+pub(super) async fn route_for(inner: &Inner, from: NodeId, request: Request) -> Result<Routed, String> {
+    let (leads, group) = leads(inner);
+    if group.is_none() || (!matches!(leads, Leads::Here) && has_metadata(inner, from)) {
+        return Err(NOT_LEADING.to_owned());
     }
+    let routed = route(inner, request, ELECTION_TIMEOUT).await;
+    routed.map_err(|error| error.to_string())
 }
 
 /// Who leads the metadata group, and the replica of it that is here.
@@ -138,29 +175,20 @@ pub(super) async fn propose(
     Ok(Arc::new(map))
 }
 
-/// Another member wants the map changed. Who has no replica of the metadata group cannot know who leads it, and asks
-/// any that has: what it asks for is passed on. Those who have one are not: each could take the other for the leader.
-pub(super) async fn asked(inner: &Inner, from: NodeId, command: &[u8]) -> Result<Bytes, String> {
-    let decoded = Command::decode(command).map_err(|error| error.to_string())?;
-    // A node without a replica cannot see an election.
-    if !has_metadata(inner, from) {
-        await_leader(inner).await;
-    }
-    match leads(inner) {
-        (Leads::Here, Some(group)) => {
+/// Another member wants the map changed.
+pub(super) async fn asked(inner: &Inner, from: NodeId, command: Bytes) -> Result<Bytes, String> {
+    let decoded = Command::decode(&command).map_err(|error| error.to_string())?;
+    match route_for(inner, from, Request::Command(command)).await? {
+        Routed::Here(group) => {
             let map = here(inner, &group, &decoded).await.map_err(|error| error.to_string())?;
             Ok(map.encode())
         }
-        (Leads::There(leader), Some(_)) if !has_metadata(inner, from) => {
-            let request = message::encode(Request::Command(Bytes::copy_from_slice(command)));
-            inner.call(leader, request, CALL_TIMEOUT).await
-        }
-        _ => Err("this node does not lead the metadata group".to_owned()),
+        Routed::Answered(answer) => Ok(answer),
     }
 }
 
 /// Whether a node has a replica of the metadata group, as far as this one knows.
-pub(super) fn has_metadata(inner: &Inner, node: NodeId) -> bool {
+fn has_metadata(inner: &Inner, node: NodeId) -> bool {
     let map = inner.map.borrow();
     let placement = map.as_ref().and_then(|map| map.shards.get(&METADATA));
     placement.is_none_or(|placement| placement.voters().contains(&node) || placement.learners().contains(&node))

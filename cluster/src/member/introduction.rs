@@ -76,7 +76,9 @@ async fn come_back(inner: &Inner) {
 
 async fn tell(inner: &Inner, map: &ClusterMap) -> Result<(), CommandError> {
     let me = &inner.options.me;
-    let told = command::change(inner, &Command::Admit(me.clone())).await.map(drop);
+    let told = command::change(inner, &Command::Admit(me.clone()), Duration::ZERO)
+        .await
+        .map(drop);
     let moved = map
         .nodes
         .get(&me.node)
