@@ -30,6 +30,8 @@ pub struct Record {
     pub expiry: Option<u32>,
     /// When another Heronry has taken it, if a trusted bridge has relayed it. `publisher` is then the one there.
     pub origin_at: Option<u64>,
+    /// Stands for the term in which its part has taken it; 0 if that is not known.
+    pub epoch: u32,
 }
 
 impl Record {

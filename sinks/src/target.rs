@@ -124,11 +124,6 @@ pub trait Cluster: Send + Sync {
         Vec::new()
     }
 
-    /// When the process that runs the sink was started, in microseconds since the Unix epoch; 0 if that is not known.
-    fn started_at(&self) -> u64 {
-        0
-    }
-
     /// Whether a reader of this cluster's stream can have come to a position. Another is that of a copy of its data.
     fn has_position(&self, _part: u32, _at: u64) -> BoxFuture<'_, Result<bool, Problem>> {
         Box::pin(async { Ok(true) })

@@ -13,7 +13,6 @@ pub(crate) struct Memory {
     pub(crate) note: Mutex<String>,
     pub(crate) published: Mutex<Vec<Publish>>,
     pub(crate) restores: Vec<u64>,
-    pub(crate) started_at: u64,
     /// The times of records that only a copy of its data has.
     pub(crate) foreign: Vec<u64>,
     pub(crate) lost_sessions: Mutex<usize>,
@@ -25,10 +24,6 @@ pub(crate) struct Memory {
 impl Cluster for Memory {
     fn restores(&self) -> Vec<u64> {
         self.restores.clone()
-    }
-
-    fn started_at(&self) -> u64 {
-        self.started_at
     }
 
     fn has_position(&self, _: u32, at: u64) -> BoxFuture<'_, Result<bool, Problem>> {

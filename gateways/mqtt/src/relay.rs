@@ -36,6 +36,9 @@ pub struct Hop {
     pub at: u64,
     /// The [`digest`] of the message.
     pub digest: u64,
+    /// Stands for the term in which the stream has taken the record. Copies of a site's disks have other ones from their
+    /// start on. Older bridges leave it out, which is 0.
+    pub epoch: u32,
 }
 
 impl Hop {
@@ -53,6 +56,7 @@ impl Hop {
             after: numbers.next()??,
             at: numbers.next()??,
             digest: numbers.next()??,
+            epoch: numbers.next().unwrap_or(Some(0))?.try_into().ok()?,
         })
     }
 }
@@ -66,8 +70,12 @@ impl fmt::Display for Hop {
             after,
             at,
             digest,
+            epoch,
         } = self;
-        write!(f, "{stream:x} {generation:x} {part:x} {after:x} {at:x} {digest:x}")
+        write!(
+            f,
+            "{stream:x} {generation:x} {part:x} {after:x} {at:x} {digest:x} {epoch:x}"
+        )
     }
 }
 

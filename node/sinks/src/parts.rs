@@ -386,6 +386,7 @@ pub fn record(record: streams::Record) -> Record {
         publisher,
         message,
         is_relayed,
+        epoch,
         ..
     } = record;
     let properties = Properties::new(message.properties).unwrap_or_default();
@@ -400,6 +401,7 @@ pub fn record(record: streams::Record) -> Record {
         qos: message.qos.min(2) as u8,
         retain: message.retain,
         expiry: message.expiry,
+        epoch,
     }
 }
 

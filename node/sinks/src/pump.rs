@@ -42,8 +42,6 @@ pub(super) struct Pump {
     pub(super) parts: Parts,
     /// `None` without a lease.
     pub(super) runner: Option<u64>,
-    /// When its runner was made, in microseconds since the Unix epoch.
-    pub(super) started_at: u64,
     /// The sink's note as the first shard last had it.
     pub(super) note: watch::Sender<Option<String>>,
     pub(super) access: Access,
@@ -249,10 +247,6 @@ impl Cluster for Pump {
         self.parts.definition.stream.restores.clone()
     }
 
-    fn started_at(&self) -> u64 {
-        self.started_at
-    }
-
     fn has_position(&self, part: u32, at: u64) -> BoxFuture<'_, Result<bool, Problem>> {
         Box::pin(self.parts.has_position(part, at))
     }
@@ -444,7 +438,6 @@ mod tests {
         let pump = Pump {
             parts: parts(Arc::clone(&shards), retried_until),
             runner: Some(1),
-            started_at: 0,
             note: watch::Sender::new(None),
             access: crate::access(&Config::default(), false),
             trouble: watch::Sender::new(None),

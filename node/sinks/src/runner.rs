@@ -31,8 +31,6 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Runner {
     id: u64,
     name: String,
-    /// In microseconds since the Unix epoch.
-    started_at: u64,
     shards: Arc<dyn Shards>,
     access: Access,
     /// By domain and name.
@@ -56,7 +54,6 @@ impl Runner {
         Self {
             id: rand::random::<u64>().max(1),
             name,
-            started_at: heronry_node_clock::unix_micros(),
             shards,
             access: super::access(config, false),
             running: BTreeMap::new(),
@@ -174,7 +171,6 @@ impl Runner {
                 definition: Arc::new(definition),
             },
             runner: Some(self.id),
-            started_at: self.started_at,
             note: watch::Sender::new(None),
             trouble: watch::Sender::new(None),
             stop: CancellationToken::new(),

@@ -1,9 +1,8 @@
-//! Copies of a site's disks, and earlier states of them. Their hops have the stream and the generation of the original, so
-//! the centre would take the records of one for repeats of the other's.
+//! Copies of a site's disks, and earlier states of them. Their hops have the stream and the generation of the original.
 //!
-//! The centre drops no record that is later than the last of its part, which it names in CONNACK. A site that lacks
-//! that record takes a new generation. A restored site cannot tell a copy's record from its original's, so no hop covers a
-//! time in which its sender has started.
+//! The centre tells their records apart by the [epoch](crate::Record::epoch), which changes at each start. A machine that
+//! is copied with its memory goes on in the same epoch. But the centre drops no record that is later than the last of
+//! its part, which it names in CONNACK, and a site that lacks that record takes a new generation.
 
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -34,13 +33,6 @@ impl Bridge {
             .unwrap_or(self.context.stream_id)
     }
 
-    /// The time after which a part has had no other record before the one of `at`, whose predecessor has the time
-    /// `former`. This process may run on a copy, whose original has got records meanwhile.
-    pub(super) fn vouched_after(&self, former: u64, at: u64) -> u64 {
-        let spans_start = (former + 1..at).contains(&self.context.cluster.started_at());
-        if spans_start { at - 1 } else { former }
-    }
-
     /// Notes a fork if the centre's last record in the part of one of these is a copy's. That ends the connection with a
     /// problem, and the next one has the new generation.
     pub(super) async fn part_from_copy(&mut self, ids: &[RecordId]) -> Result<(), Problem> {
@@ -61,8 +53,8 @@ impl Bridge {
                 if id.at <= last {
                     warn!(
                         sink = self.context.sink,
-                        "records from before the restore count as sent by the original; if a copy of its disks has run \
-                         beside it and used the bridge, `heronry sink seek` sends them again"
+                        "records from before the restore count as sent by the original; if its machine was copied while \
+                         it ran, and the copy has used the bridge, `heronry sink seek` sends them again"
                     );
                     self.link.crossed.retain(|(it, ..), _| *it != stream);
                 }

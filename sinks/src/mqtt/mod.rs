@@ -310,9 +310,10 @@ impl Bridge {
             stream: self.stream_of(at),
             generation: self.generation(),
             part,
-            after: self.vouched_after(after, at),
+            after,
             at,
             digest: digest(&record.topic, &record.payload),
+            epoch: record.epoch,
         };
         publish
             .properties

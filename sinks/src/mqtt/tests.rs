@@ -208,7 +208,9 @@ async fn hop_behind(lasts: &[u64], generation: u64, cluster: &Arc<Memory>) -> Op
     };
     let site = async {
         let mut target = open(Context { generation, ..sink }).await.unwrap();
-        target.write(&batch([record(10, "t", "x")])).await
+        let mut records = batch([record(10, "t", "x")]);
+        records.records[0].epoch = 77;
+        target.write(&records).await
     };
     let (written, ()) = join!(site, centre);
     assert_eq!(written.is_ok(), hop.is_some());
@@ -246,14 +248,8 @@ async fn a_site_that_has_the_last_record_keeps_its_generation_and_so_does_a_rest
 }
 
 #[tokio::test]
-async fn no_hop_covers_a_time_in_which_its_sender_has_started() {
-    for (started_at, after) in [(7, 9), (0, 0), (12, 0)] {
-        let site = Arc::new(Memory {
-            started_at,
-            ..Memory::default()
-        });
-        assert_eq!(hop_behind(&[1], 1, &site).await.unwrap().after, after);
-    }
+async fn a_hop_has_the_epoch_of_its_record() {
+    assert_eq!(hop_behind(&[1], 1, &Arc::default()).await.unwrap().epoch, 77);
 }
 
 #[tokio::test]

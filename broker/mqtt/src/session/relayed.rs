@@ -1,8 +1,9 @@
 //! Relayed records: what the bridge of another Heronry sends (`docs/decisions/0053-bad-days.md`).
 //!
 //! The session of a trusted bridge notes the spans of the other stream that have crossed, in the transaction that
-//! publishes a record. A refused record leaves a gap, so its repeat is taken. CONNACK names the end of each part's last
-//! span, by which a site finds out that a copy of its disks has used the session.
+//! publishes a record. A refused record leaves a gap, so its repeat is taken. A span is of one epoch, so that of a copy
+//! of the site's disks covers no record of the original. CONNACK names the end of each part's last span, by which a site
+//! finds out about a copy that was made while it ran.
 
 use std::collections::BTreeMap;
 
@@ -40,6 +41,32 @@ struct CrossedRow {
     /// a copy may still run.
     #[prost(message, optional, boxed, tag = "5")]
     other: Option<Box<Self>>,
+    /// The [epoch](Hop::epoch) of each span, by its last time; a span of an older program has none.
+    #[prost(btree_map = "uint64, fixed32", tag = "6")]
+    epochs: BTreeMap<u64, u32>,
+}
+
+impl CrossedRow {
+    fn epoch_of(&self, last: u64) -> u32 {
+        self.epochs.get(&last).copied().unwrap_or_default()
+    }
+
+    fn covers(&self, hop: &Hop) -> bool {
+        let mut later = self.spans.range(hop.at..);
+        later.any(|(last, after)| *after < hop.at && self.epoch_of(*last) == hop.epoch)
+    }
+
+    /// Adds a record to the span that ends with its predecessor, or begins one with it.
+    fn add(&mut self, hop: &Hop) {
+        let goes_on = self.epoch_of(hop.after) == hop.epoch;
+        let begun = goes_on.then(|| self.spans.remove(&hop.after)).flatten();
+        self.spans.insert(hop.at, begun.unwrap_or(hop.after));
+        self.epochs.insert(hop.at, hop.epoch);
+        if self.spans.len() > SPANS_MAX {
+            self.spans.pop_first();
+        }
+        self.epochs.retain(|last, _| self.spans.contains_key(last));
+    }
 }
 
 impl Client {
@@ -50,13 +77,10 @@ impl Client {
             return false;
         };
         let mut own = engine.catalogs().of(Subject::at(&publish.publisher, None).domain());
-        let has_crossed = || {
-            let (_, row) = crossed(engine, publish, last, io)?;
-            row.spans.range(last.at..).next().map(|(_, after)| *after < last.at)
-        };
+        let has_crossed = || crossed(engine, publish, last, io).is_some_and(|(_, row)| row.covers(last));
         let own_hop = own.find_map(|it| earlier.iter().rfind(|hop| hop.stream == it.stream.copy()));
         own_hop.is_some_and(|hop| hop.digest == digest(&publish.message.topic, &publish.message.payload))
-            || (self.is_trusted_bridge(engine, &publish.publisher) && has_crossed() == Some(true))
+            || (self.is_trusted_bridge(engine, &publish.publisher) && has_crossed())
     }
 
     /// Notes that a message is published, and returns whether a trusted bridge has relayed it.
@@ -74,11 +98,7 @@ impl Client {
             return false;
         };
         if let Some((key, mut row)) = crossed(engine, publish, &hop, io) {
-            let after = row.spans.remove(&hop.after).unwrap_or(hop.after);
-            row.spans.insert(hop.at, after);
-            if row.spans.len() > SPANS_MAX {
-                row.spans.pop_first();
-            }
+            row.add(&hop);
             self.has_received = true;
             transaction.put(key, &row);
         }
@@ -151,8 +171,8 @@ fn crossed(engine: &Engine, publish: &Publish, hop: &Hop, io: &Io<'_>) -> Option
         row = CrossedRow {
             stream: hop.stream,
             generation: hop.generation,
-            spans: known.map(|it| it.spans).unwrap_or_default(),
             other: (!row.spans.is_empty()).then(|| Box::new(row)),
+            ..known.map(|it| *it).unwrap_or_default()
         };
     }
     Some((key, row))

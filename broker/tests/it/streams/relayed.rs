@@ -1,12 +1,14 @@
 //! Records that the bridge of another Heronry sends: each of a trusted one crosses once, and none comes back.
 
+use std::time::Duration;
+
 use super::catalog::agreed_catalog;
 use super::stream;
 use crate::mqtt::faults::leader_fails;
 use crate::mqtt::rules::ruled;
 use crate::mqtt::{lasting, message};
 use crate::world::World;
-use heronry_broker::testkit::Seed;
+use heronry_broker::testkit::{Fault, Seed};
 use heronry_mqtt::relay::{Crossed, HOP, Hop, TRUSTED, digest, values};
 use heronry_mqtt::{Packet, Property, Publish, Reason};
 
@@ -103,6 +105,47 @@ fn first_of(generation: u64, part: u32, at: u64) -> Publish {
             .collect(),
         ..message("t", &at.to_string(), 1)
     }
+}
+
+#[test]
+fn the_spans_of_a_copy_cover_no_record_that_its_original_has_taken_since() {
+    let mut world = centre();
+    let bridge = world.client("ann/b");
+    let (common, copy, original) = ([(0, 10, 1)], [(10, 20, 2), (20, 50, 2)], [(10, 30, 3), (30, 40, 3)]);
+    for (after, at, epoch) in [&common[..], &copy, &original].concat().repeat(2) {
+        let hop = Hop {
+            stream: 7,
+            after,
+            at,
+            epoch,
+            ..Hop::default()
+        };
+        let mut publish = message("t", &at.to_string(), 1);
+        publish
+            .properties
+            .extend([Property::User(HOP.into(), hop.to_string().into())]);
+        world.publish(bridge, publish);
+    }
+    assert_eq!(world.recorded("s"), ["t 10", "t 20", "t 50", "t 30", "t 40"]);
+}
+
+#[test]
+fn records_keep_their_epoch_and_a_new_term_has_another() {
+    let mut world = centre();
+    let device = world.client_with("ann/b", lasting(100_000));
+    let epochs = |world: &mut World| Vec::from_iter(world.records("s").iter().map(|it| it.epoch));
+    world.publish(device, message("t", "1", 1));
+    world.publish(device, message("t", "2", 1));
+    let before = epochs(&mut world);
+    assert!(before[0] != 0 && before == [before[0]; 2], "{before:?}");
+    world.pass(Duration::from_secs(1));
+    for shard in 0..world.each_shard().count() {
+        world.fault(Fault::Commit { shard });
+    }
+    world.calm();
+    world.publish(device, message("t", "3", 1));
+    let after = epochs(&mut world);
+    assert!(after[..2] == before && after[2] != before[0], "{after:?}");
 }
 
 /// What the CONNACK of the next connection of the bridge names.

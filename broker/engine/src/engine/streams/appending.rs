@@ -102,10 +102,12 @@ impl Engine {
             room = room.saturating_sub(entry.message.payload.len());
             // Access rules may be taken away later.
             let is_closed = entry.is_closed || self.config.policies.rules_of(entry.domain).is_some();
+            let marks = (is_closed, entry.is_private, entry.is_relayed);
             let row = row(
                 entry.publisher,
                 entry.message,
-                (is_closed, entry.is_private, entry.is_relayed, entry.packet_id),
+                marks,
+                (self.streams.epoch, entry.packet_id),
                 None,
             );
             transaction.put_bytes(self.unsealed_key(PartId::of_shard(stream, self.id)), row);
@@ -115,8 +117,14 @@ impl Engine {
 
     /// Adds the copy of a record that a consumer has given up to the record's part, which is one of this shard.
     pub fn append_dead_letter(&self, transaction: &mut Transaction, id: PartId, original: &Record, why: &DeadLetter) {
-        let marks = (original.is_closed, original.is_private, original.is_relayed, 0);
-        let row = row(&original.publisher, &original.message, marks, Some(why));
+        let marks = (original.is_closed, original.is_private, original.is_relayed);
+        let row = row(
+            &original.publisher,
+            &original.message,
+            marks,
+            (original.epoch, 0),
+            Some(why),
+        );
         transaction.put_bytes(self.unsealed_key(id), row);
     }
 
@@ -175,12 +183,14 @@ impl Engine {
 fn row(
     publisher: &str,
     message: &Message,
-    (is_closed, is_private, is_relayed, packet_id): (bool, bool, bool, u32),
+    (is_closed, is_private, is_relayed): (bool, bool, bool),
+    (epoch, packet_id): (u32, u32),
     dead_letter: Option<&DeadLetter>,
 ) -> Value {
     let bytes = 1 + prost::length_delimiter_len(publisher.len()) + publisher.len();
     let bytes = bytes
         + encoding::message::encoded_len(4, message)
+        + encoding::fixed32::encoded_len(10, &epoch)
         + 2 * (usize::from(is_closed) + usize::from(is_private) + usize::from(is_relayed));
     let bytes = match packet_id {
         0 => bytes,
@@ -208,6 +218,7 @@ fn row(
     if is_relayed {
         encoding::bool::encode(9, &true, &mut row);
     }
+    encoding::fixed32::encode(10, &epoch, &mut row);
     row.into()
 }
 
@@ -234,13 +245,15 @@ mod tests {
                 is_closed,
                 is_private: is_closed,
                 is_relayed: is_closed,
+                epoch: 9,
                 dead_letter: why.clone().map(Box::new),
                 ..Record::default()
             };
             let row = row(
                 &record.publisher,
                 &record.message,
-                (is_closed, is_closed, is_closed, 0),
+                (is_closed, is_closed, is_closed),
+                (record.epoch, 0),
                 why.as_ref(),
             );
             assert_eq!(row[HEADER_BYTES..], record.encode_to_vec());

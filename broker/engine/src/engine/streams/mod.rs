@@ -36,6 +36,8 @@ use heronry_rows::RowsError;
 pub(super) struct State {
     catalogs: Catalogs,
     parts: Parts,
+    /// See [`Record::epoch`](crate::link::streams::Record::epoch).
+    epoch: u32,
 }
 
 impl Engine {
@@ -69,6 +71,7 @@ impl Engine {
             self.remember_in_catalog(rows::domain_in(key)?, change);
             Some(())
         })?;
+        self.streams.epoch = (io.now.0 as u32).max(1);
         self.load_parts(io)
     }
 

@@ -34,6 +34,10 @@ pub struct Record {
     /// A trusted bridge has published it, so its properties tell its [origin](heronry_mqtt::relay). That gives no right.
     #[prost(bool, tag = "9")]
     pub is_relayed: bool,
+    /// Stands for the term in which its part has taken it; 0 in the records of older programs. Unlike the term's number it
+    /// differs between two clusters that have started on copies of the same disks.
+    #[prost(fixed32, tag = "10")]
+    pub epoch: u32,
 }
 
 impl Record {
