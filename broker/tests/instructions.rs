@@ -262,7 +262,6 @@ fn count_rules(broker: &mut Lone, clients: [Conn; 2], text: &str) {
             policy: Some(policy),
             ..PolicyRequest::default()
         }));
-        // One topic for all shapes: a second one would close the shortcut that `mqtt-qos0` has taken.
         count_mqtt(broker, clients, "plant/mqtt", QoS::AtMostOnce, text);
     }
 }

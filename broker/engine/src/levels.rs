@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 19;
+pub const HIGHEST: u32 = 20;
 
 // Level 2
 
@@ -197,3 +197,8 @@ pub const COMMAND_TOPICS: u32 = 18;
 
 /// One route for all MQTT clients of a shard that subscribe below their own names.
 pub const PATTERN_ROUTES: u32 = 19;
+
+// Level 20
+
+/// Leases, under which the shard of an MQTT client routes its messages without asking their topics.
+pub const TOPIC_LEASES: u32 = 20;

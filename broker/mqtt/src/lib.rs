@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! edge ► the publisher's session ► the subscribers' sessions ► edges
-//!           ▼ asks    ▲ routes
+//!           ▼ asks    ▲ routes, and a lease for further messages
 //!        the topic's pubsub node
 //! ```
 //!
@@ -54,7 +54,7 @@ pub enum Task {
     Connected(FrameRef, link::Connected),
     /// A step that a frame waits for has ended, with this reason code.
     Step(FrameRef, Reason),
-    /// A connection's messages with QoS 0 that waited for a commit have left.
+    /// A connection's messages with QoS 0 have their routes, or have left after a commit.
     Sent(String),
     /// The twin has the message of this client's first turn.
     CopiedToTwin(String),

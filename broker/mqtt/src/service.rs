@@ -137,7 +137,7 @@ impl Service for MqttService<'_> {
             EffectBody::Screened(screened) => self.topics().screen(transaction, screened, io),
             subscribed @ EffectBody::Subscribed(_) => return Some(subscribed.into()),
             EffectBody::State(state) => self.topics().state_arrives(transaction, state, io),
-            EffectBody::Route(route) => self.route_arrives(transaction, route),
+            EffectBody::Route(route) => self.route_arrives(transaction, route, io),
             EffectBody::Announced(()) => self.topics().routes_announced(transaction, source.0),
             EffectBody::Publish(publish) => self.topics().topic_takes_durably(transaction, source.0, publish, io),
             EffectBody::Returned(returned) => self.will_returns(transaction, returned, io),

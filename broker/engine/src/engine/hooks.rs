@@ -129,6 +129,9 @@ pub trait Nodes: Service {
         io: &mut Io<'_>,
     );
 
+    /// A domain's policy changes with the next batch.
+    fn policy_changes(&mut self, io: &mut Io<'_>);
+
     /// Whether these consequences take a right away at some node, so that the answer has to wait for it.
     fn lose_access(&self, account: &BareJid, consequences: &[Consequence], io: &Io<'_>) -> bool;
 

@@ -185,6 +185,8 @@ pub enum Event {
     Notified(Duration),
     /// A topic was `evicted` to make room, or has `expired`.
     TopicRemoved(&'static str),
+    /// The lease of a topic was `granted` or `recalled`, or a recall had no answer and was `waited-out`.
+    Lease(&'static str),
     /// A Sparkplug birth is being retained.
     SparkplugBirth,
     /// This happened in a room.

@@ -64,6 +64,7 @@ mod gathering;
 mod gone;
 pub(crate) mod grants;
 mod handover;
+mod holds;
 pub mod hooks;
 mod inbox;
 mod incidents;
@@ -233,6 +234,7 @@ pub struct Engine {
     commands: Commands,
     /// Frames that wait for the answers of several shards.
     gatherings: Gatherings,
+    holds: holds::Holds,
     /// Removed accounts that the services have yet to forget.
     departing: BTreeSet<BareJid>,
     /// Sessions whose queues are not read until a replay is over.
@@ -297,6 +299,7 @@ impl Engine {
             components: Components::default(),
             commands: Commands::default(),
             gatherings: Gatherings::default(),
+            holds: holds::Holds::default(),
             departing: BTreeSet::new(),
             paused: BTreeSet::new(),
             scans: Scans::default(),

@@ -76,8 +76,7 @@ impl Engine {
     pub(super) fn propose(&mut self, entity: Option<&str>, writes: Vec<Write>, io: &mut Io<'_>) -> BatchNo {
         let (at, no) = (self.stamp(io), self.pipeline.evaluated(entity));
         self.overload.evaluated(no, self.pipeline.uncommitted(), io.elapsed);
-        let batch = Batch { at, writes };
-        io.out.push(Output::Propose { no, batch });
+        self.holds.propose(no, Batch { at, writes }, io);
         no
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
+use super::hooks::Nodes as _;
 use super::{Administered, Effect, Hooks, Io, Router, Transaction};
 use crate::levels;
 use crate::policy::{PolicyRequest, PolicyRow, RuleRow};
@@ -39,10 +40,14 @@ impl<H: Hooks> Router<'_, H> {
             rules if rules.iter().any(RuleRow::names_things) => levels::EVERY_THING,
             _ => levels::RULES,
         };
+        let changes = self.engine.config.policies.changes();
         let result = match self.engine.feature_level() >= level {
             true => self.answer_about_policy(&mut transaction, request, io),
             false => Administered::Unavailable,
         };
+        if changes != self.engine.config.policies.changes() {
+            self.nodes().policy_changes(io);
+        }
         transaction.cause(Effect::Administered(ticket, result));
         self.finish(transaction, io);
     }

@@ -355,6 +355,7 @@ impl<H: Hooks> Router<'_, H> {
     /// See `Shard::tick`.
     pub fn tick(&mut self, io: &mut Io<'_>) {
         self.end_forgotten_trials(io.elapsed);
+        self.engine.holds.expire(io);
         match &mut self.engine.role {
             Role::Following | Role::Sealed => {}
             Role::CatchingUp(catching_up) => {
@@ -444,6 +445,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.role = Role::Following;
         self.engine.overlay.clear();
         self.engine.pipeline = Pipeline::new();
+        self.engine.holds = super::holds::Holds::default();
         self.engine.ready.clear();
         self.engine.sessions = Sessions::default();
         self.engine.peers.forget();

@@ -155,6 +155,18 @@ impl Config {
         places.filter_map(thing).collect()
     }
 
+    /// Whether a qualified topic has the name of a thing where a rule with `thing:` looks for one.
+    pub fn names_thing(&self, qualified_topic: &str) -> bool {
+        self.split_topic(qualified_topic).is_some_and(|(domain, topic)| {
+            let mut places = self
+                .policies
+                .rules_of(domain)
+                .into_iter()
+                .flat_map(|rules| &rules.places);
+            places.any(|place| place.name_in(&topic[1..]).is_some())
+        })
+    }
+
     /// The time from which the values of a qualified topic belong to the present owner of the thing that it names;
     /// `None` if it names no thing that has an owner.
     pub fn owned_since(&self, owners: &Owners<'_>, qualified_topic: &str) -> Option<u64> {

@@ -114,12 +114,6 @@ impl Frames {
             .push_front((frame, Lane::Subscribe, Running { steps: 1, ..done }));
     }
 
-    fn ends_next(&self) -> bool {
-        self.waiting
-            .front()
-            .is_some_and(|next| matches!(next.action, Action::Disconnect(_)))
-    }
-
     fn next_to_begin(&mut self) -> Option<Waiting> {
         let lane = Lane::of(&self.waiting.front()?.action);
         // Only frames of its own lane follow one that is not direct, so the last one decides.
@@ -227,11 +221,6 @@ impl MqttService<'_> {
                 } else {
                     self.subscriptions_routed(name, frame, done, io);
                 }
-            } else if frames.ends_next()
-                && let Some(topic) = client.shortcut.leave()
-            {
-                let connection = client.connection;
-                self.fence(name, connection, topic, io);
             } else if let Some(next) = frames.next_to_begin() {
                 let frame_ref = client.frame_ref(name, next.frame);
                 self.begin_frame(name, frame_ref, next, io);

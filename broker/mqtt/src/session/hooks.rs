@@ -43,6 +43,10 @@ impl Clients for MqttService<'_> {
             }
             Some(PeerBody::ReadTail(question)) => self.successor_reads_tail(from, question, io),
             Some(PeerBody::Tail(slice)) => self.tail_is_inherited(&slice, io),
+            Some(PeerBody::Renew(renewal)) => self.topics().renew_leases(from, renewal, io),
+            Some(PeerBody::Renewed(renewal)) => self.topics().leases_renewed(from, renewal),
+            Some(PeerBody::Recall(recall)) => self.topics().lease_recalled(from, message.call, &recall),
+            Some(PeerBody::Recalled(())) => self.engine.end_holds(from, message.call, io),
             Some(PeerBody::Probe(probe)) => self.engine.defer(PeerBody::Echo(probe).to(from, 0)),
             Some(PeerBody::Echo(probe)) => self.pubsub.topics.credits.entry(from).or_default().echo(probe),
             None => {}
@@ -50,6 +54,8 @@ impl Clients for MqttService<'_> {
     }
 
     fn peer_leads(&mut self, peer: ShardId) {
+        self.topics().give_up_leases(peer);
+        self.topics().repeat_recalls(peer);
         self.repeat_mqtt_calls(peer);
     }
 

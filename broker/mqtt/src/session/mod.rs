@@ -3,7 +3,7 @@
 //!
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
 //! publishes wills. `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out, and
-//! `sequencing` sends its messages on in that order, or by a `shortcut`. `delivering` finds a message's subscribers,
+//! `sequencing` sends its messages on in that order. `delivering` finds a message's subscribers,
 //! and `queue` has their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`.
 //! Actors help with a `fanout` to many, for which later work waits in `lines`, and with a long queue, a `backlog`.
 //! `sharing` hands deliveries on within a group, and `retained` fetches retained values, for which `flushing` keeps the
@@ -44,7 +44,6 @@ mod routing;
 mod rowless;
 mod sequencing;
 mod sharing;
-mod shortcut;
 mod split;
 mod subscribing;
 mod takeover;
@@ -145,7 +144,6 @@ pub(super) struct Client {
     has_profile: std::cell::Cell<Option<bool>>,
     /// The refusal that ends its connection. No later publish is taken.
     refusal: Option<heronry_mqtt::Reason>,
-    shortcut: shortcut::Shortcut,
     /// Whether its edge has not answered a check in time.
     is_silent: bool,
     /// Its restored session was announced as new, and nothing shows yet that the CONNACK has arrived.

@@ -24,9 +24,9 @@ pub fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request
         is_birth(engine.config(), &message.topic)
             || asks_twin(engine, &request.client, &message.topic)
             || recording::matches(engine, &topic)
-            || (profiles::are_offered(engine) && request_meets_profile(engine, mqtt, &request.client, &topic))
+            || (profiles::are_offered(engine) && request_meets_profile(mqtt, &request.client, &topic))
     };
-    only_publishes(mqtt, &request.client, Some(&topic))
+    only_publishes(mqtt, &request.client)
         && !needs_rows()
         && (engine.config().shard_of(&topic) != engine.id()
             || pubsub
@@ -42,19 +42,20 @@ pub fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message
         Some(PeerBody::Publish(publish)) => pubsub
             .topics
             .cached_access(engine, &publish.topic, &publish.publisher, &publish.message)
-            .is_some_and(|_| !publish.is_fence),
-        Some(PeerBody::Reply(_)) => mqtt.calls.publisher(message.call).is_some_and(|client| {
-            only_publishes(mqtt, client, None) && !asks_birth(engine, mqtt, client, message.call)
-        }),
+            .is_some(),
+        Some(PeerBody::Reply(_)) => mqtt
+            .calls
+            .publisher(message.call)
+            .is_some_and(|client| only_publishes(mqtt, client) && !asks_birth(engine, mqtt, client, message.call)),
         Some(PeerBody::Deliver(_) | PeerBody::Probe(_) | PeerBody::Echo(_)) => true,
+        Some(PeerBody::Renew(_) | PeerBody::Renewed(_) | PeerBody::Recall(_)) => true,
         _ => false,
     }
 }
 
 /// Whether the publisher may have a profile, or a subscriber that this step could deliver to.
-fn request_meets_profile(engine: &Engine, mqtt: &Mqtt, client: &str, topic: &str) -> bool {
-    !mqtt.sessions.is(client, Client::has_no_profile)
-        || (engine.config().shard_of(topic) == engine.id() && !mqtt.sessions.all_hear(topic))
+fn request_meets_profile(mqtt: &Mqtt, client: &str, topic: &str) -> bool {
+    !mqtt.sessions.is(client, Client::has_no_profile) || !mqtt.sessions.all_hear(topic)
 }
 
 /// Whether a subscriber that this step could deliver to may have a profile, or a publisher whose twin waits for it.
@@ -84,8 +85,8 @@ fn asks_birth(engine: &Engine, mqtt: &Mqtt, client: &str, call: u64) -> bool {
     config.retains_births && birth().is_some()
 }
 
-/// Whether all open frames of a client are publishes that need no row, and one to `topic` needs no fence.
-fn only_publishes(mqtt: &Mqtt, client: &str, topic: Option<&str>) -> bool {
+/// Whether all open frames of a client are publishes that need no row.
+fn only_publishes(mqtt: &Mqtt, client: &str) -> bool {
     let client = mqtt
         .sessions
         .clients
@@ -96,6 +97,5 @@ fn only_publishes(mqtt: &Mqtt, client: &str, topic: Option<&str>) -> bool {
             .frames
             .as_ref()
             .is_none_or(|frames| frames.are_direct() && frames.turns.are_volatile())
-            && topic.is_none_or(|topic| !client.shortcut.leads_elsewhere(topic))
     })
 }

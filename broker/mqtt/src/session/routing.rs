@@ -148,7 +148,7 @@ impl MqttService<'_> {
     }
 
     /// Takes a route of any shard.
-    pub(crate) fn route_arrives(&mut self, transaction: &mut Transaction, route: Route) {
+    pub(crate) fn route_arrives(&mut self, transaction: &mut Transaction, route: Route, io: &mut Io<'_>) {
         if route.row.is_some_and(|row| row.target() == self.engine.id()) {
             let sessions = &self.mqtt.sessions;
             let is_unneeded = match pattern_in(&route.key) {
@@ -159,7 +159,7 @@ impl MqttService<'_> {
             };
             self.mqtt.sessions.routing.wants_sweep |= is_unneeded;
         }
-        self.topics().set_route(transaction, route);
+        self.topics().set_route(transaction, route, io);
     }
 
     /// Whether a filter needs a route of its own, because a subscriber has no pattern with one. Patterns that are worth a

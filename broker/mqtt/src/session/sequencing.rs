@@ -29,6 +29,8 @@ pub(super) struct Turns {
     open: VecDeque<Turn>,
     /// How many of them need a commit or an answer: all but those with QoS 0 that are neither retained nor recorded.
     kept: usize,
+    /// How many of them are retained.
+    retained: usize,
     /// The first one waits for room in an outbox, or until its copy is in the twin.
     is_held: bool,
     /// The batch that the last message which is sent on waits for.
@@ -100,6 +102,12 @@ impl Turns {
         })
     }
 
+    fn insert(&mut self, at: usize, turn: Turn) {
+        self.kept += usize::from(!turn.publish.message.is_volatile() || turn.is_recorded);
+        self.retained += usize::from(turn.publish.message.retain);
+        self.open.insert(at, turn);
+    }
+
     fn of_call(&mut self, call: u64) -> Option<&mut Turn> {
         let at = self.open.partition_point(|turn| turn.call < call);
         self.open
@@ -141,8 +149,8 @@ impl Sessions {
 }
 
 impl MqttService<'_> {
-    /// Asks the qualified topic about a message. One that is refused, or was published under a former leader, only
-    /// waits for its turn.
+    /// Admits a message for a qualified topic, and finds out where it goes. One that is refused, or was published under a
+    /// former leader, only waits for its turn.
     pub(super) fn begin_turn(
         &mut self,
         frame_ref: FrameRef,
@@ -157,7 +165,7 @@ impl MqttService<'_> {
             .sessions
             .splits
             .first_shard(frame_ref.connection, self.engine.id());
-        let mut publish = Publish {
+        let publish = Publish {
             topic: topic.unwrap_or_default(),
             publisher: frame_ref.client,
             message: packet.message,
@@ -168,147 +176,127 @@ impl MqttService<'_> {
             first_shard: first_shard.map(|shard| shard.0.into()),
             ..Publish::default()
         };
-        let to = self.engine.config().shard_of(&publish.topic);
-        let mut known = refusal.or_else(|| self.former_answer(&publish, io));
-        let has_relayed = |client: &Client| client.has_relayed(self.engine, &publish, io);
-        if !publish.message.properties.is_empty() && self.mqtt.sessions.is(&publish.publisher, has_relayed) {
-            known = Some(Reason::SUCCESS);
-        }
-        let (publisher, message) = (&*publish.publisher, &publish.message);
-        let decision = known
-            .is_none()
-            .then(|| self.may_publish(publisher, &publish.topic, message, io));
-        let permit = decision.and_then(|decision| {
-            let refusal = |denial| known = Some(self.denied_publish(publisher, message, &denial, packet.is_strict));
-            decision.map_err(refusal).ok()
-        });
-        if known.is_none() && self.would_overtake_will(&publish.publisher, to) {
-            io.count_refusal(RefusalReason::ForwardTimeout);
-            known = Some(Reason::UNSPECIFIED_ERROR);
-        }
-        let mut is_recorded = false;
-        if known.is_none() && publish.is_sequenced {
-            match recording::admit(self.engine, &publish) {
-                Ok(is_admitted) => is_recorded = is_admitted,
-                Err(quota) => {
-                    let (client, topic) = (&publish.publisher, &publish.message.topic);
-                    io.count_refusal(quota.refusal());
-                    io.report(Incident::of_mqtt_refusal(client, topic, quota.reason()));
-                    known = Some(quota.reason());
-                }
-            }
-        }
-        let mut is_for_twin = false;
-        if let Some(permit) = permit.filter(|_| known.is_none()) {
-            is_for_twin = self.mqtt.sessions.report_to_twin(self.engine, &permit, io);
-            if publish.is_sequenced {
-                self.choose_way(&mut publish, is_recorded || is_for_twin, io);
-            }
-        }
-        match known {
-            Some(_) if publish.frame == 0 => {}
-            None if publish.frame == 0 && !publish.is_sequenced => {
-                self.engine.defer(PeerBody::Publish(publish).to(to, 0));
-            }
-            _ => {
-                let sender = (packet.id, packet.is_strict);
-                self.add_turn(to, publish, (sender, is_recorded, is_for_twin), known, io);
-            }
-        }
-    }
-
-    /// Has a message take the shortcut, or follow those that have. One that is copied, into a stream or a twin, has to
-    /// come back.
-    fn choose_way(&mut self, publish: &mut Publish, is_copied: bool, io: &mut Io<'_>) {
-        let Some(client) = self.mqtt.sessions.clients.get_mut(&*publish.publisher) else {
-            return;
-        };
-        let is_first = client
-            .frames
-            .as_ref()
-            .is_none_or(|frames| frames.turns.are_over(self.engine.pipeline()));
-        let is_possible = self.engine.is_alone()
-            && publish.message.is_volatile()
-            && !is_copied
-            && !births::is_birth(self.engine.config(), &publish.message.topic)
-            && !shadows::asks_twin(self.engine, &publish.publisher, &publish.message.topic);
-        if let Some(topic) = client.shortcut.choose(publish, is_possible, is_first) {
-            self.fence(&publish.publisher, publish.connection, topic, io);
-        }
-    }
-
-    /// Has the later turns of a connection wait until a topic has delivered what it has been sent.
-    pub(super) fn fence(&mut self, name: &str, connection: u64, topic: Box<str>, io: &mut Io<'_>) {
-        let to = self.engine.config().shard_of(&topic);
-        let fence = Publish {
-            topic: topic.into(),
-            publisher: name.to_owned(),
-            connection,
-            is_fence: true,
-            ..Publish::default()
-        };
-        self.add_turn(to, fence, ((0, false), false, false), None, io);
-    }
-
-    /// Adds a turn, and asks its topic's shard unless the answer is known.
-    fn add_turn(
-        &mut self,
-        to: ShardId,
-        publish: Publish,
-        ((id, is_strict), is_recorded, is_for_twin): ((u32, bool), bool, bool),
-        known: Option<Reason>,
-        io: &mut Io<'_>,
-    ) {
-        let Some(client) = self.mqtt.sessions.clients.get_mut(&*publish.publisher) else {
-            return;
-        };
-        let calls = &mut self.mqtt.calls;
-        let for_twin = match known {
-            Some(_) => None,
-            None => shadows::question(self.engine, &publish, io),
-        };
-        let for_twin = for_twin.map(|question| {
-            let frame_ref = client.frame_ref(&*publish.publisher, publish.frame);
-            (question, (frame_ref, publish.repeat))
-        });
-        let call = match known {
-            Some(_) => calls.last(),
-            None if for_twin.is_some() => calls.next_number(io),
-            None => calls.ask_topic(
-                self.engine,
-                to,
-                &publish,
-                client.frame_ref(&*publish.publisher, publish.frame),
-                io,
-            ),
-        };
-        if births::is_birth(self.engine.config(), &publish.message.topic) {
-            calls.reserve();
-        }
-        let (turns, is_volatile) = (
-            &mut client.frames.get_or_insert_default().turns,
-            publish.message.is_volatile(),
-        );
-        turns.kept += usize::from(!is_volatile || is_recorded);
-        turns.open.push_back(Turn {
-            call,
+        let mut turn = Turn {
+            call: self.mqtt.calls.last(),
             publish,
-            id,
-            is_strict,
-            is_recorded,
-            is_for_twin,
-            is_dispensable: is_volatile && calls.is_silent(to),
+            id: packet.id,
+            is_strict: packet.is_strict,
+            is_recorded: false,
+            is_for_twin: false,
+            is_dispensable: false,
             since: io.elapsed,
-            answer: known.map(|reason| {
-                if reason == Reason::SUCCESS {
+            answer: None,
+        };
+        let home = self.engine.config().shard_of(&turn.publish.topic);
+        let admitted = self.admit(&mut turn, home, refusal, io);
+        match (admitted, turn.publish.frame) {
+            (Err(_), 0) => {}
+            (Ok(()), 0) if !turn.publish.is_sequenced => self.engine.defer(PeerBody::Publish(turn.publish).to(home, 0)),
+            (Ok(()), _) => self.route(turn, home, io),
+            (Err(reason), _) => {
+                turn.answer = Some(if reason == Reason::SUCCESS {
                     Ok(None)
                 } else {
                     Err(reason)
-                }
-            }),
-        });
-        if let Some((question, frame)) = for_twin {
+                });
+                self.add_turn(turn);
+            }
+        }
+    }
+
+    /// Decides all that the publisher's shard can about a message for a topic of the shard `home`, and notes where it is
+    /// copied.
+    ///
+    /// # Errors
+    /// Its answer, if that needs no topic: a refusal, or success for a message that has been published before.
+    fn admit(
+        &mut self,
+        turn: &mut Turn,
+        home: ShardId,
+        refusal: Option<Reason>,
+        io: &mut Io<'_>,
+    ) -> Result<(), Reason> {
+        let publish = &turn.publish;
+        let (client, message) = (&*publish.publisher, &publish.message);
+        let has_relayed = |it: &Client| it.has_relayed(self.engine, publish, io);
+        if !message.properties.is_empty() && self.mqtt.sessions.is(client, has_relayed) {
+            return Err(Reason::SUCCESS);
+        }
+        if let Some(known) = refusal.or_else(|| self.former_answer(publish, io)) {
+            return Err(known);
+        }
+        let permit = self.may_publish(client, &publish.topic, message, io);
+        let permit = permit.map_err(|denial| self.denied_publish(client, message, &denial, turn.is_strict))?;
+        if self.would_overtake_will(client, home) {
+            io.count_refusal(RefusalReason::ForwardTimeout);
+            return Err(Reason::UNSPECIFIED_ERROR);
+        }
+        if publish.is_sequenced {
+            turn.is_recorded = recording::admit(self.engine, publish).map_err(|quota| {
+                io.count_refusal(quota.refusal());
+                io.report(Incident::of_mqtt_refusal(client, &message.topic, quota.reason()));
+                quota.reason()
+            })?;
+        }
+        turn.is_for_twin = self.mqtt.sessions.report_to_twin(self.engine, &permit, io);
+        Ok(())
+    }
+
+    /// Gets the routing of an admitted message: from a lease, or by a question to its topic or to a twin.
+    fn route(&mut self, mut turn: Turn, home: ShardId, io: &mut Io<'_>) {
+        let Some(client) = self.mqtt.sessions.clients.get(&*turn.publish.publisher) else {
+            return;
+        };
+        let publish = &mut turn.publish;
+        let for_twin = shadows::question(self.engine, publish, io);
+        let is_birth = births::is_birth(self.engine.config(), &publish.message.topic);
+        // A lease has an earlier stamp than a retained value that is under way.
+        let follows_value = client.frames.as_ref().is_some_and(|it| it.turns.retained > 0);
+        let mut topics = PubsubService::new(self.engine, self.pubsub);
+        if for_twin.is_none()
+            && !(is_birth || follows_value)
+            && let Some(routing) = topics.route_by_lease(home, publish, io)
+        {
+            let is_next = client.frames.is_none() && client.refusal.is_none();
+            if publish.frame == 0 && is_next && !(turn.is_recorded || turn.is_for_twin) {
+                let mut transaction = Transaction::of_shard();
+                topics.send_routed(&mut transaction, turn.publish, routing, io);
+                return self.engine.defer_all(transaction.effects);
+            }
+            if publish.frame == 0 {
+                self.engine.defer(Task::Sent(publish.publisher.clone()));
+            }
+            turn.answer = Some(Ok(Some(routing)));
+            return self.add_turn(turn);
+        }
+        let (calls, frame_ref) = (
+            &mut self.mqtt.calls,
+            client.frame_ref(&*publish.publisher, publish.frame),
+        );
+        let for_twin = match for_twin {
+            Some(question) => {
+                turn.call = calls.next_number(io);
+                Some((question, (frame_ref, publish.repeat), turn.call))
+            }
+            None => {
+                turn.call = calls.ask_topic(self.engine, home, publish, frame_ref, io);
+                None
+            }
+        };
+        if is_birth {
+            calls.reserve();
+        }
+        turn.is_dispensable = publish.message.is_volatile() && calls.is_silent(home);
+        self.add_turn(turn);
+        if let Some((question, frame, call)) = for_twin {
             self.ask_twin(question, frame, call);
+        }
+    }
+
+    fn add_turn(&mut self, turn: Turn) {
+        if let Some(client) = self.mqtt.sessions.clients.get_mut(&*turn.publish.publisher) {
+            let turns = &mut client.frames.get_or_insert_default().turns;
+            turns.insert(turns.open.len(), turn);
         }
     }
 
@@ -328,11 +316,14 @@ impl MqttService<'_> {
     }
 
     /// Takes the answer of a topic.
-    pub(crate) fn topic_answered(&mut self, frame_ref: &FrameRef, call: u64, reply: Reply, io: &mut Io<'_>) {
+    pub(crate) fn topic_answered(&mut self, frame_ref: &FrameRef, call: u64, mut reply: Reply, io: &mut Io<'_>) {
         let Some(turns) = self.mqtt.sessions.frames_of(frame_ref).map(|frames| &mut frames.turns) else {
             return;
         };
         if let Some(turn) = turns.of_call(call) {
+            if let Some((lease, routing)) = reply.lease.take().zip(reply.routing.as_ref()) {
+                PubsubService::new(self.engine, self.pubsub).take_lease(&turn.publish, turn.since, routing, *lease);
+            }
             let reason = reply.reason();
             let default = reply
                 .routing
@@ -474,6 +465,7 @@ impl Turning<'_> {
         }
         let Some(turns) = self.turns() else { return };
         turns.kept -= usize::from(!is_volatile || turn.is_recorded);
+        turns.retained -= usize::from(turn.publish.message.retain);
         let committing = turns.committing;
         let waits = turn.publish.message.qos > 0 || !self.engine.pipeline().is_committed(committing);
         let frame_ref = waits.then(|| self.client.frame_ref(&*turn.publish.publisher, frame));

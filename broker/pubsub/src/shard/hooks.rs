@@ -14,6 +14,10 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{PresenceType, Stanza, StanzaError};
 
 impl Nodes for PubsubService<'_> {
+    fn policy_changes(&mut self, io: &mut Io<'_>) {
+        self.recall_leases(io);
+    }
+
     fn access_changed(
         &mut self,
         transaction: &mut Transaction,

@@ -64,6 +64,7 @@ impl Service for PubsubService<'_> {
     const SUBDOMAIN: Option<Subdomain> = Some(Subdomain::Pubsub);
 
     fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+        self.inherit_leases(io);
         self.inherit_counts(io);
         self.resume_notifying(io);
     }
@@ -72,6 +73,7 @@ impl Service for PubsubService<'_> {
         self.tick_pubsub(io);
         self.retry_parked_publishes(io);
         self.drop_inherited_routes(io);
+        self.tick_leases(io);
         self.pubsub.topics.watches.expire(io.elapsed);
         self.pubsub.topics.retained_indexes.expire(io.elapsed);
     }

@@ -1,6 +1,7 @@
 //! Rights at a topic, in a form that a shard can apply without the node's rows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use prost::Message;
 
@@ -8,11 +9,13 @@ use super::rows::fleet_key;
 use super::usage::LastPassed;
 use crate::rows::{AffiliationRow, affiliations_prefix};
 use crate::{Affiliation, Evaluation, Node};
-use heronry_broker_engine::engine::Creators;
 use heronry_broker_engine::engine::rights::Accounts;
+use heronry_broker_engine::engine::{Config, Creators};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::fleet::FleetRow;
-use heronry_broker_engine::policy::Bounds;
+use heronry_broker_engine::link::mqtt::lease::Terms;
+use heronry_broker_engine::link::mqtt::peer::account_of;
+use heronry_broker_engine::policy::{Bounds, Level};
 use heronry_broker_engine::tables::{Table, shard_key};
 use heronry_xmpp::stanza::StanzaError;
 
@@ -42,6 +45,8 @@ pub struct Access {
     pub(super) last_passed: LastPassed,
     /// `None` in a domain without security labels.
     pub(super) labels: Option<Bounds>,
+    /// Under a lease, the shards with subscribers to the topic itself, whose routes only its own shard has.
+    pub(super) shards: Vec<ShardId>,
 }
 
 impl Access {
@@ -51,6 +56,59 @@ impl Access {
             readers: (BTreeMap::new(), readers),
             ..Self::default()
         }
+    }
+
+    /// The terms of a lease for a topic with routes to these shards; `None` if its own shard has to see each message.
+    pub(super) fn terms(&self, shards: Vec<u32>) -> Option<Terms> {
+        let (listed, labels) = (self.readers.0.iter(), self.labels.as_ref());
+        Some(Terms {
+            bytes_max: self.volatile_bytes_max.filter(|_| !self.has_tenure)? as u64,
+            publishers: self.publishers.clone(),
+            readers: self.readers.1.clone(),
+            listed_readers: listed.map(|(shard, it)| (shard.0.into(), it.clone())).collect(),
+            shards,
+            keeps_nothing: self.keeps_nothing,
+            is_unconfigured: self.is_unconfigured,
+            is_unwritten: self.is_unwritten,
+            clearance: labels.map(|it| it.catalogue.name(&it.clearance).to_owned()),
+            default_label: labels.and_then(Bounds::default_name).map(str::to_owned),
+        })
+    }
+
+    /// The rights under a lease for a qualified topic; `None` if they have labels that this shard's policy lacks.
+    pub(super) fn of_terms(terms: &Terms, topic: &str, config: &Config) -> Option<Self> {
+        let labels = match (&terms.clearance, config.catalogue_at(account_of(topic))) {
+            (None, None) => None,
+            (Some(clearance), Some(catalogue)) => Some(Bounds {
+                clearance: Some(catalogue.level(clearance)).filter(|it| matches!(it, Level::Known(_)))?,
+                default: terms.default_label.as_ref().map(|name| catalogue.level(name)),
+                catalogue: Arc::clone(catalogue),
+            }),
+            _ => return None,
+        };
+        let listed = terms.listed_readers.iter();
+        let listed = listed.map(|(shard, it)| (ShardId(*shard as u16), it.clone()));
+        Some(Self {
+            publishers: terms.publishers.clone(),
+            readers: (listed.collect(), terms.readers.clone()),
+            volatile_bytes_max: Some(terms.bytes_max as usize),
+            keeps_nothing: terms.keeps_nothing,
+            is_unconfigured: terms.is_unconfigured,
+            is_unwritten: terms.is_unwritten,
+            policy_changes: config.policies.changes(),
+            has_tenure: false,
+            delivers_notifications: true,
+            delivers_payloads: true,
+            last_passed: LastPassed::default(),
+            labels,
+            shards: terms.shards.iter().map(|shard| ShardId(*shard as u16)).collect(),
+        })
+    }
+
+    /// Whether both were read under the same policies, and have the labels of the same domain.
+    pub(super) fn has_policy_of(&self, other: &Self) -> bool {
+        let catalogue = |access: &Self| access.labels.as_ref().map(|it| Arc::as_ptr(&it.catalogue));
+        self.policy_changes == other.policy_changes && catalogue(self) == catalogue(other)
     }
 
     pub(super) fn readers_in(&self, shard: ShardId) -> &Accounts {
@@ -122,6 +180,7 @@ impl Evaluation<'_> {
         Ok(Access {
             last_passed: LastPassed::of(node),
             labels: self.label_bounds(node),
+            shards: Vec::new(),
             publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
             readers: (listed.collect(), Accounts::new(only, fleets)),
             delivers_notifications: config.deliver_notifications,

@@ -79,6 +79,7 @@ impl PubsubService<'_> {
         subscribed: impl Fn(&str, usize) -> usize,
         io: &mut Io<'_>,
     ) -> bool {
+        let was_watched = self.pubsub.topics.watches.is_active();
         match request {
             Browse::Level(level) => self.list_level(ticket, level.clone(), io),
             Browse::Topics(names) => self.describe_topics(ticket, names, subscribed, io),
@@ -103,6 +104,9 @@ impl PubsubService<'_> {
             Browse::Clear(topic) => self.change_topic(ticket, topic, Change::Clear, io),
             Browse::Delete(topic) => self.change_topic(ticket, topic, Change::Delete, io),
             _ => return false,
+        }
+        if !was_watched && self.pubsub.topics.watches.is_active() {
+            self.announce_watch();
         }
         true
     }
@@ -223,10 +227,10 @@ impl PubsubService<'_> {
             Change::Delete => (Action::Delete { redirect: None }, None),
         };
         self.store_last_message(&address, io);
-        let cache = &mut self.pubsub.topics.cache;
+        let cache = &self.pubsub.topics.cache;
         let has_no_node = source.is_none() && cache.access(topic).is_some_and(|access| access.is_unwritten);
         if has_no_node && matches!(action, Action::Delete { .. }) {
-            cache.remove(topic);
+            self.forget_rights(topic, io);
         }
         let mut transaction = Transaction::of_node(&address);
         let answer = self.at_node(&mut transaction, &address, &operator, io, |evaluation| {

@@ -3,6 +3,7 @@
 //! `node` is MQTT's part of a node's evaluation, `access` has the rights to publish and read, and `cache` keeps them so
 //! that QoS 0 reads no row. `publishing` takes messages, or `passing` if they need no row. `routes`, `patterns` and
 //! `group` find their subscribers, `sending` delivers them, and `retained` finds retained values, also by a `retained_index`.
+//! `leases` let the shards of publishers do the passing.
 //! `history` applies a policy's `keep`, and `home` keeps other domains from making topics.
 //! `import` takes the retained values of another broker, and `recording` gives messages to streams.
 //! `states` has the retained values that say whether devices are connected, and `bridging` takes what sinks bring in.
@@ -21,6 +22,7 @@ mod group;
 mod history;
 mod home;
 mod import;
+mod leases;
 mod level;
 mod node;
 mod passing;
@@ -41,6 +43,7 @@ mod watch;
 use std::collections::{BTreeMap, VecDeque};
 
 use credit::Credit;
+use heronry_broker_engine::engine::Io;
 use heronry_broker_engine::link::ShardId;
 pub(crate) use node::AsTopic;
 
@@ -55,6 +58,8 @@ pub struct Topics {
     pub usage: usage::Usage,
     pub(crate) watches: watch::Watches,
     cache: cache::Cache,
+    lending: leases::lending::Lending,
+    borrowing: leases::borrowing::Borrowing,
     pub(crate) retained_indexes: retained_index::Indexes,
     /// Publishes that wait for their topic, in order. The open frames of connections bound them.
     parked: BTreeMap<String, VecDeque<publishing::Parked>>,
@@ -62,9 +67,17 @@ pub struct Topics {
     pub(crate) screenings: BTreeMap<u64, screening::Screening>,
 }
 
-impl Topics {
+impl crate::PubsubService<'_> {
     /// An account of the shard `home` has become a fleet: rights that name it for that shard alone are read again.
-    pub fn spread_reader(&mut self, account: &str, home: ShardId) {
-        self.cache.remove_if(|access| access.lists_reader(account, home));
+    pub fn spread_reader(&mut self, account: &str, home: ShardId, io: &mut Io<'_>) {
+        let cache = &mut self.pubsub.topics.cache;
+        cache.remove_if(|access| access.lists_reader(account, home));
+        self.recall_leases(io);
+    }
+
+    /// The rights at a topic change with the next batch, so no shard may keep them.
+    pub(crate) fn forget_rights(&mut self, topic: &str, io: &mut Io<'_>) {
+        self.pubsub.topics.cache.remove(topic);
+        self.recall_lease(topic, io);
     }
 }

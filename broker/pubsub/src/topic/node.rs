@@ -408,15 +408,16 @@ impl PubsubService<'_> {
         }
         if outcome.has_retained {
             self.pubsub.topics.retained_indexes.add(address.entity());
+            // Later messages need a later stamp.
+            self.recall_lease(address.entity(), io);
         }
-        let cache = &mut self.pubsub.topics.cache;
-        if outcome.changes_access {
-            cache.remove(address.entity());
+        if outcome.changes_access && !address.is_of_account() {
+            self.forget_rights(address.entity(), io);
         } else if outcome.has_published {
-            cache.take_unstored(address.entity());
+            self.pubsub.topics.cache.take_unstored(address.entity());
         }
         let Some(access) = outcome.access else { return };
-        cache.add(address.entity(), &access, self.engine);
+        self.pubsub.topics.cache.add(address.entity(), &access, self.engine);
         if let Some(recorded) = outcome.recorded {
             recorded.append(self.engine, transaction, (address.entity(), &access), io);
         }

@@ -8,7 +8,7 @@ use super::access::Access;
 use crate::{Evaluation, PubsubService, attachments};
 use heronry_broker_engine::browse::Publication;
 use heronry_broker_engine::engine::rights::{Facts, Party, Target, may_write};
-use heronry_broker_engine::engine::{Engine, Io, Transaction};
+use heronry_broker_engine::engine::{Config, Engine, Io, Transaction};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::mqtt::Message;
@@ -24,11 +24,8 @@ impl PubsubService<'_> {
     /// The rights at the topic, if the message needs no evaluation by its node.
     pub(super) fn unstored_access(&mut self, publish: &Publish, io: &Io<'_>) -> Option<Arc<Access>> {
         let (topic, account, message) = (&publish.topic, account_of(&publish.publisher), &publish.message);
-        let (topics, config) = (&self.pubsub.topics, self.engine.config());
-        // Only the publisher's shard can make QoS 1 and 2 durable without the topic, and only a policy allows that.
-        let may_be_unstored =
-            message.is_volatile() || (publish.is_sequenced && !message.retain && !config.policies.is_empty());
-        if !may_be_unstored || !topics.may_pass_on(self.engine, topic, account) {
+        let topics = &self.pubsub.topics;
+        if !may_be_unstored(publish, self.engine.config()) || !topics.may_pass_on(self.engine, topic, account) {
             return None;
         }
         let access = match topics.cache.current(topic, self.engine) {
@@ -93,10 +90,14 @@ impl PubsubService<'_> {
             let publication = || Publication::of_message(&publish.message, &publish.publisher, at.0);
             self.pubsub.topics.watches.published(&publish.topic, publication);
         }
-        let routing = self.routing(&publish, access, at.0, io);
-        match publish.is_sequenced {
-            true => reply.routing = Some(routing),
-            false => self.send_routed(&mut transaction, publish.clone(), routing, io),
+        if !publish.is_sequenced {
+            let routing = self.routing(&publish, access, at.0, io);
+            self.send_routed(&mut transaction, publish.clone(), routing, io);
+        } else if call != 0 {
+            reply.routing = Some(self.routing(&publish, access, at.0, io));
+            if publish.wants_lease && is_settled {
+                reply.lease = self.lend(from, &publish.topic, access, io);
+            }
         }
         if call != 0 {
             transaction.cause(PeerBody::Reply(reply).to(from, call));
@@ -129,8 +130,14 @@ impl Topics {
     }
 }
 
+/// Whether some topic could take a message without a write. Only the publisher's shard can make QoS 1 and 2 durable
+/// without the topic, and only a policy allows that.
+pub(super) fn may_be_unstored(publish: &Publish, config: &Config) -> bool {
+    publish.message.is_volatile() || (publish.is_sequenced && !publish.message.retain && !config.policies.is_empty())
+}
+
 /// Whether a topic takes an account's message, which is not retained, without an evaluation.
-fn passes(access: &Access, account: &str, message: &Message, engine: &Engine) -> bool {
+pub(super) fn passes(access: &Access, account: &str, message: &Message, engine: &Engine) -> bool {
     let bytes = message.payload.len() + message.properties.len() + ELEMENT_BYTES;
     let (facts, publisher) = (Facts::without_rows(engine.config()), Party::named(account, None));
     let may_write = |target: &Target<'_>| may_write(&facts, &publisher, message, target).is_ok();

@@ -55,9 +55,7 @@ type Taken = Option<(Arc<Access>, u64)>;
 impl PubsubService<'_> {
     /// A message from a session of `from`, which waits for a reply unless `call` is 0.
     pub fn topic_takes(&mut self, from: ShardId, call: u64, publish: Publish, io: &mut Io<'_>) {
-        if !publish.is_fence
-            && let Some(access) = self.unstored_access(&publish, io)
-        {
+        if let Some(access) = self.unstored_access(&publish, io) {
             return self.pass_on(from, call, publish, &access, io);
         }
         let parked = Parked {
@@ -101,14 +99,13 @@ impl PubsubService<'_> {
         }
         let mut transaction = Transaction::of_node(&address);
         let taken = match publish.message.qos {
-            _ if publish.is_fence => Ok(None),
             2 => self.promise_item(&mut transaction, &address, (from, publish), io),
             _ => self.store_once(&mut transaction, &address, (from, publish), io),
         };
         let mut reply = Reply::of(taken.as_ref().err().copied().unwrap_or(Reason::SUCCESS));
         match taken {
             Err(Reason::SERVER_BUSY) => return false,
-            Ok(Some((access, at))) => {
+            Ok(Some((access, at))) if parked.call != 0 => {
                 let (routing, is_stored_later) = (self.routing(publish, &access, at, io), publish.message.qos == 2);
                 reply.routing = Some(Routing {
                     is_stored_later,

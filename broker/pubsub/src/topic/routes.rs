@@ -26,7 +26,7 @@ use heronry_broker_engine::link::mqtt::peer::{
 use heronry_broker_engine::rows::for_each_row;
 use heronry_broker_engine::shard_map::ShardMap;
 use heronry_broker_engine::tables::{Table, shard_key};
-use heronry_broker_engine::topic_index::Index;
+use heronry_broker_engine::topic_index::{Index, is_wild};
 use heronry_rows::RowsError;
 
 /// Bytes that name the clients which get one message by shared subscriptions, about 2 000 groups. Beyond: it is dropped
@@ -125,7 +125,16 @@ impl Routes {
         shards
     }
 
-    /// The same without shared subscriptions.
+    /// The shards with subscribers to a topic itself; `None` if a shared subscription is among those.
+    pub(super) fn own_shards(&self, topic: &str, map: &ShardMap) -> Option<Vec<u32>> {
+        let is_own = |key: &str| filter_in(key) == topic;
+        let routes = self.plain.matching(topic).into_iter().filter(|(key, _)| is_own(key));
+        let shards = routes.flat_map(|(_, (shard, then))| map.successors(*shard, *then));
+        let is_shared = self.shared.matching(topic).iter().any(|(key, _)| is_own(key));
+        (!is_shared).then(|| shards.map(|shard| shard.0.into()).collect())
+    }
+
+    /// As [`Self::shards`], without shared subscriptions.
     fn plain_shards(&self, topic: &str, map: &ShardMap) -> Vec<ShardId> {
         let routes = self.plain.matching(topic).into_iter();
         let mut shards = match self.inherited.is_empty() {
@@ -142,7 +151,13 @@ impl Routes {
 
 impl PubsubService<'_> {
     /// Adds, changes or removes a route.
-    pub fn set_route(&mut self, transaction: &mut Transaction, route: Route) {
+    pub fn set_route(&mut self, transaction: &mut Transaction, route: Route, io: &mut Io<'_>) {
+        // The holders of leases have the routes of wildcards themselves. One route too many is harmless.
+        match filter_in(&route.key) {
+            filter if is_wild(filter) => {}
+            topic if route.row.is_none() => self.recall_own_lease(topic, io),
+            topic => self.recall_lease(topic, io),
+        }
         self.pubsub.topics.routes.set(&route.key, route.row);
         let key = shard_key(Table::MqttRoute, self.engine.own_slot(), route.key.as_bytes());
         match route.row {
@@ -197,7 +212,7 @@ impl PubsubService<'_> {
         }
         let mut transaction = Transaction::of_shard();
         for key in dropped {
-            self.set_route(&mut transaction, Route { key, row: None });
+            self.set_route(&mut transaction, Route { key, row: None }, io);
         }
         self.engine.finish(transaction, io);
     }
@@ -243,7 +258,7 @@ impl PubsubService<'_> {
             shares.for_each(|share| share.at = at);
         }
         let mut shards = self.pubsub.topics.routes.plain_shards(topic, &self.engine.config().map);
-        shards.extend(members.iter().map(|(shard, _)| *shard));
+        shards.extend(members.iter().map(|(shard, _)| shard).chain(&access.shards));
         shards.sort_unstable();
         shards.dedup();
         let audience = |shard| {
@@ -332,6 +347,11 @@ impl PubsubService<'_> {
         );
         self.send_to_members(transaction, publication, to, vec![member], io);
     }
+}
+
+/// The qualified filter with which the key of a route begins.
+fn filter_in(key: &str) -> &str {
+    key.split_once('\0').map_or(key, |(filter, _)| filter)
 }
 
 /// The group and the client in the key of a route, if that is a member's.

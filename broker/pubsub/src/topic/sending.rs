@@ -113,10 +113,23 @@ impl PubsubService<'_> {
     }
 
     fn send_at_most_once(&mut self, transaction: &mut Transaction, to: ShardId, deliver: Deliver, io: &mut Io<'_>) {
+        let bytes = deliver.encoded_len();
+        self.send_on_credit(transaction, to, (PeerBody::Deliver(deliver), bytes), io);
+    }
+
+    /// Sends a message of so many bytes that nobody answers, unless that shard is too far behind.
+    #[inline]
+    pub(super) fn send_on_credit(
+        &mut self,
+        transaction: &mut Transaction,
+        to: ShardId,
+        (message, bytes): (PeerBody, usize),
+        io: &mut Io<'_>,
+    ) {
         let max = self.engine.config().limits.mqtt.qos0_bytes_max;
         let credit = self.pubsub.topics.credits.entry(to).or_default();
-        if credit.take(DELIVERY_BYTES + deliver.encoded_len(), max) {
-            transaction.cause(PeerBody::Deliver(deliver).to(to, 0));
+        if credit.take(DELIVERY_BYTES + bytes, max) {
+            transaction.cause(message.to(to, 0));
         } else {
             io.count_refusal(RefusalReason::MqttBehind);
         }

@@ -216,6 +216,17 @@ fn a_live_view_sees_each_publish_once_whatever_its_protocol_and_qos_and_whether_
 }
 
 #[test]
+fn a_live_view_sees_the_publishes_under_a_lease_that_is_older() {
+    let mut world = world();
+    world.apply_policy("# keeps 0");
+    let client = world.client("ann/c");
+    world.publish(client, message("t", "before", 0));
+    assert_eq!(world.viewed("t"), NOTHING);
+    world.publish(client, message("t", "lent", 1));
+    assert_eq!(world.viewed("t"), ["t lent"]);
+}
+
+#[test]
 fn a_live_view_counts_what_it_skips_and_begins_anew_after_silence_or_a_failover() {
     let mut world = world();
     let begun = |world: &mut World| world.poll_view("t", 2).iter().filter(|it| it.has_begun).count();

@@ -14,6 +14,7 @@ mod groups;
 mod identities;
 mod imports;
 mod labels;
+mod leases;
 mod offices;
 mod operators;
 mod order;

@@ -6,7 +6,7 @@ use heronry_broker::testkit::{Fault, Seed};
 
 impl World {
     /// A topic in each shard.
-    fn topic_of_each_shard(&self) -> Vec<String> {
+    pub(super) fn topic_of_each_shard(&self) -> Vec<String> {
         let is_in =
             |shard, name: &String| self.shard_config().shard_of(&format!("pubsub.example.org/{name}")).0 == shard;
         Vec::from_iter((0..3).map(|shard| {
@@ -274,7 +274,7 @@ fn a_restart_does_not_bring_older_messages_to_a_new_subscriber() {
 }
 
 #[test]
-fn the_shortcut_of_a_lone_node_keeps_the_order_when_the_topic_or_the_connection_changes() {
+fn a_lone_node_keeps_the_order_when_the_topic_or_the_connection_changes() {
     for seed in 0..60 {
         let (mut world, mut draw) = (world_of(Topology::Alone, seed), Seed::new(seed));
         let (watcher, topics) = (world.subscriber("bob/c", "#", 0), world.topic_of_each_shard());

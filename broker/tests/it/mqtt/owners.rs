@@ -363,6 +363,7 @@ fn things_from_before_the_policy_are_shared_before_it_and_not_without_it() {
 
     for shard in 0..world.disks().count() {
         let mut share = || {
+            world.drain();
             world.pass(Duration::from_millis(250));
             ask(&mut world, shard, RulesQuery::ShareOwners(())).unwrap_err()
         };

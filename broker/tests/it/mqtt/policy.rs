@@ -27,7 +27,7 @@ impl World {
         }
     }
 
-    fn offer_policy(&mut self, shard: usize, text: &str, version: u64) -> u64 {
+    pub(super) fn offer_policy(&mut self, shard: usize, text: &str, version: u64) -> u64 {
         let entry = text.split_once(" keeps ").map(|(filter, keep)| TopicsRow {
             filter: filter.into(),
             keep: keep.parse().ok(),

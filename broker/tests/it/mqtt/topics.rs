@@ -271,7 +271,7 @@ fn publishers_wait_for_subscribers_shards_and_keep_their_order() {
 #[test]
 fn qos_0_is_dropped_while_too_much_is_under_way_and_flows_again_afterwards() {
     let mut world = world();
-    world.configure(|config| config.limits.mqtt.qos0_bytes_max = 100);
+    world.configure(|config| config.limits.mqtt.qos0_bytes_max = 500);
     let clients = USERS.map(|user| world.subscriber(&format!("{user}/sub"), "t", 0));
     let publisher = world.client("ann/pub");
     (0..100).for_each(|_| world.send_publish(publisher, message("t", "x", 0)));

@@ -49,7 +49,6 @@ fn messages_of_every_kind_are_recorded_in_the_order_of_their_client() {
             keep_nothing(&mut world);
         }
         let client = world.client_with("ann/c", with_will(Connect::default(), 0));
-        // On a lone node this one takes the shortcut.
         world.publish(client, message("t/0", "early", 0));
         world.put_stream(Stream {
             topics: vec!["t/+".into(), "t/0".into(), "will".into()],

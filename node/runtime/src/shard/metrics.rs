@@ -131,6 +131,9 @@ pub const METRICS: &[Metric] = &[
     Metric::counter("heronry_pubsub_topics_removed_total", "Topics that have lost their values without a request")
         .with(&[("cause", "`evicted` (to make room for another node), `expired` (by a policy's `expire_after`)")])
         .each(&[&["evicted", "expired"]]),
+    Metric::counter("heronry_mqtt_topic_leases_total", "Leases under which the shard of a publisher routes a topic's messages without asking")
+        .with(&[("event", "`granted`, `recalled` (before a change), `waited-out` (a shard has not answered a recall, and commits have waited for up to 3.5 s)")])
+        .each(&[&["granted", "recalled", "waited-out"]]),
     Metric::counter("heronry_mqtt_sparkplug_births_total", "NBIRTH and DBIRTH messages that were copied below `$sparkplug/certificates/`"),
     Metric::gauge(
         "heronry_pubsub_nodes_needed_ratio",
@@ -306,6 +309,7 @@ pub(super) fn event(event: Event) {
         Event::Fenced => counter!("heronry_shard_messages_fenced_total").increment(1),
         Event::Notified(lag) => histogram!("heronry_fanout_lag_seconds").record(lag.as_secs_f64()),
         Event::TopicRemoved(cause) => counter!("heronry_pubsub_topics_removed_total", "cause" => cause).increment(1),
+        Event::Lease(event) => counter!("heronry_mqtt_topic_leases_total", "event" => event).increment(1),
         Event::SparkplugBirth => counter!("heronry_mqtt_sparkplug_births_total").increment(1),
         Event::Room(event) => counter!("heronry_muc_events_total", "event" => event).increment(1),
         Event::RoomDelivered(lag) => histogram!("heronry_muc_delivery_seconds").record(lag.as_secs_f64()),

@@ -156,11 +156,11 @@ fn prepare(world: &mut World) {
         world.administer(0, Administer::Streams(Box::new(streams::Request { domain, what })));
     }
     if world.has("keep = 0", 2) {
-        let topics = vec![TopicsRow {
-            filter: "plant/#".to_owned(),
+        let topics = Vec::from(["plant/#", "event/#"].map(|filter| TopicsRow {
+            filter: filter.to_owned(),
             keep: Some(0),
             expire_after_seconds: None,
-        }];
+        }));
         let policy = Some(PolicyRow {
             version: 1,
             topics,

@@ -1,6 +1,7 @@
 //! A roaming MQTT client: a persistent session that connects at any edge, drops its connection now and then, and
 //! repeats what was not answered. It publishes bursts across topics with every QoS, and subscribes to retained counters
-//! while they change, and to an inbox below its own name. What it sees goes into the history.
+//! while they change, to events while their topics are lent, and to an inbox below its own name.
+//! What it sees goes into the history.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -109,13 +110,14 @@ pub(super) fn start(world: &mut World) {
     }
 }
 
-/// Filters for the counters of these clients, with and without wildcards, in any order. None overlaps another.
+/// Filters for the counters and events of these clients, with and without wildcards, in any order. None overlaps another.
 fn counters(names: &[String], random: &mut fastrand::Rng) -> Vec<String> {
     let of_client = |name| match random.bool() {
         true => vec![format!("counter/{name}/#")],
         false => (0..3).map(|qos| format!("counter/{name}/{qos}")).collect(),
     };
     let mut filters: Vec<_> = names.iter().flat_map(of_client).collect();
+    filters.extend(names.iter().map(|name| format!("event/{name}")));
     random.shuffle(&mut filters);
     filters
 }
@@ -214,6 +216,7 @@ impl Roamer {
                 false if self.random.u8(..3) == 0 => {
                     format!("inbox/{}/roamer{}", self.name, self.random.usize(..self.count))
                 }
+                false if self.random.u8(..3) == 0 => format!("event/{}", self.name),
                 false => format!("plant/{}/{}", self.name, self.random.u8(..4)),
             };
             self.published += 1;

@@ -45,7 +45,8 @@ pub enum Claim {
     Admitted,
     /// It cannot be refused, as a will or an event cannot. It is recorded until the stream has twice its bound.
     Unrefusable,
-    /// It has QoS 0, and is left out. So it is in a domain that has reached its quota of stored bytes.
+    /// It has QoS 0, and is left out. So it is in a domain that has reached its quota of stored bytes, and while
+    /// too many batches are held.
     Volatile,
     /// A restore makes it, after the rows of all parts. It is always recorded.
     Restored,
@@ -93,6 +94,7 @@ impl Engine {
                 Claim::Admitted => false,
                 _ if room < entry.message.payload.len() && transaction.writes.len() > written => true,
                 Claim::Unrefusable => self.is_stream_over_by(stream, stream.max_bytes),
+                Claim::Volatile if self.holds.is_full() => true,
                 Claim::Volatile => self.is_stream_over_by(stream, 0) || self.meter.is_full(&self.config, entry.domain),
             };
             if is_left_out {

@@ -9,6 +9,7 @@
 mod convert;
 pub mod fleet;
 mod identifier;
+pub mod lease;
 pub mod peer;
 pub mod queue;
 pub mod things;

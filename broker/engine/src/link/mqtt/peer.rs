@@ -5,6 +5,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use bytes::Bytes;
 
+use super::lease::{Lease, Recall, Renewal};
 use super::things::{Screened, Subscribed};
 use crate::engine::rights::Accounts;
 use crate::engine::streams::Inheritance;
@@ -24,14 +25,15 @@ pub struct PeerMessage {
     #[prost(uint64, tag = "1")]
     pub call: u64,
     /// `None` if it is of a kind that this version does not know.
-    #[prost(oneof = "PeerBody", tags = "2, 3, 4, 5, 6, 7, 8, 9, 100, 380, 381")]
+    #[prost(oneof = "PeerBody", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 100, 380, 381")]
     pub body: Option<PeerBody>,
 }
 
 /// What a [`PeerMessage`] says.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum PeerBody {
-    /// With QoS 2 it only asks whether the topic would take the message.
+    /// With QoS 2 it only asks whether the topic would take the message. A sequenced one without a call is the copy of a
+    /// message that has been routed under a [`Lease`].
     #[prost(message, tag = "2")]
     Publish(Publish),
     /// Whether an account may subscribe to a topic.
@@ -55,6 +57,18 @@ pub enum PeerBody {
     /// Answered when the asking shard has all that this client has published so far, and the rest of the outbox.
     #[prost(string, tag = "9")]
     Flush(String),
+    /// The holder of leases wants to keep them.
+    #[prost(message, tag = "10")]
+    Renew(Renewal),
+    /// The answer to [`Self::Renew`].
+    #[prost(message, tag = "11")]
+    Renewed(Renewal),
+    /// A topic is about to change.
+    #[prost(message, tag = "12")]
+    Recall(Recall),
+    /// The answer to the recall with the same call, and to all earlier ones.
+    #[prost(message, tag = "13")]
+    Recalled(()),
     /// A member with QoS 0 may not read a message of its group. Not below feature level 12.
     #[prost(message, tag = "100")]
     HandOn(HandOn),
@@ -79,7 +93,7 @@ impl PeerMessage {
     /// For traces: the publisher, the qualified topic and the message, if it carries any.
     pub(crate) fn carried(&self) -> Option<(&str, &str, &Message)> {
         match self.body.as_ref()? {
-            PeerBody::Publish(publish) if !publish.is_fence => Some(publish.carried()),
+            PeerBody::Publish(publish) => Some(publish.carried()),
             PeerBody::Deliver(deliver) => deliver.carried(),
             _ => None,
         }
@@ -119,9 +133,9 @@ pub struct Publish {
     /// In the effect that stores a delivered message with QoS 2: its [`Routing::at`].
     #[prost(uint64, optional, tag = "8")]
     pub at: Option<u64>,
-    /// It is no message, and is only answered, behind the earlier ones for its topic. A lone node sends it to itself.
-    #[prost(bool, tag = "9")]
-    pub is_fence: bool,
+    /// The publisher's shard has room for a [`Lease`].
+    #[prost(bool, tag = "10")]
+    pub wants_lease: bool,
     /// The shard in which its connection began, if a split has given that to another. Not below feature level 15.
     #[prost(uint32, optional, tag = "370")]
     pub first_shard: Option<u32>,
@@ -166,12 +180,15 @@ pub struct Reply {
     /// One for each retained value; none below feature level 11.
     #[prost(message, repeated, tag = "5")]
     pub versions: Vec<Version>,
+    /// For a message that wants one, if its topic needs to evaluate none like it.
+    #[prost(message, optional, boxed, tag = "6")]
+    pub lease: Option<Box<Lease>>,
 }
 
 /// Where a message goes that its topic has taken.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Routing {
-    /// When the topic took it, as a stamp of its shard.
+    /// When the topic took it, or granted the lease for it, as a stamp of its shard.
     #[prost(uint64, tag = "1")]
     pub at: u64,
     /// One for each shard that has subscribers.

@@ -27,6 +27,7 @@ use heronry_broker_engine::link::mqtt::fleet::{FleetEffect, FleetRow, News};
 use heronry_broker_engine::link::mqtt::peer::{EffectBody, account_of};
 use heronry_broker_engine::rows::for_each_row;
 use heronry_broker_engine::tables::{Table, shard_key};
+use heronry_broker_pubsub::PubsubService;
 use heronry_broker_pubsub::topic::rows::fleet_key;
 use heronry_rows::{Key, Rows, RowsError, Value};
 
@@ -129,7 +130,7 @@ impl MqttService<'_> {
     }
 
     /// Stores this shard's row of a fleet, or deletes it.
-    fn set_fleet(&mut self, transaction: &mut Transaction, account: &str, row: Option<FleetRow>) {
+    fn set_fleet(&mut self, transaction: &mut Transaction, account: &str, row: Option<FleetRow>, io: &mut Io<'_>) {
         let (key, known) = (
             fleet_key(self.engine.own_slot(), account),
             &mut self.mqtt.sessions.fleets.known,
@@ -140,7 +141,7 @@ impl MqttService<'_> {
         };
         if !known.contains_key(account) {
             let home = self.engine.config().shard_of(account);
-            self.pubsub.topics.spread_reader(account, home);
+            PubsubService::new(self.engine, self.pubsub).spread_reader(account, home, io);
         }
         transaction.put(key, &row);
         if let Some(identity) = known.entry(account.into()).or_default().set_row(row) {
@@ -159,7 +160,7 @@ impl MqttService<'_> {
         if let Some(mut row) = self.mqtt.sessions.fleets.row(account).cloned() {
             row.identity = identity.cloned().map(Box::new);
             self.tell_hosts(transaction, account, &row, io);
-            self.set_fleet(transaction, account, Some(row));
+            self.set_fleet(transaction, account, Some(row), io);
         }
     }
 
@@ -167,7 +168,7 @@ impl MqttService<'_> {
     pub(crate) fn fleet_news_arrives(&mut self, transaction: &mut Transaction, effect: FleetEffect, io: &mut Io<'_>) {
         let name = &effect.name;
         match effect.news {
-            Some(News::Fleet(row)) => self.fleet_changed(transaction, name, row),
+            Some(News::Fleet(row)) => self.fleet_changed(transaction, name, row, io),
             Some(News::End(why)) => self.end_hosted(name, why, io),
             Some(News::Message(message)) => self.message_for_hosted(transaction, name, &message, io),
             Some(News::Member(report)) => self.member_reported(transaction, name, report, io),
@@ -206,6 +207,7 @@ impl MqttService<'_> {
                     identity,
                     ..FleetRow::default()
                 }),
+                io,
             );
             self.engine.finish(transaction, io);
         }

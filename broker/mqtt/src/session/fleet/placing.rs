@@ -96,7 +96,7 @@ impl MqttService<'_> {
             ..FleetRow::default()
         };
         if former != Some(&row) {
-            self.set_fleet(transaction, account, Some(row.clone()));
+            self.set_fleet(transaction, account, Some(row.clone()), io);
             self.tell_hosts(transaction, account, &row, io);
         }
         let known = &self.mqtt.sessions.fleets.known;
@@ -111,7 +111,7 @@ impl MqttService<'_> {
             .filter(|(shard, number)| (row.is_new || *shard == host) && !self.engine.has_done(*shard, *number))
             .collect();
         if awaited.is_empty() && std::mem::take(&mut row.is_new) {
-            self.set_fleet(transaction, account, Some(row));
+            self.set_fleet(transaction, account, Some(row), io);
         }
         awaited
     }

@@ -35,7 +35,7 @@ impl MqttService<'_> {
             && let Some(version) = version_written(transaction, account)
         {
             let (row, ends) = (FleetRow { version, ..row }, Why::of(Cause::Expelled(why)).into());
-            self.set_fleet(transaction, account.as_str(), Some(row.clone()));
+            self.set_fleet(transaction, account.as_str(), Some(row.clone()), io);
             self.tell_hosts(transaction, account.as_str(), &FleetRow { ends, ..row }, io);
         }
     }
@@ -50,7 +50,7 @@ impl MqttService<'_> {
                 is_removed: true,
                 ..FleetRow::default()
             };
-            self.set_fleet(transaction, account, None);
+            self.set_fleet(transaction, account, None, io);
             self.tell_hosts(transaction, account, &row, io);
         }
     }
@@ -75,14 +75,20 @@ impl MqttService<'_> {
     }
 
     /// A host takes a fleet's new row. A revocation that is under way goes on.
-    pub(super) fn fleet_changed(&mut self, transaction: &mut Transaction, account: &str, row: FleetRow) {
+    pub(super) fn fleet_changed(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &str,
+        row: FleetRow,
+        io: &mut Io<'_>,
+    ) {
         let former = self.mqtt.sessions.fleets.row(account);
         let row = FleetRow {
             ends: row.ends.max(former.map_or(0, |former| former.ends)),
             is_new: false,
             ..row
         };
-        self.set_fleet(transaction, account, Some(row.clone()));
+        self.set_fleet(transaction, account, Some(row.clone()), io);
         self.begin_revocation(account, row);
     }
 
@@ -115,6 +121,7 @@ impl MqttService<'_> {
                 &mut transaction,
                 account,
                 (!is_removed).then_some(FleetRow { ends, ..row }),
+                io,
             );
             if is_removed {
                 self.send_home(&mut transaction, account, News::Disbanded(()), io);

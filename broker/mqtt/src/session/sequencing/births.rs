@@ -52,7 +52,6 @@ impl MqttService<'_> {
         let (publish, since) = (copy_of(&turns.open[at].publish), turns.open[at].since);
         let calls = &mut self.mqtt.calls;
         calls.ask_reserved(self.engine, (call + 1, since), &publish, frame_ref.clone());
-        turns.kept += 1;
         let copy = Turn {
             call: call + 1,
             publish,
@@ -64,7 +63,7 @@ impl MqttService<'_> {
             since,
             answer: None,
         };
-        turns.open.insert(at + 1, copy);
+        turns.insert(at + 1, copy);
         io.out.push(Output::Count(Event::SparkplugBirth));
     }
 }

@@ -342,7 +342,7 @@ impl PubsubService<'_> {
             self.pubsub.topics.usage.set_count(service, &count);
         }
         for Removed { address, cause, lost } in outcome.removed {
-            self.pubsub.topics.cache.remove(address.entity());
+            self.forget_rights(address.entity(), io);
             self.engine.will_write(address.entity());
             io.out.push(Output::Count(Event::TopicRemoved(cause)));
             // A line for each topic would flood the log of a shard that stays full.

@@ -1,0 +1,70 @@
+//! Messages about the leases of topics (`docs/decisions/0056-leases-of-topics.md`). None is sent below feature level 20.
+
+use std::collections::BTreeMap;
+
+use crate::engine::rights::Accounts;
+
+/// Lets the shard of a publisher route the further messages of a topic. It renews all leases between the two shards.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Lease {
+    /// What holds at the topic.
+    #[prost(message, required, tag = "1")]
+    pub terms: Terms,
+    /// As in [`Renewal`].
+    #[prost(bool, tag = "2")]
+    pub is_watched: bool,
+}
+
+/// All that only a topic's shard knows of it. Most topics of a fleet have the same.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Terms {
+    /// The accounts that may publish.
+    #[prost(message, required, tag = "1")]
+    pub publishers: Accounts,
+    /// The accounts that may read, in all shards but those of `listed_readers`.
+    #[prost(message, required, tag = "2")]
+    pub readers: Accounts,
+    /// The readers in shards that have listed ones.
+    #[prost(btree_map = "uint32, message", tag = "3")]
+    pub listed_readers: BTreeMap<u32, Accounts>,
+    /// The shards with subscribers to the topic itself.
+    #[prost(uint32, repeated, tag = "4")]
+    pub shards: Vec<u32>,
+    /// Bytes of the largest message that needs no evaluation.
+    #[prost(uint64, tag = "5")]
+    pub bytes_max: u64,
+    /// The policy says `keep = 0`.
+    #[prost(bool, tag = "6")]
+    pub keeps_nothing: bool,
+    /// Nobody has configured its node.
+    #[prost(bool, tag = "7")]
+    pub is_unconfigured: bool,
+    /// It has no node.
+    #[prost(bool, tag = "8")]
+    pub is_unwritten: bool,
+    /// The name of its highest security label; `None` in a domain without labels.
+    #[prost(string, optional, tag = "9")]
+    pub clearance: Option<String>,
+    /// The label of a message that has none.
+    #[prost(string, optional, tag = "10")]
+    pub default_label: Option<String>,
+}
+
+/// A request to renew all leases between two shards, or its answer.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Renewal {
+    /// When their holder has asked, in microseconds of its monotonic clock; 0 in an answer that it has not asked for.
+    #[prost(uint64, tag = "1")]
+    pub asked_at: u64,
+    /// An operator watches topics of the lending shard, so that wants a copy of each message.
+    #[prost(bool, tag = "2")]
+    pub is_watched: bool,
+}
+
+/// Ends leases. It is answered unless its call is 0.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Recall {
+    /// A qualified topic; `None` for all of the sending shard.
+    #[prost(string, optional, tag = "1")]
+    pub topic: Option<String>,
+}

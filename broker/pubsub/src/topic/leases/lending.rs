@@ -1,0 +1,161 @@
+//! Lending: a topic's shard grants leases, and recalls them before it commits a change of the topic.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hashbrown::HashMap;
+use prost::Message as _;
+
+use super::{ENTRY_BYTES, LEASE_TIME, Memory, Room};
+use crate::PubsubService;
+use crate::topic::access::Access;
+use heronry_broker_engine::engine::{Event, Io, Output};
+use heronry_broker_engine::levels;
+use heronry_broker_engine::link::mqtt::lease::{Lease, Recall, Renewal};
+use heronry_broker_engine::link::mqtt::peer::PeerBody;
+use heronry_broker_engine::link::{ShardId, Term};
+
+/// How long a shard that does not answer is waited for. The excess allows for clocks of different speeds.
+const WAIT: Duration = LEASE_TIME.saturating_add(Duration::from_millis(250));
+
+/// Bytes of the terms of one lease, which has about a hundred listed accounts then. Beyond: the topic is asked.
+const TERMS_BYTES_MAX: usize = 2 << 10;
+
+/// The leases that this leader has granted.
+#[derive(Debug, Default)]
+pub(in crate::topic) struct Lending {
+    /// The holders of each topic. They keep a lease that has run out, since a renewal revives it.
+    topics: HashMap<Box<str>, Vec<ShardId>>,
+    memory: Memory,
+    /// When the leases of each holder run out.
+    holders: BTreeMap<ShardId, Duration>,
+    /// When those of the former leader do; `None` before the term has begun.
+    inherited_until: Option<Duration>,
+}
+
+impl PubsubService<'_> {
+    /// Notes that a former leader's leases may be in use from now on, and returns until when.
+    pub(crate) fn inherit_leases(&mut self, io: &Io<'_>) -> Duration {
+        let lending = &mut self.pubsub.topics.lending;
+        *lending.inherited_until.get_or_insert(io.elapsed + WAIT)
+    }
+
+    /// A lease for a topic that needs no evaluation. It has to leave at once, or a recall could overtake it.
+    pub(in crate::topic) fn lend(
+        &mut self,
+        to: ShardId,
+        topic: &str,
+        access: &Access,
+        io: &mut Io<'_>,
+    ) -> Option<Box<Lease>> {
+        let topics = &mut self.pubsub.topics;
+        let terms = access.terms(topics.routes.own_shards(topic, &self.engine.config().map)?)?;
+        if terms.encoded_len() > TERMS_BYTES_MAX || self.engine.feature_level() < levels::TOPIC_LEASES {
+            return None;
+        }
+        let lending = &mut topics.lending;
+        if !lending.topics.get(topic).is_some_and(|holders| holders.contains(&to)) {
+            match lending.memory.room(self.engine, io.elapsed) {
+                Room::Left => {}
+                Room::Full => return None,
+                Room::Stale => {
+                    self.recall_leases(io);
+                    return None;
+                }
+            }
+            let holders = lending.topics.entry(topic.into()).or_default();
+            lending.memory.bytes -= size_of_entry(topic, holders);
+            holders.push(to);
+            lending.memory.bytes += size_of_entry(topic, holders);
+            io.out.push(Output::Count(Event::Lease("granted")));
+        }
+        lending.holders.insert(to, io.elapsed + WAIT);
+        let is_watched = topics.watches.is_active();
+        Some(Box::new(Lease { terms, is_watched }))
+    }
+
+    /// Takes a [`PeerBody::Renew`].
+    pub fn renew_leases(&mut self, holder: ShardId, renewal: Renewal, io: &Io<'_>) {
+        let topics = &mut self.pubsub.topics;
+        topics.lending.holders.insert(holder, io.elapsed + WAIT);
+        let is_watched = topics.watches.is_active();
+        let renewed = PeerBody::Renewed(Renewal { is_watched, ..renewal });
+        self.engine.defer(renewed.to(holder, 0));
+    }
+
+    /// Tells all holders that an operator has begun to watch.
+    pub(in crate::topic) fn announce_watch(&mut self) {
+        let (asked_at, is_watched) = (0, true);
+        let notice = |holder: &ShardId| PeerBody::Renewed(Renewal { asked_at, is_watched }).to(*holder, 0);
+        let holders = self.pubsub.topics.lending.holders.keys();
+        self.engine.defer_all(holders.map(notice));
+    }
+
+    /// Ends the leases of a topic before the next batch is committed.
+    pub(crate) fn recall_lease(&mut self, topic: &str, io: &mut Io<'_>) {
+        match self.has_inherited_leases(io) {
+            true => self.recall_leases(io),
+            false => self.recall_own_lease(topic, io),
+        }
+    }
+
+    /// The same for a change that the holders of a former leader's leases may overlook.
+    pub(in crate::topic) fn recall_own_lease(&mut self, topic: &str, io: &mut Io<'_>) {
+        let lending = &mut self.pubsub.topics.lending;
+        let Some(holders) = lending.topics.remove(topic) else {
+            return;
+        };
+        lending.memory.bytes -= size_of_entry(topic, &holders);
+        for holder in holders {
+            let until = self.pubsub.topics.lending.holders.get(&holder).copied();
+            self.send_recall(holder, until.unwrap_or_default(), Some(topic), io);
+        }
+    }
+
+    /// Ends the leases of all topics before the next batch is committed.
+    pub fn recall_leases(&mut self, io: &mut Io<'_>) {
+        let (is_inherited, inherited_until) = (self.has_inherited_leases(io), self.inherit_leases(io));
+        let ended = Lending {
+            inherited_until: Some(Duration::ZERO),
+            ..Lending::default()
+        };
+        let mut holders = std::mem::replace(&mut self.pubsub.topics.lending, ended).holders;
+        for shard in (0..self.engine.config().map.shards()).filter(|_| is_inherited) {
+            holders.entry(ShardId(shard)).or_insert(inherited_until);
+        }
+        for (holder, until) in holders {
+            self.send_recall(holder, until, None, io);
+        }
+    }
+
+    /// A shard has a new leader, which holds no lease and can say so at once.
+    pub fn repeat_recalls(&mut self, to: ShardId) {
+        if let Some(number) = self.engine.last_hold(to) {
+            let recall = PeerBody::Recall(Recall { topic: None });
+            self.engine.defer(recall.to(to, number));
+        }
+    }
+
+    fn has_inherited_leases(&mut self, io: &Io<'_>) -> bool {
+        let is_first =
+            self.engine.term() == (Term { term: 1, round: 0 }) && self.engine.config().map.after_split() == 0;
+        !is_first && io.elapsed < self.inherit_leases(io) && self.engine.feature_level() >= levels::TOPIC_LEASES
+    }
+
+    fn send_recall(&mut self, to: ShardId, until: Duration, topic: Option<&str>, io: &mut Io<'_>) {
+        let number = match io.elapsed < until {
+            true => self.engine.hold_batches(to, until),
+            false => 0,
+        };
+        let topic = topic.map(str::to_owned);
+        self.engine.defer(PeerBody::Recall(Recall { topic }).to(to, number));
+        io.out.push(Output::Count(Event::Lease("recalled")));
+    }
+}
+
+fn size_of_entry(topic: &str, holders: &[ShardId]) -> usize {
+    match holders.is_empty() {
+        true => 0,
+        false => ENTRY_BYTES + topic.len() + size_of_val(holders),
+    }
+}
