@@ -4,24 +4,40 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Bound;
 
+use smallvec::{SmallVec, smallvec};
+
 pub(crate) const WILDCARDS: [char; 2] = ['+', '#'];
 
 /// Values by `filter`, a zero byte, and `owner`. The first level of every filter is literal: it is the service or
 /// account that qualifies it.
 ///
-/// A sorted map serves as the trie: a level exists if a key begins with it. That needs no memory for inner nodes, and a
-/// lookup costs a few searches for each level of the topic.
+/// A sorted map serves as the trie: a level exists if a key begins with it. That needs no memory for inner nodes. A lookup
+/// searches only at the depths where some filter has a wildcard, and the filters of a fleet have theirs at one or two.
 #[derive(Debug)]
 pub struct Index<V> {
     pub(crate) exact: BTreeMap<Box<str>, V>,
-    pub(crate) wild: BTreeMap<Box<str>, V>,
+    wild: BTreeMap<Box<str>, V>,
+    /// For each level after the first, what the keys with a wildcard have there. The last is in use.
+    depths: Vec<Depth>,
 }
+
+/// How many keys have `+` at one level, how many `#`, and how many end there otherwise.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Depth {
+    single: i32,
+    multi: i32,
+    ends: i32,
+}
+
+/// A lookup gives up a path that no filter has after so many levels at the latest.
+const UNCHECKED_LEVELS_MAX: usize = 4;
 
 impl<V> Default for Index<V> {
     fn default() -> Self {
         Self {
             exact: BTreeMap::new(),
             wild: BTreeMap::new(),
+            depths: Vec::new(),
         }
     }
 }
@@ -108,11 +124,28 @@ impl<V> Index<V> {
 
     /// As [`Self::set`]; returns the former value.
     pub fn replace(&mut self, key: &str, value: Option<V>) -> Option<V> {
-        let map = if is_wild(key) { &mut self.wild } else { &mut self.exact };
-        match value {
+        let (is_wild, is_added) = (is_wild(key), value.is_some());
+        let map = if is_wild { &mut self.wild } else { &mut self.exact };
+        let former = match value {
             Some(value) => map.insert(key.into(), value),
             None => map.remove(key),
+        };
+        if is_wild && is_added != former.is_some() {
+            self.count_levels(key, if is_added { 1 } else { -1 });
         }
+        former
+    }
+
+    fn count_levels(&mut self, key: &str, change: i32) {
+        let filter = key.split('\0').next().unwrap_or_default();
+        let count = filter.matches('/').count();
+        self.depths.resize(count.max(self.depths.len()), Depth::default());
+        for (at, (level, depth)) in filter.split('/').skip(1).zip(&mut self.depths).enumerate() {
+            depth.single += change * i32::from(level == "+");
+            depth.multi += change * i32::from(level == "#");
+            depth.ends += change * i32::from(level != "#" && at + 1 == count);
+        }
+        while self.depths.pop_if(|last| *last == Depth::default()).is_some() {}
     }
 
     /// Whether an entry has exactly this filter.
@@ -204,28 +237,31 @@ impl<V> Index<V> {
             return;
         };
         let mut path = String::with_capacity(topic.len() + 4);
-        // How much of the path stays, the level that follows, and what is left of the topic.
-        let mut open = vec![(0, scope, Some(levels))];
-        while let Some((length, level, rest)) = open.pop() {
+        // How much of the path stays, the level that follows with its depth, and what is left of the topic.
+        let mut open: SmallVec<[_; 4]> = smallvec![(0, scope, 0, Some(levels))];
+        while let Some((length, level, depth, rest)) = open.pop() {
             path.truncate(length);
             path.push_str(level);
-            if rest.is_none() {
+            if rest.is_none() && self.depths[depth - 1].ends > 0 {
                 visit(&self.wild, &path);
             }
+            let Some(below) = self.depths.get(depth) else { continue };
             path.push('/');
-            if with_prefix(&self.wild, &path).next().is_none() {
-                continue;
-            }
             // §4.7.2: no wildcard matches a first level that begins with `$`.
-            let takes_wildcards = length > 0 || !levels.starts_with('$');
+            let takes_wildcards = depth > 0 || !levels.starts_with('$');
             if let Some(rest) = rest {
+                let forks = takes_wildcards && below.single > 0;
+                let is_checked = depth > 0 && (forks || depth % UNCHECKED_LEVELS_MAX == 0);
+                if is_checked && with_prefix(&self.wild, &path).next().is_none() {
+                    continue;
+                }
                 let (next, rest) = rest
                     .split_once('/')
                     .map_or((rest, None), |(next, rest)| (next, Some(rest)));
-                open.push((path.len(), next, rest));
-                open.extend(takes_wildcards.then_some((path.len(), "+", rest)));
+                open.push((path.len(), next, depth + 1, rest));
+                open.extend(forks.then_some((path.len(), "+", depth + 1, rest)));
             }
-            if takes_wildcards {
+            if takes_wildcards && below.multi > 0 {
                 path.push('#');
                 visit(&self.wild, &path);
             }
@@ -305,6 +341,26 @@ mod tests {
                 .collect();
             assert_eq!(found, expected, "{topic}");
         }
+    }
+
+    #[test]
+    fn a_few_filters_are_found_while_others_come_and_go() {
+        let (filters, topics) = (filters(), paths(&LEVELS));
+        let mut index = Index::default();
+        for (at, filter) in filters.iter().enumerate() {
+            let held = &filters[at.saturating_sub(1)..=at];
+            (0..2).for_each(|_| index.set(&format!("{filter}\0o"), Some(filter)));
+            for gone in &filters[at.saturating_sub(3)..at.saturating_sub(1)] {
+                index.set(&format!("{gone}\0o"), None);
+            }
+            for topic in &topics {
+                let found = BTreeSet::from_iter(index.matching(topic).into_iter().map(|(_, filter)| *filter));
+                let expected = held.iter().filter(|it| matches(unqualified(it), unqualified(topic)));
+                assert_eq!(found, expected.collect(), "{topic}");
+            }
+        }
+        filters.iter().for_each(|it| index.set(&format!("{it}\0o"), None));
+        assert_eq!(index.depths, []);
     }
 
     #[test]
