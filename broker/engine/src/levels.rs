@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 20;
+pub const HIGHEST: u32 = 21;
 
 // Level 2
 
@@ -202,3 +202,8 @@ pub const PATTERN_ROUTES: u32 = 19;
 
 /// Leases, under which the shard of an MQTT client routes its messages without asking their topics.
 pub const TOPIC_LEASES: u32 = 20;
+
+// Level 21
+
+/// Exclusions, by which a node keeps waiting messages from readers that have lost their right.
+pub const EXCLUSIONS: u32 = 21;

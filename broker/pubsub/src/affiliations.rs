@@ -3,6 +3,7 @@
 use super::evaluation::{Answer, Evaluation, Node, Refusal};
 use super::index::entity_key;
 use super::rows::{Affiliation, AffiliationRow, affiliation_key, affiliations_prefix};
+use crate::topic::access::reads;
 use heronry_broker_engine::rows::decode;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -78,7 +79,7 @@ impl Evaluation<'_> {
     pub(crate) fn modify_affiliations(&mut self, changes: Vec<(BareJid, Option<Affiliation>)>) -> Answer {
         let mut node = self.node_to_change()?;
         let owners = node.row.owners.clone();
-        let mut undone = Vec::new();
+        let (mut undone, mut is_loss) = (Vec::new(), false);
         for (jid, to) in changes {
             let Some(to) = to else { continue };
             let from = self.affiliation(&node, &jid)?;
@@ -88,6 +89,10 @@ impl Evaluation<'_> {
             if self.may_become(&node, &jid, from, to) {
                 let was_told = self.is_told(&node, &jid)?;
                 self.affiliate(&mut node, &jid, from, to)?;
+                match reads(&node, to) {
+                    true => self.readmit(&mut node, &jid),
+                    false => is_loss |= reads(&node, from),
+                }
                 if !was_told && self.is_told(&node, &jid)? {
                     self.bring_last_item(&node, vec![Jid::from(&jid)])?;
                 }
@@ -95,6 +100,7 @@ impl Evaluation<'_> {
                 undone.push(element(jid.as_str(), from));
             }
         }
+        self.announce_readers(&mut node, is_loss)?;
         // An unowned node stays so, though it is now configured.
         if node.row.owners != owners || node.row.is_unowned {
             self.put_node(&node);
@@ -156,12 +162,12 @@ impl Evaluation<'_> {
         for mut found in self.subscriptions_of(node, jid)? {
             match to {
                 // §8.7.4, and §4.1: these are not notified.
-                Affiliation::Outcast | Affiliation::PublishOnly => self.deny(node, &found)?,
+                Affiliation::Outcast | Affiliation::PublishOnly => self.expel(node, &found)?,
                 Affiliation::Owner | Affiliation::Publisher | Affiliation::Member if found.row.pending => {
                     self.approve(node, found)?;
                 }
                 Affiliation::None if !node.config.lets_anybody_in() || !self.is_open_to(node, &found.jid) => {
-                    self.deny(node, &found)?;
+                    self.expel(node, &found)?;
                 }
                 _ => self.review_office(node, &mut found)?,
             }

@@ -1,6 +1,6 @@
 //! Node configuration: retrieval and modification (XEP-0060 §8.2, §8.3).
 
-use super::config::{Config, NodeType};
+use super::config::{AccessModel, Config, NodeType};
 use super::evaluation::{Answer, Evaluation, Node};
 use crate::collection_nodes::{Kinship, default_form};
 use heronry_xmpp::stanza::StanzaError;
@@ -71,6 +71,9 @@ impl Evaluation<'_> {
         self.expire_later(node)?;
         if node.config.admits_others_than(before) || node.config.publish_model() != before.publish_model() {
             self.models_changed(node);
+        }
+        if node.config.access_model() != before.access_model() {
+            self.announce_readers(node, before.access_model() == AccessModel::Open)?;
         }
         self.look_at_subscribers(node, before)?;
         self.notify_admitted(node, before)

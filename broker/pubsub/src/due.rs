@@ -171,7 +171,7 @@ impl Evaluation<'_> {
             return Ok(());
         }
         for found in self.subscriptions_of(&node, contact)? {
-            self.deny(&mut node, &found)?;
+            self.expel(&mut node, &found)?;
         }
         self.put_state(&node);
         Ok(())

@@ -16,6 +16,7 @@ use crate::topic::AsTopic;
 use crate::topic::usage::AsUsed;
 use heronry_broker_engine::config::pubsub::Limits;
 use heronry_broker_engine::engine::account::roster::relation::RosterRelation;
+use heronry_broker_engine::engine::rights::Exclusion;
 use heronry_broker_engine::engine::{Config, Pressure, RefusalReason};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::address::{NodeAddress, NodeId};
@@ -118,6 +119,8 @@ pub(crate) enum NodeEffect {
     NotifyContacts(Notify, Vec<Jid>, bool),
     /// A durable effect for another shard, or for this one.
     Durable(ShardId, PubsubEffect),
+    /// A shard learns who may still get the messages that wait there.
+    Exclude(ShardId, Exclusion),
 }
 
 /// Why a request is not simply carried out.

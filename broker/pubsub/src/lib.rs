@@ -33,6 +33,7 @@ mod due;
 pub(crate) mod errors;
 mod evaluation;
 mod event;
+mod exclusions;
 pub(crate) mod features;
 pub mod form_discovery;
 mod gather;

@@ -68,7 +68,7 @@ impl Evaluation<'_> {
     }
 
     /// No roster is asked for an administrator, and no owner.
-    fn admits_without_office(&self, node: &Node, jid: &Jid) -> Result<bool, StanzaError> {
+    pub(super) fn admits_without_office(&self, node: &Node, jid: &Jid) -> Result<bool, StanzaError> {
         let affiliation = node.in_effect(jid.bare_str(), self.affiliation(node, &jid.to_bare())?);
         let standing = Standing {
             is_of_open_domain: self.is_open_to(node, jid),

@@ -4,7 +4,6 @@ use super::access::Found;
 use super::config::{AccessModel, Config, SendLast};
 use super::evaluation::{Evaluation, Node};
 use super::index::LeftoverRow;
-use super::payload::SubscriptionState;
 use super::rows::{Affiliation, subscriptions_prefix};
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
@@ -79,8 +78,7 @@ impl Evaluation<'_> {
         for found in found {
             let subscriber = found.jid.to_bare();
             if self.affiliation(node, &subscriber)? == Affiliation::None && !self.is_let_in_here(node, &subscriber)? {
-                self.end_subscription(node, &found)?;
-                self.notify_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::None);
+                self.expel(node, &found)?;
             }
         }
         Ok(next)

@@ -154,6 +154,9 @@ pub struct StateRow {
     /// Some subscription has been allowed by [office](super::office) alone.
     #[prost(bool, tag = "14")]
     pub(crate) has_had_office: bool,
+    /// It has sent an [exclusion](super::exclusions), which a new right has to amend.
+    #[prost(bool, tag = "109")]
+    pub(crate) has_excluded: bool,
     /// `None` at the nodes of accounts, and at those from below [`heronry_broker_engine::levels::USAGE`] until their review.
     #[prost(message, optional, tag = "25")]
     pub usage: Option<UsageRow>,

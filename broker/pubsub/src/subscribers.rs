@@ -165,8 +165,10 @@ impl Evaluation<'_> {
             (_, Some(_)) if another.is_some() => Ok(false),
             (SubscriptionState::None, None) => Ok(false),
             (SubscriptionState::None, Some(found)) => {
-                self.end_subscription(node, &found)?;
-                self.notify_subscription(&found.jid, &found.jid, &found.subid, SubscriptionState::None);
+                match self.subscriptions_at(node, &found.jid)?.len() {
+                    1 => self.expel(node, &found)?,
+                    _ => self.deny(node, &found)?,
+                }
                 Ok(true)
             }
             (SubscriptionState::Subscribed, Some(found)) if found.row.pending => {

@@ -90,6 +90,8 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         Durable::Streams(_) => return Ok(None),
                         // The thing's own row has the change.
                         Durable::Owners(_) => return Ok(None),
+                        // Its change is later than the backup's beginning.
+                        Durable::Exclusion(_) => return Ok(None),
                         // A restored rollout asks again.
                         Durable::Rollout(_) => return Ok(None),
                         // A restored contract gives its rights again, and the requests that were to be counted are gone.

@@ -78,6 +78,10 @@ pub struct Limits {
     /// room.
     #[serde(with = "units::U32")]
     pub notifications_max: usize,
+    /// Notes of one shard that readers have lost their right at a node, 128 bytes each and 16 for an affiliation; beyond it the oldest is
+    /// forgotten, and messages that still wait from before it are delivered.
+    #[serde(with = "units::Bytes")]
+    pub exclusions_bytes_max: usize,
     /// Notifications and other effects that one shard keeps for one other; beyond it pubsub nodes with subscribers there take no
     /// items: the publisher gets `resource-constraint`, to try again.
     #[serde(with = "units::U32")]
@@ -129,6 +133,7 @@ impl Default for Limits {
             follower_rows: 256,
             followers_at_once: 16,
             notifications_max: 4096,
+            exclusions_bytes_max: 1 << 20,
             outbox_max: 16_384,
             partner_timeout: Duration::from_secs(5),
             gatherings_max: 256,

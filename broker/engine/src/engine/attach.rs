@@ -149,6 +149,7 @@ impl<H: Hooks> Router<'_, H> {
         self.read_policies(io)?;
         self.engine.load_owners(io)?;
         self.engine.load_grants(io)?;
+        self.engine.load_exclusions(io)?;
         self.engine.load_streams(io)?;
         self.engine.load_connections(io)?;
         self.engine.restoring = self.read_restoring(io)?;

@@ -197,7 +197,8 @@ impl Engine {
             return self.remove_keys(transaction, &account, &[key], io);
         }
         let stanza = Arc::clone(&item.stanza);
-        let Ok(permit) = self.may_deliver(index, &Revealed::by(&stanza, &self.config), Asking::Again, io) else {
+        let revealed = Revealed::after_waiting(&stanza, item.at.0, &self.facts(io));
+        let Ok(permit) = self.may_deliver(index, &revealed, Asking::Again, io) else {
             return self.remove_keys(transaction, &account, &[key], io);
         };
         let has_expired = stage != Stage::UnderWay

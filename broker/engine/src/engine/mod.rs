@@ -215,6 +215,7 @@ pub struct Engine {
     revocations: Revocations,
     /// The domains whose things all shards know the owners of.
     sharing: owners::Sharing,
+    exclusions: rights::Exclusions,
     /// When push notifications are repeated or given up.
     push_deadlines: Deadlines,
     /// Whether this is the only cluster node.
@@ -275,6 +276,7 @@ impl Engine {
             gone: Gone::default(),
             revocations: Revocations::default(),
             sharing: owners::Sharing::default(),
+            exclusions: rights::Exclusions::default(),
             push_deadlines: Deadlines::default(),
             term: Term::default(),
             role: Role::Following,

@@ -111,6 +111,8 @@ reasons! {
     LabelTopic = "label-topic",
     /// A message is kept from one of its readers for its security label.
     LabelWithheld = "label-withheld",
+    /// A message is taken out of a queue because its node, or a rule about messages, has stopped allowing it.
+    RightWithdrawn = "right-withdrawn",
     /// Too many dispatches of rooms wait for another shard.
     RoomBacklog = "room-backlog",
     /// A session is in as many rooms as it may.

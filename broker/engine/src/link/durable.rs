@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::engine::account::registration::keys::RegistrationEffect;
+use crate::engine::rights::Exclusion;
 use crate::link::mqtt::peer::MqttEffect;
 use crate::link::pubsub::PubsubEffect;
 use crate::link::rollouts::RolloutEffect;
@@ -41,6 +42,8 @@ pub enum Durable {
     Streams(Box<StreamsEffect>),
     /// Rights and uses of contracts. Not below feature level 17.
     Trust(Box<TrustEffect>),
+    /// Readers of a node have lost their right to what waits for them. Not below feature level 21.
+    Exclusion(Box<Exclusion>),
 }
 
 /// First bytes of [`Durable::encode`] for effects other than stanzas, which begin with their version, 1.
@@ -55,6 +58,7 @@ const MQTT: u8 = 80;
 const TRUST: u8 = 96;
 const OWNERS: u8 = 102;
 const ROLLOUT: u8 = 105;
+const EXCLUSION: u8 = 109;
 const STREAMS: u8 = 250;
 
 impl Durable {
@@ -71,6 +75,7 @@ impl Durable {
             Self::Rollout(effect) => with_kind(ROLLOUT, &**effect),
             Self::Streams(effect) => with_kind(STREAMS, &**effect),
             Self::Trust(effect) => with_kind(TRUST, &**effect),
+            Self::Exclusion(effect) => with_kind(EXCLUSION, &**effect),
             Self::Gone(account) => [&[GONE], account.as_str().as_bytes()].concat().into(),
         }
     }
@@ -111,6 +116,7 @@ impl Durable {
             Some(&ROLLOUT) => return Some(Self::Rollout(Box::new(RolloutEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&STREAMS) => return Some(Self::Streams(Box::new(StreamsEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&TRUST) => return Some(Self::Trust(Box::new(TrustEffect::decode(bytes.slice(1..)).ok()?))),
+            Some(&EXCLUSION) => return Some(Self::Exclusion(Box::new(Exclusion::decode(&bytes[1..]).ok()?))),
             Some(&ROOM_INBOUND) => return Some(Self::RoomInbound(Arc::new(Inbound::decode(bytes.slice(1..)).ok()?))),
             _ => {}
         }
@@ -127,9 +133,13 @@ pub fn is_room_effect(row: &[u8]) -> bool {
 }
 
 impl Durable {
-    /// Whether it reports a changed roster relation to a pubsub node.
-    pub(crate) fn is_about_roster(&self) -> bool {
-        matches!(self, Self::Pubsub(effect) if matches!(**effect, PubsubEffect::RelationChanged { .. }))
+    /// Whether it reports a changed roster relation to a pubsub node, or excludes readers of one.
+    pub fn revokes(&self) -> bool {
+        match self {
+            Self::Pubsub(effect) => matches!(**effect, PubsubEffect::RelationChanged { .. }),
+            Self::Exclusion(exclusion) => !exclusion.is_amendment,
+            _ => false,
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Access rules: whether a domain's `[[rule]]` entries let a subject do something (`docs/policy.md`).
 
+use std::collections::BTreeSet;
+
 use super::subject::{Party, is_usable};
 use super::template::{Part, parts};
 use super::things::Place;
@@ -43,6 +45,8 @@ pub struct Rules {
     has_recipient_templates: bool,
     /// Whether a rule about `subscribe` has `${client}` or a claim, by which the clients of one account differ.
     pub reads_by_client: bool,
+    /// The identity under which a sender may send every message that it may send under any; `None` if there is no such.
+    pub(crate) best_sender: Option<Identity>,
     /// Whether a rule has an entry with `thing:`, and where the filters of such rules have the thing, each once.
     pub(super) names_things: bool,
     pub(super) places: Vec<Place>,
@@ -72,6 +76,7 @@ impl Rules {
             depth: 0,
             has_recipient_templates: false,
             reads_by_client: rows.iter().any(reads_by_client),
+            best_sender: best_sender(rows),
             names_things: rows.iter().any(RuleRow::names_things),
             places: Vec::new(),
         };
@@ -290,6 +295,30 @@ fn reads_by_client(row: &RuleRow) -> bool {
     let mut filters = row.topics.iter().chain(&row.except_topics);
     row.actions.contains(&Action::Subscribe.into())
         && filters.any(|filter| filter.contains("${client}") || filter.contains("${claim."))
+}
+
+/// See [`Rules::best_sender`]. There is none if a role both gives and takes, or a recipient is named by the sender's identity.
+fn best_sender(rows: &[RuleRow]) -> Option<Identity> {
+    let roles = |parties: &[PartyRow]| {
+        let roles = parties.iter().filter(|party| party.kind() == PartyKind::Role);
+        Vec::from_iter(roles.map(|role| role.name.clone()))
+    };
+    let is_by_identity = |to: &PartyRow| match to.kind() {
+        PartyKind::Role => to.name.contains("${"),
+        _ => to.name.contains("${attribute.") || to.name.contains("${claim."),
+    };
+    let (mut giving, mut taking) = (BTreeSet::new(), BTreeSet::new());
+    for row in rows.iter().filter(|row| row.actions.contains(&Action::Message.into())) {
+        if row.to.iter().any(is_by_identity) {
+            return None;
+        }
+        giving.extend(roles(if row.denies { &row.except_who } else { &row.who }));
+        taking.extend(roles(if row.denies { &row.who } else { &row.except_who }));
+    }
+    giving.is_disjoint(&taking).then(|| Identity {
+        roles: giving.into_iter().collect(),
+        ..Identity::default()
+    })
 }
 
 /// A party's client and identity with all values prepared as user names are, because addresses are compared in that

@@ -141,7 +141,7 @@ impl Table {
             Self::MqttRetained => OnRestore::Afterwards(Afterwards::WithNode),
             Self::MqttProgress | Self::MqttSplit | Self::MqttWill => OnRestore::BeginsAnew,
             Self::MqttSequenced => OnRestore::LeftOut(LeftOut::Sessions),
-            Self::MqttPayload => OnRestore::Afterwards(Afterwards::Everywhere),
+            Self::MqttPayload | Self::Exclusion => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubSpare | Self::PubsubCreated => OnRestore::MadeAnew,
             Self::PubsubReview => OnRestore::BeginsAnew,
             Self::ThingAccess => OnRestore::Belonging,
@@ -255,7 +255,7 @@ impl Table {
             Self::PubsubSpare | Self::PubsubReview => OnRemoval::Stay,
             Self::ThingAccess => OnRemoval::Deleted,
             Self::ThingAccessCopy => OnRemoval::Forgotten,
-            Self::HeldResult => OnRemoval::Stay,
+            Self::HeldResult | Self::Exclusion => OnRemoval::Stay,
             // Its contracts end, and its identities lose their properties.
             Self::Trust | Self::TopicGrant | Self::ThingGrant => OnRemoval::Forgotten,
             Self::Rollout | Self::RolloutDocument => OnRemoval::Stay,

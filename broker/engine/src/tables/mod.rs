@@ -266,6 +266,8 @@ pub enum Table {
     ThingAccessCopy = 103,
     /// (stamp): an iq result that waits until all shards have a change of rights. Written by the shard.
     HeldResult = 104,
+    /// (digest of topic and subscriber): who may still get a node's waiting messages. Written by the shard.
+    Exclusion = 109,
     /// (service, name): a rollout with its progress. Written by the things service.
     Rollout = 105,
     /// (service, name): its document. Written by the things service.

@@ -129,6 +129,9 @@ pub struct QueueRow {
     /// programs neither set nor read it.
     #[prost(string, optional, tag = "98")]
     pub shadow_of: Option<String>,
+    /// Its node has admitted the client only as an administrator. Older programs neither set nor read it.
+    #[prost(bool, tag = "99")]
+    pub is_by_office: bool,
 }
 
 impl QueueRow {

@@ -378,6 +378,7 @@ impl MqttService<'_> {
                     publisher: self.mqtt.sessions.publisher_for(self.engine, client, &deliver, io),
                     commands: publication.commands.clone(),
                     shadow_of: shadow_of(self.engine, client, &deliver, io),
+                    is_by_office: deliver.readers.needs_office(client),
                     ..recipient.gets(message)
                 };
                 match &decision {
@@ -418,11 +419,11 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) -> bool {
         let deliveries = Vec::from_iter(deliveries.into_iter().filter_map(|(name, row)| {
-            let permit = self
-                .mqtt
-                .sessions
-                .client(name)?
-                .may_get_row(self.engine, (name, ()), &row, Asking::First, io);
+            let permit =
+                self.mqtt
+                    .sessions
+                    .client(name)?
+                    .may_get_row(self.engine, (name, ()), (&row, None), Asking::First, io);
             Some((permit.ok()?, row))
         }));
         self.make_way_for_rows(deliveries.iter().map(|(permit, _)| permit.account()), io);

@@ -300,7 +300,9 @@ impl MqttService<'_> {
     pub(super) fn send_queue_from(&mut self, name: &str, mut may_ask: bool, io: &mut Io<'_>) {
         if let Some(client) = self.mqtt.sessions.connected(name) {
             while let Some((position, row)) = client.next_rowless() {
-                let Ok(permit) = client.may_get_row(self.engine, (name, position), row, Asking::Ahead, io) else {
+                let Ok(permit) =
+                    client.may_get_row(self.engine, (name, position), (row, Some(position)), Asking::Ahead, io)
+                else {
                     // Only rows can be withheld.
                     self.keep_in_rows([name], io);
                     break;
@@ -356,7 +358,7 @@ impl MqttService<'_> {
             let is_outdated = position.seq < client.connection && super::things::is_momentary(&row);
             let ask = || {
                 client
-                    .may_get_row(self.engine, (name, position), &row, Asking::Again, io)
+                    .may_get_row(self.engine, (name, position), (&row, Some(position)), Asking::Again, io)
                     .ok()
             };
             let permit = (has_message && !is_outdated).then(ask).flatten();

@@ -10,7 +10,7 @@ use crate::MqttService;
 use crate::rows::Position;
 use heronry_broker_engine::engine::rights;
 use heronry_broker_engine::engine::rights::{
-    Age, Asking, Audience, Content, Denial, Facts, Party, ReadPermit, WritePermit,
+    Accounts, Age, Asking, Audience, Content, Denial, Facts, Party, ReadPermit, WritePermit,
 };
 use heronry_broker_engine::engine::{Config, Engine, Io, Transaction};
 use heronry_broker_engine::identity::{Identity, SessionIdentity};
@@ -97,14 +97,14 @@ impl Client {
         self.may_read(engine, (name, publication), &offer, asking, io)
     }
 
-    /// Asks whether it may be given a delivery that has no publication: one that leaves its queue, a retained value, a 1:1
-    /// message or an event.
+    /// Asks whether it may be given a delivery that has no publication: one that leaves a position in its queue, a retained
+    /// value, a 1:1 message or an event.
     #[inline]
     pub(super) fn may_get_row<'n, O>(
         &self,
         engine: &Engine,
         (name, object): (&'n str, O),
-        row: &QueueRow,
+        (row, position): (&QueueRow, Option<Position>),
         asking: Asking,
         io: &mut Io<'_>,
     ) -> Result<ReadPermit<'n, O>, Denial> {
@@ -112,21 +112,31 @@ impl Client {
             engine.config(),
             row.message.as_ref().map_or("", |message| &message.topic),
         );
-        let is_named =
-            config.policies.have_rules() || config.policies.have_labels() || self.has_profile(engine, name, io);
+        let overtaken = position.filter(|position| engine.has_exclusion_since(position.seq));
+        let is_named = overtaken.is_some()
+            || row.is_by_office
+            || config.policies.have_rules()
+            || config.policies.have_labels()
+            || self.has_profile(engine, name, io);
         let topic = (is_named && !is_private(written))
             .then(|| qualified(config, name, written))
             .flatten();
         let sender = sender_in(written);
+        let remaining = (overtaken.zip(topic.as_deref()))
+            .and_then(|(position, topic)| engine.facts(io).remaining_readers(topic, "", position.seq))
+            .or_else(|| row.is_by_office.then(Accounts::administrators));
         let offer = Offer {
             topic: topic.as_deref(),
             message: row.message.as_ref(),
             publisher: row.publisher.as_deref(),
             sender: sender.as_ref(),
             commands: &row.commands,
-            audience: row.shadow_of.as_ref().map_or(Audience::All, |thing| {
-                Audience::Owner(owner_lets_read(engine, name, thing, io))
-            }),
+            audience: match (&row.shadow_of, &remaining, &sender) {
+                (Some(thing), ..) => Audience::Owner(owner_lets_read(engine, name, thing, io)),
+                (_, Some(readers), _) => Audience::Remaining(readers),
+                (.., Some(sender)) if position.is_some() => Audience::of_waiting_message(sender, config),
+                _ => Audience::All,
+            },
             ..Offer::default()
         };
         self.may_read(engine, (name, object), &offer, asking, io)

@@ -90,12 +90,13 @@ impl MqttService<'_> {
             .into_iter()
             .map(|(name, recipient)| (name.into(), recipient))
             .unzip();
-        let rowless_for = |(recipient, shadow_of): &(Recipient, Option<String>)| {
+        let rowless_for = |(recipient, shadow_of, is_by_office): &(Recipient, Option<String>, bool)| {
             let row = QueueRow {
                 origin,
                 publisher: publisher.clone(),
                 commands: deliver.publication.commands.clone(),
                 shadow_of: shadow_of.clone(),
+                is_by_office: *is_by_office,
                 ..recipient.gets(message)
             };
             Arc::new(Rowless { row, is_for_many })
@@ -106,7 +107,11 @@ impl MqttService<'_> {
             let Some((recipient, permit)) = recipients.next().zip(self.mqtt.sessions.client(name).and_then(ask)) else {
                 return false;
             };
-            let kind = (recipient, shadow_of(self.engine, name, deliver, io));
+            let kind = (
+                recipient,
+                shadow_of(self.engine, name, deliver, io),
+                deliver.readers.needs_office(name),
+            );
             let rowless = match is_for_one {
                 true => rowless_for(&kind),
                 false => Arc::clone(alike.entry(kind).or_insert_with_key(rowless_for)),

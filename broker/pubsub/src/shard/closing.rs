@@ -12,8 +12,9 @@ use prost::Message;
 use super::PubsubTask;
 use super::relations::Known;
 use crate::{LeftoverRow, PubsubService, leftovers_prefix};
+use heronry_broker_engine::engine::owners::unconfirmed;
 use heronry_broker_engine::engine::session::Receipt;
-use heronry_broker_engine::engine::{Io, RefusalReason, Transaction};
+use heronry_broker_engine::engine::{Effect, Io, RefusalReason, Transaction};
 use heronry_broker_engine::link::Forward;
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::rows::for_each_row;
@@ -25,7 +26,8 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 pub(super) struct Closing {
     /// The keys of the leftover rows with the remaining work.
     left: BTreeSet<Key>,
-    answers: Vec<(Receipt, Vec<Arc<Stanza>>)>,
+    /// Each with the one that replaces it if some shard does not confirm its exclusions in time.
+    answers: Vec<(Effect, Effect)>,
     requests: VecDeque<(Receipt, Forward, Known)>,
 }
 
@@ -54,16 +56,27 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Answers a request to a node in this transaction, or as soon as the node is closed.
+    /// Answers a request to a node in this transaction, or as soon as the node is closed and its exclusions have arrived.
     pub(super) fn answer_of_node(
         &mut self,
         transaction: &mut Transaction,
         address: &NodeAddress,
-        receipt: Receipt,
+        (receipt, request): (Receipt, &Stanza),
         replies: Vec<Arc<Stanza>>,
     ) {
+        let late = || {
+            Effect::Answer(
+                receipt,
+                request.error(&unconfirmed()).map(Arc::new).into_iter().collect(),
+            )
+        };
+        let excludes = |effect: &Effect| matches!(effect, Effect::Durable { effect, .. } if effect.revokes());
         match self.pubsub.closing.get_mut(address) {
-            Some(closing) => closing.answers.push((receipt, replies)),
+            Some(closing) => closing.answers.push((Effect::Answer(receipt, replies), late())),
+            None if transaction.effects.iter().any(excludes) => {
+                self.engine
+                    .answer_after_revocation(transaction, Effect::Answer(receipt, replies), late());
+            }
             None => transaction.answer(receipt, replies),
         }
     }
@@ -121,8 +134,8 @@ impl PubsubService<'_> {
             return;
         };
         let mut transaction = Transaction::of_node(address);
-        for (receipt, replies) in answers {
-            transaction.answer(receipt, replies);
+        for (answer, late) in answers {
+            self.engine.answer_after_all_effects(&mut transaction, answer, late, io);
         }
         self.engine.finish(transaction, io);
         for (receipt, forward, known) in requests {

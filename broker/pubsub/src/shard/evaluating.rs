@@ -179,7 +179,7 @@ impl PubsubService<'_> {
             self.engine
                 .note_executed(&mut transaction, address.evaluator(), forward.id(), &replies, io);
         }
-        self.answer_of_node(&mut transaction, &address, receipt, replies);
+        self.answer_of_node(&mut transaction, &address, (receipt, &stanza), replies);
         self.engine.finish(transaction, io);
     }
 
@@ -282,6 +282,10 @@ impl PubsubService<'_> {
             NodeEffect::Durable(_, PubsubEffect::Grant { .. })
                 if self.engine.feature_level() < heronry_broker_engine::levels::PEP => {}
             NodeEffect::Durable(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
+            NodeEffect::Exclude(shard, exclusion) => {
+                self.engine
+                    .enqueue_effect(transaction, shard, Durable::Exclusion(Box::new(exclusion)), io);
+            }
             NodeEffect::Notify(mut notify, shards) => {
                 self.assign_serial(&mut notify, io);
                 let effect = PubsubEffect::Notify(notify);
@@ -364,6 +368,10 @@ impl PubsubService<'_> {
                     self.end_digest(&subscriber, io);
                 }
                 self.put_subscriber(transaction, address, *incarnation, jid, subid, row);
+                let is_by_office =
+                    row.is_by_office && !self.follows_by_own_right(address, *incarnation, (jid, subid), io);
+                self.engine
+                    .note_subscription(transaction, (address.entity(), jid), is_by_office, io);
             }
             PubsubEffect::Unfollow {
                 address,

@@ -44,7 +44,12 @@ impl PubsubService<'_> {
         let frame = evicting.request.id();
         self.engine
             .note_executed(&mut transaction, address.evaluator(), frame, &evicting.replies, io);
-        self.answer_of_node(&mut transaction, address, evicting.receipt, evicting.replies);
+        self.answer_of_node(
+            &mut transaction,
+            address,
+            (evicting.receipt, &evicting.request.stanza),
+            evicting.replies,
+        );
         self.engine.finish(transaction, io);
     }
 }

@@ -55,6 +55,21 @@ impl PubsubService<'_> {
         transaction.delete(self.followed_key(address, incarnation, jid, subid));
     }
 
+    /// Whether an address has another subscription to a node than that with this SubID, and not by office.
+    pub(super) fn follows_by_own_right(
+        &self,
+        address: &NodeAddress,
+        incarnation: u64,
+        (jid, subid): (&Jid, &str),
+        io: &Io<'_>,
+    ) -> bool {
+        let [all, own] =
+            ["", subid].map(|subid| subscriber_key(self.engine.own_slot(), address, incarnation, jid, subid));
+        let rows = self.engine.rows(io).scan(&all, &all, SUBSCRIPTIONS_MAX);
+        let mut others = rows.into_iter().flatten().filter(|(key, _)| *key != own);
+        others.any(|(_, row)| SubscriberRow::decode(row).is_ok_and(|row| !row.is_by_office))
+    }
+
     /// Whether a subscriber of a collection has the notification already, from a node earlier on its path.
     pub(super) fn is_notified_elsewhere(&self, notify: &Notify, jid: &Jid, io: &Io<'_>) -> bool {
         notify.way.told.iter().any(|notified| {

@@ -139,7 +139,7 @@ impl Access {
 
 /// Whether MQTT clients of an account with this affiliation get a node's messages. No roster is consulted for them and
 /// they wait for no approval, so every access model but *open* requires an affiliation.
-pub(super) fn reads(node: &Node, affiliation: Affiliation) -> bool {
+pub(crate) fn reads(node: &Node, affiliation: Affiliation) -> bool {
     node.config.subscribe && node.standing_of(affiliation).check_reading().is_ok()
 }
 
@@ -193,6 +193,20 @@ impl Evaluation<'_> {
             volatile_bytes_max: (is_plain && !is_observed && !ends_history)
                 .then(|| config.payload_bound(self.limits(), self.feature_level).bytes),
         })
+    }
+
+    /// The shards that have MQTT subscribers to the node, each with the readers there.
+    pub(crate) fn readers_by_shard(&self, node: &Node) -> Result<BTreeMap<ShardId, Accounts>, StanzaError> {
+        let topics = self.topic.topics.filter(|_| !self.address.is_of_account());
+        let shards = topics.map(|topics| topics.routes.shards(self.address.entity(), &self.config.map));
+        let Some(shards) = shards.filter(|shards| !shards.is_empty()) else {
+            return Ok(BTreeMap::new());
+        };
+        let access = self.topic_access(node)?;
+        Ok(shards
+            .into_iter()
+            .map(|shard| (shard, access.readers_in(shard).clone()))
+            .collect())
     }
 
     /// The rights at a topic without a node, where each publish counts as creating one. Unless topics are open, they

@@ -12,7 +12,7 @@
 //! `screening` keeps all other publishes off those.
 //! `browsing` answers operators, with `level` for the tree of topics and `watch` for live views and rates.
 
-mod access;
+pub(crate) mod access;
 mod bridging;
 mod browsing;
 mod cache;

@@ -9,6 +9,7 @@ mod losses;
 mod reading;
 mod refusals;
 mod scene;
+mod waiting;
 mod writing;
 
 use losses::Loss;
@@ -28,8 +29,8 @@ macro_rules! table {
 /// The columns are [`Loss::ALL`]. A cell says what the second round shows:
 ///
 /// - `x`: nothing arrives, not even what was published or queued before the loss.
-/// - `n`: nothing new arrives. The mechanism decides when a message is accepted, so `docs/promises/rights.md` promises
-///   nothing about an earlier one.
+/// - `n`: nothing new arrives. An earlier message stays acknowledged whatever its writer loses or blocks, and a record has
+///   the audience of its time (`docs/promises/rights.md`).
 /// - `-`: the mechanism has no say in this way, and all arrives.
 /// - `0`: this right does not give this way, so nothing arrives in either round.
 /// - `!`: all arrives, and the manual warns of it.
@@ -56,19 +57,19 @@ const TABLE: &[(&str, Way, [&str; Loss::ALL.len()])] = table! {
     mqtt_wildcard                  [ x  x  x   -  x  -  -   x  x  x  x  x   x  x  x  x ]
     mqtt_shared                    [ x  x  x   -  x  -  -   x  x  x  x  x   x  x  x  x ]
     mqtt_retained                  [ x  x  x   -  x  -  -   x  x  x  x  x   x  x  x  x ]
-    mqtt_offline_session           [ x  x  x   -  x  -  -   n  n  n  n  n   x  x  x  x ]
-    mqtt_unacknowledged            [ x  x  x   -  x  -  -   n  n  n  n  n   x  x  x  x ]
-    mqtt_window_in_memory          [ x  x  x   -  x  -  -   n  n  n  n  n   x  x  x  x ]
-    mqtt_window_in_rows            [ x  x  x   -  x  -  -   n  n  n  n  n   x  x  x  x ]
-    mqtt_queued_message            [ n  n  x   x  x  n  x   -  -  -  -  -   n  n  n  n ]
+    mqtt_offline_session           [ x  x  x   -  x  -  -   x  x  x  x  x   x  x  x  x ]
+    mqtt_unacknowledged            [ x  x  x   -  x  -  -   x  x  x  x  x   x  x  x  x ]
+    mqtt_window_in_memory          [ x  x  x   -  x  -  -   x  x  x  x  x   x  x  x  x ]
+    mqtt_window_in_rows            [ x  x  x   -  x  -  -   x  x  x  x  x   x  x  x  x ]
+    mqtt_queued_message            [ x  x  x   x  x  n  x   -  -  -  -  -   x  x  x  x ]
     xmpp_notification              [ x  x  x   x  x  -  -   x  x  x  x  x   x  x  x  x ]
-    xmpp_stored_notification       [ x  x  x   x  x  -  -   n  n  n  n  n   x  x  x  x ]
-    xmpp_digest                    [ x  x  x   x  x  -  -   n  n  n  n  n   x  x  x  x ]
-    xmpp_resumed_session           [ x  x  x   x  x  -  -   n  n  n  n  n   x  x  x  x ]
+    xmpp_stored_notification       [ x  x  x   x  x  -  -   x  x  x  x  x   x  x  x  x ]
+    xmpp_digest                    [ x  x  x   x  x  -  -   x  x  x  x  x   x  x  x  x ]
+    xmpp_resumed_session           [ x  x  x   x  x  -  -   x  x  x  x  x   x  x  x  x ]
     xmpp_last_item                 [ x  x  x   x  x  -  -   x  x  x  x  x   x  x  x  x ]
     xmpp_items                     [ x  x  x   x  x  -  -   x  x  x  x  x   x  x  x  x ]
     xmpp_archive                   [ x  x  x   x  x  -  -   x  x  x  x  x   x  x  x  x ]
-    xmpp_stored_message            [ n  n  x   x  x  n  x   -  -  -  -  -   n  n  n  n ]
+    xmpp_stored_message            [ x  x  x   x  x  n  x   -  -  -  -  -   x  x  x  x ]
     pep_notification               [ -  -  x   x  x  x  x   x  x  x  0  0   -  -  -  - ]
     pep_items                      [ -  -  x   x  x  x  x   x  x  x  0  0   -  -  -  - ]
     stream_consumer_mqtt           [ x  x  x   -  x  -  -   0  x  x  x  x   x  x  x  x ]

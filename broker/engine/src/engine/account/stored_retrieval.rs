@@ -104,12 +104,14 @@ fn rows_of(context: &Context<'_>, nodes: &[String]) -> Result<Vec<(Key, Value)>,
 /// Node and message of a row, unless the requester may not read it, or it has expired (XEP-0079 §3.3.2).
 pub(super) fn deliverable(context: &Context<'_>, row: Value) -> Option<(String, Arc<Stanza>)> {
     let row = StoredRow::decode(row).ok()?;
-    let age = context.now.0.saturating_sub(row.at);
+    let (at, age) = (row.at, context.now.0.saturating_sub(row.at));
     let (node, message) = (date_time_micros(row.at), row.delivered(context.account)?);
     let (config, rows) = (context.config, context.rows.view());
     let facts = Facts::new(config, &rows, config.own_slot_of(context.account.as_str()));
     let reader = Party::at(context.origin, context.identity.as_deref()).blocking(true);
-    let is_unwanted = Revealed::by(&message, config).ask(&facts, &reader).is_err()
+    let is_unwanted = Revealed::after_waiting(&message, at, &facts)
+        .ask(&facts, &reader)
+        .is_err()
         || Rules::has_expired(&message, context.now)
         || message_has_expired(&message, age);
     (!is_unwanted).then_some((node, message))

@@ -114,7 +114,7 @@ impl<H: Hooks> Router<'_, H> {
             Durable::Pubsub(effect) => Transaction::of_node(effect.address()),
             Durable::RoomDispatch(_) | Durable::RoomInbound(_) => Transaction::of_shard(),
             Durable::Mqtt(effect) => effect.transaction(),
-            Durable::Rollout(_) | Durable::Trust(_) => Transaction::of_shard(),
+            Durable::Exclusion(_) | Durable::Rollout(_) | Durable::Trust(_) => Transaction::of_shard(),
             Durable::Gone(_) | Durable::Owners(_) | Durable::Streams(_) => Transaction::of_shard(),
         };
         transaction.put(self.engine.inbox_last_key(from), &LastRow { number });
@@ -123,6 +123,7 @@ impl<H: Hooks> Router<'_, H> {
             Durable::Registration(effect) => self.registrar().registration_arrives(&mut transaction, &effect, io),
 
             Durable::Owners(effect) => self.engine.owners_arrive(&mut transaction, &effect, io),
+            Durable::Exclusion(exclusion) => self.engine.exclusion_arrives(&mut transaction, *exclusion, io),
             Durable::Gone(account) => {
                 self.engine.forget_owner(&mut transaction, &account, io);
                 self.engine.dismiss_admin(&mut transaction, &account, io);

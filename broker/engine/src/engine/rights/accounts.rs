@@ -1,5 +1,7 @@
 //! Sets of accounts: the readers or publishers of a topic, in a form that any shard can apply without the node's rows.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
@@ -7,7 +9,7 @@ use crate::config::Config;
 use crate::policy::Subject;
 use heronry_xmpp::jid::Jid;
 
-const DIGEST_BYTES: usize = 16;
+pub(super) const DIGEST_BYTES: usize = 16;
 
 /// A set of accounts: all but the listed ones, or only those. Administrators are in it, unless it is of a shadow.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -31,6 +33,23 @@ impl Accounts {
         Self {
             only,
             listed,
+            are_of_shadow: false,
+        }
+    }
+
+    /// Nobody but administrators.
+    pub fn administrators() -> Self {
+        Self::new(true, [])
+    }
+
+    /// One set for two that list the accounts of different shards. If only one is limited to its list, it is the other.
+    pub(super) fn joined(&self, other: &Self) -> Self {
+        let only = self.only && other.only;
+        let sets = [self, other].into_iter().filter(|set| set.only == only);
+        let digests = BTreeSet::from_iter(sets.flat_map(|set| set.listed.chunks(DIGEST_BYTES)));
+        Self {
+            only,
+            listed: digests.into_iter().flatten().copied().collect(),
             are_of_shadow: false,
         }
     }
@@ -64,6 +83,12 @@ impl Accounts {
         }
     }
 
+    /// Whether it has the account of a full or bare JID at most as an administrator.
+    #[inline]
+    pub fn needs_office(&self, address: &str) -> bool {
+        !self.is_everybody() && self.lists(Subject::at(address, None).account) != self.only
+    }
+
     /// Bytes of its list.
     pub fn size(&self) -> usize {
         self.listed.len()
@@ -76,6 +101,6 @@ impl Accounts {
     }
 }
 
-fn digest(account: &str) -> [u8; DIGEST_BYTES] {
-    Sha256::digest(account).first_chunk().copied().unwrap_or_default()
+pub(super) fn digest(name: &str) -> [u8; DIGEST_BYTES] {
+    Sha256::digest(name).first_chunk().copied().unwrap_or_default()
 }

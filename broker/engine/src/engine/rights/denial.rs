@@ -34,6 +34,8 @@ pub enum Denial {
     /// The reader is a thing whose owner does not let this account control all of it. `None`: the value is retained, so
     /// its publisher is not known.
     Command(Option<Box<str>>),
+    /// The right has ended while the content waited in a queue; the text says which.
+    Withdrawn(&'static str),
     /// A row that the decision needs cannot be read.
     Unreadable,
 }
@@ -105,7 +107,7 @@ impl Denial {
             Self::Isolated => "an isolated domain lies between the two addresses",
             Self::Blocking => "the account blocks that address",
             Self::Blocked => "the recipient blocks the account",
-            Self::Reserved(text) => text,
+            Self::Reserved(text) | Self::Withdrawn(text) => text,
             Self::Rule(denial) => return denial.verdict.clause(),
             Self::Label(denial) => return denial.whole_clause(),
             Self::Node(denial) => denial.clause(),
@@ -137,9 +139,12 @@ impl Denial {
                 ),
             }),
             Self::Label(denial) => denial.error(),
-            Self::Node(_) | Self::NoAdministrator | Self::FormerOwner | Self::Owner | Self::Command(_) => {
-                StanzaError::forbidden()
-            }
+            Self::Node(_)
+            | Self::NoAdministrator
+            | Self::FormerOwner
+            | Self::Owner
+            | Self::Command(_)
+            | Self::Withdrawn(_) => StanzaError::forbidden(),
             Self::Unreadable => StanzaError::internal_server_error(),
         }
     }

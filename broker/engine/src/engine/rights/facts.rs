@@ -18,7 +18,7 @@ use heronry_xmpp::jid::Jid;
 #[derive(Clone, Copy)]
 pub struct Facts<'a> {
     pub(super) config: &'a Config,
-    source: Source<'a>,
+    pub(super) source: Source<'a>,
     /// Whether dry runs count what is asked.
     pub(super) is_tried: bool,
     /// Gets what an explanation needs beyond the result.
@@ -26,7 +26,7 @@ pub struct Facts<'a> {
 }
 
 #[derive(Clone, Copy)]
-enum Source<'a> {
+pub(super) enum Source<'a> {
     Nothing,
     Rows(&'a dyn Rows, OwnSlot),
     Step(&'a Engine, View<'a>),
@@ -185,6 +185,17 @@ impl<'a> Facts<'a> {
             true => Ok(()),
             false => Err(Denial::Rule(Box::new(RuleDenial::of(attempt, verdict)))),
         }
+    }
+
+    /// Checks that access rules still allow a message that has waited for a party. No queue has the identity of a sender,
+    /// so the rules have to refuse it under every one.
+    pub(super) fn check_waiting_message(&self, sender: &Jid, recipient: &Party<'_, '_>) -> Result<(), Denial> {
+        let identity = match self.config.policies.rules_of(sender.domain()) {
+            Some(rules) if rules.best_sender.is_none() => return Ok(()),
+            rules => rules.and_then(|rules| rules.best_sender.as_ref()),
+        };
+        let verdict = recipient.as_subject(|to| self.check_rules(&Party::at(sender, identity), Attempt::Message(*to)));
+        verdict.map_err(|_| Denial::Withdrawn("the access rules have stopped allowing the message while it waited"))
     }
 
     /// Whether a rule without `thing:` lets a party read a qualified topic, or there are no rules.

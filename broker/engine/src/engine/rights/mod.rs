@@ -14,7 +14,7 @@
 //! | an owner's rules and contracts for a thing | what the things service finds in them | [`reading`], [`writing`] |
 //!
 //! No shard has all facts, so a message is asked about where its writer is, where its node or recipient is, and where
-//! each reader is. What leaves a queue is asked about again.
+//! each reader is. What leaves a queue is asked about again, with the [`exclusions`] that its node has sent since.
 //!
 //! The two functions change nothing. [`recording`] has their forms for a step of the shard, which count, report and
 //! trace a denial; [`stanzas`] states the facts of XMPP; [`explaining`] asks them for an operator, and
@@ -23,6 +23,7 @@
 mod accounts;
 mod denial;
 mod device_requests;
+mod exclusions;
 mod explaining;
 mod facts;
 mod nodes;
@@ -38,6 +39,8 @@ mod writing;
 pub use accounts::Accounts;
 pub use denial::{Denial, NodeDenial};
 pub use device_requests::DeviceRequest;
+pub use exclusions::Exclusion;
+pub(super) use exclusions::Exclusions;
 pub use explaining::Explained;
 pub use facts::Facts;
 pub use nodes::{AccessModel, Affiliation, PublishModel, Standing};

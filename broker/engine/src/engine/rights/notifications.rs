@@ -54,3 +54,12 @@ pub fn topics_in(stanza: &Stanza, config: &Config) -> Vec<String> {
     let topic = |node| topic_of(&NodeAddress::new(service.to_bare(), node)).into_owned();
     nodes.into_iter().map(topic).collect()
 }
+
+/// Whether a stanza is a notification or a digest about items.
+pub(super) fn has_items(stanza: &Stanza) -> bool {
+    let is_about_items = |event: &Element| event.is("event", NS_EVENT) && event.child("items", NS_EVENT).is_some();
+    stanza.kind.is_message()
+        && stanza
+            .root_element()
+            .is_ok_and(|root| root.children().any(is_about_items))
+}

@@ -6,6 +6,7 @@ use super::facts::Facts;
 use super::nodes::Standing;
 use super::party::Party;
 use super::permit::{Permit, ReadPermit};
+use crate::config::Config;
 use crate::policy::{Action, Attempt, Holder, Label};
 use heronry_xmpp::jid::Jid;
 
@@ -53,6 +54,10 @@ pub enum Audience<'a> {
     Node(Standing),
     /// The node has named them.
     Accounts(&'a Accounts),
+    /// It has waited in a queue, and its node admits only these by now.
+    Remaining(&'a Accounts),
+    /// It is a 1:1 message from this address that has waited in a queue: those to whom access rules let that write.
+    RecipientsOf(&'a Jid),
     /// It is the record of a topic that was not open to all. Its publisher and administrators read it, and under access
     /// rules all others too, unless the node had an access model of its own.
     ClosedRecord {
@@ -67,6 +72,18 @@ pub enum Audience<'a> {
     Office(&'a str),
     /// The thing's owner, and those whom its rules or contracts allow; the flag says whether the reader is one.
     Owner(bool),
+}
+
+impl<'a> Audience<'a> {
+    /// That of a message from this address that has waited in a queue. Access rules about messages have no say in those of
+    /// services, and of the nodes of an account.
+    pub fn of_waiting_message(sender: &'a Jid, config: &Config) -> Self {
+        let is_of_client = || (!sender.is_bare() && config.is_account(sender)) || config.is_remote(sender);
+        match config.policies.have_rules() && is_of_client() {
+            true => Self::RecipientsOf(sender),
+            false => Self::All,
+        }
+    }
 }
 
 /// When a value of a qualified topic was published, as far as the owners of a thing are concerned.
@@ -139,6 +156,11 @@ fn check_audience(facts: &Facts<'_>, reader: &Party<'_, '_>, audience: Audience<
         Audience::All => return Ok(()),
         Audience::Node(standing) => return Ok(standing.check_reading()?),
         Audience::Accounts(accounts) => (accounts.contains(reader.address, config), NodeDenial::Unlisted.into()),
+        Audience::Remaining(accounts) => (
+            accounts.contains(reader.address, config),
+            Denial::Withdrawn("the topic's node has stopped admitting it while the message waited"),
+        ),
+        Audience::RecipientsOf(sender) => return facts.check_waiting_message(sender, reader),
         Audience::ClosedRecord { is_private, is_own } => {
             let is_opened = !is_private && has_rules() && !policies.is_provisional(reader.domain());
             (

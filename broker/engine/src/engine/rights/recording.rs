@@ -113,6 +113,10 @@ impl Engine {
                 }
                 (IncidentKind::Loss, Cause::DeniedLabel)
             }
+            Denial::Withdrawn(_) => {
+                io.count_refusal(RefusalReason::RightWithdrawn);
+                (IncidentKind::Loss, Cause::NotAuthorized)
+            }
             Denial::Command(_) => {
                 io.out.push(Output::Count(Event::Things(Activity::Profile("withheld"))));
                 (IncidentKind::Refusal, Cause::NotAuthorized)

@@ -4,19 +4,21 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::notifications::topics_in;
+use super::notifications::{has_items, topics_in};
 use super::{
-    Asking, Content, Denial, Facts, Party, Permit, Read, ReadPermit, Target, WritePermit, may_read, may_write,
+    Accounts, Asking, Audience, Content, Denial, Facts, Party, Permit, Read, ReadPermit, Target, WritePermit, may_read,
+    may_write,
 };
 use crate::engine::account::gateway_store;
 use crate::engine::{Config, Engine, Io, SessionIndex};
 use crate::identity::SessionIdentity;
 use crate::link::Forward;
+use crate::link::address::{NodeAddress, node_of_notification};
 use crate::policy::Label;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
-use heronry_xmpp::xep::hints;
 use heronry_xmpp::xep::security_labels::{SecurityLabel, is_label};
+use heronry_xmpp::xep::{delay, hints, stanza_ids};
 use heronry_xmpp::xml::Element;
 
 /// The namespace of XEP-0184.
@@ -34,6 +36,10 @@ pub struct Revealed<'a> {
     topics: Vec<String>,
     label: Option<Label>,
     is_signal: bool,
+    /// It has waited in a queue, and its node admits only these by now.
+    remaining: Option<Box<Accounts>>,
+    /// It has waited in a queue, and is a message that access rules may refuse.
+    is_waiting_message: bool,
 }
 
 impl<'a> Revealed<'a> {
@@ -59,6 +65,25 @@ impl<'a> Revealed<'a> {
                 .then(|| Label::of(stanza, None, config))
                 .flatten(),
             is_signal: !stanza.kind.is_message() || stanza.kind.is_error() || stanza.from.iter().all(is_of_server),
+            remaining: None,
+            is_waiting_message: false,
+        }
+    }
+
+    /// What a stanza reveals that has waited in a queue since this stamp.
+    pub(crate) fn after_waiting(stanza: &'a Stanza, since: u64, facts: &Facts<'_>) -> Self {
+        let ends = stanza.from.as_ref().zip(stanza.to.as_ref());
+        let remaining = ends.filter(|(from, _)| from.is_bare()).and_then(|(from, to)| {
+            let node = NodeAddress::new(from.to_bare(), node_of_notification(stanza.id.as_deref()?)?);
+            facts.remaining_readers(node.entity(), to.as_str(), since)
+        });
+        // The account has added the last two.
+        let is_mark = |child: &Element| is_hint(child) || [delay::NS, stanza_ids::NS].contains(&child.ns());
+        Self {
+            remaining: remaining.filter(|_| has_items(stanza)).map(Box::new),
+            is_waiting_message: ends.is_some_and(|(from, to)| is_governed(facts.config, stanza, from, to))
+                && !is_response(stanza, is_mark),
+            ..Self::by(stanza, facts.config)
         }
     }
 
@@ -93,6 +118,11 @@ impl<'a> Revealed<'a> {
             source: if is_unsigned { reader.account() } else { self.source },
             sender: self.stanza.from.as_ref().filter(|_| !self.is_signal),
             is_signal: self.is_signal,
+            audience: match (&self.remaining, &self.stanza.from) {
+                (Some(readers), _) => Audience::Remaining(readers),
+                (None, Some(sender)) if self.is_waiting_message => Audience::of_waiting_message(sender, config),
+                _ => Audience::All,
+            },
             label: self.label.as_ref().or(own.as_ref()),
             ..Content::default()
         };
@@ -218,7 +248,7 @@ impl Engine {
         let label = (config.policies.have_labels() && is_delivered())
             .then(|| Label::of(stanza, None, config))
             .flatten();
-        let is_message = !is_for_service && is_governed(config, stanza, from, to) && !is_response(stanza);
+        let is_message = !is_for_service && is_governed(config, stanza, from, to) && !is_response(stanza, is_hint);
         let identity = if is_message || label.is_some() {
             self.identity_at(to, io)?
         } else {
@@ -346,12 +376,15 @@ fn is_governed(config: &Config, stanza: &Stanza, from: &Jid, to: &Jid) -> bool {
 }
 
 /// Whether a message only says what has become of another: an error (RFC 6120 §8.3) or a receipt (XEP-0184 §5). So a
-/// rule for one direction is enough for reliable delivery.
-fn is_response(message: &Stanza) -> bool {
+/// rule for one direction is enough for reliable delivery. Beside a receipt it may have only such marks.
+fn is_response(message: &Stanza, is_mark: fn(&Element) -> bool) -> bool {
     let is_receipt = |child: &Element| child.is("received", NS_RECEIPTS) && child.nodes().is_empty();
-    let is_hint = |child: &Element| child.ns() == hints::NS && child.nodes().is_empty();
     let is_only_receipt = |root: Element| {
-        root.children().any(is_receipt) && root.children().all(|child| is_receipt(child) || is_hint(child))
+        root.children().any(is_receipt) && root.children().all(|child| is_receipt(child) || is_mark(child))
     };
     message.kind.is_error() || (message.mentions("received") && message.root_element().is_ok_and(is_only_receipt))
+}
+
+fn is_hint(child: &Element) -> bool {
+    child.ns() == hints::NS && child.nodes().is_empty()
 }

@@ -1,0 +1,60 @@
+//! Exclusions: a node tells the shards of its readers who may still get the messages that wait there.
+
+use super::access::Found;
+use super::evaluation::{Evaluation, Node, NodeEffect};
+use heronry_broker_engine::engine::rights::{Accounts, Exclusion};
+use heronry_broker_engine::levels;
+use heronry_broker_engine::link::ShardId;
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::StanzaError;
+
+/// In each function, the caller stores the node's state.
+impl Evaluation<'_> {
+    /// Ends a subscription against its subscriber's will. Unless the node admits that anyway, it loses what waits too.
+    pub(crate) fn expel(&mut self, node: &mut Node, found: &Found) -> Result<(), StanzaError> {
+        self.deny(node, found)?;
+        if !found.row.pending && self.config.is_account(&found.jid) && !self.admits_without_office(node, &found.jid)? {
+            let shard = self.config.shard_of_jid(&found.jid);
+            self.send_exclusion(node, (shard, found.jid.as_str()), Accounts::administrators(), false);
+        }
+        Ok(())
+    }
+
+    /// Gives an account what still waits for it from an expelled subscription.
+    pub(crate) fn readmit(&mut self, node: &mut Node, account: &BareJid) {
+        if node.state.has_excluded {
+            let shard = self.config.shard_of(account.as_str());
+            self.send_exclusion(node, (shard, account.as_str()), Accounts::default(), true);
+        }
+    }
+
+    /// Tells the shards with MQTT subscribers who the node's readers are after a change. `is_loss`: some are none any more.
+    pub(crate) fn announce_readers(&mut self, node: &mut Node, is_loss: bool) -> Result<(), StanzaError> {
+        if is_loss || node.state.has_excluded {
+            for (shard, readers) in self.readers_by_shard(node)? {
+                self.send_exclusion(node, (shard, ""), readers, !is_loss);
+            }
+        }
+        Ok(())
+    }
+
+    fn send_exclusion(
+        &mut self,
+        node: &mut Node,
+        (shard, subscriber): (ShardId, &str),
+        readers: Accounts,
+        is_amendment: bool,
+    ) {
+        if self.feature_level < levels::EXCLUSIONS {
+            return;
+        }
+        node.state.has_excluded = true;
+        let exclusion = Exclusion {
+            topic: self.address.entity().to_owned(),
+            subscriber: subscriber.to_owned(),
+            readers,
+            is_amendment,
+        };
+        self.effects.push(NodeEffect::Exclude(shard, exclusion));
+    }
+}
