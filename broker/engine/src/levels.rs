@@ -207,3 +207,5 @@ pub const TOPIC_LEASES: u32 = 20;
 
 /// Exclusions, by which a node keeps waiting messages from readers that have lost their right.
 pub const EXCLUSIONS: u32 = 21;
+/// The question to a thing's shard about a stanza that publishes to one of its command topics.
+pub const COMMAND_STANZAS: u32 = 21;

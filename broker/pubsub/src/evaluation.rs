@@ -134,8 +134,8 @@ pub(crate) enum Refusal {
     Ask(BareJid),
     /// This node has to agree first to become a relative.
     AskNode(NodeId, Role),
-    /// The node is a topic of this account's shadow, whose shard has to say first whether it is a thing.
-    AskThing(BareJid),
+    /// The node is a topic of this account's shadow or commands, whose shard has to say first whether it objects.
+    AskThing(BareJid, Role),
     /// The requester's account has to reserve a place in its quota first. Requests to the node wait until then.
     AskQuota,
     /// The node has many items, whose order has to be read first.

@@ -88,4 +88,5 @@ pub(crate) static FUNCTIONS: ServiceFunctions = ServiceFunctions {
     has_node: pubsub::pep::has_node,
     node_payload: pubsub::pep::payload,
     ask_archive: archive::answer_account,
+    command_denial: things::command_denial,
 };

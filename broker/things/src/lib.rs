@@ -32,7 +32,7 @@ pub use profiles::Profile;
 pub use rollouts::requests::check_rollout;
 pub use row::is_row;
 
-pub use shard::profiles::{ProfilePublish, has_profile, may_still_command, thing_hears};
+pub use shard::profiles::{ProfilePublish, command_denial, has_profile, may_still_command, thing_hears};
 pub use shard::{Things, ThingsService};
 
 type Result<T> = std::result::Result<T, heronry_xmpp::stanza::StanzaError>;

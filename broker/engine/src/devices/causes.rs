@@ -82,6 +82,7 @@ causes! {
     AccountRemoved = "account-removed", "the account was removed";
     Restored = "restored", "the cluster was restored from a backup";
     DeniedLabel = "denied-label", "a security label did not allow it";
+    DeniedCommand = "denied-command", "the sender did not have the right to command it";
 }
 
 impl Cause {

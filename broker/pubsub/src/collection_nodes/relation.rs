@@ -24,6 +24,8 @@ pub(crate) enum Role {
     Target = 3,
     /// Is the node a topic of a thing's shadow? The thing's shard answers, not the node. Not below feature level 18.
     Shadow = 4,
+    /// Would a thing refuse the requester's publish as a command? Its shard answers. Not below feature level 21.
+    Command = 5,
 }
 
 /// A question to a node, as the bytes of [`heronry_broker_engine::link::RelationQuery`].
@@ -92,13 +94,9 @@ impl Relative {
         Self::decode(bytes).unwrap_or_else(|_| Self::objecting(Objection::Missing))
     }
 
-    /// The reply about a topic of a shadow, whose account is a thing or is none.
-    pub(crate) fn of_shadow(is_thing: bool) -> Self {
-        Self::objecting(if is_thing {
-            Objection::Forbidden
-        } else {
-            Objection::None
-        })
+    /// The reply about a topic that names an account, which refuses the publish as a thing or does not.
+    pub(crate) fn of_thing(refuses: bool) -> Self {
+        Self::objecting(if refuses { Objection::Forbidden } else { Objection::None })
     }
 
     /// Whether it has an objection.
@@ -134,7 +132,7 @@ impl Evaluation<'_> {
         let is_owner = self.asks_as(&node)? == Affiliation::Owner;
         let is_collection = node.config.node_type() == NodeType::Collection;
         let objection = match role {
-            Role::Ancestor | Role::Shadow => Objection::None,
+            Role::Ancestor | Role::Shadow | Role::Command => Objection::None,
             Role::Target if is_collection => Objection::Missing,
             Role::Target if self.may_publish(&node).is_err() => Objection::Forbidden,
             Role::Target => Objection::None,

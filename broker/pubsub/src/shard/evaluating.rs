@@ -133,6 +133,7 @@ impl PubsubService<'_> {
             evaluation.labels.identity = forward.identity.clone();
             evaluation.relatives = known.relatives.clone();
             evaluation.topic.things = known.things.clone();
+            evaluation.topic.is_answered = stanza.kind.is_request();
             evaluation.order = known.order.clone();
             let answer = evaluate(evaluation, &stanza, forward.query.as_deref());
             let answer = evaluation.unless_retained(answer);
@@ -152,8 +153,8 @@ impl PubsubService<'_> {
             Err(Refusal::AskNode(node, role)) => {
                 return self.query_relation(receipt, forward, address, known, Whom::Node(node, role), io);
             }
-            Err(Refusal::AskThing(thing)) => {
-                return self.query_relation(receipt, forward, address, known, Whom::Thing(thing), io);
+            Err(Refusal::AskThing(thing, role)) => {
+                return self.query_relation(receipt, forward, address, known, Whom::Thing(thing, role), io);
             }
             Err(Refusal::AskQuota) => return self.node_asked(receipt, forward, address, known, io),
             Err(Refusal::ReadOrder(reading)) => {

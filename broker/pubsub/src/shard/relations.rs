@@ -1,6 +1,6 @@
 //! Relation queries: facts that a pubsub node needs from another entity before it can answer. These are the requester's
 //! relation in an account's roster (XEP-0060 §4.5), and another node's consent to be its child or its collection
-//! (XEP-0248), and whether a topic is that of a thing's shadow.
+//! (XEP-0248), and whether a topic is that of a thing's shadow or commands.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -48,8 +48,8 @@ pub(super) enum Whom {
     Account(BareJid),
     /// A node of the same service, and the role in which it is queried.
     Node(NodeId, Role),
-    /// An account that may be a thing.
-    Thing(BareJid),
+    /// An account that may be a thing, and what the node would be to it.
+    Thing(BareJid, Role),
 }
 
 impl PubsubService<'_> {
@@ -76,8 +76,8 @@ impl PubsubService<'_> {
         let config = self.engine.config();
         let (shard, account, relation) = match &target {
             Whom::Account(account) => (config.shard_of(account.as_str()), account.clone(), Value::new()),
-            Whom::Thing(thing) => {
-                let question = Question::new(&address, Role::Shadow).encode_to_vec();
+            Whom::Thing(thing, role) => {
+                let question = Question::new(&address, *role).encode_to_vec();
                 (config.shard_of(thing.as_str()), thing.clone(), question.into())
             }
             Whom::Node(node, role) => {
@@ -112,8 +112,15 @@ impl PubsubService<'_> {
             relative: relative.into(),
         };
         if let Some((address, role)) = Question::read(query.relation.clone()).filter(|_| !query.relation.is_empty()) {
-            if role == Role::Shadow {
-                let relative = Relative::of_shadow(self.is_thing(query.account.as_str(), io));
+            let refuses = match role {
+                Role::Shadow => Some(self.is_thing(query.account.as_str(), io)),
+                Role::Command => Some(
+                    self.engine
+                        .refuses_command(&query.account, &query.about, address.entity(), io),
+                ),
+                _ => None,
+            };
+            if let Some(relative) = refuses.map(Relative::of_thing) {
                 let mut transaction = Transaction::of(&query.account);
                 transaction.cause(Effect::Peer(
                     from,
@@ -167,7 +174,7 @@ impl PubsubService<'_> {
             Whom::Account(account) => {
                 known.relations.insert(account, roster_relation);
             }
-            Whom::Thing(thing) => {
+            Whom::Thing(thing, _) => {
                 known.things.insert(thing, Relative::read(relative).objects());
             }
             Whom::Node(node, role) => known.relatives.add(node, role, Relative::read(relative)),

@@ -36,6 +36,8 @@ pub(crate) struct AsTopic<'a> {
     pub(crate) engine: Option<&'a Engine>,
     /// What the shards of things have said about the names in topics of shadows.
     pub(crate) things: super::screening::Things,
+    /// The evaluation is of an iq request.
+    pub(crate) is_answered: bool,
     /// Whether the streams have admitted the published items.
     pub(super) is_admitted: bool,
     /// The message that the item was made of.

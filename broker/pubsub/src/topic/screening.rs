@@ -1,7 +1,8 @@
 //! Screening: the topics of a thing's shadow take only the requests of MQTT clients, which never reach a node.
 //!
 //! Only a thing's shard knows that a name is a thing's. So any other publish to such a topic waits for that shard's word
-//! before its node evaluates it: a stanza and an operator's request by a relation query, a will as a durable effect.
+//! before its node evaluates it: a stanza and an operator's request by a relation query, a will as a durable effect. A request that
+//! publishes to a command topic of a profile asks in the same way whether the thing would get it.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,7 @@ pub(crate) enum Publishing {
     Bridged(Bridged),
 }
 
-/// Whether each of the accounts that have been asked about is a thing.
+/// Whether each of the accounts that have been asked about objects, as a thing.
 pub(crate) type Things = BTreeMap<BareJid, bool>;
 
 /// An operator's request that waits for the shard of `asked`.
@@ -73,7 +74,7 @@ fn thing_to_ask(engine: &Engine, topic: &str) -> Option<BareJid> {
 }
 
 impl Evaluation<'_> {
-    /// Checks that the node is no topic of the things service.
+    /// Checks that the node is no topic of the things service, and that the publish is no command which its thing refuses.
     ///
     /// # Errors
     /// `forbidden`; [`Refusal::AskThing`] when the shard of a thing has to be asked first.
@@ -81,8 +82,22 @@ impl Evaluation<'_> {
         let Some(engine) = self.topic.engine.filter(|_| !self.address.is_of_account()) else {
             return Ok(());
         };
+        let objects = |thing, role| {
+            self.topic
+                .things
+                .get(&thing)
+                .copied()
+                .ok_or(Refusal::AskThing(thing, role))
+        };
         let is_of_things = match thing_to_ask(engine, self.address.entity()) {
-            Some(thing) => self.topic.things.get(&thing).copied().ok_or(Refusal::AskThing(thing))?,
+            Some(thing) => objects(thing, Role::Shadow)?,
+            None if self
+                .commanded_thing()
+                .map_or(Ok(false), |thing| objects(thing, Role::Command))? =>
+            {
+                let denial = Denial::Command(Some(self.origin.bare_str().into()));
+                return Err(self.labels.denial.insert(denial).error().into());
+            }
             None => is_for_service(self.address.node.as_str()) && has_things_service(engine),
         };
         let target = Target::TopicOfThings(is_of_things);
@@ -90,6 +105,13 @@ impl Evaluation<'_> {
             Ok(()) => Ok(()),
             Err(denial) => Err(self.labels.denial.insert(denial).error().into()),
         }
+    }
+
+    /// The account that the node names, if a profile sends commands there and the publisher can be told of a refusal.
+    fn commanded_thing(&self) -> Option<BareJid> {
+        let name = self.config.things.commanded_name(self.address.node.as_str())?;
+        let thing = jid::local_account(name, self.config.domain_of(self.address.service.domain())?).ok()?;
+        (self.topic.is_answered && self.feature_level >= levels::COMMAND_STANZAS).then_some(thing)
     }
 }
 

@@ -809,6 +809,38 @@ fn a_publish_to_a_command_topic_is_refused_if_the_thing_would_not_get_it() {
 }
 
 #[test]
+fn a_command_over_xmpp_is_answered_as_it_ends() {
+    let (mut world, lamp) = claimed("profile='tasmota'", "cmnd/ann/#");
+    let outcome = |world: &mut World, user, node| {
+        let item = "<item><payload xmlns='urn:heronry:payload:0'>ON</payload></item>";
+        let answer = world.pubsub(user, "set", &format!("<publish node='{node}'>{item}</publish>"));
+        assert_ne!(
+            answer.contains("type='result'"),
+            answer.contains("<forbidden "),
+            "{answer}"
+        );
+        (answer.contains("type='result'"), world.got(lamp).len())
+    };
+    crate::mqtt::rules::apply(&mut world, "allow publish,subscribe who=* topics=#");
+    assert_eq!(outcome(&mut world, "bob", "cmnd/ann/POWER"), (true, 1));
+    assert_eq!(outcome(&mut world, "cy", "cmnd/ann/POWER"), (false, 0));
+    let reported = world
+        .incidents
+        .iter()
+        .filter(|it| it.detail.contains("control all of it"));
+    assert_eq!(
+        Vec::from_iter(reported.map(|it| (&*it.device, it.cause.name()))),
+        [
+            ("ann@example.org", "denied-command"),
+            ("cy@example.org", "not-authorized")
+        ]
+    );
+    assert_eq!(outcome(&mut world, "cy", "cmnd/nobody/POWER"), (true, 0));
+    allow(&mut world, "canControl", true, "");
+    assert_eq!(outcome(&mut world, "cy", "cmnd/ann/POWER"), (true, 1));
+}
+
+#[test]
 fn a_sparkplug_command_is_refused_only_in_the_group_of_the_thing() {
     let (mut world, edge) = claimed("profile='sparkplug'", "spBv1.0/+/NCMD/ann");
     world.publish(edge, sparkplug("NBIRTH/ann", &[]));

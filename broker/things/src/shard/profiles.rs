@@ -75,10 +75,7 @@ impl ThingsService<'_> {
             attempt.further_slots.push(jid::slot(home.as_str()));
             return Ok(());
         }
-        let denial = look_at_home(self.engine, home, io, |cx| {
-            profiles::command_denial(cx, &publisher, topic)
-        });
-        denial.unwrap_or(Some(Denial::Unreadable)).map_or(Ok(()), Err)
+        command_denial(self.engine, home, &publisher, topic, io).map_or(Ok(()), Err)
     }
 
     /// Sends what waits for a thing that has subscribed to a filter. Returns whether it has a profile.
@@ -104,6 +101,18 @@ pub fn has_profile(engine: &Engine, account: &str, io: &Io<'_>) -> Option<bool> 
 pub fn thing_hears(engine: &Engine, account: &str, from: Option<&str>, topic: &str, io: &Io<'_>) -> bool {
     let hears = |home| look_at_home(engine, home, io, |cx| profiles::hears(cx, from, topic));
     BareJid::parse(account).is_ok_and(|home| hears(home).unwrap_or_default())
+}
+
+/// Why an account of this shard would not get a publish, if it is a thing whose profile sends commands to that topic.
+pub fn command_denial(
+    engine: &Engine,
+    thing: BareJid,
+    publisher: &BareJid,
+    topic: &str,
+    io: &Io<'_>,
+) -> Option<Denial> {
+    look_at_home(engine, thing, io, |cx| profiles::command_denial(cx, publisher, topic))
+        .unwrap_or(Some(Denial::Unreadable))
 }
 
 /// Whether the caller of a command for a thing of this shard still has the right to it.

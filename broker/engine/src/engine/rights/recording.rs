@@ -10,7 +10,8 @@ use super::{Content, Denial, Party, ReadPermit, Target, WritePermit, may_read, m
 use crate::devices::{Cause, Incident, IncidentKind};
 use crate::engine::{Act, Activity, Audit, Engine, Event, Io, Output, RefusalReason};
 use crate::policy::{Action, Holder, LabelDenial, Subject};
-use heronry_xmpp::jid::Jid;
+use crate::topic_index::unqualified;
+use heronry_xmpp::jid::{BareJid, Jid};
 
 /// The time in which a repeated refusal is audited once.
 const AUDIT_PERIOD: Duration = Duration::from_secs(60);
@@ -80,6 +81,15 @@ impl Engine {
         decision
     }
 
+    /// Whether a publish to a qualified topic is a command that a thing of this shard would not get. That is recorded.
+    pub fn refuses_command(&self, thing: &BareJid, publisher: &BareJid, topic: &str, io: &mut Io<'_>) -> bool {
+        let denial = (self.services.command_denial)(self, thing.clone(), publisher, unqualified(topic), io);
+        let thing = Party::named(thing.as_str(), None);
+        denial
+            .inspect(|denial| self.record_withheld(&thing, topic, denial, io))
+            .is_some()
+    }
+
     /// Records that a party may not write to a qualified topic or a bare JID. A block is the business of its account alone.
     #[cold]
     pub fn record_refused(&self, writer: &Party<'_, '_>, place: &str, denial: &Denial, io: &mut Io<'_>) {
@@ -119,7 +129,7 @@ impl Engine {
             }
             Denial::Command(_) => {
                 io.out.push(Output::Count(Event::Things(Activity::Profile("withheld"))));
-                (IncidentKind::Refusal, Cause::NotAuthorized)
+                (IncidentKind::Refusal, Cause::DeniedCommand)
             }
             _ => return,
         };
