@@ -38,6 +38,21 @@ impl Evaluation<'_> {
             && !self.admits_without_office(node, jid)?)
     }
 
+    /// Marks the subscriptions that an older program has stored for an administrator, unless the node admits it anyway.
+    pub(super) fn check_office(&mut self, administrator: &BareJid) -> Result<(), StanzaError> {
+        let Ok(mut node) = self.node() else { return Ok(()) };
+        for mut found in self.subscriptions_of(&node, administrator)? {
+            if !found.row.is_office_checked && !found.row.pending && !self.admits_without_office(&node, &found.jid)? {
+                (found.row.is_by_office, found.row.is_office_checked) = (true, true);
+                self.put_subscription(&node, &found);
+                self.follow(&node, &found)?;
+                node.state.has_had_office = true;
+                self.put_state(&node);
+            }
+        }
+        Ok(())
+    }
+
     /// Takes the mark off a subscription if the node admits its account anyway.
     pub(super) fn review_office(&mut self, node: &Node, found: &mut Found) -> Result<(), StanzaError> {
         match found.row.is_by_office && self.admits_without_office(node, &found.jid)? {
@@ -48,7 +63,7 @@ impl Evaluation<'_> {
 
     /// Takes the mark off a subscription.
     pub(super) fn clear_office(&mut self, node: &Node, found: &mut Found) -> Result<(), StanzaError> {
-        found.row.is_by_office = false;
+        (found.row.is_by_office, found.row.is_office_checked) = (false, true);
         self.put_subscription(node, found);
         self.follow(node, found)
     }

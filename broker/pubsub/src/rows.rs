@@ -265,6 +265,9 @@ pub(crate) struct SubscriptionRow {
     /// Only its account's [office](super::office) has allowed it.
     #[prost(bool, tag = "6")]
     pub(crate) is_by_office: bool,
+    /// That has been checked, which older programs did not do.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_office_checked: bool,
 }
 
 /// An item.

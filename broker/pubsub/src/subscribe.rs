@@ -160,6 +160,7 @@ impl Evaluation<'_> {
     pub(crate) fn begin_subscription(&mut self, node: &mut Node, found: &Found) -> Result<(), StanzaError> {
         let found = &mut found.clone();
         found.row.is_by_office = self.subscribes_by_office(node, &found.jid)?;
+        found.row.is_office_checked = true;
         node.state.has_had_office |= found.row.is_by_office;
         let shard = self.config.shard_of_jid(&found.jid);
         node.state

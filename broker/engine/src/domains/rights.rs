@@ -15,6 +15,13 @@ impl Config {
         self.is_admin(jid) || (row.is_some_and(|row| row.admins.iter().any(|it| it == jid.bare_str())) && is_own())
     }
 
+    /// The bare JIDs of all that administer a served domain.
+    pub fn administrators_of(&self, domain: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let own = self.tenants.of(domain).map_or(&[][..], |row| &row.admins);
+        let listed = self.access_lists.admins().iter().chain(own).map(String::as_str);
+        self.admins.iter().map(|admin| &**admin).chain(listed)
+    }
+
     /// Whether an account administers at least its own domain.
     pub fn administers_own(&self, jid: &Jid) -> bool {
         self.administers(jid, jid.domain())

@@ -44,6 +44,7 @@ impl PubsubService<'_> {
         self.send_digests(io);
         self.end_partner_searches(io);
         self.remove_leftovers(io);
+        self.check_offices(io);
 
         let mut transaction = Transaction::of_shard();
         self.forget_delivered(&mut transaction, io);

@@ -32,6 +32,7 @@ mod housekeeping;
 mod inspection;
 mod multicast;
 mod notifying;
+mod offices;
 mod partner_search;
 mod push_service;
 mod relations;
@@ -93,6 +94,8 @@ pub struct Pubsub {
     directed_presence: BTreeMap<BareJid, BTreeSet<Jid>>,
     /// Nodes that are being closed, or whose creation waits for a place in a quota.
     closing: BTreeMap<NodeAddress, Closing>,
+    /// `None` until it has begun.
+    office_check: Option<offices::OfficeCheck>,
 }
 
 impl Pubsub {

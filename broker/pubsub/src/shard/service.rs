@@ -173,6 +173,7 @@ impl Service for PubsubService<'_> {
         }
         nodes.keep(transaction);
         self.pubsub.topics.usage.forget_reviews();
+        self.pubsub.office_check = None;
         *rows = others;
         Ok(())
     }

@@ -3,6 +3,7 @@
 use super::rules_in_xmpp::{assert_lacks, creation, form};
 use super::xmpp::assert_has;
 use super::*;
+use crate::operations::restored;
 
 fn appoint(world: &mut World, is_admin: bool) {
     world.configure(|config| config.admins = Vec::from_iter(is_admin.then(|| "ann@example.org".into())));
@@ -52,6 +53,40 @@ fn a_subscription_by_office_gives_nothing_after_a_dismissal() {
             assert_eq!(world.stanza("ann", "<presence/>").contains("news"), reads, "{model}");
         }
     }
+}
+
+#[test]
+fn a_subscription_from_an_older_program_ends_with_the_office_too() {
+    let mut world = followed("open", &[]);
+    // More than a slice in each shard.
+    let closed = Vec::from_iter((0..240).map(|number| format!("closed-{number}")));
+    for node in &closed {
+        world.sets("bob", &creation(node, &[("pubsub#access_model", "whitelist")]));
+        world.follows("ann", node, &[]);
+    }
+    world.sets("bob", &creation("granted", &[("pubsub#access_model", "whitelist")]));
+    let grant =
+        "<subscriptions node='granted'><subscription jid='ann@example.org' subscription='subscribed'/></subscriptions>";
+    world.pubsub("bob", "owner", grant);
+
+    let mut backup = restored::rows(&world);
+    backup.remove(&(Table::Exclusion as u8));
+    let mut stripped = 0;
+    for row in backup.get_mut(&(Table::PubsubSubscription as u8)).unwrap().values_mut() {
+        // The fields 6 and 7, both true.
+        if let Some(older) = row.strip_suffix(&[6 << 3, 1, 7 << 3, 1]) {
+            (*row, stripped) = (older.to_vec().into(), stripped + 1);
+        }
+    }
+    assert_eq!(stripped, closed.len());
+    let mut world = World::of(Topology::Apart, 1, Vec::new());
+    appoint(&mut world, true);
+    let mut world = restored::restore_into(world, &backup);
+    world.sleep(3);
+    let rows = &restored::rows(&world)[&(Table::PubsubSubscriber as u8)];
+    // The field 4 is the mark by which a subscriber's shard goes.
+    let marked = rows.iter().filter(|(_, row)| row.ends_with(&[4 << 3, 1]));
+    assert_eq!((marked.count(), rows.len()), (closed.len(), closed.len() + 2));
 }
 
 #[test]
