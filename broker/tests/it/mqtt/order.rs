@@ -6,7 +6,7 @@ use heronry_broker::testkit::{Fault, Seed};
 
 impl World {
     /// A topic in each shard.
-    pub(super) fn topic_of_each_shard(&self) -> Vec<String> {
+    pub(crate) fn topic_of_each_shard(&self) -> Vec<String> {
         let is_in =
             |shard, name: &String| self.shard_config().shard_of(&format!("pubsub.example.org/{name}")).0 == shard;
         Vec::from_iter((0..3).map(|shard| {

@@ -42,7 +42,7 @@ impl World {
     }
 
     /// Lets the time pass in which all that follows a split is done.
-    pub(super) fn get_over_split(&mut self) {
+    pub(crate) fn get_over_split(&mut self) {
         (0..16).for_each(|_| self.sleep(1));
     }
 

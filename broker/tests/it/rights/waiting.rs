@@ -104,7 +104,10 @@ fn a_reader_that_keeps_or_regains_its_right_loses_nothing() {
         .incidents
         .iter()
         .filter(|it| it.detail.contains("stopped admitting"));
-    assert_eq!(Vec::from_iter(reported.map(|it| &*it.device)), ["dan@example.org"; 2]);
+    assert_eq!(
+        Vec::from_iter(reported.map(|it| &*it.device)),
+        ["dan@example.org/c", "dan@example.org/desk"]
+    );
 
     let mut world = closed();
     set_model(&mut world, "open");

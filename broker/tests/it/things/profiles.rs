@@ -832,7 +832,7 @@ fn a_command_over_xmpp_is_answered_as_it_ends() {
         Vec::from_iter(reported.map(|it| (&*it.device, it.cause.name()))),
         [
             ("ann@example.org", "denied-command"),
-            ("cy@example.org", "not-authorized")
+            ("cy@example.org/desk", "not-authorized")
         ]
     );
     assert_eq!(outcome(&mut world, "cy", "cmnd/nobody/POWER"), (true, 0));
