@@ -90,7 +90,7 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         Durable::Streams(_) => return Ok(None),
                         // The thing's own row has the change.
                         Durable::Owners(_) => return Ok(None),
-                        // Its change is later than the backup's beginning.
+                        // Their rows are not restored either.
                         Durable::Exclusion(_) => return Ok(None),
                         // A restored rollout asks again.
                         Durable::Rollout(_) => return Ok(None),

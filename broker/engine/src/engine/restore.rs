@@ -365,7 +365,6 @@ impl<H: Hooks> Router<'_, H> {
             Table::AccessList => self.engine.restore_access_list(transaction, key, value)?,
             Table::ApiKey | Table::Audit => self.restore_access(transaction, key, value, io),
             Table::Domain => self.restore_domain(transaction, key, value)?,
-            Table::Exclusion => self.engine.restore_exclusion(transaction, key, value)?,
             Table::Policy => self.restore_policy(transaction, key, value)?,
             Table::Notice => self.administration().restore_notice(transaction, key, value)?,
 

@@ -95,12 +95,14 @@ impl Engine {
         shards
     }
 
-    /// Holds an answer until the transaction's durable effects that revoke are done, and those about a removed account
+    /// Holds an answer until the transaction's durable effects about rights are done, and those about a removed account
     /// if it may have had rights by things.
     pub fn answer_after_revocation(&self, transaction: &mut Transaction, answer: Effect, late: Effect) {
         let ends_rights = |effect: &Durable| matches!(effect, Durable::Gone(_)) && self.shares_owners();
         let revocations = transaction.effects.iter().filter_map(|effect| match effect {
-            Effect::Durable { to, number, effect } if effect.revokes() || ends_rights(effect) => Some((*to, *number)),
+            Effect::Durable { to, number, effect } if effect.changes_rights() || ends_rights(effect) => {
+                Some((*to, *number))
+            }
             _ => None,
         });
         let after: BTreeMap<ShardId, u64> = revocations.collect();

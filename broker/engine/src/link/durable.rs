@@ -133,11 +133,11 @@ pub fn is_room_effect(row: &[u8]) -> bool {
 }
 
 impl Durable {
-    /// Whether it reports a changed roster relation to a pubsub node, or excludes readers of one.
-    pub fn revokes(&self) -> bool {
+    /// Whether it reports a changed roster relation to a pubsub node, or the changed readers of one.
+    pub fn changes_rights(&self) -> bool {
         match self {
             Self::Pubsub(effect) => matches!(**effect, PubsubEffect::RelationChanged { .. }),
-            Self::Exclusion(exclusion) => !exclusion.is_amendment,
+            Self::Exclusion(_) => true,
             _ => false,
         }
     }

@@ -141,7 +141,9 @@ impl Table {
             Self::MqttRetained => OnRestore::Afterwards(Afterwards::WithNode),
             Self::MqttProgress | Self::MqttSplit | Self::MqttWill => OnRestore::BeginsAnew,
             Self::MqttSequenced => OnRestore::LeftOut(LeftOut::Sessions),
-            Self::MqttPayload | Self::Exclusion => OnRestore::Afterwards(Afterwards::Everywhere),
+            // Each is true only of its own shard's accounts, and would take the messages of others.
+            Self::Exclusion => OnRestore::BeginsAnew,
+            Self::MqttPayload => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubSpare | Self::PubsubCreated => OnRestore::MadeAnew,
             Self::PubsubReview => OnRestore::BeginsAnew,
             Self::ThingAccess => OnRestore::Belonging,

@@ -112,7 +112,9 @@ impl Client {
             engine.config(),
             row.message.as_ref().map_or("", |message| &message.topic),
         );
-        let overtaken = position.filter(|position| engine.has_exclusion_since(position.seq));
+        // A message of the things service has passed no node.
+        let overtaken =
+            position.filter(|it| engine.has_exclusion_since(it.seq) && row.publisher.as_deref() != Some(""));
         let is_named = overtaken.is_some()
             || row.is_by_office
             || config.policies.have_rules()

@@ -70,7 +70,7 @@ impl PubsubService<'_> {
                 request.error(&unconfirmed()).map(Arc::new).into_iter().collect(),
             )
         };
-        let excludes = |effect: &Effect| matches!(effect, Effect::Durable { effect, .. } if effect.revokes());
+        let excludes = |effect: &Effect| matches!(effect, Effect::Durable { effect, .. } if effect.changes_rights());
         match self.pubsub.closing.get_mut(address) {
             Some(closing) => closing.answers.push((Effect::Answer(receipt, replies), late())),
             None if transaction.effects.iter().any(excludes) => {

@@ -70,7 +70,6 @@ fn a_subscription_from_an_older_program_ends_with_the_office_too() {
     world.pubsub("bob", "owner", grant);
 
     let mut backup = restored::rows(&world);
-    backup.remove(&(Table::Exclusion as u8));
     let mut stripped = 0;
     for row in backup.get_mut(&(Table::PubsubSubscription as u8)).unwrap().values_mut() {
         // The fields 6 and 7, both true.

@@ -277,7 +277,7 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.insert(Table::Policy as u8);
     // `mqtt::owners` has these.
     seen.extend([Table::ThingAccess, Table::ThingAccessCopy, Table::HeldResult].map(|table| table as u8));
-    // `rights::waiting` restores these.
+    // `rights::waiting` has these.
     seen.insert(Table::Exclusion as u8);
     // `trust` restores these.
     seen.extend([Table::Trust, Table::TopicGrant, Table::ThingGrant].map(|table| table as u8));

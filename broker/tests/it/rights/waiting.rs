@@ -130,7 +130,7 @@ fn a_subscriber_that_leaves_gets_what_has_waited() {
 }
 
 #[test]
-fn an_exclusion_outlasts_a_failover_a_split_and_a_restore() {
+fn an_exclusion_outlasts_a_failover_and_a_split_and_a_restore_drops_no_message() {
     let mut world = closed();
     for shard in 0..3 {
         world.fault(Fault::Commit { shard });
@@ -140,7 +140,7 @@ fn an_exclusion_outlasts_a_failover_a_split_and_a_restore() {
     world.get_over_split();
     let mut restored = restored::restore(&restored::rows(&world));
     assert_eq!(received(&mut world), [2, 2, 1]);
-    assert_eq!(READERS.map(|user| by_mqtt(&mut restored, user).len()), [2, 2, 1]);
+    assert_eq!(READERS.map(|user| by_mqtt(&mut restored, user).len()), [2; 3]);
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Sets of accounts: the readers or publishers of a topic, in a form that any shard can apply without the node's rows.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
@@ -40,18 +38,6 @@ impl Accounts {
     /// Nobody but administrators.
     pub fn administrators() -> Self {
         Self::new(true, [])
-    }
-
-    /// One set for two that list the accounts of different shards. If only one is limited to its list, it is the other.
-    pub(super) fn joined(&self, other: &Self) -> Self {
-        let only = self.only && other.only;
-        let sets = [self, other].into_iter().filter(|set| set.only == only);
-        let digests = BTreeSet::from_iter(sets.flat_map(|set| set.listed.chunks(DIGEST_BYTES)));
-        Self {
-            only,
-            listed: digests.into_iter().flatten().copied().collect(),
-            are_of_shadow: false,
-        }
     }
 
     /// The readers of a message of a shadow.

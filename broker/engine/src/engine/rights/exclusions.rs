@@ -13,7 +13,7 @@ use super::{Accounts, Facts};
 use crate::engine::{Engine, Io, Transaction};
 use crate::rows::{for_each_row, read_row};
 use crate::tables::{OwnSlot, Table, shard_key};
-use heronry_rows::{Key, RowsError, Value};
+use heronry_rows::{Key, RowsError};
 use heronry_xmpp::jid::Jid;
 
 /// What an exclusion counts against `limits.pubsub.exclusions_bytes_max`, without its list of accounts.
@@ -158,17 +158,6 @@ impl Engine {
             Some(())
         })
         .map(drop)
-    }
-
-    /// Takes an exclusion that any shard has in a backup. Each has listed only its own accounts. `None`: it is damaged.
-    pub(crate) fn restore_exclusion(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
-        let (name, mut row) = (*key.last_chunk()?, ExclusionRow::decode(&value[..]).ok()?);
-        if let Some(other) = self.exclusions.rows.get(&name) {
-            (row.at, row.readers) = (row.at.max(other.at), row.readers.joined(&other.readers));
-        }
-        self.clock = self.clock.max(row.at);
-        self.keep_exclusion(transaction, name, row);
-        Some(())
     }
 
     /// Whether the account of an address has stanzas that are stored, queued or not acknowledged.
