@@ -3,6 +3,7 @@
 //!
 //! The feature `simulation` adds simulated sockets and provoked failures, for tests.
 
+mod background;
 mod by_shard;
 pub mod edge;
 pub mod gateways;

@@ -26,6 +26,7 @@ use tokio::{
 };
 
 use super::tcp::Tcp;
+use crate::{background::Share, links::flush_now, shard::tell_now};
 
 /// Events taken from the epoll set at once; the others stay there for the next round.
 const EVENTS_MAX: usize = 1024;
@@ -39,7 +40,7 @@ const PREFETCHED: usize = 32;
 /// Jobs of a fan-out that get a turn in one round, unless more other jobs do.
 const BULK_TURNS: usize = 8;
 
-/// Turns of a fan-out after which the runtime's other tasks get theirs.
+/// Turns of a fan-out after which the runtime's other tasks get theirs, and other threads by the [`Share`].
 const BULK_YIELD: usize = 32;
 
 thread_local! {
@@ -189,6 +190,7 @@ impl<J: Job> Worker<J> {
     }
 
     async fn run(mut self) {
+        let mut share = Share::default();
         while poll_fn(|context| self.poll_round(context)).await {
             for position in 0..self.round.len() {
                 if position.is_multiple_of(PREFETCHED)
@@ -208,7 +210,11 @@ impl<J: Job> Worker<J> {
                 self.turn(token);
                 self.bulk_turns += 1;
                 if self.bulk_turns.is_multiple_of(BULK_YIELD) {
-                    yield_now().await;
+                    tell_now();
+                    flush_now();
+                    if !share.give_way().await {
+                        yield_now().await;
+                    }
                     yields = false;
                 }
             }

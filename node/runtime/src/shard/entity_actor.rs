@@ -11,8 +11,10 @@ use heronry_broker::{
 use heronry_cluster::{Rows as _, ShardRows, blocking};
 use heronry_rows::RowsError;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::sync::oneshot;
 
 use super::inbox::{Control, Inboxes};
+use crate::background::Scheduler;
 
 /// What an entity's actor reports to its shard.
 #[derive(Debug)]
@@ -31,14 +33,26 @@ pub(super) struct Home {
     pub(super) shard: ShardId,
     pub(super) rows: ShardRows,
     pub(super) inboxes: Arc<Inboxes>,
+    pub(super) scheduler: Arc<Scheduler>,
 }
 
 impl Home {
     /// Puts a message into the shard's inbox.
-    pub(super) fn tell(&self, control: Control) {
+    fn tell(&self, control: Control) {
         if let Some(inbox) = self.inboxes.of(self.shard) {
             inbox.control(control);
         }
+    }
+
+    /// Has the shard evaluate a slice of a large job in its turn.
+    pub(super) async fn hand_over(&self, slice: Control) {
+        let evaluation = async {
+            let (mark, passed) = oneshot::channel();
+            self.tell(slice);
+            self.tell(Control::Mark(mark));
+            let _ = passed.await;
+        };
+        self.scheduler.run(evaluation).await;
     }
 }
 
@@ -53,20 +67,19 @@ pub(super) struct Lifeline {
 }
 
 impl Lifeline {
-    fn report(&self, report: Report) {
-        let (term, activation) = (self.term, self.activation);
-        self.home.tell(Control::Entity {
-            term,
-            activation,
+    fn message(&self, report: Report) -> Control {
+        Control::Entity {
+            term: self.term,
+            activation: self.activation,
             report,
-        });
+        }
     }
 }
 
 impl Drop for Lifeline {
     fn drop(&mut self) {
         if let Some(kind) = self.running {
-            self.report(Report::Failed(kind));
+            self.home.tell(self.message(Report::Failed(kind)));
         }
     }
 }
@@ -101,16 +114,18 @@ impl<M: Machine> Actor for EntityActor<M> {
             #[cfg(feature = "simulation")]
             Mail::Panic => panic!("a test wants it to"),
         }
+        let home = &lifeline.home;
         while let Some(want) = machine.next() {
             match want {
-                Want::Reply(reply) => lifeline.report(Report::Reply(Box::new(reply))),
+                Want::Reply(reply) => home.hand_over(lifeline.message(Report::Reply(Box::new(reply)))).await,
                 Want::Read(Read { prefix, from, limit }) => {
-                    let rows = lifeline.home.rows.clone();
+                    let rows = home.rows.clone();
                     // The disk may be slow, and the threads of shards must not wait for it.
-                    match blocking(move || rows.scan(&prefix, &from, limit)).await? {
+                    let read = blocking(move || rows.scan(&prefix, &from, limit));
+                    match home.scheduler.run(read).await? {
                         Ok(rows) => machine.page(rows),
                         Err(error) => {
-                            lifeline.report(Report::Unreadable(error));
+                            home.tell(lifeline.message(Report::Unreadable(error)));
                             break;
                         }
                     }

@@ -85,10 +85,9 @@ impl EntitySupervisor {
                 scan.read(&rows);
                 scan
             });
-            let scan = scan
-                .await
-                .inspect_err(|error| tracing::error!(%error, "a request to read rows has broken off"));
-            home.tell(Control::Scanned { term, scan: scan.ok() });
+            let scan = home.scheduler.run(scan).await;
+            let scan = scan.inspect_err(|error| tracing::error!(%error, "a request to read rows has broken off"));
+            home.hand_over(Control::Scanned { term, scan: scan.ok() }).await;
         });
     }
 }

@@ -190,6 +190,8 @@ pub enum Control {
         /// How far it is; `None`: it has broken off.
         scan: Option<Box<Scan>>,
     },
+    /// Dropped when the messages before it have been evaluated.
+    Mark(oneshot::Sender<()>),
     /// An operator wants something.
     Administer {
         /// What.

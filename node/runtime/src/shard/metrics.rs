@@ -176,6 +176,9 @@ pub const METRICS: &[Metric] = &[
     Metric::counter("heronry_shard_entities_restarted_total", "Actors of entities that failed and were started anew")
         .with(&[("kind", "`node` or `session`")])
         .each(&[&["node", "session"]]),
+    Metric::counter("heronry_shard_slices_total", "Slices of large jobs, such as fan-outs, backlogs and scans")
+        .with(&[("turn", "`taken`, or `missed` by one that has waited for 25 ms")])
+        .each(&[&["taken", "missed"]]),
     Metric::counter("heronry_shard_actors_failed_total", "Actors of shards that failed and were started anew"),
 ];
 

@@ -11,6 +11,7 @@ use heronry_cluster::{Group, Leadership, Round};
 use heronry_node_clock::Clock;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 use tokio::{
+    runtime::Handle,
     sync::oneshot,
     task::{self, AbortHandle, JoinHandle},
 };
@@ -22,7 +23,7 @@ use super::{
     metrics,
     shard_actor::ShardActor,
 };
-use crate::links::Router;
+use crate::{background::Scheduler, links::Router};
 
 /// How often shards are told that time has passed.
 const TICK: Duration = Duration::from_millis(250);
@@ -58,6 +59,7 @@ impl Shards {
                 router,
                 statuses,
                 relief: Arc::default(),
+                scheduler: Arc::new(Scheduler::new(Handle::current().metrics().num_workers())),
                 clock,
                 limits,
             };

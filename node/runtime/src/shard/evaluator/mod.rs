@@ -27,6 +27,7 @@ use super::{
     proposer::Proposer,
 };
 use crate::{
+    background::Scheduler,
     edge::ConnectionMailbox,
     incidents::Peer,
     links::{Router, flush_now},
@@ -51,6 +52,7 @@ pub(super) struct Surroundings {
     pub(super) router: Arc<Router>,
     pub(super) statuses: Arc<Statuses>,
     pub(super) relief: Arc<Mutex<Relief>>,
+    pub(super) scheduler: Arc<Scheduler>,
     pub(super) clock: Clock,
     pub(super) limits: ShardLimits,
 }
@@ -108,6 +110,7 @@ impl Evaluator {
                 shard: id,
                 rows: rows.clone(),
                 inboxes: Arc::clone(inboxes),
+                scheduler: Arc::clone(&around.scheduler),
             }),
             group,
             rows,
@@ -317,6 +320,7 @@ impl Evaluator {
                 }
             }
             Control::EdgeDied(edge) => self.step(|shard, io| shard.edge_died(edge, io)),
+            Control::Mark(mark) => drop(mark),
             Control::Lingered => self.proposer.lingered(),
             Control::Alone(alone) => self.shard.set_alone(alone),
             Control::FeatureLevel(level) => self.shard.set_feature_level(level),
