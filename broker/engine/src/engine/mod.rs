@@ -405,6 +405,11 @@ impl Engine {
         self.restoring
     }
 
+    /// Whether the shard finishes its work for a split. A job of many steps then waits for the next tick.
+    pub fn is_draining(&self) -> bool {
+        self.split.is_draining()
+    }
+
     /// All sessions.
     #[inline]
     pub fn sessions(&self) -> &Sessions {

@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 
-use super::{RolloutRow, SLICE};
+use super::RolloutRow;
 use crate::Result;
 use crate::evaluation::Evaluation;
 use crate::index::{By, IndexTerm};
@@ -162,7 +162,7 @@ impl RolloutRow {
         count: usize,
         bytes_each: usize,
     ) -> Result<Vec<MemberRow>> {
-        let (count, mut taken, mut bytes) = (count.min(SLICE), Vec::new(), 0);
+        let (mut taken, mut bytes) = (Vec::new(), 0);
         for phase in phases {
             let term = phase_term(&cx.home, &self.name, *phase);
             let queue = self.queue(*phase);

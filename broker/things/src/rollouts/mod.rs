@@ -20,7 +20,7 @@ use super::index::IndexTerm;
 use super::row::Row;
 use super::{Limits, Result};
 use heronry_broker_engine::engine::Activity;
-use heronry_broker_engine::link::rollouts::{Found, Phase, Report, RolloutEffect, Search, Step, slot_of};
+use heronry_broker_engine::link::rollouts::{Found, Phase, Report, RolloutEffect, Search, Step};
 use heronry_broker_engine::rollouts::{Pace, RATE_MAX, State};
 use heronry_broker_engine::rows::Quota;
 use heronry_broker_engine::tables::Table;
@@ -28,11 +28,14 @@ use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
 use members::MemberRow;
 
-/// Things that a rollout changes in one turn, and that one slice of its search finds, about.
-const SLICE: usize = 128;
+/// Things that get an offer in one turn, and that one slice of a search finds, about. The shard's other work waits for them.
+const SLICE: usize = 8;
+
+/// Members that one turn cancels or deletes.
+const SWEPT: usize = 128;
 
 /// Offers that shards have not answered. Full: the rollout waits, so a shard that was away gets no more at once.
-const OFFERS_MAX: u64 = 2 * SLICE as u64;
+const OFFERS_MAX: u64 = 256;
 
 /// Microseconds of its rate that a rollout makes up for in one turn.
 const ALLOWANCE: u64 = 500_000;
@@ -113,7 +116,7 @@ impl RolloutRow {
         self.deadline = None;
         self.ask(cx);
         match self.state() {
-            State::Running => self.offer(cx)?,
+            State::Running => self.offer(cx, SLICE as u64)?,
             State::Cancelled | State::Deleting => self.sweep(cx)?,
             State::Paused | State::Stopped | State::Finished => {}
         }
@@ -130,28 +133,26 @@ impl RolloutRow {
     }
 
     fn found(&mut self, cx: &mut Evaluation<'_>, found: &Found) -> Result<()> {
-        let Some(from) = self.search.take() else {
+        if self.search.is_none() {
             return Ok(());
-        };
+        }
         for thing in &found.things {
             self.admit(cx, thing)?;
         }
         (self.search, self.is_asked) = (found.next.clone(), false);
-        let shard = |from: &Bytes| cx.engine.config().map.shard_of(slot_of(from));
-        // One shard reads a slice in a tick, but a small registry need not wait a tick for each shard.
-        if found.next.as_ref().is_some_and(|next| shard(next) != shard(&from)) {
+        if !cx.engine.is_draining() {
             self.ask(cx);
         }
         Ok(())
     }
 
-    /// Offers the job to as many things as the rate allows.
-    fn offer(&mut self, cx: &mut Evaluation<'_>) -> Result<()> {
+    /// Offers the job to as many things as the rate allows, up to `count`.
+    fn offer(&mut self, cx: &mut Evaluation<'_>, count: u64) -> Result<()> {
         self.due = self.due.max(cx.now.saturating_sub(ALLOWANCE));
         let Some(passed) = cx.now.checked_sub(self.due) else {
             return Ok(());
         };
-        let count = (1 + passed / self.interval()).min(self.room());
+        let count = (1 + passed / self.interval()).min(self.room()).min(count);
         let document: DocumentRow = cx.existing(&cx.key::<DocumentRow>(&self.name))?;
         for member in self.take(cx, &[Phase::Woken, Phase::Found], count as usize, document.json.len())? {
             self.send(cx, &member.thing, Step::Offer(document.json.clone()));
@@ -163,7 +164,7 @@ impl RolloutRow {
 
     /// Cancels or deletes a slice of its members.
     fn sweep(&mut self, cx: &mut Evaluation<'_>) -> Result<()> {
-        for member in self.take(cx, self.swept(), SLICE, 0)? {
+        for member in self.take(cx, self.swept(), SWEPT, 0)? {
             if (Phase::Offered..=Phase::Running).contains(&member.phase()) {
                 self.send(cx, &member.thing, Step::Withdraw(()));
             }
@@ -192,7 +193,15 @@ impl RolloutRow {
             (old, new) if new >= old.max(Phase::Sent) => {}
             _ => return Ok(()),
         }
-        self.shift(cx, member, report.phase(), &report.detail)
+        let was_offered = member.phase() == Phase::Offered;
+        self.shift(cx, member, report.phase(), &report.detail)?;
+        // The answer to an offer brings the next one, so the offers under way grow with each turn until they carry the rate.
+        // Sleeping things use none of it, and would let them grow without end.
+        let is_due = report.phase() != Phase::Asleep || self.count(&[Phase::Offered]) < SLICE as u64;
+        if was_offered && is_due && self.state() == State::Running && !cx.engine.is_draining() {
+            self.offer(cx, 1)?;
+        }
+        Ok(())
     }
 
     /// Counts a result, and stops if too many are failures.

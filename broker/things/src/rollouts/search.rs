@@ -14,12 +14,8 @@ use heronry_broker_engine::link::rollouts::{Found, Search, slot_of};
 use heronry_broker_engine::rows::decode;
 use heronry_broker_engine::tables::{SHARD_SLOTS, Table, key};
 
-/// Records that are read at once, and records or empty slots in one slice.
-const ROWS: usize = 32;
-const READ_MAX: usize = 512;
-
-/// Bytes of addresses after which a slice ends.
-const FOUND_BYTES: usize = 16 << 10;
+/// Records or empty slots that one slice reads.
+const READ_MAX: usize = 128;
 
 /// The devices of the home's domain in the next records of this shard that meet all conditions.
 pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
@@ -31,12 +27,12 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
     };
     let conditions = matchers(domain, &stored_element(&search.query)?, &limits)?;
     let slots = cx.engine.config().map.slots_of(cx.engine.id());
-    let (mut from, mut things, mut read, mut bytes) = (search.from.clone(), Vec::new(), 0, 0);
-    while slots.contains(&slot_of(&from)) && read < READ_MAX && things.len() < SLICE && bytes < FOUND_BYTES {
+    let (mut from, mut things, mut read) = (search.from.clone(), Vec::new(), 0);
+    while slots.contains(&slot_of(&from)) && read < READ_MAX && things.len() < SLICE {
         let slot = slot_of(&from);
-        let records = cx.scan(&key(slot, Table::ThingRecord, &[]), &from, ROWS)?;
+        let records = cx.scan(&key(slot, Table::ThingRecord, &[]), &from, SLICE)?;
         read += records.len().max(1);
-        from = match records.get(ROWS - 1) {
+        from = match records.get(SLICE - 1) {
             Some((last, _)) => after(last),
             None => Bytes::copy_from_slice(&(slot + 1).to_be_bytes()),
         };
@@ -44,7 +40,6 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
             let (thing, record) = (home_of(&place)?, decode::<RecordRow>(row)?);
             let is_met = conditions.iter().all(|condition| condition.matches(domain, &record));
             if is_met && thing.domain() == domain && record.node.is_device() {
-                bytes += thing.as_str().len();
                 things.push(thing.as_str().to_owned());
             }
         }
