@@ -52,6 +52,9 @@ pub struct Search {
     /// The beginning of a key, which has at least the slot.
     #[prost(bytes = "bytes", tag = "2")]
     pub from: Bytes,
+    /// The things after which the slice ends, about. Older programs neither set nor read it.
+    #[prost(uint32, tag = "3")]
+    pub count: u32,
 }
 
 /// The answer to a [`Search`].

@@ -331,10 +331,9 @@ fn each_thing_gets_its_job_once_whichever_leader_dies_at_whichever_step() {
 fn a_large_rollout_goes_on_through_a_split_and_is_deleted_in_slices() {
     let mut world = fleet(1, 300);
     create(&mut world, plan(FAST));
-    let mut things = jobs_within(&mut world, 0);
     assert!(show(&mut world).is_searching);
     world.split(6);
-    things.extend(jobs_within(&mut world, 10));
+    let things = jobs_within(&mut world, 10);
     assert_eq!((things.len(), &*progress(&mut world)), (300, "running: 300 sent"));
     tell(&mut world, &things[..100], "succeeded");
     jobs_within(&mut world, 1);
@@ -344,6 +343,14 @@ fn a_large_rollout_goes_on_through_a_split_and_is_deleted_in_slices() {
     jobs_within(&mut world, 2);
     assert_eq!(rows(&world), [0; 4]);
     assert_eq!(request(&mut world, NAME, What::Show(())).unwrap_err(), "unknown");
+}
+
+#[test]
+fn small_steps_reach_the_highest_rate_also_among_sleeping_things() {
+    let mut world = fleet(1, 300);
+    (0..100).for_each(|number| world.disconnect(&full(&lamp(number))));
+    create(&mut world, plan(FAST));
+    assert_eq!((jobs_within(&mut world, 1).len(), show(&mut world).asleep), (200, 100));
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub(crate) struct MemberRow {
     phase: i32,
     /// When it has last changed, which is its place in the queue of its phase.
     #[prost(uint64, tag = "4")]
-    since: u64,
+    pub(super) since: u64,
     /// When its job times out.
     #[prost(uint64, optional, tag = "5")]
     deadline: Option<u64>,

@@ -28,11 +28,11 @@ use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
 use members::MemberRow;
 
-/// Things that get an offer in one turn, and that one slice of a search finds, about. The shard's other work waits for them.
+/// Things that get an offer in one turn. The shard's other work waits for them.
 const SLICE: usize = 8;
 
-/// Members that one turn cancels or deletes.
-const SWEPT: usize = 128;
+/// Members that one turn cancels or deletes, and the most that one slice of a search finds, about.
+const SLICE_MAX: usize = 128;
 
 /// Offers that shards have not answered. Full: the rollout waits, so a shard that was away gets no more at once.
 const OFFERS_MAX: u64 = 256;
@@ -62,6 +62,9 @@ pub(super) struct RolloutRow {
     /// A shard is asked for that slice.
     #[prost(bool, tag = "7")]
     is_asked: bool,
+    /// When it was.
+    #[prost(uint64, tag = "14")]
+    asked_at: u64,
     /// Its members, by the number of their [`Phase`].
     #[prost(message, repeated, tag = "8")]
     queues: Vec<members::Queue>,
@@ -127,8 +130,9 @@ impl RolloutRow {
     fn ask(&mut self, cx: &mut Evaluation<'_>) {
         if let Some(from) = self.search.clone().filter(|_| !self.is_asked) {
             let (service, query) = (cx.home.clone(), self.query.clone());
-            self.send(cx, service.as_str(), Step::Search(Search { query, from }));
-            self.is_asked = true;
+            let count = window(cx, self.asked_at.max(self.created)) as u32;
+            self.send(cx, service.as_str(), Step::Search(Search { query, from, count }));
+            (self.is_asked, self.asked_at) = (true, cx.now);
         }
     }
 
@@ -164,7 +168,7 @@ impl RolloutRow {
 
     /// Cancels or deletes a slice of its members.
     fn sweep(&mut self, cx: &mut Evaluation<'_>) -> Result<()> {
-        for member in self.take(cx, self.swept(), SWEPT, 0)? {
+        for member in self.take(cx, self.swept(), SLICE_MAX, 0)? {
             if (Phase::Offered..=Phase::Running).contains(&member.phase()) {
                 self.send(cx, &member.thing, Step::Withdraw(()));
             }
@@ -193,11 +197,11 @@ impl RolloutRow {
             (old, new) if new >= old.max(Phase::Sent) => {}
             _ => return Ok(()),
         }
-        let was_offered = member.phase() == Phase::Offered;
+        let (was_offered, window) = (member.phase() == Phase::Offered, window(cx, member.since));
         self.shift(cx, member, report.phase(), &report.detail)?;
         // The answer to an offer brings the next one, so the offers under way grow with each turn until they carry the rate.
         // Sleeping things use none of it, and would let them grow without end.
-        let is_due = report.phase() != Phase::Asleep || self.count(&[Phase::Offered]) < SLICE as u64;
+        let is_due = report.phase() != Phase::Asleep || self.count(&[Phase::Offered]) < window;
         if was_offered && is_due && self.state() == State::Running && !cx.engine.is_draining() {
             self.offer(cx, 1)?;
         }
@@ -267,6 +271,12 @@ impl RolloutRow {
     fn send(&self, cx: &mut Evaluation<'_>, home: &str, step: Step) {
         send(cx, home, (&self.name, self.created), step);
     }
+}
+
+/// The things that must be under way for the highest rate, if a shard that was asked at this time answers now.
+fn window(cx: &Evaluation<'_>, asked_at: u64) -> u64 {
+    let things = cx.now.saturating_sub(asked_at) / (60_000_000 / u64::from(RATE_MAX));
+    things.clamp(SLICE as u64, SLICE_MAX as u64)
 }
 
 /// Has another home take a step of the rollout with this name and time of creation.

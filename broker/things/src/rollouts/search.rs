@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::SLICE;
+use super::{SLICE, SLICE_MAX};
 use crate::evaluation::Evaluation;
 use crate::index::after;
 use crate::registry::RecordRow;
@@ -14,8 +14,11 @@ use heronry_broker_engine::link::rollouts::{Found, Search, slot_of};
 use heronry_broker_engine::rows::decode;
 use heronry_broker_engine::tables::{SHARD_SLOTS, Table, key};
 
-/// Records or empty slots that one slice reads.
-const READ_MAX: usize = 128;
+/// Records or empty slots that a slice reads: for each thing that it may find, and in all.
+const READ_MAX: (usize, usize) = (16, 512);
+
+/// Bytes of addresses after which a slice ends.
+const FOUND_BYTES: usize = 16 << 10;
 
 /// The devices of the home's domain in the next records of this shard that meet all conditions.
 pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
@@ -27,8 +30,12 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
     };
     let conditions = matchers(domain, &stored_element(&search.query)?, &limits)?;
     let slots = cx.engine.config().map.slots_of(cx.engine.id());
-    let (mut from, mut things, mut read) = (search.from.clone(), Vec::new(), 0);
-    while slots.contains(&slot_of(&from)) && read < READ_MAX && things.len() < SLICE {
+    let count = Some(search.count as usize)
+        .filter(|count| (1..SLICE_MAX).contains(count))
+        .unwrap_or(SLICE_MAX);
+    let read_max = READ_MAX.1.min(READ_MAX.0 * count);
+    let (mut from, mut things, mut read, mut bytes) = (search.from.clone(), Vec::new(), 0, 0);
+    while slots.contains(&slot_of(&from)) && read < read_max && things.len() < count && bytes < FOUND_BYTES {
         let slot = slot_of(&from);
         let records = cx.scan(&key(slot, Table::ThingRecord, &[]), &from, SLICE)?;
         read += records.len().max(1);
@@ -40,6 +47,7 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
             let (thing, record) = (home_of(&place)?, decode::<RecordRow>(row)?);
             let is_met = conditions.iter().all(|condition| condition.matches(domain, &record));
             if is_met && thing.domain() == domain && record.node.is_device() {
+                bytes += thing.as_str().len();
                 things.push(thing.as_str().to_owned());
             }
         }
