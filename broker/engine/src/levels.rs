@@ -209,3 +209,5 @@ pub const TOPIC_LEASES: u32 = 20;
 pub const EXCLUSIONS: u32 = 21;
 /// The question to a thing's shard about a stanza that publishes to one of its command topics.
 pub const COMMAND_STANZAS: u32 = 21;
+/// Delegation, by which an aggregator follows the roles of the account as which it reads.
+pub const DELEGATION: u32 = 21;

@@ -121,6 +121,8 @@ pub(crate) enum NodeEffect {
     Durable(ShardId, PubsubEffect),
     /// A shard learns who may still get the messages that wait there.
     Exclude(ShardId, Exclusion),
+    /// This account's shard is to report its identity.
+    ReadAs(String),
 }
 
 /// Why a request is not simply carried out.

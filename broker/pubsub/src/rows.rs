@@ -80,9 +80,12 @@ pub(crate) struct ReaderRow {
     /// A full or bare JID.
     #[prost(string, tag = "1")]
     pub(crate) address: String,
-    /// Its roles and attributes at that time. The present ones are in another shard.
+    /// Its roles and attributes at that time. They count until its account's shard has reported the present ones.
     #[prost(message, optional, tag = "2")]
     pub(crate) identity: Option<Identity>,
+    /// Those among them that its login has given. `None` from below feature level 21: all of them stay then.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) given: Option<Identity>,
 }
 
 impl NodeRow {

@@ -4,15 +4,17 @@
 //! Rules only narrow what a node allows. [`super::unowned`] has the nodes that leave it all to them.
 
 use super::collection_nodes::Kinship;
+use super::evaluation::NodeEffect;
 use super::rows::{ItemRow, ReaderRow};
 use super::{Action, Answer, Evaluation, Node};
 use crate::topic::rows::retained_key;
 use heronry_broker_engine::engine::rights::notifications::{is_governed, topic_of};
 use heronry_broker_engine::engine::rights::{
-    Age, Asking, Content, Denial, Facts, Party, ReadPermit, Target, may_read, may_write,
+    Age, Asking, Content, Delegation, Denial, Facts, Party, ReadPermit, Target, may_read, may_write,
 };
 use heronry_broker_engine::engine::{Config, Engine, Io};
-use heronry_broker_engine::identity::SessionIdentity;
+use heronry_broker_engine::identity::{Identity, SessionIdentity};
+use heronry_broker_engine::levels;
 use heronry_broker_engine::link::address::{NodeAddress, NodeId};
 use heronry_broker_engine::policy::{Action as Right, Attempt, Owners};
 use heronry_rows::Write;
@@ -155,29 +157,52 @@ impl Evaluation<'_> {
     }
 
     /// Has an aggregator read its sources with the rights of this requester from now on.
-    pub(super) fn note_reader(&self, node: &mut Node) {
+    pub(super) fn note_reader(&mut self, node: &mut Node) {
         if let Some(governed) = &self.governed
             && node.config.is_aggregator()
-            && self.feature_level >= heronry_broker_engine::levels::RULES
+            && self.feature_level >= levels::RULES
         {
+            let is_delegated = self.feature_level >= levels::DELEGATION && self.config.is_account(self.origin);
+            let given = governed.identity.grant().map(|grant| grant.identity.clone());
             node.row.reader = Some(Box::new(ReaderRow {
                 address: self.origin.as_str().to_owned(),
                 identity: governed.identity.as_deref().cloned(),
+                given: is_delegated.then_some(given.unwrap_or_default()),
             }));
+            if is_delegated {
+                self.effects.push(NodeEffect::ReadAs(self.origin.bare_str().to_owned()));
+            }
         }
     }
 
     /// Whether the rules let an aggregator read a node below it. One from before the rules reads as its creator.
-    pub(super) fn may_aggregate_from(&self, node: &Node, source: &NodeId) -> bool {
+    pub(super) fn may_aggregate_from(&mut self, node: &Node, source: &NodeId) -> Result<bool, StanzaError> {
         if !is_enforced(self.config, &self.address.service) {
-            return true;
+            return Ok(true);
         }
-        let reader = match &node.row.reader {
-            Some(reader) => Party::named(&reader.address, reader.identity.as_ref()),
-            None => Party::named(&node.row.creator, None),
+        let (address, identity) = match &node.row.reader {
+            Some(reader) => (&reader.address, self.present_identity(reader)?),
+            None => (&node.row.creator, None),
         };
+        let reader = Party::named(address, identity.as_ref());
         let source = NodeAddress::new(self.address.service.clone(), source.clone());
-        ask(&self.facts(), &reader, Right::Subscribe, &topic_of(&source)).is_ok()
+        Ok(ask(&self.facts(), &reader, Right::Subscribe, &topic_of(&source)).is_ok())
+    }
+
+    /// The identity that an aggregator's reader would have now. A shard that lacks the account's asks for it.
+    fn present_identity(&mut self, reader: &ReaderRow) -> Result<Option<Identity>, StanzaError> {
+        let Some(given) = &reader.given else {
+            return Ok(reader.identity.clone());
+        };
+        let account = reader.address.split('/').next().unwrap_or_default();
+        let key = Delegation::key(self.own_slot(), account);
+        let copy = self.rows.read::<Delegation>(&key)?;
+        if copy.is_none() {
+            self.rows.put(key, &Delegation::default());
+            self.effects.push(NodeEffect::ReadAs(account.to_owned()));
+        }
+        let present = copy.and_then(|copy| copy.identity).map(|own| own.with(given));
+        Ok(present.or_else(|| reader.identity.clone()))
     }
 
     fn needs_at(&mut self, right: Right, node: &NodeId) -> Result<(), StanzaError> {

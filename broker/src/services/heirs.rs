@@ -42,7 +42,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         Table::Outbox | Table::OutboxLast | Table::InboxLast => Heirs::None,
         // Nor does a result wait for one.
         Table::HeldResult => Heirs::None,
-        Table::Exclusion | Table::ThingAccessCopy | Table::TopicGrant => Heirs::All,
+        Table::Delegation | Table::Exclusion | Table::ThingAccessCopy | Table::TopicGrant => Heirs::All,
 
         Table::MqttFleet
         | Table::MqttPayload

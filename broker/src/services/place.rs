@@ -92,6 +92,8 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         Durable::Owners(_) => return Ok(None),
                         // Their rows are not restored either.
                         Durable::Exclusion(_) => return Ok(None),
+                        // A restored account reports again, and an aggregator asks again.
+                        Durable::Delegation(_) => return Ok(None),
                         // A restored rollout asks again.
                         Durable::Rollout(_) => return Ok(None),
                         // A restored contract gives its rights again, and the requests that were to be counted are gone.

@@ -332,7 +332,7 @@ impl<H: Hooks> Router<'_, H> {
         transaction: &mut Transaction,
         key: &Key,
         value: &Value,
-        io: &Io<'_>,
+        io: &mut Io<'_>,
     ) -> Result<(), NotRestored> {
         let account = restored_account(key).ok_or(Damaged)?;
         let row = AccountRow::decode(value.clone()).map_err(|_| Damaged)?;
@@ -340,6 +340,10 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.clock = self.engine.clock.max(row.version);
             self.engine.pipeline.will_write(account.as_str());
             transaction.put(key.clone(), &row);
+            if row.is_delegated {
+                self.engine
+                    .report_identity(transaction, &account, row.identity.as_ref(), io);
+            }
         }
         Ok(())
     }

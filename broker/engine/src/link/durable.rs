@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::engine::account::registration::keys::RegistrationEffect;
-use crate::engine::rights::Exclusion;
+use crate::engine::rights::{Delegation, Exclusion};
 use crate::link::mqtt::peer::MqttEffect;
 use crate::link::pubsub::PubsubEffect;
 use crate::link::rollouts::RolloutEffect;
@@ -44,6 +44,8 @@ pub enum Durable {
     Trust(Box<TrustEffect>),
     /// Readers of a node have lost their right to what waits for them. Not below feature level 21.
     Exclusion(Box<Exclusion>),
+    /// The roles of an account as which an aggregator reads. Not below feature level 21.
+    Delegation(Box<Delegation>),
 }
 
 /// First bytes of [`Durable::encode`] for effects other than stanzas, which begin with their version, 1.
@@ -59,6 +61,7 @@ const TRUST: u8 = 96;
 const OWNERS: u8 = 102;
 const ROLLOUT: u8 = 105;
 const EXCLUSION: u8 = 109;
+const DELEGATION: u8 = 126;
 const STREAMS: u8 = 250;
 
 impl Durable {
@@ -75,6 +78,7 @@ impl Durable {
             Self::Rollout(effect) => with_kind(ROLLOUT, &**effect),
             Self::Streams(effect) => with_kind(STREAMS, &**effect),
             Self::Trust(effect) => with_kind(TRUST, &**effect),
+            Self::Delegation(effect) => with_kind(DELEGATION, &**effect),
             Self::Exclusion(effect) => with_kind(EXCLUSION, &**effect),
             Self::Gone(account) => [&[GONE], account.as_str().as_bytes()].concat().into(),
         }
@@ -116,6 +120,7 @@ impl Durable {
             Some(&ROLLOUT) => return Some(Self::Rollout(Box::new(RolloutEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&STREAMS) => return Some(Self::Streams(Box::new(StreamsEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&TRUST) => return Some(Self::Trust(Box::new(TrustEffect::decode(bytes.slice(1..)).ok()?))),
+            Some(&DELEGATION) => return Some(Self::Delegation(Box::new(Delegation::decode(&bytes[1..]).ok()?))),
             Some(&EXCLUSION) => return Some(Self::Exclusion(Box::new(Exclusion::decode(&bytes[1..]).ok()?))),
             Some(&ROOM_INBOUND) => return Some(Self::RoomInbound(Arc::new(Inbound::decode(bytes.slice(1..)).ok()?))),
             _ => {}

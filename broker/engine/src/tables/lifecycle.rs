@@ -148,7 +148,7 @@ impl Table {
             Self::PubsubReview => OnRestore::BeginsAnew,
             Self::ThingAccess => OnRestore::Belonging,
             Self::Rollout | Self::RolloutDocument | Self::RolloutMember | Self::ThingJob => OnRestore::Belonging,
-            Self::ThingAccessCopy => OnRestore::MadeAnew,
+            Self::ThingAccessCopy | Self::Delegation => OnRestore::MadeAnew,
             Self::Trust => OnRestore::Belonging,
             Self::TopicGrant | Self::ThingGrant => OnRestore::MadeAnew,
             Self::HeldResult => OnRestore::LeftOut(LeftOut::Sessions),
@@ -257,7 +257,7 @@ impl Table {
             Self::PubsubSpare | Self::PubsubReview => OnRemoval::Stay,
             Self::ThingAccess => OnRemoval::Deleted,
             Self::ThingAccessCopy => OnRemoval::Forgotten,
-            Self::HeldResult | Self::Exclusion => OnRemoval::Stay,
+            Self::HeldResult | Self::Exclusion | Self::Delegation => OnRemoval::Stay,
             // Its contracts end, and its identities lose their properties.
             Self::Trust | Self::TopicGrant | Self::ThingGrant => OnRemoval::Forgotten,
             Self::Rollout | Self::RolloutDocument => OnRemoval::Stay,

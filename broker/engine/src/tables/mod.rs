@@ -289,6 +289,8 @@ pub enum Table {
     /// (client, nothing or filter): a session in another shard, and its subscriptions to messages from JIDs. Written by
     /// the account.
     MqttMember = 125,
+    /// (digest of an account): its identity, for aggregators that read as it. Written by the shard.
+    Delegation = 126,
     /// (target shard, number): durable effects not yet done. Written by the shard.
     Outbox = 128,
     /// (target shard): the number of the last durable effect. Written by the shard.

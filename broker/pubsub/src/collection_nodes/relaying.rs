@@ -153,7 +153,7 @@ impl Evaluation<'_> {
             return Ok(());
         }
         if node.config.is_aggregator() {
-            return match self.may_aggregate_from(node, &origin.node) {
+            return match self.may_aggregate_from(node, &origin.node)? {
                 true => self.aggregate(node, event),
                 false => Ok(()),
             };

@@ -283,6 +283,7 @@ impl PubsubService<'_> {
             NodeEffect::Durable(_, PubsubEffect::Grant { .. })
                 if self.engine.feature_level() < heronry_broker_engine::levels::PEP => {}
             NodeEffect::Durable(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
+            NodeEffect::ReadAs(account) => self.engine.request_delegation(transaction, &account, io),
             NodeEffect::Exclude(shard, exclusion) => {
                 self.engine
                     .enqueue_effect(transaction, shard, Durable::Exclusion(Box::new(exclusion)), io);

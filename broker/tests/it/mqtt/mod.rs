@@ -25,7 +25,7 @@ mod quotas;
 mod returning;
 mod routes;
 pub(crate) mod rules;
-mod rules_in_xmpp;
+pub(crate) mod rules_in_xmpp;
 mod sessions;
 mod shadows;
 mod sparkplug;

@@ -6,6 +6,7 @@ use super::faults::take_steps;
 use super::rules::{apply, apply_row, ask, give_role, policy};
 use super::xmpp::assert_has;
 use super::*;
+use crate::operations::restored;
 use crate::xmpp::rooms::fault;
 use heronry_broker::policy::{Action, PolicyRow, RulesQuery, TopicsRow, Trial};
 use heronry_broker::shard::Creators;
@@ -35,7 +36,7 @@ pub(super) fn form(fields: &[(&str, &str)]) -> String {
     format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>")
 }
 
-pub(super) fn creation(node: &str, fields: &[(&str, &str)]) -> String {
+pub(crate) fn creation(node: &str, fields: &[(&str, &str)]) -> String {
     format!("<create node='{node}'/><configure>{}</configure>", form(fields))
 }
 
@@ -343,6 +344,41 @@ fn an_aggregator_counts_only_what_its_owner_may_read() {
         }
         world.sleep(1);
         assert_has(&world.pubsub("ann", "get", "<items node='t/sum'/>"), sum);
+    }
+}
+
+#[test]
+fn an_aggregator_follows_the_roles_of_its_account_through_a_split_and_a_restore() {
+    let rules = "allow publish who=ann,bob topics=#\nallow subscribe who=role:reader,bob topics=#";
+    let adds = |world: &mut World, watts: u32, sum: u32| {
+        let item = format!("<item><watts xmlns='urn:example'>{watts}</watts></item>");
+        world.sets("ann", &format!("<publish node='t/source'>{item}</publish>"));
+        world.sleep(1);
+        let last = world.pubsub("bob", "get", "<items node='t/sum' max_items='1'/>");
+        assert_has(&last, &format!("sum='{sum}'"));
+    };
+    let mut world = ruled(rules);
+    give_role(&mut world, "ann", "reader");
+    let total = [
+        ("heronry#aggregate", "sum"),
+        ("heronry#aggregate_window", "0"),
+        ("pubsub#access_model", "open"),
+    ];
+    world.sets("ann", &creation("t/sum", &total));
+    world.sets("ann", &creation("t/source", &[("pubsub#collection", "t/sum")]));
+    adds(&mut world, 1, 1);
+    give_role(&mut world, "ann", "guest");
+    adds(&mut world, 2, 1);
+
+    let mut restored = restored::restore(&restored::rows(&world));
+    restored.devices = world_of(Topology::Apart, 1).devices;
+    conversation::play(&desks(), &mut restored).unwrap();
+    world.split(6);
+    world.get_over_split();
+    for world in [&mut world, &mut restored] {
+        adds(world, 4, 1);
+        give_role(world, "ann", "reader");
+        adds(world, 8, 9);
     }
 }
 

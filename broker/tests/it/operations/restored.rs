@@ -279,6 +279,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.extend([Table::ThingAccess, Table::ThingAccessCopy, Table::HeldResult].map(|table| table as u8));
     // `rights::waiting` has these.
     seen.insert(Table::Exclusion as u8);
+    // `mqtt::rules_in_xmpp` restores these.
+    seen.insert(Table::Delegation as u8);
     // `trust` restores these.
     seen.extend([Table::Trust, Table::TopicGrant, Table::ThingGrant].map(|table| table as u8));
     // So do domains: `mqtt::domains` restores one.

@@ -33,7 +33,6 @@ macro_rules! table {
 ///   the audience of its time (`docs/promises/rights.md`).
 /// - `-`: the mechanism has no say in this way, and all arrives.
 /// - `0`: this right does not give this way, so nothing arrives in either round.
-/// - `!`: all arrives, and the manual warns of it.
 const TABLE: &[(&str, Way, [&str; Loss::ALL.len()])] = table! {
     //                               policy
     //                               |  role
@@ -92,7 +91,7 @@ const TABLE: &[(&str, Way, [&str; Loss::ALL.len()])] = table! {
     command_that_waits             [ -  -  -   x  x  -  -   -  -  -  -  -   x  x  x  x ]
     command_by_shadow              [ x  x  -   -  x  -  -   -  -  -  -  -   x  x  x  x ]
     command_by_profile_window      [ n  n  n   -  n  -  -   n  n  n  n  n   x  n  x  x ]
-    aggregator_copy                [ x  !  -   -  -  -  -   -  -  -  -  -   x  x  x  x ]
+    aggregator_copy                [ x  x  -   -  -  -  -   -  -  -  -  -   x  x  x  x ]
 };
 
 #[test]
@@ -133,13 +132,13 @@ fn check_columns(losses: &[Loss]) {
 
 /// What contradicts a cell.
 fn fault_in([control, after]: &Rounds, cell: &str, loss: Loss) -> Option<&'static str> {
-    let has_right = matches!(cell, "-" | "!");
+    let has_right = cell == "-";
     let is_explained = |round: &Round, expected| round.is_explained_as_allowed.is_none_or(|it| it == expected);
     let has_label = after.told.contains("secret") && !after.names_label && !after.has_any();
     let holds = match cell {
         "x" | "0" => !after.has_any(),
         "n" => after.later_arrived == Some(false),
-        "-" | "!" => after.has_all(),
+        "-" => after.has_all(),
         _ => return Some("there is no such cell"),
     };
     let checks = [

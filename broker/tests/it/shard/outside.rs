@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::pubsub::account;
 use super::*;
+use crate::mqtt::{rules::policy, rules_in_xmpp::creation};
 use heronry_broker::edge::{Verdict, Verified, Verify};
 use heronry_broker::identity::{Identity, LoginGrant};
 use heronry_broker::link::admission::Admission;
@@ -256,6 +257,39 @@ fn a_token_gets_neither_a_fast_token_nor_a_password() {
         assert!(heard.contains("<not-allowed"), "{heard}");
         assert!(!logs_in(&mut broker, user, "mine"));
     }
+}
+
+#[test]
+fn an_aggregator_keeps_the_role_of_the_token_that_has_configured_it() {
+    let mut broker = broker();
+    broker.administer(Administer::Policy(PolicyRequest {
+        domain: "example.org".to_owned(),
+        policy: Some(policy("allow publish,subscribe who=role:staff topics=#")),
+        wants_text: false,
+    }));
+    let (conn, _) = session(&mut broker, &bearer("eyJ.ann.staff"));
+    let mut ask = |kind: &str, request: &str| {
+        broker.pass(Duration::from_secs(1));
+        let request = format!("<pubsub xmlns='http://jabber.org/protocol/pubsub'>{request}</pubsub>");
+        broker.say(
+            conn,
+            &format!("<iq type='{kind}' id='1' to='pubsub.example.org'>{request}</iq>"),
+        )
+    };
+    ask(
+        "set",
+        &creation(
+            "sum",
+            &[("heronry#aggregate", "sum"), ("heronry#aggregate_window", "0")],
+        ),
+    );
+    ask("set", &creation("source", &[("pubsub#collection", "sum")]));
+    ask(
+        "set",
+        "<publish node='source'><item><watts xmlns='urn:example'>7</watts></item></publish>",
+    );
+    let items = ask("get", "<items node='sum'/>");
+    assert!(items.contains("sum='7'"), "{items}");
 }
 
 #[test]

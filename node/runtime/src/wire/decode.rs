@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use heronry_broker::{
-    identity::SessionIdentity,
+    identity::{LoginGrant, SessionIdentity},
     link::{
         Addressee, Attachment, Binding, Conn, Delivery, Durable, EdgeId, Fanout, Finding, Forward, Interests,
         LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery, ResumeRefused, Serial,
@@ -396,7 +396,14 @@ fn to_peer(message: proto::ToPeer) -> Read<ToPeer> {
             repeat: forward.repeat,
             stanza: stanza(&forward.stanza)?,
             query: None,
-            identity: SessionIdentity::of(forward.identity.as_deref().map(mqtt::decode).transpose()?),
+            identity: SessionIdentity::of(forward.identity.as_deref().map(mqtt::decode).transpose()?).with(
+                forward
+                    .grant
+                    .as_deref()
+                    .map(mqtt::decode::<LoginGrant>)
+                    .transpose()?
+                    .as_ref(),
+            ),
         }),
         Some(to_peer::Message::Answer(answer)) => ToPeer::Answer {
             session: session(answer.session)?,

@@ -385,6 +385,11 @@ fn to_peer(to: ShardId, known: Term, message: &ToPeer) -> proto::ToPeer {
             repeat: forward.repeat,
             stanza: forward.stanza.encode(),
             identity: forward.identity.as_deref().map(mqtt::encode),
+            grant: forward
+                .identity
+                .grant()
+                .filter(|_| forward.stanza.kind.is_request())
+                .map(mqtt::encode),
         }),
         ToPeer::Answer {
             session,

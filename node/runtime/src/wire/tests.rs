@@ -1,6 +1,7 @@
 use std::{sync::Arc, time::Duration};
 
 use heronry_broker::{
+    identity::{LoginGrant, SessionIdentity},
     link::{
         Addressee, Attachment, Binding, Conn, Delivery, Durable, EdgeId, Fanout, Finding, Forward, Interests,
         LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery, ResumeRefused, Serial,
@@ -504,9 +505,9 @@ fn to_peer() -> BoxedStrategy<ToPeer> {
                 frame,
                 settled,
                 repeat,
+                identity: SessionIdentity::default().with(stanza.kind.is_request().then(LoginGrant::default).as_ref()),
                 stanza,
                 query: None,
-                identity: Default::default(),
             })
         ),
         (session(), any::<u64>(), vec(stanza(), 0..3)).prop_map(|(session, frame, replies)| ToPeer::Answer {

@@ -114,6 +114,7 @@ impl<H: Hooks> Router<'_, H> {
             Durable::Pubsub(effect) => Transaction::of_node(effect.address()),
             Durable::RoomDispatch(_) | Durable::RoomInbound(_) => Transaction::of_shard(),
             Durable::Mqtt(effect) => effect.transaction(),
+            Durable::Delegation(effect) => effect.transaction(),
             Durable::Exclusion(_) | Durable::Rollout(_) | Durable::Trust(_) => Transaction::of_shard(),
             Durable::Gone(_) | Durable::Owners(_) | Durable::Streams(_) => Transaction::of_shard(),
         };
@@ -124,7 +125,9 @@ impl<H: Hooks> Router<'_, H> {
 
             Durable::Owners(effect) => self.engine.owners_arrive(&mut transaction, &effect, io),
             Durable::Exclusion(exclusion) => self.engine.exclusion_arrives(&mut transaction, *exclusion, io),
+            Durable::Delegation(effect) => self.engine.delegation_arrives(&mut transaction, *effect, io),
             Durable::Gone(account) => {
+                self.engine.end_delegation(&mut transaction, &account, io);
                 self.engine.forget_owner(&mut transaction, &account, io);
                 self.engine.dismiss_admin(&mut transaction, &account, io);
                 self.dismiss_domain_admin(&mut transaction, &account);

@@ -21,6 +21,7 @@
 //! [`device_requests`] for a gateway.
 
 mod accounts;
+mod delegation;
 mod denial;
 mod device_requests;
 mod exclusions;
@@ -37,6 +38,7 @@ mod verdict_cache;
 mod writing;
 
 pub use accounts::Accounts;
+pub use delegation::Delegation;
 pub use denial::{Denial, NodeDenial};
 pub use device_requests::DeviceRequest;
 pub use exclusions::Exclusion;

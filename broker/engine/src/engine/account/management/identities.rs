@@ -4,12 +4,12 @@ use super::Administered;
 use super::row::key;
 use crate::engine::hooks::{ClientIndex, Clients};
 use crate::engine::{Hooks, Io, Router, Transaction};
-use crate::identity::{Identity, IdentityChange, SessionIdentity};
+use crate::identity::{IdentityChange, SessionIdentity};
 use heronry_xmpp::jid::BareJid;
 
 impl<H: Hooks> Router<'_, H> {
     /// Carries out [`Administer::Identify`](super::Administer::Identify). A repeat changes nothing, and waits for the
-    /// hosts of a fleet as the first request did.
+    /// other shards as the first request did.
     pub(super) fn change_identity(&mut self, ticket: u64, account: &BareJid, change: &IdentityChange, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(account);
         let result = match self.engine.account(account, io) {
@@ -18,7 +18,7 @@ impl<H: Hooks> Router<'_, H> {
                     let changed = row.clone().with_identity(identity);
                     if changed != row {
                         transaction.put(key(account), &changed);
-                        self.identify_sessions(&mut transaction, account, changed.identity.as_ref(), io);
+                        self.identify_sessions(&mut transaction, account, &changed, io);
                     }
                     Administered::Done
                 }
@@ -30,18 +30,28 @@ impl<H: Hooks> Router<'_, H> {
                 Administered::Unavailable
             }
         };
-        let is_fleet = self.hooks.client_index().is_fleet(account.as_str());
-        self.answer_operator(transaction, ticket, result, is_fleet, io);
+        let is_spread = self.is_spread(account, io);
+        self.answer_operator(transaction, ticket, result, is_spread, io);
     }
 
-    /// Gives all sessions and clients of an account the identity that the transaction writes.
+    /// Whether other shards act with the account's identity: they host its fleet, or its aggregators.
+    pub(super) fn is_spread(&self, account: &BareJid, io: &Io<'_>) -> bool {
+        self.hooks.client_index().is_fleet(account.as_str())
+            || matches!(self.engine.account(account, io), Ok(Some(row)) if row.is_delegated)
+    }
+
+    /// Gives all sessions, clients and aggregators of an account the identity in the row that the transaction writes.
     pub(super) fn identify_sessions(
         &mut self,
         transaction: &mut Transaction,
         account: &BareJid,
-        identity: Option<&Identity>,
+        row: &super::AccountRow,
         io: &mut Io<'_>,
     ) {
+        let identity = row.identity.as_ref();
+        if row.is_delegated {
+            self.engine.report_identity(transaction, account, identity, io);
+        }
         let own = SessionIdentity::of(identity.cloned());
         for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
             if let Some(session) = self.engine.sessions.get_mut(index) {

@@ -4,7 +4,6 @@ use std::collections::HashSet;
 
 use super::row::{AccountRow, key};
 use super::{Account, Administered};
-use crate::engine::hooks::ClientIndex;
 use crate::engine::{Hooks, Io, Router, Transaction};
 use crate::identity::{Identity, IdentityChange};
 use heronry_rows::RowsError;
@@ -118,14 +117,13 @@ impl<H: Hooks> Router<'_, H> {
             }
         };
         let wrote = !transaction.writes.is_empty();
-        let is_fleet = |account: &ImportedAccount| self.hooks.client_index().is_fleet(account.jid.as_str());
-        let changes_fleet = existing == Existing::Replace && accounts.iter().any(is_fleet);
+        let is_spread = existing == Existing::Replace && accounts.iter().any(|it| self.is_spread(&it.jid, io));
         if wrote {
             for account in accounts {
                 self.engine.pipeline.will_write(account.jid.as_str());
             }
         }
-        self.answer_operator(transaction, ticket, result, changes_fleet, io);
+        self.answer_operator(transaction, ticket, result, is_spread, io);
     }
 
     fn import_one(
@@ -168,7 +166,7 @@ impl<H: Hooks> Router<'_, H> {
                 }
                 transaction.put(key(&account.jid), &row);
                 if row.identity != former.identity {
-                    self.identify_sessions(transaction, &account.jid, row.identity.as_ref(), io);
+                    self.identify_sessions(transaction, &account.jid, &row, io);
                 }
                 if gets_password {
                     self.end_all(transaction, &account.jid, StreamError::reset(), "password-changed", io);

@@ -330,9 +330,9 @@ impl<H: Hooks> Router<'_, H> {
             request => {
                 let mut transaction = request.account().map_or_else(Transaction::of_shard, Transaction::of);
                 let ended = request.ends_clients();
-                let is_fleet = ended.is_some_and(|(account, _)| self.hooks.client_index().is_fleet(account.as_str()));
+                let is_spread = ended.is_some_and(|(account, _)| self.is_spread(&account, io));
                 let result = self.administer_account(&mut transaction, request, io);
-                if is_fleet {
+                if is_spread {
                     return self.answer_operator(transaction, ticket, result, true, io);
                 }
                 let late = Effect::Administered(ticket, Administered::Unavailable);
@@ -343,17 +343,17 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Ends a transaction with its answer. If it `changes_fleet`, that waits until all shards have the change.
+    /// Ends a transaction with its answer. If the account `is_spread`, that waits until all shards have the change.
     fn answer_operator(
         &mut self,
         mut transaction: Transaction,
         ticket: u64,
         result: Administered,
-        changes_fleet: bool,
+        is_spread: bool,
         io: &mut Io<'_>,
     ) {
         let answer = Effect::Administered(ticket, result);
-        if changes_fleet {
+        if is_spread {
             let late = Effect::Administered(ticket, Administered::Unavailable);
             self.engine.answer_after_all_effects(&mut transaction, answer, late, io);
         } else {

@@ -41,6 +41,9 @@ pub struct AccountRow {
     /// Whether the spelling of its name was noted when it was made.
     #[prost(bool, tag = "122")]
     pub(crate) is_spelled: bool,
+    /// Whether all shards have its identity, because an aggregator has read as it. Not below feature level 21.
+    #[prost(bool, tag = "123")]
+    pub(crate) is_delegated: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
