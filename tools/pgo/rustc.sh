@@ -12,7 +12,7 @@ for argument; do
     argument=metadata=$crate
   fi
   # Recording runs little of the crates that are optimized for size.
-  if [[ $argument = opt-level=s && " $*" = *' -Cprofile-generate'* ]]; then argument=opt-level=0; fi
+  if [[ $argument = opt-level=[sz] && " $*" = *' -Cprofile-generate'* ]]; then argument=opt-level=0; fi
   arguments+=("$argument")
 done
 # Counters keep functions that nobody calls, among them callers of what tools/rocksdb-c++ leaves out.
