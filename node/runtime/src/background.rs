@@ -18,7 +18,7 @@ const TURN_MAX: Duration = Duration::from_millis(2);
 /// A slice that has waited so long runs without a turn, since many jobs at once are no longer background.
 const WAIT_MAX: Duration = Duration::from_millis(25);
 
-/// The part of a thread's time that large jobs get: all that nobody else wants, and a third of the rest.
+/// The share of large jobs in a thread's time: after giving way, they go on for half as long as the others have taken.
 #[derive(Debug, Default)]
 pub(crate) struct Share {
     /// The end of the present quantum.
@@ -26,18 +26,19 @@ pub(crate) struct Share {
 }
 
 impl Share {
-    /// Lets other threads and tasks run if the quantum is over, and says whether it did.
-    pub(crate) async fn give_way(&mut self) -> bool {
+    /// Whether the quantum is over.
+    pub(crate) fn is_used_up(&self) -> bool {
+        self.until.is_none_or(|until| Instant::now() >= until)
+    }
+
+    /// Lets other threads and tasks run, and begins the next quantum.
+    pub(crate) async fn give_way(&mut self) {
         let began = Instant::now();
-        if self.until.is_some_and(|until| began < until) {
-            return false;
-        }
         // Under `SCHED_BATCH` a thread that has woken would wait for the kernel's next tick.
         std::thread::yield_now();
         tokio::task::yield_now().await;
         let now = Instant::now();
         self.until = Some(now + ((now - began) / 2).clamp(QUANTUM.0, QUANTUM.1));
-        true
     }
 }
 
@@ -64,7 +65,9 @@ impl Scheduler {
         let lane = &self.lanes[self.next.fetch_add(1, Ordering::Relaxed) % self.lanes.len()];
         if let Ok(mut share) = timeout(WAIT_MAX, lane.lock()).await {
             counter!("heronry_shard_slices_total", "turn" => "taken").increment(1);
-            share.give_way().await;
+            if share.is_used_up() {
+                share.give_way().await;
+            }
             if let Ok(result) = timeout(TURN_MAX, &mut slice).await {
                 return result;
             }
@@ -114,8 +117,8 @@ mod tests {
         let mut share = Share::default();
         tokio::join!(share.give_way(), advance(Duration::from_millis(10)));
         advance(Duration::from_millis(4)).await;
-        assert!(!share.give_way().await);
+        assert!(!share.is_used_up());
         advance(Duration::from_millis(1)).await;
-        assert!(share.give_way().await);
+        assert!(share.is_used_up());
     }
 }

@@ -15,7 +15,7 @@ use heronry_rows::{Rows, RowsError};
 const READ: (u64, u64) = (128, 256 << 10);
 
 /// The records after which a page ends, unless it has the bytes of one read before.
-const PAGE_RECORDS: usize = 512;
+const PAGE_RECORDS: usize = 256;
 
 /// The records after a cursor that a scan has read.
 #[derive(Debug, Default)]

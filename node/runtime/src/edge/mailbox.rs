@@ -144,11 +144,11 @@ impl ConnectionMailbox {
         mail.wants_accepted && mail.is_to_wake()
     }
 
-    /// The time has come that the connection waits for.
+    /// The time has come that the connection waits for. A message wakes it once more, since ticks come in bulk.
     pub(super) fn tick(&self) {
         let mut mail = self.mail();
         mail.tick = true;
-        if mail.is_to_wake() {
+        if !mail.woken {
             drop(mail);
             self.wake();
         }

@@ -277,7 +277,7 @@ impl Edge {
                     if number > 0 {
                         tokio::time::sleep(TICK_PAUSE).await;
                     }
-                    part.iter().for_each(|port| port.tick());
+                    workers::wake_in_bulk(|| part.iter().for_each(|port| port.tick()));
                 }
             }
         })

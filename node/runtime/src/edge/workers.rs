@@ -12,7 +12,7 @@ use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
@@ -37,11 +37,8 @@ const TURNS_MAX: usize = 64;
 /// Jobs that are prefetched together. In a smaller round their memory is likely to be in the cache.
 const PREFETCHED: usize = 32;
 
-/// Jobs of a fan-out that get a turn in one round, unless more other jobs do.
+/// Jobs of a fan-out that get a turn in one round, unless more other jobs do. The worker gives way after so many.
 const BULK_TURNS: usize = 8;
-
-/// Turns of a fan-out after which the runtime's other tasks get theirs, and other threads by the [`Share`].
-const BULK_YIELD: usize = 32;
 
 thread_local! {
     /// Whether this thread is in [`wake_in_bulk`].
@@ -49,7 +46,7 @@ thread_local! {
 }
 
 /// Has the jobs that `wake` wakes share rounds with later ones, instead of coming before them. A message for one device
-/// then waits for a few recipients of a fan-out, and not for all.
+/// then waits for a few recipients of a fan-out, and not for all. Any other wake-up takes a job out of the bulk.
 pub(super) fn wake_in_bulk(wake: impl FnOnce()) {
     IS_BULK.set(true);
     wake();
@@ -145,19 +142,26 @@ struct Woken {
 struct JobWaker {
     woken: Arc<Mutex<Woken>>,
     token: u32,
-    /// The job is in this round or waits for a later one.
-    queued: AtomicBool,
+    /// The queues that have it: [`IN_ROUND`] and [`IN_BULK`].
+    queued: AtomicU8,
 }
+
+/// The job is in this round or the next.
+const IN_ROUND: u8 = 1;
+
+/// The job is in the bulk, where it stays when it gets an earlier turn.
+const IN_BULK: u8 = 2;
 
 impl ArcWake for JobWaker {
     fn wake_by_ref(this: &Arc<Self>) {
-        if this.queued.swap(true, Ordering::AcqRel) {
+        let queue = if IS_BULK.get() { IN_BULK } else { IN_ROUND };
+        if this.queued.fetch_or(queue, Ordering::AcqRel) & queue != 0 {
             return;
         }
         let mut woken = lock(&this.woken);
-        match IS_BULK.get() {
-            true => woken.bulk.push_back(this.token),
-            false => woken.tokens.push(this.token),
+        match queue {
+            IN_BULK => woken.bulk.push_back(this.token),
+            _ => woken.tokens.push(this.token),
         }
         if let Some(worker) = woken.worker.take() {
             drop(woken);
@@ -198,7 +202,7 @@ impl<J: Job> Worker<J> {
                 {
                     self.prefetch(tokens.iter());
                 }
-                self.turn(self.round[position]);
+                self.turn(self.round[position], IN_ROUND);
                 if (position + 1).is_multiple_of(TURNS_MAX) {
                     yield_now().await;
                 }
@@ -207,12 +211,14 @@ impl<J: Job> Worker<J> {
             let mut yields = !lock(&self.woken).tokens.is_empty();
             for _ in 0..BULK_TURNS.max(self.round.len()) {
                 let Some(token) = self.next_of_bulk() else { break };
-                self.turn(token);
+                self.turn(token, IN_BULK);
                 self.bulk_turns += 1;
-                if self.bulk_turns.is_multiple_of(BULK_YIELD) {
-                    tell_now();
-                    flush_now();
-                    if !share.give_way().await {
+                if self.bulk_turns.is_multiple_of(BULK_TURNS) {
+                    if share.is_used_up() {
+                        tell_now();
+                        flush_now();
+                        share.give_way().await;
+                    } else {
                         yield_now().await;
                     }
                     yields = false;
@@ -264,7 +270,7 @@ impl<J: Job> Worker<J> {
         let waker = Arc::new(JobWaker {
             woken: Arc::clone(&self.woken),
             token,
-            queued: AtomicBool::new(true),
+            queued: AtomicU8::new(IN_ROUND),
         });
         self.slots[token as usize] = Some(Box::new(Slot { job, waker }));
         self.round.push(token);
@@ -307,13 +313,13 @@ impl<J: Job> Worker<J> {
         slots().for_each(|slot| slot.job.prefetch());
     }
 
-    /// Polls a job. One that panics ends alone, as a tokio task would.
-    fn turn(&mut self, token: u32) {
+    /// Polls a job that has left a queue. One that panics ends alone, as a tokio task would.
+    fn turn(&mut self, token: u32, queue: u8) {
         let Some(Slot { job, waker }) = self.slots[token as usize].as_deref_mut() else {
             return;
         };
-        // A swap, so that the job sees what was done before a wake-up that found it queued.
-        waker.queued.swap(false, Ordering::AcqRel);
+        // It acquires, so that the job sees what was done before a wake-up that found it queued.
+        waker.queued.fetch_and(!queue, Ordering::AcqRel);
         let poll = || Pin::new(job).poll(&mut Context::from_waker(&waker_ref(waker)));
         if !matches!(catch_unwind(AssertUnwindSafe(poll)), Ok(Poll::Pending)) {
             self.slots[token as usize] = None;
@@ -334,7 +340,7 @@ fn take_events<J: Job>(set: &OwnedFd, slots: &mut [Option<Box<Slot<J>>>], round:
         if let Some(tcp) = slot.job.tcp() {
             tcp.note_event(flags);
         }
-        if !slot.waker.queued.swap(true, Ordering::AcqRel) {
+        if slot.waker.queued.fetch_or(IN_ROUND, Ordering::AcqRel) & IN_ROUND == 0 {
             round.push(slot.waker.token);
         }
     }
@@ -440,18 +446,21 @@ mod tests {
 
     #[tokio::test]
     async fn a_job_that_is_woken_during_a_fan_out_waits_for_a_few_of_its_turns() {
-        let (workers, noted) = (Workers::start().unwrap(), Arc::default());
-        (0..1000).for_each(|job| workers.spawn(Noted(job, Arc::clone(&noted))));
-        workers.caught_up().await;
-        let wakers = noted.lock().unwrap().1.clone();
-        wake_in_bulk(|| wakers[..999].iter().for_each(Waker::wake_by_ref));
-        // The edge asks this at every tick.
-        workers.caught_up().await;
-        let mut turns = noted.lock().unwrap().0.split_off(1000);
-        let position = turns.iter().position(|job| *job == 999).unwrap();
-        assert!((101..=101 + BULK_TURNS).contains(&position), "{position}");
-        turns.remove(position);
-        assert_eq!(turns, Vec::from_iter(0..999));
+        // The second fan-out is for that job too.
+        for recipients in [999, 1000] {
+            let (workers, noted) = (Workers::start().unwrap(), Arc::default());
+            (0..1000).for_each(|job| workers.spawn(Noted(job, Arc::clone(&noted))));
+            workers.caught_up().await;
+            let wakers = noted.lock().unwrap().1.clone();
+            wake_in_bulk(|| wakers[..recipients].iter().for_each(Waker::wake_by_ref));
+            // The edge asks this at every tick.
+            workers.caught_up().await;
+            let mut turns = noted.lock().unwrap().0.split_off(1000);
+            let position = turns.iter().position(|job| *job == 999).unwrap();
+            assert!((101..=101 + BULK_TURNS).contains(&position), "{position}");
+            turns.remove(position);
+            assert_eq!(turns, Vec::from_iter(0..recipients));
+        }
     }
 
     #[tokio::test]
