@@ -25,13 +25,14 @@ impl Client {
     #[inline]
     pub(super) fn has_profile(&self, engine: &Engine, name: &str, io: &Io<'_>) -> bool {
         are_offered(engine) && {
-            self.has_profile.set(
-                self.has_profile
-                    .get()
-                    .or_else(|| has_profile(engine, account_of(name), io)),
-            );
+            let known = self.has_profile.get().or_else(|| {
+                let read = has_profile(engine, account_of(name), io);
+                // A session is restored before the row of its thing.
+                self.has_profile.set(read.filter(|_| !engine.is_restoring()));
+                read
+            });
             // While the row cannot be read, the things service is asked about each message.
-            self.has_profile.get().unwrap_or(true)
+            known.unwrap_or(true)
         }
     }
 }
