@@ -78,6 +78,7 @@ impl Evaluation<'_> {
     /// §8.9.2: applies the permitted changes and reports the others (§8.9.2.4).
     pub(crate) fn modify_affiliations(&mut self, changes: Vec<(BareJid, Option<Affiliation>)>) -> Answer {
         let mut node = self.node_to_change()?;
+        self.screen_management()?;
         let owners = node.row.owners.clone();
         let (mut undone, mut is_loss) = (Vec::new(), false);
         for (jid, to) in changes {

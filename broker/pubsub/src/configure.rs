@@ -25,6 +25,7 @@ impl Evaluation<'_> {
             return Ok(None);
         };
         let mut node = self.node_to_change()?;
+        self.screen_management()?;
         if form.kind != Kind::Submit {
             return Err(StanzaError::bad_request().into());
         }

@@ -37,6 +37,10 @@ impl Evaluation<'_> {
         if !(self.may_create() || (is_unowned && self.may_create_by_use())) {
             return Err(StanzaError::forbidden().into());
         }
+        // A gateway creates the topics that it subscribes to, and an open one keeps nobody out.
+        if !(is_unowned || (self.config.topics_are_open && self.leaves_unowned(configuration))) {
+            self.screen_management()?;
+        }
         let things = self.things_behind_right();
         let is_plain = configuration.is_none_or(|form| form.own_fields().next().is_none());
         let is_unowned = is_unowned || (is_plain && !things.is_empty() && self.is_under_rules());

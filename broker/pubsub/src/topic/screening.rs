@@ -82,29 +82,45 @@ impl Evaluation<'_> {
         let Some(engine) = self.topic.engine.filter(|_| !self.address.is_of_account()) else {
             return Ok(());
         };
-        let objects = |thing, role| {
-            self.topic
-                .things
-                .get(&thing)
-                .copied()
-                .ok_or(Refusal::AskThing(thing, role))
-        };
         let is_of_things = match thing_to_ask(engine, self.address.entity()) {
-            Some(thing) => objects(thing, Role::Shadow)?,
-            None if self
-                .commanded_thing()
-                .map_or(Ok(false), |thing| objects(thing, Role::Command))? =>
-            {
-                let denial = Denial::Command(Some(self.origin.bare_str().into()));
-                return Err(self.labels.denial.insert(denial).error().into());
+            Some(thing) => self.objects(thing, Role::Shadow)?,
+            None => {
+                self.screen_command()?;
+                is_for_service(self.address.node.as_str()) && has_things_service(engine)
             }
-            None => is_for_service(self.address.node.as_str()) && has_things_service(engine),
         };
         let target = Target::TopicOfThings(is_of_things);
         match may_write(&Facts::without_rows(self.config), &self.requester(), (), &target).map(drop) {
             Ok(()) => Ok(()),
             Err(denial) => Err(self.labels.denial.insert(denial).error().into()),
         }
+    }
+
+    /// Checks that the requester may choose the node's configuration and affiliations. At a thing's command topic, whoever
+    /// does could keep the owner's commands from it.
+    ///
+    /// # Errors
+    /// As [`Self::screen`].
+    pub(crate) fn screen_management(&mut self) -> Result<(), Refusal> {
+        match self.address.is_of_account() || self.is_admin() {
+            true => Ok(()),
+            false => self.screen_command(),
+        }
+    }
+
+    fn screen_command(&mut self) -> Result<(), Refusal> {
+        if let Some(thing) = self.commanded_thing()
+            && self.objects(thing, Role::Command)?
+        {
+            let denial = Denial::Command(Some(self.origin.bare_str().into()));
+            return Err(self.labels.denial.insert(denial).error().into());
+        }
+        Ok(())
+    }
+
+    fn objects(&self, thing: BareJid, role: Role) -> Result<bool, Refusal> {
+        let known = self.topic.things.get(&thing).copied();
+        known.ok_or(Refusal::AskThing(thing, role))
     }
 
     /// The account that the node names, if a profile sends commands there and the publisher can be told of a refusal.

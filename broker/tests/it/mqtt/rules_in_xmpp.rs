@@ -30,7 +30,7 @@ fn ruled(text: &str) -> World {
     world
 }
 
-pub(super) fn form(fields: &[(&str, &str)]) -> String {
+pub(crate) fn form(fields: &[(&str, &str)]) -> String {
     let field = |(var, value): &(&str, &str)| format!("<field var='{var}'><value>{value}</value></field>");
     let fields: String = fields.iter().map(field).collect();
     format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>")

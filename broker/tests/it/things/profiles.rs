@@ -2,7 +2,8 @@
 
 use super::{CLAIM, REGISTER, SERVICE, has, iq, stanzas};
 use crate::mqtt::rules::{apply_row, ask};
-use crate::mqtt::{NOTHING, desk, desks, message, options, retained, with_will, world_of};
+use crate::mqtt::rules_in_xmpp::{creation, form};
+use crate::mqtt::{NOTHING, desk, desks, lasting, message, options, retained, with_will, world_of};
 use crate::operations::restored;
 use crate::world::World;
 use heronry_broker::policy::{Action, CatalogueRow, LabelRow, PolicyRow, Question, RulesQuery};
@@ -838,6 +839,53 @@ fn a_command_over_xmpp_is_answered_as_it_ends() {
     assert_eq!(outcome(&mut world, "cy", "cmnd/nobody/POWER"), (true, 0));
     allow(&mut world, "canControl", true, "");
     assert_eq!(outcome(&mut world, "cy", "cmnd/ann/POWER"), (true, 1));
+}
+
+#[test]
+fn a_stranger_closes_no_command_topic() {
+    let (mut world, lamp) = claimed("profile='tasmota'", "cmnd/ann/#");
+    let (topic, closed) = ("cmnd/ann/POWER", [("pubsub#access_model", "whitelist")]);
+    for fields in [&closed[..], &[]] {
+        has(&world.pubsub("cy", "set", &creation(topic, fields)), "<forbidden ");
+    }
+    has(
+        &world.pubsub("cy", "set", &creation(topic, &[("heronry#topic", "1")])),
+        "type='result'",
+    );
+    let outcast = "<affiliation jid='ann@example.org' affiliation='outcast'/>";
+    for (name, content) in [("configure", &*form(&closed)), ("affiliations", outcast)] {
+        let request = format!("<{name} node='{topic}'>{content}</{name}>");
+        has(&world.pubsub("cy", "owner", &request), "<forbidden ");
+    }
+    let owner = world.client("bob/c");
+    world.publish(owner, message(topic, "ON", 1));
+    assert_eq!(world.got(lamp), ["cmnd/ann/POWER ON"]);
+    has(
+        &world.pubsub("bob", "set", &creation("cmnd/ann/Dimmer", &closed)),
+        "type='result'",
+    );
+}
+
+#[test]
+fn a_restored_session_hears_only_those_who_may_control_its_thing() {
+    let (mut world, _) = claimed("profile='tasmota'", "other");
+    let lamp = world.client_with("ann/lamp", lasting(9000));
+    world.subscribe(lamp, "cmnd/ann/#", options(1));
+    world.leave_silently(lamp);
+    let both_command = |world: &mut World| {
+        for user in ["bob", "cy"] {
+            let client = world.client(&format!("{user}/c"));
+            world.publish(client, message("cmnd/ann/Backlog", user, 1));
+        }
+    };
+    allow(&mut world, "canControl", true, "");
+    both_command(&mut world);
+    allow(&mut world, "canControl", false, "");
+    let empty = with_profiles(World::of(Topology::Apart, 1, Vec::new()));
+    let mut world = restored::restore_into(empty, &restored::rows(&world));
+    let lamp = world.client_with("ann/lamp", lasting(9000));
+    both_command(&mut world);
+    assert_eq!(world.got(lamp), ["cmnd/ann/Backlog bob"; 2]);
 }
 
 #[test]
