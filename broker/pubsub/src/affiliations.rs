@@ -170,6 +170,11 @@ impl Evaluation<'_> {
                 Affiliation::None if !node.config.lets_anybody_in() || !self.is_open_to(node, &found.jid) => {
                     self.expel(node, &found)?;
                 }
+                Affiliation::None if !found.row.pending && self.admits_by_rules(node, &found.jid)? => {
+                    (found.row.is_by_rules, node.state.has_had_office) = (true, true);
+                    self.put_subscription(node, &found);
+                    self.follow(node, &found)?;
+                }
                 _ => self.review_office(node, &mut found)?,
             }
         }

@@ -2,18 +2,24 @@
 //!
 //! The rows of such a subscription are marked, in the node's shard and in the subscriber's. It counts only while the
 //! account is an administrator. The mark goes when the node admits the account anyway.
+//!
+//! A subscription to a node that only access rules open is marked in the same way, and counts while the domain has rules.
 
 use super::access::Found;
 use super::evaluation::{Evaluation, Node};
+use super::rows::{NodeRow, node_key};
+use super::rules;
 use heronry_broker_engine::engine::Config;
 use heronry_broker_engine::engine::rights::{Audience, Content, Facts, Party, Standing, may_read};
+use heronry_broker_engine::link::pubsub::SubscriberRow;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 
-/// Whether a subscription of this address, with or without the mark, gives a right at a node of this service.
+/// Whether a subscription of this address, with or without a mark, gives a right at a node of this service.
 #[inline]
-pub(super) fn counts(config: &Config, service: &BareJid, subscriber: &Jid, is_by_office: bool) -> bool {
-    !is_by_office || admits(config, subscriber, Audience::Office(service.domain()))
+pub(super) fn counts(config: &Config, service: &BareJid, subscriber: &Jid, row: &SubscriberRow) -> bool {
+    let needs_office = row.is_by_office || (row.is_by_rules && !rules::is_enforced(config, service));
+    !needs_office || admits(config, subscriber, Audience::Office(service.domain()))
 }
 
 fn admits(config: &Config, reader: &Jid, audience: Audience<'_>) -> bool {
@@ -25,9 +31,33 @@ fn admits(config: &Config, reader: &Jid, audience: Audience<'_>) -> bool {
 }
 
 impl Evaluation<'_> {
-    /// Whether a subscription is approved, and has not outlived the office that allowed it.
+    /// Whether a subscription is approved, and has not outlived the office or the rules that allowed it.
     pub(super) fn is_in_force(&self, found: &Found) -> bool {
-        !found.row.pending && counts(self.config, &self.address.service, &found.jid, found.row.is_by_office)
+        let marks = SubscriberRow {
+            is_by_office: found.row.is_by_office,
+            is_by_rules: found.row.is_by_rules,
+            ..SubscriberRow::default()
+        };
+        !found.row.pending && counts(self.config, &self.address.service, &found.jid, &marks)
+    }
+
+    /// Whether the node as it is stored would not admit an account that it admits under access rules.
+    pub(super) fn admits_by_rules(&self, node: &Node, jid: &Jid) -> Result<bool, StanzaError> {
+        let is_opened = node.row.is_unowned || !self.is_open_without_rules(node, jid);
+        if !(is_opened && self.is_under_rules() && self.admits_without_office(node, jid)?) {
+            return Ok(false);
+        }
+        let stored = self.rows.read::<NodeRow>(&node_key(self.address))?;
+        let standing = Standing {
+            access_model: stored
+                .as_ref()
+                .unwrap_or(&node.row)
+                .config_within(self.limits())
+                .access_model(),
+            is_of_open_domain: self.is_open_without_rules(node, jid),
+            ..node.standing_of(self.affiliation(node, &jid.to_bare())?)
+        };
+        Ok(!admits(self.config, jid, Audience::Node(standing)))
     }
 
     /// Whether the requester subscribes its own account, and may do so only as an administrator.
@@ -55,7 +85,8 @@ impl Evaluation<'_> {
 
     /// Takes the mark off a subscription if the node admits its account anyway.
     pub(super) fn review_office(&mut self, node: &Node, found: &mut Found) -> Result<(), StanzaError> {
-        match found.row.is_by_office && self.admits_without_office(node, &found.jid)? {
+        let is_marked = found.row.is_by_office || (found.row.is_by_rules && !self.admits_by_rules(node, &found.jid)?);
+        match is_marked && self.admits_without_office(node, &found.jid)? {
             true => self.clear_office(node, found),
             false => Ok(()),
         }
@@ -63,18 +94,22 @@ impl Evaluation<'_> {
 
     /// Takes the mark off a subscription.
     pub(super) fn clear_office(&mut self, node: &Node, found: &mut Found) -> Result<(), StanzaError> {
-        (found.row.is_by_office, found.row.is_office_checked) = (false, true);
+        (
+            found.row.is_by_office,
+            found.row.is_by_rules,
+            found.row.is_office_checked,
+        ) = (false, false, true);
         self.put_subscription(node, found);
         self.follow(node, found)
     }
 
-    /// Ends the subscriptions of an address that have outlived its office, so that a new request replaces them.
+    /// Ends the subscriptions of an address that have outlived its office or the rules, so that a new request replaces them.
     pub(super) fn end_dismissed(&mut self, node: &mut Node, jid: &Jid) -> Result<(), StanzaError> {
         if !node.state.has_had_office {
             return Ok(());
         }
         for found in self.subscriptions_at(node, jid)? {
-            if found.row.is_by_office && !self.is_in_force(&found) {
+            if !found.row.pending && !self.is_in_force(&found) {
                 self.end_subscription(node, &found)?;
                 self.put_state(node);
             }

@@ -41,6 +41,7 @@ impl Evaluation<'_> {
             since: node.state.sequence,
             last_on_presence: false,
             is_by_office: false,
+            is_by_rules: false,
         };
         let follow = PubsubEffect::Follow {
             address: self.address.clone(),

@@ -19,7 +19,8 @@ impl Evaluation<'_> {
         let knows = self.feature_level >= heronry_broker_engine::levels::RECONFIGURATION;
         // §14.3: a subscriber that has lost access gets no more notifications.
         let recheck = node.config.admits_others_than(before) && !node.config.lets_anybody_in();
-        let may_spare_office = node.state.has_had_office && node.config.admits_others_than(before);
+        let may_spare_office =
+            node.state.has_had_office && (node.config.admits_others_than(before) || node.row.is_unowned);
         let follow =
             knows && node.state.subscriptions > 0 && (sends(&node.config) != sends(before) || may_spare_office);
         let admit = knows && self.is_opened(node);

@@ -129,6 +129,7 @@ impl Evaluation<'_> {
     /// §8.4.
     pub(crate) fn delete_node(&mut self, redirect: Option<String>) -> Answer {
         let mut node = self.owned_node()?;
+        self.screen_management()?;
         self.remove_node(&mut node, redirect)?;
         Ok(None)
     }

@@ -154,7 +154,7 @@ pub struct StateRow {
     /// No publish of this generation has had more than one item, so an item's place follows from its sequence number.
     #[prost(bool, tag = "13")]
     pub(crate) one_each: bool,
-    /// Some subscription has been allowed by [office](super::office) alone.
+    /// Some subscription has been allowed by [office](super::office) or by access rules alone.
     #[prost(bool, tag = "14")]
     pub(crate) has_had_office: bool,
     /// It has sent an [exclusion](super::exclusions), which a new right has to amend.
@@ -271,6 +271,9 @@ pub(crate) struct SubscriptionRow {
     /// That has been checked, which older programs did not do.
     #[prost(bool, tag = "7")]
     pub(crate) is_office_checked: bool,
+    /// Its node has admitted it only because access rules [open](super::unowned) that.
+    #[prost(bool, tag = "8")]
+    pub(crate) is_by_rules: bool,
 }
 
 /// An item.
@@ -417,6 +420,7 @@ impl SubscriptionRow {
             since: self.since,
             last_on_presence: config.send_last_published_item() == super::SendLast::OnSubAndPresence,
             is_by_office: self.is_by_office,
+            is_by_rules: self.is_by_rules,
         }
     }
 }

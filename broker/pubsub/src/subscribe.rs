@@ -161,7 +161,9 @@ impl Evaluation<'_> {
         let found = &mut found.clone();
         found.row.is_by_office = self.subscribes_by_office(node, &found.jid)?;
         found.row.is_office_checked = true;
-        node.state.has_had_office |= found.row.is_by_office;
+        found.row.is_by_rules =
+            found.jid.bare_str() == self.origin.bare_str() && self.admits_by_rules(node, &found.jid)?;
+        node.state.has_had_office |= found.row.is_by_office || found.row.is_by_rules;
         let shard = self.config.shard_of_jid(&found.jid);
         node.state
             .follow(&self.config.map, shard, found.jid.as_str(), &found.subid);

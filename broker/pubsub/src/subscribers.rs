@@ -122,6 +122,7 @@ impl Evaluation<'_> {
     /// §8.8.2: applies the permitted changes and reports the others (§8.8.2.4).
     pub(crate) fn modify_subscriptions(&mut self, changes: Vec<SubscriptionChange>) -> Answer {
         let mut node = self.owned_node()?;
+        self.screen_management()?;
         let mut undone = Vec::new();
         for change in changes {
             let Some(to) = change.to else { continue };
@@ -176,7 +177,8 @@ impl Evaluation<'_> {
                 Ok(true)
             }
             (SubscriptionState::Subscribed, Some(mut found))
-                if found.row.is_by_office && found.jid.bare_str() != self.origin.bare_str() =>
+                if (found.row.is_by_office || found.row.is_by_rules)
+                    && found.jid.bare_str() != self.origin.bare_str() =>
             {
                 self.clear_office(node, &mut found).map(|()| true)
             }

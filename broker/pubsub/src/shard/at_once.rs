@@ -88,6 +88,7 @@ impl PubsubService<'_> {
         };
         if !options.is_plain()
             || subscriber.row.is_by_office
+            || !crate::office::counts(self.engine.config(), &notify.address.service, jid, &subscriber.row)
             || self.engine.config().is_foreign(jid)
             || self.engine.blocks(&account, service, io)
         {

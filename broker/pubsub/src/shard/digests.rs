@@ -176,16 +176,17 @@ impl PubsubService<'_> {
         let stanza = Arc::new(stanza.with_to(jid.clone()));
         let subscriber = shard_key(Table::PubsubSubscriber, self.engine.own_slot(), name);
         let subscriber = self.engine.rows(io).row(&subscriber).ok().flatten();
-        let subscriber = subscriber.and_then(|row| SubscriberRow::decode(row).ok());
-        let is_by_office = subscriber.is_some_and(|row| row.is_by_office);
+        let subscriber = subscriber
+            .and_then(|row| SubscriberRow::decode(row).ok())
+            .unwrap_or_default();
         let service = stanza.from.as_ref().map(Jid::to_bare);
-        if service.is_some_and(|service| !office::counts(self.engine.config(), &service, jid, is_by_office)) {
+        if service.is_some_and(|service| !office::counts(self.engine.config(), &service, jid, &subscriber)) {
             return;
         }
         if self.engine.config().is_foreign(jid) {
             return self.engine.durably(transaction, stanza, io);
         }
-        let Some(options) = subscriber.and_then(|row| row.options) else {
+        let Some(options) = subscriber.options else {
             return;
         };
         let engine = &mut *self.engine;

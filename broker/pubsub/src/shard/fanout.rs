@@ -157,8 +157,7 @@ impl PubsubService<'_> {
         let mut has_lost_office = false;
         for subscriber in subscriptions {
             let options = subscriber.options();
-            let (service, is_by_office) = (&notify.address.service, subscriber.row.is_by_office);
-            let counts = office::counts(self.engine.config(), service, jid, is_by_office);
+            let counts = office::counts(self.engine.config(), &notify.address.service, jid, &subscriber.row);
             if notify.ends {
                 anyway = true;
                 has_lost_office |= !counts;

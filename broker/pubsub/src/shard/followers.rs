@@ -85,7 +85,7 @@ impl PubsubService<'_> {
                 let row = SubscriberRow::decode(row).ok();
                 let was_there = |row: &SubscriberRow| notified.number == 0 || row.since < notified.number;
                 row.filter(was_there)
-                    .filter(|row| office::counts(self.engine.config(), &address.service, jid, row.is_by_office))
+                    .filter(|row| office::counts(self.engine.config(), &address.service, jid, row))
                     .is_some_and(|row| row.options.unwrap_or_default().wants(&way))
             };
             rows.unwrap_or_default().into_iter().any(has_it)

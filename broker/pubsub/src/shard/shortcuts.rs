@@ -75,6 +75,7 @@ impl PubsubService<'_> {
         if !options.deliver
             || !options.is_plain()
             || subscriber.row.is_by_office
+            || subscriber.row.is_by_rules
             || self.engine.config().is_foreign(jid)
         {
             return None;

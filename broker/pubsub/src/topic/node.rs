@@ -106,10 +106,14 @@ impl Evaluation<'_> {
     /// Whether *open* includes this address. A topic is open to its own domain and to components, or to all that
     /// access rules let in.
     pub(crate) fn is_open_to(&self, node: &Node, jid: &Jid) -> bool {
+        self.is_open_without_rules(node, jid) || self.is_under_rules()
+    }
+
+    /// As [`Self::is_open_to`], if the domain had no rules.
+    pub(crate) fn is_open_without_rules(&self, node: &Node, jid: &Jid) -> bool {
         let domain = jid.domain();
         let is_account = || !jid.local().is_some_and(is_temporary);
         !node.config.topic
-            || self.is_under_rules()
             || (self.config.domain_of(self.address.service.domain()) == Some(domain) && is_account())
             || self.config.component(domain).is_some()
     }

@@ -96,7 +96,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Checks that the requester may choose the node's configuration and affiliations. At a thing's command topic, whoever
+    /// Checks that the requester may configure or delete the node, or choose its readers. At a thing's command topic, whoever
     /// does could keep the owner's commands from it.
     ///
     /// # Errors

@@ -297,6 +297,31 @@ fn a_node_with_an_access_model_needs_both_and_a_closed_topic_closes_again() {
 }
 
 #[test]
+fn a_subscription_that_only_rules_have_allowed_is_silent_without_them() {
+    for are_open in [false, true] {
+        let mut world = world();
+        world.configure(|config| config.topics_are_open = are_open);
+        apply(&mut world, EVERYTHING);
+        let (publisher, users) = (world.client("ann/c"), ["ann", "bob", "cy"]);
+        world.publish(publisher, message("t", "first", 1));
+        for user in users {
+            world.stanza(user, "<presence/>");
+            world.follows(user, "t", &[]);
+        }
+        let hearers = |world: &mut World| {
+            world.publish(publisher, message("t", "news", 1));
+            users.map(|user| world.stanzas_of(user).contains(">news<"))
+        };
+        assert_eq!(hearers(&mut world), [true; 3]);
+        apply(&mut world, "");
+        assert_eq!(hearers(&mut world), [true, are_open, are_open]);
+        let member = "<affiliations node='t'><affiliation jid='cy@example.org' affiliation='member'/></affiliations>";
+        assert_has(&world.pubsub("ann", "owner", member), DONE);
+        assert_eq!(hearers(&mut world), [true, are_open, true]);
+    }
+}
+
+#[test]
 fn collections_aggregators_and_attachments_reveal_no_other_topic() {
     let mut world = ruled(&format!("{READERS}\nallow publish who=bob topics=t/#,hidden/own"));
     give_role(&mut world, "bob", "reader");
@@ -371,7 +396,7 @@ fn an_aggregator_follows_the_roles_of_its_account_through_a_split_and_a_restore(
     adds(&mut world, 2, 1);
 
     let mut restored = restored::restore(&restored::rows(&world));
-    restored.devices = world_of(Topology::Apart, 1).devices;
+    restored.devices = std::mem::take(&mut world_of(Topology::Apart, 1).devices);
     conversation::play(&desks(), &mut restored).unwrap();
     world.split(6);
     world.get_over_split();

@@ -853,7 +853,15 @@ fn a_stranger_closes_no_command_topic() {
         "type='result'",
     );
     let outcast = "<affiliation jid='ann@example.org' affiliation='outcast'/>";
-    for (name, content) in [("configure", &*form(&closed)), ("affiliations", outcast)] {
+    for (name, content) in [
+        ("configure", &*form(&closed)),
+        ("affiliations", outcast),
+        (
+            "subscriptions",
+            "<subscription jid='ann@example.org' subscription='none'/>",
+        ),
+        ("delete", "<redirect uri='xmpp:example.org'/>"),
+    ] {
         let request = format!("<{name} node='{topic}'>{content}</{name}>");
         has(&world.pubsub("cy", "owner", &request), "<forbidden ");
     }

@@ -87,6 +87,9 @@ pub struct SubscriberRow {
     /// It is notified only while its account administers the service.
     #[prost(bool, tag = "4")]
     pub is_by_office: bool,
+    /// It is notified only while access rules open its node. Older programs neither set nor read it.
+    #[prost(bool, tag = "5")]
+    pub is_by_rules: bool,
 }
 
 impl Eq for SubscriberRow {}

@@ -362,6 +362,7 @@ mod tests {
                     since: 3,
                     last_on_presence: true,
                     is_by_office: true,
+                    is_by_rules: true,
                 },
             },
             PubsubEffect::Unfollow {
