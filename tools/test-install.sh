@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 checkout=$PWD
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-# Profile, flags and directory of `make run`, so that most libraries are not compiled again.
+# Profile, flags and directory of `make run`, so that Cargo may reuse what it has built. It compiles the broker again.
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 export CARGO_TARGET_DIR RUSTFLAGS=${RUSTFLAGS:-}
 
