@@ -16,6 +16,7 @@ use heronry_broker_engine::engine::{Config, Engine, Io};
 use heronry_broker_engine::identity::{Identity, SessionIdentity};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::address::{NodeAddress, NodeId};
+use heronry_broker_engine::link::mqtt::peer::account_of;
 use heronry_broker_engine::policy::{Action as Right, Attempt, Owners};
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -181,7 +182,7 @@ impl Evaluation<'_> {
             return Ok(true);
         }
         let (address, identity) = match &node.row.reader {
-            Some(reader) => (&reader.address, self.present_identity(reader)?),
+            Some(reader) => (&reader.address, self.present_identity(node, reader)?),
             None => (&node.row.creator, None),
         };
         let reader = Party::named(address, identity.as_ref());
@@ -190,19 +191,36 @@ impl Evaluation<'_> {
     }
 
     /// The identity that an aggregator's reader would have now. A shard that lacks the account's asks for it.
-    fn present_identity(&mut self, reader: &ReaderRow) -> Result<Option<Identity>, StanzaError> {
-        let Some(given) = &reader.given else {
+    fn present_identity(&mut self, node: &Node, reader: &ReaderRow) -> Result<Option<Identity>, StanzaError> {
+        let account = account_of(&reader.address);
+        let is_account = || Jid::parse(account).is_ok_and(|jid| self.config.is_account(&jid));
+        if reader.given.is_none() && !(self.feature_level >= levels::DELEGATION && is_account()) {
             return Ok(reader.identity.clone());
-        };
-        let account = reader.address.split('/').next().unwrap_or_default();
+        }
         let key = Delegation::key(self.own_slot(), account);
         let copy = self.rows.read::<Delegation>(&key)?;
         if copy.is_none() {
             self.rows.put(key, &Delegation::default());
             self.effects.push(NodeEffect::ReadAs(account.to_owned()));
         }
-        let present = copy.and_then(|copy| copy.identity).map(|own| own.with(given));
-        Ok(present.or_else(|| reader.identity.clone()))
+        match (copy.and_then(|copy| copy.identity), &reader.given) {
+            (Some(own), Some(given)) => return Ok(Some(own.with(given))),
+            (Some(own), None) => self.note_given(node.clone(), &own),
+            (None, _) => {}
+        }
+        Ok(reader.identity.clone())
+    }
+
+    /// Completes the reader of an older aggregator: what its account does not have counts as given by its login.
+    fn note_given(&mut self, mut node: Node, own: &Identity) {
+        if let Some(reader) = &mut node.row.reader {
+            let given = reader.given.insert(reader.identity.clone().unwrap_or_default());
+            given.roles.retain(|role| !own.roles.contains(role));
+            given
+                .attributes
+                .retain(|name, value| own.attributes.get(name) != Some(value));
+            self.put_node(&node);
+        }
     }
 
     fn needs_at(&mut self, right: Right, node: &NodeId) -> Result<(), StanzaError> {

@@ -35,7 +35,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// Whether other shards act with the account's identity: they host its fleet, or its aggregators.
-    pub(super) fn is_spread(&self, account: &BareJid, io: &Io<'_>) -> bool {
+    pub(crate) fn is_spread(&self, account: &BareJid, io: &Io<'_>) -> bool {
         self.hooks.client_index().is_fleet(account.as_str())
             || matches!(self.engine.account(account, io), Ok(Some(row)) if row.is_delegated)
     }

@@ -169,7 +169,7 @@ impl<H: Hooks> Registrar<'_, H> {
                 .engine
                 .bounce(index, frame, request, StanzaError::bad_request(), io);
         }
-        let is_fleet = self.hooks.client_index().is_fleet(account.as_str());
+        let is_spread = self.router().is_spread(&account, io);
         let mut transaction = Transaction::of(&account);
         let reply = Arc::new(request.result(None));
         self.engine.answer_to(&mut transaction, index, frame, reply, io);
@@ -177,8 +177,8 @@ impl<H: Hooks> Registrar<'_, H> {
             io.out.push(Output::Count(Event::Account("removed")));
         }
         // The answer and the end of the stream wait until all shards have ended the account's MQTT clients, and the
-        // rights by its things.
-        let waits = is_fleet || self.engine.shares_owners();
+        // rights by its things and of its aggregators.
+        let waits = is_spread || self.engine.shares_owners();
         let is_held = |effect: &mut Effect| waits && matches!(effect, Effect::Edge(..));
         for effect in transaction.effects.extract_if(.., is_held).collect::<Vec<_>>() {
             if let Effect::Edge(edge, message) = &effect {
