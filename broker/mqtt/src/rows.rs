@@ -84,11 +84,15 @@ pub(super) struct ProgressRow {
 }
 
 pub(super) fn client_key(engine: &Engine, table: Table, client: &str, rest: &[u8]) -> Key {
-    let slot = match jid::slot(account_of(client)) {
+    named_key(slot_of_client(engine, client), table, client, rest)
+}
+
+/// The slot of a [`client_key`].
+pub(super) fn slot_of_client(engine: &Engine, client: &str) -> u16 {
+    match jid::slot(account_of(client)) {
         slot if engine.config().map.shard_of(slot) == engine.id() => slot,
         _ => jid::slot(client),
-    };
-    named_key(slot, table, client, rest)
+    }
 }
 
 /// The client of a [`client_key`], and the rest.

@@ -91,7 +91,7 @@ impl Evaluation<'_> {
                 let was_told = self.is_told(&node, &jid)?;
                 self.affiliate(&mut node, &jid, from, to)?;
                 match reads(&node, to) {
-                    true => self.readmit(&mut node, &jid),
+                    true => self.readmit(&mut node, &jid, to),
                     false => is_loss |= reads(&node, from),
                 }
                 if !was_told && self.is_told(&node, &jid)? {

@@ -33,6 +33,7 @@ impl Evaluation<'_> {
         self.note_max_items(&mut node, Some(form));
         let before = std::mem::take(&mut node.config);
         node.config = self.configured(&before, form)?;
+        node.row.is_open_by_rules &= node.config.access_model() == AccessModel::Open;
         self.may_lower_clearance(&node, &before)?;
         self.note_reader(&mut node);
         self.relate(&mut node, &Kinship::of(form)?, false)?;

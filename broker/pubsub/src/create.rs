@@ -170,6 +170,7 @@ impl Evaluation<'_> {
                 has_own_max_items: None,
                 has_own_payload_size: false,
                 incarnation,
+                is_open_by_rules: false,
                 is_state: false,
                 is_unowned: false,
                 owners: vec![creator.to_string()],

@@ -2,7 +2,7 @@
 
 use super::access::Found;
 use super::evaluation::{Evaluation, Node, NodeEffect};
-use heronry_broker_engine::engine::rights::{Accounts, Exclusion};
+use heronry_broker_engine::engine::rights::{Accounts, Affiliation, Exclusion};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
 use heronry_xmpp::jid::BareJid;
@@ -20,19 +20,25 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Gives an account what still waits for it from an expelled subscription.
-    pub(crate) fn readmit(&mut self, node: &mut Node, account: &BareJid) {
-        if node.state.has_excluded {
+    /// Gives an account that reads with this affiliation what still waits for it from a former subscription.
+    pub(crate) fn readmit(&mut self, node: &mut Node, account: &BareJid, affiliation: Affiliation) {
+        if node.state.has_excluded || node.state.has_had_office {
+            let readers = match affiliation {
+                Affiliation::None if node.row.is_open_by_rules => Accounts::by_rules(),
+                _ => Accounts::default(),
+            };
             let shard = self.config.shard_of(account.as_str());
-            self.send_exclusion(node, (shard, account.as_str()), Accounts::default(), true);
+            self.send_exclusion(node, (shard, account.as_str()), readers, true);
         }
     }
 
     /// Tells the shards with MQTT subscribers who the node's readers are after a change. `is_loss`: some are none any more.
     pub(crate) fn announce_readers(&mut self, node: &mut Node, is_loss: bool) -> Result<(), StanzaError> {
-        if is_loss || node.state.has_excluded {
+        // Messages that only access rules have allowed may wait for a reader that has a right of its own now.
+        let is_news = is_loss || (node.config.topic && !self.config.topics_are_open);
+        if is_news || node.state.has_excluded {
             for (shard, readers) in self.readers_by_shard(node)? {
-                self.send_exclusion(node, (shard, ""), readers, !is_loss);
+                self.send_exclusion(node, (shard, ""), readers, !is_news);
             }
         }
         Ok(())

@@ -7,10 +7,10 @@
 
 use super::access::Found;
 use super::evaluation::{Evaluation, Node};
-use super::rows::{NodeRow, node_key};
+use super::rows::subscriptions_prefix;
 use super::rules;
 use heronry_broker_engine::engine::Config;
-use heronry_broker_engine::engine::rights::{Audience, Content, Facts, Party, Standing, may_read};
+use heronry_broker_engine::engine::rights::{AccessModel, Audience, Content, Facts, Party, Standing, may_read};
 use heronry_broker_engine::link::pubsub::SubscriberRow;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -41,19 +41,17 @@ impl Evaluation<'_> {
         !found.row.pending && counts(self.config, &self.address.service, &found.jid, &marks)
     }
 
-    /// Whether the node as it is stored would not admit an account that it admits under access rules.
+    /// Whether the node admits an account only because there are access rules.
     pub(super) fn admits_by_rules(&self, node: &Node, jid: &Jid) -> Result<bool, StanzaError> {
-        let is_opened = node.row.is_unowned || !self.is_open_without_rules(node, jid);
+        let is_opened = node.row.is_open_by_rules || !self.is_open_without_rules(node, jid);
         if !(is_opened && self.is_under_rules() && self.admits_without_office(node, jid)?) {
             return Ok(false);
         }
-        let stored = self.rows.read::<NodeRow>(&node_key(self.address))?;
         let standing = Standing {
-            access_model: stored
-                .as_ref()
-                .unwrap_or(&node.row)
-                .config_within(self.limits())
-                .access_model(),
+            access_model: match node.row.is_open_by_rules {
+                true => AccessModel::Whitelist,
+                false => node.config.access_model(),
+            },
             is_of_open_domain: self.is_open_without_rules(node, jid),
             ..node.standing_of(self.affiliation(node, &jid.to_bare())?)
         };
@@ -83,8 +81,25 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Takes the mark off a subscription if the node admits its account anyway.
+    /// Has the subscriptions to a node that only access rules open [reviewed](Self::review_office), once.
+    #[inline]
+    pub(super) fn check_rules(&mut self, node: &mut Node) -> Result<(), StanzaError> {
+        if !node.row.is_open_by_rules || node.state.is_rules_checked || node.state.subscriptions == 0 {
+            return Ok(());
+        }
+        (node.state.is_rules_checked, node.state.has_had_office) = (true, true);
+        let all = subscriptions_prefix(self.address, node.incarnation());
+        self.leave_over(node, |leftover| leftover.follow = Some(all))
+    }
+
+    /// Takes the mark off a subscription if the node admits its account anyway. One of an older program gets it, if only
+    /// access rules allow it.
     pub(super) fn review_office(&mut self, node: &Node, found: &mut Found) -> Result<(), StanzaError> {
+        if !found.row.is_office_checked && !found.row.pending && self.admits_by_rules(node, &found.jid)? {
+            (found.row.is_by_rules, found.row.is_office_checked) = (true, true);
+            self.put_subscription(node, found);
+            return self.follow(node, found);
+        }
         let is_marked = found.row.is_by_office || (found.row.is_by_rules && !self.admits_by_rules(node, &found.jid)?);
         match is_marked && self.admits_without_office(node, &found.jid)? {
             true => self.clear_office(node, found),

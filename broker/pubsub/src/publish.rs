@@ -87,6 +87,7 @@ impl Evaluation<'_> {
         self.protect_states()?;
         let label = self.label_for(node, items)?;
         self.keeps_up(node)?;
+        self.check_rules(node)?;
         let may_store = self.tracker().may_store()?;
         let items_max = self.items_max(node);
         if node.config.persist_items && items.len() as u64 > items_max && self.keep(node).is_none() {

@@ -58,6 +58,9 @@ pub(crate) struct NodeRow {
     /// Its creator has it only as the owner of a thing.
     #[prost(message, optional, boxed, tag = "112")]
     pub(crate) tenure: Option<Box<TenureRow>>,
+    /// Its access model is *open* only while the domain has access rules. Older programs neither set nor read it.
+    #[prost(bool, tag = "113")]
+    pub(crate) is_open_by_rules: bool,
     /// The broker has published a device's state here. Not below feature level 14.
     #[prost(bool, tag = "270")]
     pub(crate) is_state: bool,
@@ -83,7 +86,7 @@ pub(crate) struct ReaderRow {
     /// Its roles and attributes at that time. They count until its account's shard has reported the present ones.
     #[prost(message, optional, tag = "2")]
     pub(crate) identity: Option<Identity>,
-    /// Those among them that its login has given. `None` from below feature level 21: all of them stay then.
+    /// Those among them that its login has given. `None` from below feature level 21, and for a foreign address.
     #[prost(message, optional, tag = "3")]
     pub(crate) given: Option<Identity>,
 }
@@ -160,6 +163,9 @@ pub struct StateRow {
     /// It has sent an [exclusion](super::exclusions), which a new right has to amend.
     #[prost(bool, tag = "109")]
     pub(crate) has_excluded: bool,
+    /// Its subscriptions from older programs have been marked if only access rules allow them, or that is under way.
+    #[prost(bool, tag = "113")]
+    pub(crate) is_rules_checked: bool,
     /// `None` at the nodes of accounts, and at those from below [`heronry_broker_engine::levels::USAGE`] until their review.
     #[prost(message, optional, tag = "25")]
     pub usage: Option<UsageRow>,

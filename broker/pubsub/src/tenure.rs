@@ -71,6 +71,7 @@ impl Evaluation<'_> {
             .owned_since(&tenure.thing)
             .is_none_or(|since| since > incarnation);
         if tenure.has_ended {
+            let was_closed = !node.config.lets_anybody_in();
             let default = Config {
                 max_items: node.config.max_items,
                 ..Config::of_service(self.limits())
@@ -80,6 +81,7 @@ impl Evaluation<'_> {
                 false => default,
             };
             node.disown();
+            node.row.is_open_by_rules = was_closed;
         }
     }
 

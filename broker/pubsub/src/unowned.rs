@@ -2,7 +2,8 @@
 //!
 //! Rows keep the creator as the owner, as they do without rules, since quotas and the removal of accounts find a node
 //! that way. An unowned node is *read* as open and without that owner. So the topics from before the rules need no
-//! review, and are as they were when the rules are removed.
+//! review, and are as they were when the rules are removed. A private topic that is stored as it was read has a mark,
+//! by which it closes again.
 
 use super::config::{AccessModel, Config, PublishModel};
 use super::evaluation::{Evaluation, Node};
@@ -17,7 +18,19 @@ impl Node {
     /// Opens the node to all that the rules allow, and takes an owner's powers from its creator.
     pub(super) fn disown(&mut self) {
         self.row.is_unowned = true;
+        self.row.is_open_by_rules |= self.config.access_model() != AccessModel::Open;
         self.config = opened(std::mem::take(&mut self.config));
+    }
+
+    /// Undoes [`Self::disown`].
+    fn reown(&mut self) {
+        self.row.is_unowned = false;
+        if std::mem::take(&mut self.row.is_open_by_rules) {
+            self.config.set_access_model(AccessModel::Whitelist);
+            if self.config.publish_model() == PublishModel::Open {
+                self.config.set_publish_model(PublishModel::Publishers);
+            }
+        }
     }
 
     /// The affiliation that counts for an entity with this stored one.
@@ -45,7 +58,7 @@ impl Evaluation<'_> {
     /// A node as it counts under the domain's present policy.
     pub(super) fn as_ruled(&self, mut node: Node) -> Node {
         if !self.is_under_rules() {
-            node.row.is_unowned = false;
+            node.reown();
         } else if node.row.tenure.is_some() {
             self.apply_tenure(&mut node);
         } else if node.is_unconfigured() && !attachments::is_reserved(&self.address.node) {

@@ -90,7 +90,7 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         Durable::Streams(_) => return Ok(None),
                         // The thing's own row has the change.
                         Durable::Owners(_) => return Ok(None),
-                        // Their rows are not restored either.
+                        // The change had not been answered.
                         Durable::Exclusion(_) => return Ok(None),
                         // A restored account reports again, and an aggregator asks again.
                         Durable::Delegation(_) => return Ok(None),

@@ -133,7 +133,7 @@ impl Default for Limits {
             follower_rows: 256,
             followers_at_once: 16,
             notifications_max: 4096,
-            exclusions_bytes_max: 1 << 20,
+            exclusions_bytes_max: 16 << 20,
             outbox_max: 16_384,
             partner_timeout: Duration::from_secs(5),
             gatherings_max: 256,

@@ -368,6 +368,7 @@ impl<H: Hooks> Router<'_, H> {
             Table::Connection => self.engine.restore_connection(transaction, (key, value), io)?,
             Table::AccessList => self.engine.restore_access_list(transaction, key, value)?,
             Table::ApiKey | Table::Audit => self.restore_access(transaction, key, value, io),
+            Table::Exclusion => self.engine.restore_exclusion(transaction, key, value)?,
             Table::Domain => self.restore_domain(transaction, key, value)?,
             Table::Policy => self.restore_policy(transaction, key, value)?,
             Table::Notice => self.administration().restore_notice(transaction, key, value)?,

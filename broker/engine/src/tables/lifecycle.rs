@@ -141,9 +141,7 @@ impl Table {
             Self::MqttRetained => OnRestore::Afterwards(Afterwards::WithNode),
             Self::MqttProgress | Self::MqttSplit | Self::MqttWill => OnRestore::BeginsAnew,
             Self::MqttSequenced => OnRestore::LeftOut(LeftOut::Sessions),
-            // Each is true only of its own shard's accounts, and would take the messages of others.
-            Self::Exclusion => OnRestore::BeginsAnew,
-            Self::MqttPayload => OnRestore::Afterwards(Afterwards::Everywhere),
+            Self::Exclusion | Self::MqttPayload => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubSpare | Self::PubsubCreated => OnRestore::MadeAnew,
             Self::PubsubReview => OnRestore::BeginsAnew,
             Self::ThingAccess => OnRestore::Belonging,

@@ -47,6 +47,13 @@ impl OwnSlot {
         ShardId(self.0 % SHARD_SLOTS)
     }
 
+    /// The slots of its shard, in a cluster that was founded with so many shards; `None` if there is no such cluster.
+    pub(crate) fn slots(self, founded: u16) -> Option<Range<u16>> {
+        let shards = founded.checked_mul(1 << (self.0 / SHARD_SLOTS - 1))?;
+        let map = crate::shard_map::ShardMap::even(founded).with_shards(shards)?;
+        Some(map.slots_of(self.shard()))
+    }
+
     /// Its number, with which its keys begin.
     pub const fn number(self) -> u16 {
         self.0

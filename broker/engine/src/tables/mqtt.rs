@@ -132,6 +132,9 @@ pub struct QueueRow {
     /// Its node has admitted the client only as an administrator. Older programs neither set nor read it.
     #[prost(bool, tag = "99")]
     pub is_by_office: bool,
+    /// Likewise, only because access rules open it.
+    #[prost(bool, tag = "100")]
+    pub is_by_rules: bool,
 }
 
 impl QueueRow {

@@ -6,7 +6,7 @@ use prost::Message as _;
 
 use super::lines::Work;
 use super::payloads::{Batch, is_worth_sharing};
-use super::rights::shadow_of;
+use super::rights::Grounds;
 use super::{Client, Sessions, notice_to};
 use crate::rows::ProgressRow;
 use crate::{MqttService, Task};
@@ -377,9 +377,7 @@ impl MqttService<'_> {
                     origin: origin.filter(|_| rows == 1),
                     publisher: self.mqtt.sessions.publisher_for(self.engine, client, &deliver, io),
                     commands: publication.commands.clone(),
-                    shadow_of: shadow_of(self.engine, client, &deliver, io),
-                    is_by_office: deliver.readers.needs_office(client),
-                    ..recipient.gets(message)
+                    ..Grounds::of(self.engine, client, &deliver, io).mark(recipient.gets(message))
                 };
                 match &decision {
                     Some(Ok(permit)) => {

@@ -7,23 +7,26 @@ use super::profiles::{former_commander, unwanted_command};
 use super::publishing::{Target, target_of};
 use super::{Client, Sessions, qualified};
 use crate::MqttService;
-use crate::rows::Position;
+use crate::rows::{Position, slot_of_client};
 use heronry_broker_engine::engine::rights;
 use heronry_broker_engine::engine::rights::{
     Accounts, Age, Asking, Audience, Content, Denial, Facts, Party, ReadPermit, WritePermit,
 };
 use heronry_broker_engine::engine::{Config, Engine, Io, Transaction};
 use heronry_broker_engine::identity::{Identity, SessionIdentity};
+use heronry_broker_engine::levels;
+use heronry_broker_engine::link::mqtt::fleet::FleetRow;
 use heronry_broker_engine::link::mqtt::peer::{Deliver, HandOn, PeerBody, Publication, Reply, Share, account_of};
 use heronry_broker_engine::link::mqtt::things::Commanded;
 use heronry_broker_engine::link::mqtt::{Connect, LABEL_DENIED, Message};
 use heronry_broker_engine::policy::{Action, Label, Level, Owners, Policy, Subject};
 use heronry_broker_engine::tables::mqtt::QueueRow;
 use heronry_broker_engine::topic_index::{is_bridge_state, is_private};
+use heronry_broker_pubsub::topic::rows::fleet_key;
 use heronry_broker_pubsub::topic::screening::thing_named_by;
 use heronry_broker_pubsub::topic::things::ShadowTopic;
 use heronry_mqtt::Reason;
-use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::jid::{self, BareJid, Jid};
 
 /// The answer to a publish that is acknowledged and dropped. MQTT 3.1.1 has no reason codes, so no client sees it.
 pub(super) const IGNORED: Reason = Reason::NO_MATCHING_SUBSCRIBERS;
@@ -117,6 +120,7 @@ impl Client {
             position.filter(|it| engine.has_exclusion_since(it.seq) && row.publisher.as_deref() != Some(""));
         let is_named = overtaken.is_some()
             || row.is_by_office
+            || row.is_by_rules
             || config.policies.have_rules()
             || config.policies.have_labels()
             || self.has_profile(engine, name, io);
@@ -125,8 +129,14 @@ impl Client {
             .flatten();
         let sender = sender_in(written);
         let remaining = (overtaken.zip(topic.as_deref()))
-            .and_then(|(position, topic)| engine.facts(io).remaining_readers(topic, "", position.seq))
-            .or_else(|| row.is_by_office.then(Accounts::administrators));
+            .and_then(|(position, topic)| remaining_readers(engine, name, (topic, position), io))
+            .or_else(|| row.is_by_office.then(Accounts::administrators))
+            .or_else(|| {
+                let topic = topic
+                    .as_deref()
+                    .filter(|_| row.is_by_rules && !config.topics_are_open)?;
+                Some(Accounts::by_rules().at_present(topic, config))
+            });
         let offer = Offer {
             topic: topic.as_deref(),
             message: row.message.as_ref(),
@@ -174,9 +184,55 @@ impl Client {
     }
 }
 
-/// The [thing](QueueRow::shadow_of) whose owner is asked again when a delivery leaves the queue of this client.
+/// Those who may still get the message of a qualified topic at this position in a client's queue, if its node has said so.
+fn remaining_readers(
+    engine: &Engine,
+    name: &str,
+    (topic, position): (&str, Position),
+    io: &Io<'_>,
+) -> Option<Accounts> {
+    let in_slot = |slot| engine.facts(io).remaining_readers((topic, ""), slot, position.seq);
+    let fleet = || engine.row_or_log::<FleetRow>(&fleet_key(engine.own_slot(), account_of(name)), io);
+    // A restore may have brought a hosted session into the slot of its account.
+    in_slot(slot_of_client(engine, name)).or_else(|| in_slot(jid::slot(name)).filter(|_| fleet().is_some()))
+}
+
+/// What a client's right to a delivery depends on, as in [`QueueRow`]. It is asked about again when that leaves the queue.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Grounds {
+    shadow_of: Option<String>,
+    is_by_office: bool,
+    is_by_rules: bool,
+}
+
+impl Grounds {
+    /// Those of the client with this name.
+    #[inline]
+    pub(super) fn of(engine: &Engine, name: &str, deliver: &Deliver, io: &Io<'_>) -> Self {
+        Self {
+            shadow_of: shadow_of(engine, name, deliver, io),
+            is_by_office: deliver.readers.needs_office(name),
+            // A topic without a node is private to its publisher.
+            is_by_rules: deliver.readers.needs_rules(name)
+                && engine.feature_level() >= levels::EXCLUSIONS
+                && (deliver.is_for_members || account_of(name) != account_of(&deliver.publication.publisher)),
+        }
+    }
+
+    /// A row with these grounds.
+    #[inline]
+    pub(super) fn mark(&self, row: QueueRow) -> QueueRow {
+        QueueRow {
+            shadow_of: self.shadow_of.clone(),
+            is_by_office: self.is_by_office,
+            is_by_rules: self.is_by_rules,
+            ..row
+        }
+    }
+}
+
 #[inline]
-pub(super) fn shadow_of(engine: &Engine, name: &str, deliver: &Deliver, io: &Io<'_>) -> Option<String> {
+fn shadow_of(engine: &Engine, name: &str, deliver: &Deliver, io: &Io<'_>) -> Option<String> {
     let topic = deliver.readers.are_of_shadow.then_some(&deliver.publication.topic)?;
     let thing = thing_named_by(engine, topic).filter(|thing| thing.as_str() != account_of(name))?;
     (engine.shares_owners() && owner_lets_read(engine, name, thing.as_str(), io)).then(|| thing.to_string())

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::delivering::{Recipient, Whom, origin_of};
 use super::payloads::{Batch, is_worth_sharing};
 use super::queue::{Open, Queue, Queued, bytes_of};
-use super::rights::shadow_of;
+use super::rights::Grounds;
 use super::{Client, State};
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::hooks::AtOnce;
@@ -90,14 +90,12 @@ impl MqttService<'_> {
             .into_iter()
             .map(|(name, recipient)| (name.into(), recipient))
             .unzip();
-        let rowless_for = |(recipient, shadow_of, is_by_office): &(Recipient, Option<String>, bool)| {
+        let rowless_for = |(recipient, grounds): &(Recipient, Grounds)| {
             let row = QueueRow {
                 origin,
                 publisher: publisher.clone(),
                 commands: deliver.publication.commands.clone(),
-                shadow_of: shadow_of.clone(),
-                is_by_office: *is_by_office,
-                ..recipient.gets(message)
+                ..grounds.mark(recipient.gets(message))
             };
             Arc::new(Rowless { row, is_for_many })
         };
@@ -107,11 +105,7 @@ impl MqttService<'_> {
             let Some((recipient, permit)) = recipients.next().zip(self.mqtt.sessions.client(name).and_then(ask)) else {
                 return false;
             };
-            let kind = (
-                recipient,
-                shadow_of(self.engine, name, deliver, io),
-                deliver.readers.needs_office(name),
-            );
+            let kind = (recipient, Grounds::of(self.engine, name, deliver, io));
             let rowless = match is_for_one {
                 true => rowless_for(&kind),
                 false => Arc::clone(alike.entry(kind).or_insert_with_key(rowless_for)),

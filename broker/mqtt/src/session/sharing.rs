@@ -218,9 +218,10 @@ impl MqttService<'_> {
 
     /// Has a message's topic choose another member than this one.
     pub(super) fn hand_on(&mut self, transaction: &mut Transaction, name: &str, row: QueueRow, io: &mut Io<'_>) {
-        let Some((message, share)) = row.message.zip(row.share) else {
+        let Some((message, mut share)) = row.message.zip(row.share) else {
             return;
         };
+        share.is_by_rules |= row.is_by_rules && !self.engine.config().topics_are_open;
         if self.engine.is_traced() {
             self.engine.trace_client("handed on", name, Some(&message), io.now);
         }

@@ -370,10 +370,9 @@ impl PubsubService<'_> {
                     self.end_digest(&subscriber, io);
                 }
                 self.put_subscriber(transaction, address, *incarnation, jid, subid, row);
-                let is_by_office =
-                    row.is_by_office && !self.follows_by_own_right(address, *incarnation, (jid, subid), io);
+                let readers = self.readers_like(address, *incarnation, (jid, subid, row), io);
                 self.engine
-                    .note_subscription(transaction, (address.entity(), jid), is_by_office, io);
+                    .note_subscription(transaction, (address.entity(), jid), readers, io);
             }
             PubsubEffect::Unfollow {
                 address,
@@ -384,6 +383,14 @@ impl PubsubService<'_> {
                 let subscriber = subscriber_key(self.engine.own_slot(), address, *incarnation, jid, subid);
                 self.forget_digest(transaction, &subscriber, io);
                 self.delete_subscriber(transaction, address, *incarnation, jid, subid);
+                if self.engine.has_exclusion_since(0)
+                    && self
+                        .other_subscriptions(address, *incarnation, (jid, subid), io)
+                        .is_empty()
+                {
+                    self.engine
+                        .note_unsubscription(transaction, (address.entity(), jid), io);
+                }
             }
             PubsubEffect::Grant {
                 address,

@@ -5,6 +5,7 @@ use prost::Message;
 use crate::since::away_since;
 use crate::{PubsubService, office, subscriber_key};
 use heronry_broker_engine::actors::subscriber::subscriber_of;
+use heronry_broker_engine::engine::rights::Accounts;
 use heronry_broker_engine::engine::{Io, SessionIndex, Transaction};
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::pubsub::notice::Way;
@@ -55,19 +56,41 @@ impl PubsubService<'_> {
         transaction.delete(self.followed_key(address, incarnation, jid, subid));
     }
 
-    /// Whether an address has another subscription to a node than that with this SubID, and not by office.
-    pub(super) fn follows_by_own_right(
+    /// Those among whom a subscriber has to stay, by the best of its subscriptions to a node. One with this SubID is being written.
+    pub(super) fn readers_like(
+        &self,
+        address: &NodeAddress,
+        incarnation: u64,
+        (jid, subid, row): (&Jid, &str, &SubscriberRow),
+        io: &Io<'_>,
+    ) -> Accounts {
+        if !(row.is_by_office || row.is_by_rules) {
+            return Accounts::default();
+        }
+        let all = self
+            .other_subscriptions(address, incarnation, (jid, subid), io)
+            .into_iter()
+            .chain([*row]);
+        match all.map(|row| (row.is_by_office, row.is_by_rules)).min() {
+            Some((true, _)) => Accounts::administrators(),
+            Some((_, true)) => Accounts::by_rules(),
+            _ => Accounts::default(),
+        }
+    }
+
+    /// The subscriptions of an address to a node, except that with this SubID.
+    pub(super) fn other_subscriptions(
         &self,
         address: &NodeAddress,
         incarnation: u64,
         (jid, subid): (&Jid, &str),
         io: &Io<'_>,
-    ) -> bool {
+    ) -> Vec<SubscriberRow> {
         let [all, own] =
             ["", subid].map(|subid| subscriber_key(self.engine.own_slot(), address, incarnation, jid, subid));
         let rows = self.engine.rows(io).scan(&all, &all, SUBSCRIPTIONS_MAX);
-        let mut others = rows.into_iter().flatten().filter(|(key, _)| *key != own);
-        others.any(|(_, row)| SubscriberRow::decode(row).is_ok_and(|row| !row.is_by_office))
+        let others = rows.into_iter().flatten().filter(|(key, _)| *key != own);
+        others.filter_map(|(_, row)| SubscriberRow::decode(row).ok()).collect()
     }
 
     /// Whether a subscriber of a collection has the notification already, from a node earlier on its path.

@@ -19,13 +19,19 @@ use heronry_broker_engine::policy::{Bounds, Level};
 use heronry_broker_engine::tables::{Table, shard_key};
 use heronry_xmpp::stanza::StanzaError;
 
+/// Readers in the shards that have listed ones, and in the others. A fleet is listed for all.
+type Readers = (BTreeMap<ShardId, Accounts>, Accounts);
+
+fn in_shard((listed, others): &Readers, shard: ShardId) -> &Accounts {
+    listed.get(&shard).unwrap_or(others)
+}
+
 /// Which accounts of its domain may do what at a topic.
 #[derive(Debug, Default)]
 pub struct Access {
     /// Others may be allowed by `pubsub#publish_model` *subscribers*, which the node itself decides.
     pub(super) publishers: Accounts,
-    /// Readers in the shards that have listed ones, and in the others. A fleet is listed for all.
-    readers: (BTreeMap<ShardId, Accounts>, Accounts),
+    readers: Readers,
     /// The largest message that needs no evaluation unless it is stored; `None` if the node checks payloads, has XMPP
     /// subscribers or collections, or has a history that the policy ends.
     pub(super) volatile_bytes_max: Option<usize>,
@@ -112,12 +118,12 @@ impl Access {
     }
 
     pub(super) fn readers_in(&self, shard: ShardId) -> &Accounts {
-        self.readers.0.get(&shard).unwrap_or(&self.readers.1)
+        in_shard(&self.readers, shard)
     }
 
     /// Whether some account of the domain may not read the topic.
     pub(super) fn is_closed(&self) -> bool {
-        !(self.readers.0.is_empty() && self.readers.1.is_everybody())
+        !(self.readers.0.values().all(Accounts::is_everybody) && self.readers.1.is_everybody())
     }
 
     /// Whether it is closed also under access rules.
@@ -150,6 +156,10 @@ fn publishes(node: &Node, affiliation: Affiliation) -> bool {
 impl Evaluation<'_> {
     pub(super) fn topic_access(&self, node: &Node) -> Result<Access, StanzaError> {
         let mut affiliated = self.all_affiliated(node)?;
+        let members = affiliated.iter().filter(|(_, affiliation)| reads(node, *affiliation));
+        let without_rules = (node.row.is_open_by_rules)
+            .then(|| self.by_shard(true, members.map(|(account, _)| account.as_str())))
+            .transpose()?;
         for (account, affiliation) in &mut affiliated {
             *affiliation = node.in_effect(account, *affiliation);
         }
@@ -159,16 +169,20 @@ impl Evaluation<'_> {
             };
             affiliated.iter().filter(differs).map(|(account, _)| account.as_str())
         };
-        let mut by_shard: BTreeMap<ShardId, Vec<&str>> = BTreeMap::new();
-        let fleets = self.fleets_among(exceptions(reads))?;
-        for account in exceptions(reads).filter(|account| !fleets.contains(account)) {
-            let listed = by_shard.entry(self.config.shard_of(account));
-            listed.or_insert_with(|| fleets.iter().copied().collect()).push(account);
+        let mut readers = self.by_shard(!reads(node, Affiliation::None), exceptions(reads))?;
+        if let Some(others) = without_rules {
+            let shards = readers.0.keys().chain(others.0.keys());
+            let both = |shard| {
+                (
+                    shard,
+                    in_shard(&readers, shard)
+                        .clone()
+                        .or_without_rules(in_shard(&others, shard).clone()),
+                )
+            };
+            readers.0 = shards.copied().map(both).collect();
+            readers.1 = readers.1.or_without_rules(others.1);
         }
-        let only = !reads(node, Affiliation::None);
-        let listed = by_shard
-            .into_iter()
-            .map(|(shard, listed)| (shard, Accounts::new(only, listed)));
         let config = &node.config;
         let is_plain = config.type_.is_empty()
             && !config.takes_children()
@@ -182,7 +196,7 @@ impl Evaluation<'_> {
             labels: self.label_bounds(node),
             shards: Vec::new(),
             publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
-            readers: (listed.collect(), Accounts::new(only, fleets)),
+            readers,
             delivers_notifications: config.deliver_notifications,
             delivers_payloads: config.deliver_payloads,
             keeps_nothing: self.keeps_nothing(node),
@@ -193,6 +207,20 @@ impl Evaluation<'_> {
             volatile_bytes_max: (is_plain && !is_observed && !ends_history)
                 .then(|| config.payload_bound(self.limits(), self.feature_level).bytes),
         })
+    }
+
+    /// [`Accounts::new`] for each shard.
+    fn by_shard<'a>(&self, only: bool, listed: impl Iterator<Item = &'a str> + Clone) -> Result<Readers, StanzaError> {
+        let mut by_shard: BTreeMap<ShardId, Vec<&str>> = BTreeMap::new();
+        let fleets = self.fleets_among(listed.clone())?;
+        for account in listed.filter(|account| !fleets.contains(account)) {
+            let listed = by_shard.entry(self.config.shard_of(account));
+            listed.or_insert_with(|| fleets.iter().copied().collect()).push(account);
+        }
+        let sets = by_shard
+            .into_iter()
+            .map(|(shard, listed)| (shard, Accounts::new(only, listed)));
+        Ok((sets.collect(), Accounts::new(only, fleets)))
     }
 
     /// The shards that have MQTT subscribers to the node, each with the readers there.
@@ -214,6 +242,9 @@ impl Evaluation<'_> {
     pub(super) fn unwritten_access(&self, node: &Node) -> Result<Access, StanzaError> {
         let mut access = self.topic_access(node)?;
         access.is_unwritten = true;
+        if node.row.is_open_by_rules {
+            access.readers = (BTreeMap::new(), Accounts::by_rules());
+        }
         if self.config.pubsub_creators == Creators::Admins && !self.is_under_rules() {
             access.publishers = Accounts::new(true, []);
             access.readers = (BTreeMap::new(), Accounts::new(!reads(node, Affiliation::None), []));

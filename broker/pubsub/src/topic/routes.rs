@@ -16,6 +16,7 @@ use super::group::Group;
 use super::patterns::Patterns;
 use super::rows::{SplitRow, shard_of_session};
 use crate::PubsubService;
+use heronry_broker_engine::engine::rights::Accounts;
 use heronry_broker_engine::engine::{Io, Loss, RefusalReason, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
@@ -308,7 +309,10 @@ impl PubsubService<'_> {
             publisher: former,
             ..
         } = &publication;
-        let access = self.stored_access(topic, account_of(former), io);
+        let access = self.stored_access(topic, account_of(former), io).or_else(|| {
+            let readers = || Accounts::by_rules().at_present(topic, self.engine.config());
+            share.is_by_rules.then(|| Access::of_readers(readers()).into())
+        });
         let reads = |client: &str, row: &RouteRow| match &access {
             _ if share.is_declined_by(client) => false,
             Some(access) => self.member_reads(access, client, row),
@@ -345,7 +349,8 @@ impl PubsubService<'_> {
                 ..member(client, row)
             },
         );
-        self.send_to_members(transaction, publication, to, vec![member], io);
+        let readers = access.map_or_else(Accounts::default, |access| access.readers_in(to).clone());
+        self.send_to_members(transaction, publication, Audience::new(to, readers, vec![member]), io);
     }
 }
 

@@ -5,14 +5,11 @@ use prost::Message;
 use super::credit::DELIVERY_BYTES;
 use crate::PubsubService;
 use crate::event_key;
-use heronry_broker_engine::engine::rights::Accounts;
 use heronry_broker_engine::engine::{Io, RefusalReason, Transaction};
 use heronry_broker_engine::link::Durable;
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::MqttEffect;
-use heronry_broker_engine::link::mqtt::peer::{
-    Audience, Deliver, EffectBody, Member, PeerBody, Publication, Publish, Routing,
-};
+use heronry_broker_engine::link::mqtt::peer::{Audience, Deliver, EffectBody, PeerBody, Publication, Publish, Routing};
 use heronry_rows::Rows as _;
 
 /// Bytes of the copies of a publication in outboxes. Beyond: they refer to one row.
@@ -88,20 +85,20 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Sends a publication to these clients of a shard, and to none of its other subscribers: durably, unless it has
+    /// Sends a publication to the members of an audience, and to no other subscribers: durably, unless it has
     /// QoS 0.
     pub(crate) fn send_to_members(
         &mut self,
         transaction: &mut Transaction,
         publication: Publication,
-        to: ShardId,
-        members: Vec<Member>,
+        audience: Audience,
         io: &mut Io<'_>,
     ) {
+        let to = audience.shard();
         let deliver = Deliver {
             publication,
-            readers: Accounts::default(),
-            members,
+            readers: audience.readers,
+            members: audience.members,
             event: None,
             is_for_members: true,
         };

@@ -229,6 +229,7 @@ impl Evaluation<'_> {
         };
         // What access rules have opened is not stored.
         (node.config, node.row.is_unowned, node.row.is_state) = (self.state_config(), false, true);
+        node.row.is_open_by_rules = false;
         self.tracker().uncount_for_creator(&mut node);
         self.put_node(&node);
         self.change_counts(|count| count.states += 1)?;

@@ -275,3 +275,15 @@ impl World {
         )
     }
 }
+
+/// A new cluster from a backup of this one, with the desks logged in.
+pub(crate) fn restore(world: &World) -> World {
+    use crate::operations::restored;
+    with_desks(restored::restore(&restored::rows(world)))
+}
+
+fn with_desks(mut restored: World) -> World {
+    restored.devices = std::mem::take(&mut world_of(Topology::Apart, 1).devices);
+    conversation::play(&desks(), &mut restored).unwrap();
+    restored
+}

@@ -8,6 +8,7 @@ use super::xmpp::assert_has;
 use super::*;
 use crate::operations::restored;
 use crate::xmpp::rooms::fault;
+use heronry_broker::levels;
 use heronry_broker::policy::{Action, PolicyRow, RulesQuery, TopicsRow, Trial};
 use heronry_broker::shard::Creators;
 use heronry_broker::testkit::conversation::How;
@@ -65,7 +66,7 @@ pub(super) fn assert_lacks(text: &str, part: &str) {
 
 impl World {
     #[track_caller]
-    pub(super) fn sets(&mut self, user: &str, request: &str) {
+    pub(crate) fn sets(&mut self, user: &str, request: &str) {
         assert_has(&self.pubsub(user, "set", request), DONE);
     }
 
@@ -372,17 +373,20 @@ fn an_aggregator_counts_only_what_its_owner_may_read() {
     }
 }
 
-#[test]
-fn an_aggregator_follows_the_roles_of_its_account_through_a_split_and_a_restore() {
-    let rules = "allow publish who=ann,bob topics=#\nallow subscribe who=role:reader,bob topics=#";
-    let adds = |world: &mut World, watts: u32, sum: u32| {
-        let item = format!("<item><watts xmlns='urn:example'>{watts}</watts></item>");
-        world.sets("ann", &format!("<publish node='t/source'>{item}</publish>"));
-        world.sleep(1);
-        let last = world.pubsub("bob", "get", "<items node='t/sum' max_items='1'/>");
-        assert_has(&last, &format!("sum='{sum}'"));
-    };
-    let mut world = ruled(rules);
+/// Publishes a value below the aggregator of [`aggregating`], and checks its sum.
+#[track_caller]
+fn adds(world: &mut World, watts: u32, sum: u32) {
+    let item = format!("<item><watts xmlns='urn:example'>{watts}</watts></item>");
+    world.sets("ann", &format!("<publish node='t/source'>{item}</publish>"));
+    world.sleep(1);
+    let last = world.pubsub("bob", "get", "<items node='t/sum' max_items='1'/>");
+    assert_has(&last, &format!("sum='{sum}'"));
+}
+
+/// Ann has made an aggregator at this feature level. It reads by her role.
+fn aggregating(level: u32) -> World {
+    let mut world = ruled("allow publish who=ann,bob topics=#\nallow subscribe who=role:reader,bob topics=#");
+    world.set_level(level);
     give_role(&mut world, "ann", "reader");
     let total = [
         ("heronry#aggregate", "sum"),
@@ -391,13 +395,49 @@ fn an_aggregator_follows_the_roles_of_its_account_through_a_split_and_a_restore(
     ];
     world.sets("ann", &creation("t/sum", &total));
     world.sets("ann", &creation("t/source", &[("pubsub#collection", "t/sum")]));
+    world.set_level(levels::DELEGATION);
+    world
+}
+
+#[test]
+fn an_older_aggregator_follows_the_roles_of_its_account_too() {
+    let mut world = aggregating(levels::DELEGATION - 1);
+    adds(&mut world, 1, 1);
+    adds(&mut world, 2, 3);
+    give_role(&mut world, "ann", "guest");
+    adds(&mut world, 4, 3);
+}
+
+#[test]
+fn an_older_subscription_is_silent_without_rules_too() {
+    let mut world = ruled(EVERYTHING);
+    world.configure(|config| config.topics_are_open = false);
+    world.sets("ann", &creation("t", &[("heronry#topic", "1")]));
+    world.follows("bob", "t", &[]);
+    let mut backup = restored::rows(&world);
+    for row in backup.get_mut(&(Table::PubsubSubscription as u8)).unwrap().values_mut() {
+        // The fields 7 and 8, both true.
+        *row = row.strip_suffix(&[7 << 3, 1, 8 << 3, 1]).unwrap().to_vec().into();
+    }
+    let mut world = with_desks(restored::restore(&backup));
+    world.stanza("bob", "<presence/>");
+    let publisher = world.client("ann/c");
+    for hears in [true, false] {
+        world.publish(publisher, message("t", "news", 1));
+        world.sleep(2);
+        assert_eq!(world.stanzas_of("bob").contains(">news<"), hears);
+        apply(&mut world, "");
+    }
+}
+
+#[test]
+fn an_aggregator_follows_the_roles_of_its_account_through_a_split_and_a_restore() {
+    let mut world = aggregating(levels::DELEGATION);
     adds(&mut world, 1, 1);
     give_role(&mut world, "ann", "guest");
     adds(&mut world, 2, 1);
 
-    let mut restored = restored::restore(&restored::rows(&world));
-    restored.devices = std::mem::take(&mut world_of(Topology::Apart, 1).devices);
-    conversation::play(&desks(), &mut restored).unwrap();
+    let mut restored = restore(&world);
     world.split(6);
     world.get_over_split();
     for world in [&mut world, &mut restored] {

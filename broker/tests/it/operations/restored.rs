@@ -191,7 +191,7 @@ fn lasting(rows: &Rows) -> BTreeMap<String, Texts> {
                 Table::Notice => notice_text(value.clone()),
                 Table::AccessList => list_entries(value.clone()).join(" "),
                 // The row notes that it was restored.
-                Table::MqttReceived => String::new(),
+                Table::Exclusion | Table::MqttReceived => String::new(),
                 // The time without a publish begins anew, and second chances are taken.
                 Table::PubsubState => restored_state(value.clone()),
                 Table::PubsubSpare => return None,

@@ -1,11 +1,12 @@
 //! Messages that wait while a right changes: only those go whose reader has none when they leave. Bob owns the nodes.
 
 use super::scene::{DONE, form};
-use crate::mqtt::rules::{apply, give_role};
-use crate::mqtt::{desk, lasting, message, world};
-use crate::operations::restored;
+use crate::mqtt::rules::{apply, apply_row, give_role, policy};
+use crate::mqtt::rules_in_xmpp::creation;
+use crate::mqtt::{desk, lasting, message, restore, world};
 use crate::world::World;
 use heronry_broker::levels;
+use heronry_broker::policy::TopicsRow;
 use heronry_broker::tables::Table;
 use heronry_broker::testkit::{Fault, Stall};
 
@@ -130,7 +131,7 @@ fn a_subscriber_that_leaves_gets_what_has_waited() {
 }
 
 #[test]
-fn an_exclusion_outlasts_a_failover_and_a_split_and_a_restore_drops_no_message() {
+fn an_exclusion_outlasts_a_failover_a_split_and_restores() {
     let mut world = closed();
     for shard in 0..3 {
         world.fault(Fault::Commit { shard });
@@ -138,9 +139,114 @@ fn an_exclusion_outlasts_a_failover_and_a_split_and_a_restore_drops_no_message()
     world.sleep(5);
     world.split(6);
     world.get_over_split();
-    let mut restored = restored::restore(&restored::rows(&world));
-    assert_eq!(received(&mut world), [2, 2, 1]);
-    assert_eq!(READERS.map(|user| by_mqtt(&mut restored, user).len()), [2; 3]);
+    let (mut once, mut amended) = (restore(&world), restore(&world));
+    let mut twice = restore(&once);
+    for world in [&mut world, &mut once, &mut twice] {
+        assert_eq!(received(world), [2, 2, 1]);
+    }
+    affiliate(&mut amended, "t", "dan", "member");
+    assert_eq!(received(&mut amended), [2; 3]);
+}
+
+/// Topics are private, and rules have let the readers in. A message waits, and then Cy has become a member.
+fn opened_by_rules() -> World {
+    let mut world = with_backlog(&[], |world| {
+        world.configure(|config| config.admins = vec!["bob@example.org".into()]);
+        world.configure(|config| config.topics_are_open = false);
+        apply(world, "allow publish,subscribe who=* topics=#");
+    });
+    world.sets("bob", &creation("t", &[("heronry#topic", "1")]));
+    let stored = form(&[("pubsub#notification_type", "normal")]);
+    request(
+        &mut world,
+        "bob",
+        "owner",
+        &format!("<configure node='t'>{stored}</configure>"),
+    );
+    for user in READERS {
+        world.sets(user, &format!("<subscribe node='t' jid='{user}@example.org'/>"));
+    }
+    let publisher = world.client("bob/c");
+    world.publish(publisher, message("t", "news", 1));
+    for (user, to) in [("cy", "member"), ("dan", "member"), ("dan", "none")] {
+        affiliate(&mut world, "t", user, to);
+    }
+    world
+}
+
+#[test]
+fn the_note_of_a_subscription_by_rules_stays_only_for_what_waits() {
+    let mut world = opened_by_rules();
+    world.stanza("ann", "<presence/>");
+    world.sleep(2);
+    let before = world.rows_in(Table::Exclusion);
+    for user in ["ann", "dan"] {
+        world.sets(user, &format!("<unsubscribe node='t' jid='{user}@example.org'/>"));
+    }
+    assert_eq!(world.rows_in(Table::Exclusion), before - 1);
+    apply(&mut world, "");
+    assert!(!world.stanza("dan", "<presence/>").contains("news"));
+}
+
+#[test]
+fn what_only_rules_have_allowed_goes_with_the_last_rule() {
+    for (has_rules, is_restored) in [(true, false), (false, false), (true, true), (false, true)] {
+        let mut world = opened_by_rules();
+        if is_restored {
+            world = restore(&world);
+            world.configure(|config| config.topics_are_open = false);
+        }
+        if !has_rules {
+            apply(&mut world, "");
+            affiliate(&mut world, "t", "ann", "member");
+            let items = world.pubsub("dan", "get", "<items node='t'/>");
+            assert!(items.contains("closed-node"), "{items}");
+        }
+        assert_eq!(received(&mut world), [1, 1, usize::from(has_rules)], "{is_restored}");
+    }
+}
+
+/// As [`opened_by_rules`], but `t` needs no node, and nothing waits.
+fn without_a_node() -> World {
+    with_backlog(&[], |world| {
+        world.configure(|config| config.topics_are_open = false);
+        let mut policy = policy("allow publish,subscribe who=* topics=#");
+        policy.topics.push(TopicsRow {
+            filter: "t".into(),
+            keep: Some(0),
+            expire_after_seconds: None,
+        });
+        apply_row(world, policy);
+    })
+}
+
+#[test]
+fn a_shared_message_is_handed_on_only_while_rules_open_its_topic() {
+    for has_rules in [true, false] {
+        let mut world = without_a_node();
+        let (away, publisher) = (world.client_with("ann/member", lasting(9000)), world.client("bob/c"));
+        world.subscribe(away, "$share/g/t", crate::mqtt::options(1));
+        world.leave_silently(away);
+        world.publish(publisher, message("t", "news", 1));
+        let other = world.subscriber("dan/member", "$share/g/t", 1);
+        if !has_rules {
+            apply(&mut world, "");
+        }
+        (0..3).for_each(|_| world.sleep(1));
+        assert_eq!(world.got(other).len(), usize::from(has_rules));
+    }
+}
+
+#[test]
+fn without_rules_a_topic_without_a_node_is_its_publishers_again() {
+    let mut world = without_a_node();
+    for user in ["ann", "cy", "cy"] {
+        let publisher = world.client(&format!("{user}/other"));
+        world.publish(publisher, message("t", user, 1));
+    }
+    assert_eq!(world.rows_in(Table::PubsubNode), 0);
+    apply(&mut world, "");
+    assert_eq!(READERS.map(|user| by_mqtt(&mut world, user).len()), [1, 2, 0]);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use crate::config::Config;
+use crate::link::mqtt::peer::account_of;
 use crate::policy::Subject;
 use heronry_xmpp::jid::Jid;
 
@@ -20,6 +21,9 @@ pub struct Accounts {
     /// They are the readers of a shadow at one moment, so only their connected clients count. Not below feature level 16.
     #[prost(bool, tag = "96")]
     pub are_of_shadow: bool,
+    /// Those who would remain without access rules, if these open the topic. Older programs neither set nor read it.
+    #[prost(message, optional, boxed, tag = "97")]
+    without_rules: Option<Box<Self>>,
 }
 
 impl Accounts {
@@ -31,13 +35,39 @@ impl Accounts {
         Self {
             only,
             listed,
-            are_of_shadow: false,
+            ..Self::default()
         }
     }
 
     /// Nobody but administrators.
     pub fn administrators() -> Self {
         Self::new(true, [])
+    }
+
+    /// All while there are access rules, and otherwise nobody but administrators.
+    pub fn by_rules() -> Self {
+        Self::default().or_without_rules(Self::administrators())
+    }
+
+    /// These while there are access rules, and otherwise the others.
+    pub fn or_without_rules(mut self, others: Self) -> Self {
+        self.without_rules = Some(Box::new(others));
+        self
+    }
+
+    /// Those who count under the present policy of a qualified topic.
+    pub fn at_present(self, topic: &str, config: &Config) -> Self {
+        let rules = || config.policies.rules_of(config.domain_of(account_of(topic))?);
+        match self.without_rules {
+            Some(others) if rules().is_none() => *others,
+            _ => self,
+        }
+    }
+
+    /// Whether it would have the account of a full or bare JID at most as an administrator, if no rules opened the topic.
+    #[inline]
+    pub fn needs_rules(&self, address: &str) -> bool {
+        self.without_rules.as_ref().is_some_and(|it| it.needs_office(address))
     }
 
     /// The readers of a message of a shadow.
@@ -75,9 +105,9 @@ impl Accounts {
         !self.is_everybody() && self.lists(Subject::at(address, None).account) != self.only
     }
 
-    /// Bytes of its list.
+    /// Bytes of its lists.
     pub fn size(&self) -> usize {
-        self.listed.len()
+        self.listed.len() + self.without_rules.as_deref().map_or(0, Self::size)
     }
 
     /// Whether the list has this bare JID, be it as admitted or as left out.

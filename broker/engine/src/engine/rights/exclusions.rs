@@ -2,6 +2,9 @@
 //!
 //! A message in a queue has passed its node. When it leaves, its reader's shard compares it with the exclusions that have
 //! come since. A shard keeps the newest ones in memory and in rows, under digests, so they name no account.
+//!
+//! An exclusion lists only the accounts of its shard. A backup may be restored into other shards, so a restored one has a
+//! part for each shard of the backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,9 +51,54 @@ struct ExclusionRow {
     at: u64,
     #[prost(message, required, tag = "2")]
     readers: Accounts,
-    /// It is of a subscription by office, and holds for later messages too: no node learns of a dismissal.
+    /// It is of a subscription by office or by rules, and holds for later messages too: no node learns that those end.
     #[prost(bool, tag = "3")]
     is_standing: bool,
+    /// The number of shards at the cluster's founding, by which its key tells the slots of its shard. 0 in an older row.
+    #[prost(uint32, tag = "4")]
+    founded: u32,
+    /// If it is restored, these count in place of `readers`, and `at` is the latest of their stamps.
+    #[prost(message, repeated, tag = "5")]
+    parts: Vec<Part>,
+}
+
+/// An exclusion for the sessions in the slots `first..end`.
+#[derive(Clone, PartialEq, Message)]
+struct Part {
+    #[prost(uint64, tag = "1")]
+    at: u64,
+    #[prost(message, required, tag = "2")]
+    readers: Accounts,
+    #[prost(uint32, tag = "3")]
+    first: u32,
+    #[prost(uint32, tag = "4")]
+    end: u32,
+}
+
+impl ExclusionRow {
+    fn bytes(&self) -> usize {
+        let sets = self.parts.iter().map(|part| &part.readers).chain([&self.readers]);
+        sets.map(|readers| ROW_BYTES + readers.size()).sum()
+    }
+
+    /// What it says about the slots from `first` up to `end`.
+    fn within(mut self, first: u16, end: u16) -> impl Iterator<Item = Part> {
+        let (first, end) = (u32::from(first), u32::from(end));
+        if self.parts.is_empty() {
+            let at = if self.is_standing { u64::MAX } else { self.at };
+            let readers = self.readers;
+            self.parts.push(Part {
+                at,
+                readers,
+                first,
+                end,
+            });
+        }
+        self.parts.into_iter().filter_map(move |mut part| {
+            (part.first, part.end) = (part.first.max(first), part.end.min(end));
+            (part.first < part.end).then_some(part)
+        })
+    }
 }
 
 /// A leader's copy of the rows.
@@ -64,14 +112,14 @@ pub(crate) struct Exclusions {
 impl Exclusions {
     fn insert(&mut self, name: Name, row: ExclusionRow) {
         self.remove(name);
-        self.bytes += ROW_BYTES + row.readers.size();
+        self.bytes += row.bytes();
         self.by_age.insert((row.at, name));
         self.rows.insert(name, row);
     }
 
     fn remove(&mut self, name: Name) -> Option<ExclusionRow> {
         let row = self.rows.remove(&name)?;
-        self.bytes -= ROW_BYTES + row.readers.size();
+        self.bytes -= row.bytes();
         self.by_age.remove(&(row.at, name));
         Some(row)
     }
@@ -79,18 +127,19 @@ impl Exclusions {
 
 impl Facts<'_> {
     /// Those who may still get a message of a qualified topic that was queued at this stamp; `None` if the node has
-    /// excluded nobody since. `subscriber` is as in [`Exclusion`].
-    pub fn remaining_readers(&self, topic: &str, subscriber: &str, queued_at: u64) -> Option<Accounts> {
+    /// excluded nobody since. `subscriber` is as in [`Exclusion`], and `slot` is that of the queue.
+    pub fn remaining_readers(&self, (topic, subscriber): (&str, &str), slot: u16, queued_at: u64) -> Option<Accounts> {
         let name = || name_of(topic, subscriber);
         let row: ExclusionRow = match self.source {
             Source::Step(engine, _) if engine.has_exclusion_since(0) => engine.exclusions.rows.get(&name())?.clone(),
-            Source::Rows(rows, slot) => match read_row(rows, &key_of(slot, name())) {
+            Source::Rows(rows, own) => match read_row(rows, &key_of(own, name())) {
                 Ok(row) => row?,
                 Err(_) => return Some(Accounts::administrators()),
             },
             Source::Step(..) | Source::Nothing => return None,
         };
-        (row.is_standing || queued_at < row.at).then_some(row.readers)
+        let part = row.within(slot, slot + 1).find(|part| queued_at < part.at)?;
+        Some(part.readers.at_present(topic, self.config))
     }
 }
 
@@ -101,21 +150,22 @@ impl Engine {
         self.exclusions.bytes > 0 && self.exclusions.by_age.last().is_some_and(|(at, _)| *at > stamp)
     }
 
-    /// Notes that an address has a subscription to a qualified topic, which ends its exclusion. If it has one only as an
-    /// administrator, its notifications leave a queue only while it is one.
+    /// Notes that an address has a subscription to a qualified topic, which ends its exclusion. Its notifications leave a
+    /// queue only while it is among the `readers`.
     pub fn note_subscription(
         &mut self,
         transaction: &mut Transaction,
         (topic, subscriber): (&str, &Jid),
-        is_by_office: bool,
+        readers: Accounts,
         io: &Io<'_>,
     ) {
         let name = || name_of(topic, subscriber.as_str());
-        if is_by_office && self.feature_level() >= crate::levels::EXCLUSIONS {
+        if readers != Accounts::default() && self.feature_level() >= crate::levels::EXCLUSIONS {
             let row = ExclusionRow {
                 at: self.stamp(io).0,
-                readers: Accounts::administrators(),
+                readers,
                 is_standing: true,
+                ..ExclusionRow::default()
             };
             self.keep_exclusion(transaction, name(), row);
         } else if self.has_exclusion_since(0) {
@@ -126,25 +176,66 @@ impl Engine {
     /// Takes an exclusion from a node.
     pub(crate) fn exclusion_arrives(&mut self, transaction: &mut Transaction, exclusion: Exclusion, io: &Io<'_>) {
         let (name, readers) = (name_of(&exclusion.topic, &exclusion.subscriber), exclusion.readers);
-        let at = match Jid::parse(&exclusion.subscriber) {
-            _ if readers.is_everybody() => None,
-            _ if exclusion.is_amendment => self.exclusions.rows.get(&name).map(|row| row.at),
+        // Where topics are private, one that admits all overrides the marks of queued messages.
+        let is_needed = !(exclusion.is_amendment || self.config.topics_are_open);
+        let since = match Jid::parse(&exclusion.subscriber) {
+            _ if !is_needed && readers == Accounts::default() => None,
+            _ if exclusion.is_amendment => self.exclusions.rows.get(&name).map(|row| (row.at, row.is_standing)),
             Ok(subscriber) if !self.has_waiting_stanzas(transaction, &subscriber, io) => None,
-            _ => Some(self.stamp(io).0),
+            _ => Some((self.stamp(io).0, false)),
         };
-        let is_standing = false;
-        match at {
-            Some(at) => self.keep_exclusion(
-                transaction,
-                name,
-                ExclusionRow {
-                    at,
-                    readers,
-                    is_standing,
-                },
-            ),
-            None => self.forget_exclusion(transaction, name),
+        let Some((at, is_standing)) = since else {
+            return self.forget_exclusion(transaction, name);
+        };
+        let row = ExclusionRow {
+            at,
+            readers,
+            is_standing,
+            ..ExclusionRow::default()
+        };
+        self.keep_exclusion(transaction, name, row);
+    }
+
+    /// Notes that an address has no subscription to a qualified topic any more. What [was noted](Self::note_subscription)
+    /// stays for the notifications that wait.
+    pub fn note_unsubscription(
+        &mut self,
+        transaction: &mut Transaction,
+        (topic, subscriber): (&str, &Jid),
+        io: &Io<'_>,
+    ) {
+        let row = self.exclusions.rows.get(&name_of(topic, subscriber.as_str()));
+        if let Some(row) = row.filter(|row| row.is_standing) {
+            let exclusion = Exclusion {
+                topic: topic.to_owned(),
+                subscriber: subscriber.to_string(),
+                readers: row.readers.clone(),
+                is_amendment: false,
+            };
+            self.exclusion_arrives(transaction, exclusion, io);
         }
+    }
+
+    /// Takes what a backup's row says about the slots of this shard; `None` if it is damaged.
+    pub(crate) fn restore_exclusion(&mut self, transaction: &mut Transaction, key: &[u8], value: &[u8]) -> Option<()> {
+        let (name, former) = (*key.last_chunk()?, ExclusionRow::decode(value).ok()?);
+        let known = self.exclusions.rows.get(&name);
+        // Restored subscriptions make the standing ones again. One that has no parts is later than the backup.
+        if former.is_standing || former.founded == 0 || known.is_some_and(|row| row.parts.is_empty()) {
+            return Some(());
+        }
+        let (mut row, own) = (known.cloned().unwrap_or_default(), self.config.map.slots_of(self.id));
+        let then = OwnSlot::of_key(key)?.slots(former.founded.try_into().ok()?)?;
+        for part in former.within(own.start.max(then.start), own.end.min(then.end)) {
+            row.at = row.at.max(part.at);
+            row.parts.retain(|other| other.first != part.first);
+            row.parts.push(part);
+        }
+        if !row.parts.is_empty() {
+            self.advance_clock(row.at);
+            self.keep_exclusion(transaction, name, row);
+        }
+        Some(())
     }
 
     /// Reads the exclusions at the start of a term.
@@ -168,7 +259,8 @@ impl Engine {
             || self.stored_count(transaction, &jid.to_bare(), io).messages > 0
     }
 
-    fn keep_exclusion(&mut self, transaction: &mut Transaction, name: Name, row: ExclusionRow) {
+    fn keep_exclusion(&mut self, transaction: &mut Transaction, name: Name, mut row: ExclusionRow) {
+        row.founded = self.config.map.founded().into();
         transaction.replace(key_of(self.own_slot(), name), &row);
         self.exclusions.insert(name, row);
         while self.exclusions.bytes > self.config.limits.pubsub.exclusions_bytes_max

@@ -15,7 +15,7 @@ use crate::identity::SessionIdentity;
 use crate::link::Forward;
 use crate::link::address::{NodeAddress, node_of_notification};
 use crate::policy::Label;
-use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::jid::{self, BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::security_labels::{SecurityLabel, is_label};
 use heronry_xmpp::xep::{delay, hints, stanza_ids};
@@ -75,7 +75,7 @@ impl<'a> Revealed<'a> {
         let ends = stanza.from.as_ref().zip(stanza.to.as_ref());
         let remaining = ends.filter(|(from, _)| from.is_bare()).and_then(|(from, to)| {
             let node = NodeAddress::new(from.to_bare(), node_of_notification(stanza.id.as_deref()?)?);
-            facts.remaining_readers(node.entity(), to.as_str(), since)
+            facts.remaining_readers((node.entity(), to.as_str()), jid::slot(to.bare_str()), since)
         });
         // The account has added the last two.
         let is_mark = |child: &Element| is_hint(child) || [delay::NS, stanza_ids::NS].contains(&child.ns());

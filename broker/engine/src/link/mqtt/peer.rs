@@ -352,6 +352,9 @@ pub struct Share {
     /// The topic was open, so the message needs no right if the topic is gone.
     #[prost(bool, tag = "2")]
     pub was_open: bool,
+    /// Only access rules have opened it to the former member. Older programs neither set nor read it.
+    #[prost(bool, tag = "113")]
+    pub is_by_rules: bool,
     /// No other member could take it, so it stays with this one until its session ends.
     #[prost(bool, tag = "3")]
     pub has_returned: bool,
