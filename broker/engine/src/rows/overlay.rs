@@ -1,5 +1,6 @@
 //! Overlay: the applied rows, and over them the writes that are evaluated but not yet committed.
 
+use std::cmp::Ordering;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -108,27 +109,14 @@ impl Rows for View<'_> {
             return self.overlay.deleted.scan(self.applied, prefix, from, limit);
         }
         let start = Key::copy_from_slice(prefix.max(from));
-        let pending: BTreeMap<&Key, &Option<Value>> = self
+        let pending = self
             .overlay
             .rows
             .range(start..)
-            .take_while(|(key, _)| key.starts_with(prefix))
-            .map(|(key, pending)| (key, &pending.value))
-            .collect();
-        // Each pending write hides at most one applied row, so this many applied rows leave `limit` visible ones.
-        let mut rows = self
-            .overlay
-            .deleted
-            .scan(self.applied, prefix, from, limit.saturating_add(pending.len()))?;
-        rows.retain(|(key, _)| !pending.contains_key(key));
-        rows.extend(
-            pending
-                .into_iter()
-                .filter_map(|(key, value)| Some((key.clone(), value.clone()?))),
-        );
-        rows.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
-        rows.truncate(limit);
-        Ok(rows)
+            .take_while(|(key, _)| key.starts_with(prefix));
+        merged(pending, limit, Key::cmp, |limit| {
+            self.overlay.deleted.scan(self.applied, prefix, from, limit)
+        })
     }
 
     fn scan_back(&self, prefix: &[u8], before: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, RowsError> {
@@ -136,26 +124,94 @@ impl Rows for View<'_> {
             return self.overlay.deleted.scan_back(self.applied, prefix, before, limit);
         }
         let (start, end) = (Key::copy_from_slice(prefix), Key::copy_from_slice(before.max(prefix)));
-        let pending: BTreeMap<&Key, &Option<Value>> = self
+        let pending = self
             .overlay
             .rows
             .range(start..end)
-            .filter(|(key, _)| key.starts_with(prefix))
-            .map(|(key, pending)| (key, &pending.value))
-            .collect();
-        // As above.
-        let mut rows =
-            self.overlay
-                .deleted
-                .scan_back(self.applied, prefix, before, limit.saturating_add(pending.len()))?;
-        rows.retain(|(key, _)| !pending.contains_key(key));
-        rows.extend(
-            pending
-                .into_iter()
-                .filter_map(|(key, value)| Some((key.clone(), value.clone()?))),
-        );
-        rows.sort_unstable_by(|(left, _), (right, _)| right.cmp(left));
-        rows.truncate(limit);
-        Ok(rows)
+            .rev()
+            .filter(|(key, _)| key.starts_with(prefix));
+        let applied = |limit| self.overlay.deleted.scan_back(self.applied, prefix, before, limit);
+        merged(pending, limit, |left, right| right.cmp(left), applied)
+    }
+}
+
+/// The first `limit` rows of pending writes over applied rows, both in this order. Writes beyond those cost nothing.
+fn merged<'o>(
+    mut pending: impl Iterator<Item = (&'o Key, &'o Pending)>,
+    limit: usize,
+    order: fn(&Key, &Key) -> Ordering,
+    applied: impl FnOnce(usize) -> Result<Vec<(Key, Value)>, RowsError>,
+) -> Result<Vec<(Key, Value)>, RowsError> {
+    let (mut rows, mut written) = (Vec::new(), Vec::new());
+    while rows.len() < limit
+        && let Some((key, write)) = pending.next()
+    {
+        rows.extend(write.value.clone().map(|value| (key.clone(), value)));
+        written.push(key);
+    }
+    // Each deletion hides at most one applied row.
+    let applied = applied(limit.saturating_add(written.len() - rows.len()))?.into_iter();
+    rows.extend(applied.filter(|(key, _)| written.binary_search_by(|other| order(other, key)).is_err()));
+    rows.sort_unstable_by(|(left, _), (right, _)| order(left, right));
+    rows.truncate(limit);
+    Ok(rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use heronry_rows::Batch;
+
+    use super::*;
+    use crate::rows::Counted;
+    use crate::testkit::Disk;
+
+    fn key(number: u8) -> Key {
+        vec![0, number].into()
+    }
+
+    fn apply(disk: &mut Disk, write: Write) {
+        let writes = vec![write];
+        disk.apply(&Batch {
+            writes,
+            ..Batch::default()
+        });
+    }
+
+    #[test]
+    fn a_scan_finds_what_the_commit_will_leave() {
+        // Each of four rows is there or not, and is left alone, written or deleted.
+        for case in 0..6_u32.pow(4) {
+            let (mut before, mut after, mut overlay) = <(Disk, Disk, Overlay)>::default();
+            for row in 0..4 {
+                let kind = case / 6_u32.pow(row.into()) % 6;
+                for disk in [&mut before, &mut after].into_iter().filter(|_| kind < 3) {
+                    apply(disk, Write::Put(key(row), "old".into()));
+                }
+                if let Some(write) =
+                    [Write::Put(key(row), "new".into()), Write::Delete(key(row))].get(kind as usize % 3)
+                {
+                    overlay.write(1, write);
+                    apply(&mut after, write.clone());
+                }
+            }
+            for (at, limit) in (0..25).map(|number| (key(number / 5), usize::from(number % 5))) {
+                let scans = |rows: &dyn Rows| {
+                    [rows.scan(&[0], &at, limit), rows.scan_back(&[0], &at, limit)].map(Result::unwrap)
+                };
+                assert_eq!(scans(&overlay.over(&before)), scans(&after), "{case}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_head_of_a_queue_costs_the_same_however_much_is_being_appended() {
+        let (mut disk, mut overlay) = <(Disk, Overlay)>::default();
+        for row in 0..100 {
+            apply(&mut disk, Write::Put(key(row), Value::new()));
+            overlay.write(1, &Write::Put(key(100 + row), Value::new()));
+        }
+        let counted = Counted::new(&disk);
+        assert_eq!(overlay.over(&counted).scan(&[0], &[0], 2).unwrap().len(), 2);
+        assert_eq!(counted.read(), 2);
     }
 }
