@@ -1,6 +1,7 @@
 //! Table of an edge's connections: found by number, and told when the time has come that they wait for.
 
 use std::net::IpAddr;
+use std::ops::RangeBounds;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -26,6 +27,9 @@ pub(super) struct Connections {
 #[derive(Debug, Default)]
 struct Table {
     slots: Vec<Slot>,
+    /// For each of those, the slot of the address that its connection has last had to do with. A new leader finds its
+    /// connections here, without touching the memory of all others.
+    address_slots: Vec<u16>,
     free: Vec<u32>,
 }
 
@@ -53,6 +57,7 @@ impl Connections {
         let table = self.next_table.fetch_add(1, Ordering::Relaxed) % TABLES;
         let mut slots = lock(&self.tables[table]);
         let index = slots.free.pop().unwrap_or_else(|| {
+            slots.address_slots.push(u16::MAX);
             slots.slots.push(Slot {
                 uses: 0,
                 due: Tick::NEVER,
@@ -158,13 +163,26 @@ impl Connections {
         found
     }
 
-    pub(super) fn for_each(&self, mut each: impl FnMut(&ConnectionMailbox)) {
+    /// Notes the slot of the address that a connection has to do with.
+    pub(super) fn set_slot(&self, conn: Conn, slot: u16) {
+        let (table, index) = place(conn);
+        if let Some(noted) = lock(&self.tables[table]).address_slots.get_mut(index) {
+            *noted = slot;
+        }
+    }
+
+    pub(super) fn for_each(&self, each: impl FnMut(&ConnectionMailbox)) {
+        self.for_each_in(&.., each);
+    }
+
+    /// Visits the connections in these slots, and perhaps some that have none yet.
+    pub(super) fn for_each_in(&self, slots: &impl RangeBounds<u16>, mut each: impl FnMut(&ConnectionMailbox)) {
         for table in &self.tables {
-            let mailboxes: Vec<_> = lock(table)
-                .slots
-                .iter()
-                .filter_map(|slot| slot.mailbox.clone())
-                .collect();
+            let table = lock(table);
+            let entries = table.slots.iter().zip(&table.address_slots);
+            let wanted = entries.filter(|(_, slot)| slots.contains(*slot));
+            let mailboxes = Vec::from_iter(wanted.filter_map(|(entry, _)| entry.mailbox.clone()));
+            drop(table);
             mailboxes.iter().for_each(|mailbox| each(mailbox));
         }
     }

@@ -181,6 +181,12 @@ impl ConnectionRegistry {
         SlotLeadership { slot, shard, known }
     }
 
+    /// As [`Self::leadership_of`]. The connection hears of every later change.
+    pub(super) fn enter_slot(&self, mailbox: &ConnectionMailbox, slot: u16) -> SlotLeadership {
+        self.connections.set_slot(mailbox.conn(), slot);
+        mailbox.has_to_do_with(slot, || self.leadership_of(slot))
+    }
+
     /// What is known of a shard now.
     pub(super) fn leadership(&self, shard: ShardId) -> ShardLeadership {
         self.known(shard)
@@ -420,8 +426,9 @@ impl ConnectionRegistry {
         };
         self.has_room(&mut held);
         let attaching = Arc::new(Attaching::new(shard, slots.clone(), term, Arc::clone(self)));
-        self.connections
-            .for_each(|mailbox| mailbox.send_if_in(&slots, || ToConnection::Lead(Arc::clone(&attaching))));
+        self.connections.for_each_in(&slots, |mailbox| {
+            mailbox.send_if_in(&slots, || ToConnection::Lead(Arc::clone(&attaching)))
+        });
     }
 
     /// A shard has caught up in its term. The connections in its slots hear of it in their turn.
@@ -436,8 +443,9 @@ impl ConnectionRegistry {
             (state.leadership.leads, state.is_reached) = (true, true);
             map.slots_of(shard)
         };
-        self.connections
-            .for_each(|mailbox| mailbox.send_if_in(&slots, || ToConnection::Leading(shard, term)));
+        self.connections.for_each_in(&slots, |mailbox| {
+            mailbox.send_if_in(&slots, || ToConnection::Leading(shard, term))
+        });
     }
 
     /// Who led a shard in this term does so no more, or pauses for a split. Connections keep what they read until a
@@ -452,8 +460,9 @@ impl ConnectionRegistry {
             }
             (map.slots_of(shard), std::mem::take(&mut state.held))
         };
-        self.connections
-            .for_each(|mailbox| mailbox.leave_if_in(&slots, ToConnection::Resigned(shard, term)));
+        self.connections.for_each_in(&slots, |mailbox| {
+            mailbox.leave_if_in(&slots, ToConnection::Resigned(shard, term))
+        });
         self.has_room(&mut held);
     }
 
@@ -491,8 +500,9 @@ impl ConnectionRegistry {
                 elapsed.saturating_sub(since)
             };
             let slots = map.slots_of(shard);
-            self.connections
-                .for_each(|mailbox| mailbox.send_if_in(&slots, || ToConnection::Orphaned(time)));
+            self.connections.for_each_in(&slots, |mailbox| {
+                mailbox.send_if_in(&slots, || ToConnection::Orphaned(time))
+            });
         }
     }
 
@@ -589,7 +599,7 @@ mod tests {
         }
         let [stays, moves] = [2048, 4095].map(|slot| {
             let mailbox = registry.connections.open(HERE);
-            mailbox.has_to_do_with(slot, || ());
+            registry.enter_slot(&mailbox, slot);
             mailbox
         });
         registry.lead(ShardId(3), NodeId(1), term(2), 4);

@@ -181,7 +181,7 @@ impl Shards for View<'_> {
         let SlotLeadership { shard, known, .. } = match self.leadership.get() {
             Some(leadership) if leadership.slot == slot => leadership,
             _ => {
-                let leadership = self.mailbox.has_to_do_with(slot, || self.registry.leadership_of(slot));
+                let leadership = self.registry.enter_slot(self.mailbox, slot);
                 self.leadership.set(Some(leadership));
                 leadership
             }

@@ -417,7 +417,7 @@ impl Task {
         }
         let registry = &self.federation.edge.registry;
         let slot = heronry_xmpp::jid::slot(remote.as_str());
-        let leadership = self.mailbox.has_to_do_with(slot, || registry.leadership_of(slot));
+        let leadership = registry.enter_slot(&self.mailbox, slot);
         self.authenticated = Some(Authenticated {
             shard: leadership.shard,
             term: leadership.known.leads.then_some(leadership.known.term),
