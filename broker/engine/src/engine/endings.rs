@@ -13,6 +13,7 @@ use std::sync::Arc;
 use super::hooks::{Cause, Clients};
 use super::{Administer, BatchNo, Engine, Hooks, Io, Output, Router, Service, SessionIndex};
 use crate::engine::ServiceTask;
+use crate::engine::account::registration::by_owner::OwnersChange;
 use crate::engine::session::Receipt;
 use crate::link::mqtt::{Action, Request};
 use crate::link::{Conn, EdgeId, Forward, SessionId};
@@ -50,6 +51,8 @@ pub enum Ending {
     Administer(u64, Box<Administer>),
     /// An administrator's order (XEP-0133), likewise.
     Order(Receipt, Box<Forward>),
+    /// An owner's new password or removal (XEP-0077), likewise.
+    ByOwner(Box<OwnersChange>),
     /// Clients of a further account of an order may connect again.
     Admit,
 }
@@ -242,6 +245,7 @@ impl<H: Hooks> Router<'_, H> {
             Ending::Client(edge, conn, request) => self.clients().request(edge, conn, *request, io),
             Ending::Administer(ticket, request) => self.administer(ticket, *request, io),
             Ending::Order(receipt, order) => self.administration().ordered(receipt, &order, io),
+            Ending::ByOwner(change) => self.registrar().continue_change(&change, io),
             Ending::Admit => {}
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::sessions::repeats::command;
 use heronry_broker::link::mqtt::{Action, Connect, Disconnect, Filter, Filters, Message, Notice, Request};
-use heronry_broker::link::{Conn, EdgeId, NodeId, SessionId, ShardId, ToEdge, ToShard};
+use heronry_broker::link::{Conn, EdgeId, Finding, NodeId, SessionId, ShardId, ToEdge, ToShard};
 use heronry_broker::shard::{Account, Administer, Administered, Config, Io, Output, Shard};
 use heronry_broker::tables::{Table, account_key};
 use heronry_broker::testkit::{Actors, Disk, STEP_WORK_MAX, Seed, device_keys, probe, take_step};
@@ -56,6 +56,7 @@ impl Crowd {
     fn new(alone: bool) -> Self {
         let config = Config {
             alone,
+            registration: true,
             admins: vec!["d0@example.org".into()],
             ..Config::alone("example.org", 1)
         };
@@ -199,6 +200,11 @@ impl Crowd {
     }
 
     fn say(&mut self, conn: u64, xml: &str) {
+        self.submit(conn, xml, None);
+        self.run();
+    }
+
+    fn submit(&mut self, conn: u64, xml: &str, finding: Option<Finding>) {
         let (session, frame) = self.sessions.get_mut(&conn).unwrap();
         *frame += 1;
         let submit = ToShard::Submit {
@@ -208,10 +214,9 @@ impl Crowd {
             settled: *frame - 1,
             repeat: false,
             stanza: Arc::new(testing::stanza(xml)),
-            finding: None,
+            finding: finding.map(Box::new),
         };
         self.send(submit);
-        self.run();
     }
 
     fn request(&mut self, client: u64, conn: u64, frame: u64, action: Action) {
@@ -425,6 +430,26 @@ fn an_administrator_ends_many_clients_in_slices() {
             "{task}"
         );
     }
+}
+
+#[test]
+fn an_owner_ends_many_clients_in_slices() {
+    let request = |content| format!("<iq type='set' id='own'><query xmlns='jabber:iq:register'>{content}</query></iq>");
+    let mut crowd = Crowd::new(true).with_clients();
+    crowd.bind(0, "fleet", false);
+    crowd.run();
+    let version = crowd.account("fleet");
+    let keys = [device_keys().server_side()].into();
+    crowd.submit(0, &request(""), Some(Finding::NewPassword(keys)));
+    crowd.assert_little_is_ahead();
+    crowd.run();
+    assert_eq!((crowd.counts(), crowd.times_heard("type='result'")), ((1, CROWD), 1));
+    assert_ne!(crowd.account("fleet"), version);
+    // The removal outlives its session, which a new login replaces.
+    crowd.submit(0, &request("<remove/>"), None);
+    crowd.bind(1, "fleet", false);
+    crowd.run();
+    assert_eq!((crowd.rows(Table::MqttSession), crowd.rows(Table::Account)), (0, 0));
 }
 
 fn pubsub(ns: &str, request: &str) -> String {

@@ -13,10 +13,9 @@ impl Engine {
         let accounts: Vec<_> = sessions.map(|(index, session)| (index, session.full.bare())).collect();
         for (index, account) in accounts {
             let row = self.account(&account, io).ok().flatten().unwrap_or_default();
-            let uses = self.stored_uses(&account, io).unwrap_or_default();
             if let Some(session) = self.sessions.get_mut(index) {
                 session.blocks = row.blocks;
-                session.uses = uses;
+                session.uses = row.uses.unwrap_or_default();
                 session.identity = SessionIdentity::of(row.identity).with(session.identity.grant());
                 // The edge has attached the presence as the device wrote it.
                 if let Some(hash) = &row.avatar {

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use super::Registrar;
 use crate::engine::account::management::{AccountRow, key};
 use crate::engine::account::registration;
-use crate::engine::hooks::{ClientIndex, Clients};
+use crate::engine::endings::{Ending, Subject};
+use crate::engine::hooks::{Cause, ClientIndex, Clients};
 use crate::engine::revocations::fleet_timed_out;
 use crate::engine::session::Receipt;
 use crate::engine::{Administered, Effect, Event, Hooks, Io, Output, SessionIndex, Transaction};
-use crate::link::{Conn, EdgeId, SessionId, ToEdge};
+use crate::link::{Conn, EdgeId, FrameId, SessionId, ToEdge};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::sasl::{ScramKeys, is_anonymous};
@@ -23,6 +24,18 @@ pub(crate) fn is_removal(from: &FullJid, request: &Stanza) -> bool {
         && registration::is_request(request)
         && registration::is_for_server_of(&from.bare(), request)
         && registration::asks_for_removal(request)
+}
+
+/// An owner's request that is allowed, and that ends the account's MQTT clients.
+#[derive(Debug)]
+pub struct OwnersChange {
+    account: BareJid,
+    /// That of the account's credentials when the change began; `None` while it waits for an earlier one.
+    version: Option<u64>,
+    id: FrameId,
+    request: Stanza,
+    /// Those of a new password; `None` removes the account.
+    keys: Option<Vec<ScramKeys>>,
 }
 
 impl<H: Hooks> Registrar<'_, H> {
@@ -98,41 +111,119 @@ impl<H: Hooks> Registrar<'_, H> {
         if repeat && self.engine.answer_again(index, frame, &account, io) {
             return;
         }
-        let row = match self.engine.account(&account, io) {
+        let allowed = match self.engine.account(&account, io) {
             // A password would outlive the token, or the consent of the hook.
             Ok(Some(row)) if is_granted || !row.has_password() => {
                 Err(StanzaError::not_allowed().with_text("this login cannot set a password"))
             }
-            Ok(Some(row)) if self.engine.config.registration && !keys.is_empty() => Ok(row),
+            Ok(Some(_)) if self.engine.config.registration && !keys.is_empty() => Ok(()),
             Ok(Some(_)) => Err(StanzaError::service_unavailable()),
             Ok(None) => Err(StanzaError::registration_required()),
             Err(error) => Err(unreadable(error)),
         };
-        let row = match row {
-            Ok(row) => row,
-            Err(error) => return self.engine.bounce(index, frame, stanza, error, io),
+        match allowed {
+            Ok(()) => self.begin_change(index, frame, stanza, Some(keys.to_vec()), io),
+            Err(error) => self.engine.bounce(index, frame, stanza, error, io),
+        }
+    }
+
+    /// Makes a change at once, or when the account's many clients have ended in slices.
+    fn begin_change(
+        &mut self,
+        index: SessionIndex,
+        frame: u64,
+        request: &Stanza,
+        keys: Option<Vec<ScramKeys>>,
+        io: &mut Io<'_>,
+    ) {
+        let Some(session) = self.engine.sessions.get(index) else {
+            return;
         };
+        let (id, account) = (session.frame_id(frame), session.full.bare());
+        let cause = keys
+            .as_ref()
+            .map_or(Cause::Removed, |_| Cause::Expelled("password-changed"));
+        let mut change = Box::new(OwnersChange {
+            account: account.clone(),
+            version: None,
+            id,
+            request: request.clone(),
+            keys,
+        });
+        if self.engine.is_closing(account.as_str()) {
+            return self
+                .engine
+                .queue_endings([(Subject::Session(id.session), Ending::ByOwner(change))]);
+        }
+        let row = self.engine.account(&account, io).ok().flatten();
+        change.version = Some(row.map_or(0, |row| row.version));
+        let are_many = self.router().clients().are_many(account.as_str(), cause);
+        match are_many {
+            true => self
+                .router()
+                .end_clients_first(Ending::ByOwner(change), &[account.as_str()], cause, io),
+            false => self.continue_change(&change, io),
+        }
+    }
+
+    /// Goes on with a change. One that has begun is made even if its session has ended, unless the credentials have changed.
+    pub(crate) fn continue_change(&mut self, change: &OwnersChange, io: &mut Io<'_>) {
+        let (index, frame, request) = (
+            self.engine.sessions.find(change.id.session),
+            change.id.frame,
+            &change.request,
+        );
+        let row = self.engine.account(&change.account, io).ok().flatten();
+        match (
+            row.filter(|row| Some(row.version) == change.version),
+            &change.keys,
+            index,
+        ) {
+            (Some(row), Some(keys), _) => self.replace_keys(index, change, row, keys, io),
+            (Some(_), None, _) => self.remove_account(index, change, io),
+            (None, _, None) => {}
+            (None, _, Some(index)) if change.version.is_some() => {
+                self.engine
+                    .bounce(index, frame, request, StanzaError::internal_server_error(), io);
+            }
+            (None, Some(keys), Some(index)) => self.change_password(index, frame, true, request, keys, io),
+            (None, None, Some(index)) => self.remove_own(index, frame, request, io),
+        }
+    }
+
+    fn replace_keys(
+        &mut self,
+        index: Option<SessionIndex>,
+        change: &OwnersChange,
+        row: AccountRow,
+        keys: &[ScramKeys],
+        io: &mut Io<'_>,
+    ) {
+        let (account, id, stanza) = (&change.account, change.id, &change.request);
         let at = self.engine.stamp(io);
-        let mut transaction = Transaction::of(&account);
-        transaction.put(key(&account), &row.with_keys(at.0, keys));
+        let mut transaction = Transaction::of(account);
+        transaction.put(key(account), &row.with_keys(at.0, keys));
         self.router()
             .clients()
-            .expel(&mut transaction, &account, "password-changed", io);
+            .expel(&mut transaction, account, "password-changed", io);
         for other in self.engine.sessions.of_account(account.as_str()).to_vec() {
-            if other != index {
+            if Some(other) != index {
                 self.engine
                     .expel(&mut transaction, other, StreamError::reset(), "password-changed", io);
             }
         }
         let reply = Arc::new(stanza.result(None));
         let replies = std::slice::from_ref(&reply);
-        self.engine.note_executed(&mut transaction, &account, id, replies, io);
+        self.engine.note_executed(&mut transaction, account, id, replies, io);
         io.out.push(Output::Count(Event::Account("password-changed")));
-        if is_fleet {
-            return self.answer_after_fleet(transaction, id.session, frame, stanza, io);
+        let Some(index) = index else {
+            return self.router().finish(transaction, io);
+        };
+        if self.hooks.client_index().is_fleet(account.as_str()) {
+            return self.answer_after_fleet(transaction, id.session, id.frame, stanza, io);
         }
-        self.engine.answer_to(&mut transaction, index, frame, reply, io);
-        transaction.cause(Effect::Done(id.session, frame));
+        self.engine.answer_to(&mut transaction, index, id.frame, reply, io);
+        transaction.cause(Effect::Done(id.session, id.frame));
         self.router().finish(transaction, io);
     }
 
@@ -169,11 +260,19 @@ impl<H: Hooks> Registrar<'_, H> {
                 .engine
                 .bounce(index, frame, request, StanzaError::bad_request(), io);
         }
-        let is_spread = self.router().is_spread(&account, io);
-        let mut transaction = Transaction::of(&account);
-        let reply = Arc::new(request.result(None));
-        self.engine.answer_to(&mut transaction, index, frame, reply, io);
-        if self.router().remove(&mut transaction, &account, io) == Administered::Done {
+        self.begin_change(index, frame, request, None, io);
+    }
+
+    fn remove_account(&mut self, index: Option<SessionIndex>, change: &OwnersChange, io: &mut Io<'_>) {
+        let account = &change.account;
+        let is_spread = self.router().is_spread(account, io);
+        let mut transaction = Transaction::of(account);
+        if let Some(index) = index {
+            let reply = Arc::new(change.request.result(None));
+            self.engine
+                .answer_to(&mut transaction, index, change.id.frame, reply, io);
+        }
+        if self.router().remove(&mut transaction, account, io) == Administered::Done {
             io.out.push(Output::Count(Event::Account("removed")));
         }
         // The answer and the end of the stream wait until all shards have ended the account's MQTT clients, and the
