@@ -4,7 +4,7 @@
 //! which is then its own for as long as the thing is. Afterwards the node is *read* as unowned, with the default
 //! configuration and without affiliations, so a sale writes nothing at the thing's nodes.
 
-use super::config::Config;
+use super::config::{AccessModel, Config};
 use super::evaluation::{Evaluation, Node};
 use super::rows::{Affiliation, TenureRow};
 use heronry_broker_engine::engine::rights::notifications::topic_of;
@@ -71,7 +71,7 @@ impl Evaluation<'_> {
             .owned_since(&tenure.thing)
             .is_none_or(|since| since > incarnation);
         if tenure.has_ended {
-            let was_closed = !node.config.lets_anybody_in();
+            let was_closed = node.row.is_open_by_rules || node.config.access_model() != AccessModel::Open;
             let default = Config {
                 max_items: node.config.max_items,
                 ..Config::of_service(self.limits())

@@ -13,7 +13,7 @@ use crate::MqttService;
 use crate::rows::Position;
 use heronry_broker_engine::engine::{Io, Loss, Transaction};
 use heronry_broker_engine::levels;
-use heronry_broker_engine::link::mqtt::peer::{EffectBody, HandOn, Publication, Share};
+use heronry_broker_engine::link::mqtt::peer::{EffectBody, HandOn, Publication, Share, account_of};
 use heronry_broker_engine::tables::mqtt::QueueRow;
 
 /// How long a member keeps its messages while it is away or acknowledges nothing.
@@ -221,7 +221,9 @@ impl MqttService<'_> {
         let Some((message, mut share)) = row.message.zip(row.share) else {
             return;
         };
-        share.is_by_rules |= row.is_by_rules && !self.engine.config().topics_are_open;
+        if share.is_by_rules && !row.is_by_rules && !share.is_declined_by(name) {
+            share.own_reader = Some(account_of(name).to_owned());
+        }
         if self.engine.is_traced() {
             self.engine.trace_client("handed on", name, Some(&message), io.now);
         }

@@ -370,9 +370,7 @@ impl PubsubService<'_> {
                     self.end_digest(&subscriber, io);
                 }
                 self.put_subscriber(transaction, address, *incarnation, jid, subid, row);
-                let readers = self.readers_like(address, *incarnation, (jid, subid, row), io);
-                self.engine
-                    .note_subscription(transaction, (address.entity(), jid), readers, io);
+                self.note_grounds(transaction, (address, *incarnation), (jid, subid, Some(*row)), io);
             }
             PubsubEffect::Unfollow {
                 address,
@@ -383,14 +381,7 @@ impl PubsubService<'_> {
                 let subscriber = subscriber_key(self.engine.own_slot(), address, *incarnation, jid, subid);
                 self.forget_digest(transaction, &subscriber, io);
                 self.delete_subscriber(transaction, address, *incarnation, jid, subid);
-                if self.engine.has_exclusion_since(0)
-                    && self
-                        .other_subscriptions(address, *incarnation, (jid, subid), io)
-                        .is_empty()
-                {
-                    self.engine
-                        .note_unsubscription(transaction, (address.entity(), jid), io);
-                }
+                self.note_grounds(transaction, (address, *incarnation), (jid, subid, None), io);
             }
             PubsubEffect::Grant {
                 address,

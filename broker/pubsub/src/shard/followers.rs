@@ -2,6 +2,7 @@
 
 use prost::Message;
 
+use crate::offline::PUBLISHER;
 use crate::since::away_since;
 use crate::{PubsubService, office, subscriber_key};
 use heronry_broker_engine::actors::subscriber::subscriber_of;
@@ -56,41 +57,37 @@ impl PubsubService<'_> {
         transaction.delete(self.followed_key(address, incarnation, jid, subid));
     }
 
-    /// Those among whom a subscriber has to stay, by the best of its subscriptions to a node. One with this SubID is being written.
-    pub(super) fn readers_like(
-        &self,
-        address: &NodeAddress,
-        incarnation: u64,
-        (jid, subid, row): (&Jid, &str, &SubscriberRow),
+    /// Tells the engine on what an address's right to a node's notifications depends, by the best of its subscriptions. The
+    /// transaction gives the one with this SubID that row, or ends it.
+    pub(super) fn note_grounds(
+        &mut self,
+        transaction: &mut Transaction,
+        (address, incarnation): (&NodeAddress, u64),
+        (jid, subid, row): (&Jid, &str, Option<SubscriberRow>),
         io: &Io<'_>,
-    ) -> Accounts {
-        if !(row.is_by_office || row.is_by_rules) {
-            return Accounts::default();
+    ) {
+        let marks = |row: SubscriberRow| (row.is_by_office, row.is_by_rules);
+        let is_marked = row.is_some_and(|row| row.is_by_office || row.is_by_rules);
+        if subid == PUBLISHER || !(is_marked || self.engine.has_exclusion_since(0)) {
+            return;
         }
-        let all = self
-            .other_subscriptions(address, incarnation, (jid, subid), io)
-            .into_iter()
-            .chain([*row]);
-        match all.map(|row| (row.is_by_office, row.is_by_rules)).min() {
+        let [all, left_out @ ..] = ["", subid, PUBLISHER]
+            .map(|subid| subscriber_key(self.engine.own_slot(), address, incarnation, jid, subid));
+        let rows = self.engine.rows(io).scan(&all, &all, SUBSCRIPTIONS_MAX);
+        let others = rows.into_iter().flatten().filter(|(key, _)| !left_out.contains(key));
+        let others = others.filter_map(|(_, row)| SubscriberRow::decode(row).ok());
+        let readers = match others.chain(row).map(marks).min() {
+            None => {
+                return self
+                    .engine
+                    .note_unsubscription(transaction, (address.entity(), jid), io);
+            }
             Some((true, _)) => Accounts::administrators(),
             Some((_, true)) => Accounts::by_rules(),
-            _ => Accounts::default(),
-        }
-    }
-
-    /// The subscriptions of an address to a node, except that with this SubID.
-    pub(super) fn other_subscriptions(
-        &self,
-        address: &NodeAddress,
-        incarnation: u64,
-        (jid, subid): (&Jid, &str),
-        io: &Io<'_>,
-    ) -> Vec<SubscriberRow> {
-        let [all, own] =
-            ["", subid].map(|subid| subscriber_key(self.engine.own_slot(), address, incarnation, jid, subid));
-        let rows = self.engine.rows(io).scan(&all, &all, SUBSCRIPTIONS_MAX);
-        let others = rows.into_iter().flatten().filter(|(key, _)| *key != own);
-        others.filter_map(|(_, row)| SubscriberRow::decode(row).ok()).collect()
+            Some(_) => Accounts::default(),
+        };
+        self.engine
+            .note_subscription(transaction, (address.entity(), jid), readers, io);
     }
 
     /// Whether a subscriber of a collection has the notification already, from a node earlier on its path.

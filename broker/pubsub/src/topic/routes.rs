@@ -290,6 +290,7 @@ impl PubsubService<'_> {
             member.share = (may_be_handed_on && chosen.len() * key.len() <= MEMBERS_BYTES_MAX).then(|| Share {
                 group: key.to_owned(),
                 was_open: access.readers_in(row.target()).is_everybody(),
+                is_by_rules: access.readers_in(row.target()).needs_rules(client),
                 ..Share::default()
             });
             chosen.push((row.target(), member));
@@ -310,8 +311,9 @@ impl PubsubService<'_> {
             ..
         } = &publication;
         let access = self.stored_access(topic, account_of(former), io).or_else(|| {
-            let readers = || Accounts::by_rules().at_present(topic, self.engine.config());
-            share.is_by_rules.then(|| Access::of_readers(readers()).into())
+            let (config, own) = (self.engine.config(), Accounts::new(true, share.own_reader.as_deref()));
+            let readers = || Accounts::default().or_without_rules(own).at_present(topic, config);
+            (share.is_by_rules && !config.topics_are_open).then(|| Access::of_readers(readers()).into())
         });
         let reads = |client: &str, row: &RouteRow| match &access {
             _ if share.is_declined_by(client) => false,

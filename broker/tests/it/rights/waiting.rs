@@ -222,18 +222,26 @@ fn without_a_node() -> World {
 
 #[test]
 fn a_shared_message_is_handed_on_only_while_rules_open_its_topic() {
-    for has_rules in [true, false] {
+    for (has_rules, first, next, count) in [
+        (true, "ann", "dan", 1),
+        (false, "ann", "dan", 0),
+        (false, "bob", "dan", 0),
+        (false, "bob", "bob", 1),
+    ] {
         let mut world = without_a_node();
-        let (away, publisher) = (world.client_with("ann/member", lasting(9000)), world.client("bob/c"));
+        let (away, publisher) = (
+            world.client_with(&format!("{first}/first"), lasting(9000)),
+            world.client("bob/c"),
+        );
         world.subscribe(away, "$share/g/t", crate::mqtt::options(1));
         world.leave_silently(away);
         world.publish(publisher, message("t", "news", 1));
-        let other = world.subscriber("dan/member", "$share/g/t", 1);
+        let other = world.subscriber(&format!("{next}/next"), "$share/g/t", 1);
         if !has_rules {
             apply(&mut world, "");
         }
         (0..3).for_each(|_| world.sleep(1));
-        assert_eq!(world.got(other).len(), usize::from(has_rules));
+        assert_eq!(world.got(other).len(), count, "{first} {next}");
     }
 }
 

@@ -352,9 +352,12 @@ pub struct Share {
     /// The topic was open, so the message needs no right if the topic is gone.
     #[prost(bool, tag = "2")]
     pub was_open: bool,
-    /// Only access rules have opened it to the former member. Older programs neither set nor read it.
+    /// Only access rules have opened it to some. Older programs neither set nor read this and the next.
     #[prost(bool, tag = "113")]
     pub is_by_rules: bool,
+    /// The account of a former member that would read it without them.
+    #[prost(string, optional, tag = "114")]
+    pub own_reader: Option<String>,
     /// No other member could take it, so it stays with this one until its session ends.
     #[prost(bool, tag = "3")]
     pub has_returned: bool,
