@@ -427,7 +427,7 @@ impl ConnectionRegistry {
         self.has_room(&mut held);
         let attaching = Arc::new(Attaching::new(shard, slots.clone(), term, Arc::clone(self)));
         self.connections.for_each_in(&slots, |mailbox| {
-            mailbox.send_if_in(&slots, || ToConnection::Lead(Arc::clone(&attaching)))
+            mailbox.send_if_in(&slots, || ToConnection::Lead(Arc::clone(&attaching)));
         });
     }
 
@@ -444,7 +444,7 @@ impl ConnectionRegistry {
             map.slots_of(shard)
         };
         self.connections.for_each_in(&slots, |mailbox| {
-            mailbox.send_if_in(&slots, || ToConnection::Leading(shard, term))
+            mailbox.send_if_in(&slots, || ToConnection::Leading(shard, term));
         });
     }
 
@@ -461,7 +461,7 @@ impl ConnectionRegistry {
             (map.slots_of(shard), std::mem::take(&mut state.held))
         };
         self.connections.for_each_in(&slots, |mailbox| {
-            mailbox.leave_if_in(&slots, ToConnection::Resigned(shard, term))
+            mailbox.leave_if_in(&slots, ToConnection::Resigned(shard, term));
         });
         self.has_room(&mut held);
     }
@@ -501,7 +501,7 @@ impl ConnectionRegistry {
             };
             let slots = map.slots_of(shard);
             self.connections.for_each_in(&slots, |mailbox| {
-                mailbox.send_if_in(&slots, || ToConnection::Orphaned(time))
+                mailbox.send_if_in(&slots, || ToConnection::Orphaned(time));
             });
         }
     }
