@@ -1,6 +1,7 @@
 //! What a topic's node adds to an operator's explanation.
 
-use crate::{Evaluation, PubsubService};
+use super::access::reads;
+use crate::{Affiliation, Evaluation, PubsubService};
 use heronry_broker_engine::engine::Io;
 use heronry_broker_engine::engine::rights::{Content, Denial, Explained, NodeDenial, Target, may_read, may_write};
 use heronry_broker_engine::policy::Action;
@@ -24,6 +25,10 @@ impl PubsubService<'_> {
 fn decide(cx: &Evaluation<'_>, attempt: &Explained<'_>) -> Result<(), Denial> {
     let (facts, party) = (cx.facts(), &attempt.party);
     let Some(node) = cx.node_if_any().map_err(|_| Denial::Unreadable)? else {
+        let is_private = || cx.unwritten_node().is_some_and(|node| !reads(&node, Affiliation::None));
+        if attempt.action == Action::Subscribe && is_private() && !cx.is_admin() {
+            return Err(NodeDenial::OnlyOwn.into());
+        }
         let may_create = attempt.action == Action::Subscribe || (cx.may_create_by_use() && cx.may_make_topic().is_ok());
         return may_write(&facts, party, (), &Target::NewNode(may_create)).map(drop);
     };

@@ -1,12 +1,12 @@
 //! Messages that wait while a right changes: only those go whose reader has none when they leave. Bob owns the nodes.
 
 use super::scene::{DONE, form};
-use crate::mqtt::rules::{apply, apply_row, give_role, policy};
+use crate::mqtt::rules::{apply, apply_row, ask, give_role, policy};
 use crate::mqtt::rules_in_xmpp::creation;
 use crate::mqtt::{desk, lasting, message, restore, world};
 use crate::world::World;
 use heronry_broker::levels;
-use heronry_broker::policy::TopicsRow;
+use heronry_broker::policy::{Action, Question, RulesQuery, TopicsRow};
 use heronry_broker::tables::Table;
 use heronry_broker::testkit::{Fault, Stall};
 
@@ -206,17 +206,21 @@ fn what_only_rules_have_allowed_goes_with_the_last_rule() {
     }
 }
 
+fn keep_nothing(world: &mut World, rules: &str) {
+    let mut policy = policy(rules);
+    policy.topics.push(TopicsRow {
+        filter: "t".into(),
+        keep: Some(0),
+        expire_after_seconds: None,
+    });
+    apply_row(world, policy);
+}
+
 /// As [`opened_by_rules`], but `t` needs no node, and nothing waits.
 fn without_a_node() -> World {
     with_backlog(&[], |world| {
         world.configure(|config| config.topics_are_open = false);
-        let mut policy = policy("allow publish,subscribe who=* topics=#");
-        policy.topics.push(TopicsRow {
-            filter: "t".into(),
-            keep: Some(0),
-            expire_after_seconds: None,
-        });
-        apply_row(world, policy);
+        keep_nothing(world, "allow publish,subscribe who=* topics=#");
     })
 }
 
@@ -255,6 +259,26 @@ fn without_rules_a_topic_without_a_node_is_its_publishers_again() {
     assert_eq!(world.rows_in(Table::PubsubNode), 0);
     apply(&mut world, "");
     assert_eq!(READERS.map(|user| by_mqtt(&mut world, user).len()), [1, 2, 0]);
+}
+
+#[test]
+fn an_explanation_knows_that_a_topic_without_a_node_is_private() {
+    let is_private = |world: &mut World| {
+        let question = Question {
+            subject: "dan@example.org".into(),
+            action: Action::Subscribe.into(),
+            target: "t".into(),
+            ..Question::default()
+        };
+        let answers = (0..3).map(|shard| ask(world, shard, RulesQuery::Explain(question.clone())).unwrap());
+        answers
+            .filter_map(|it| it.explanation)
+            .any(|it| !it.permits && it.denial.contains("only its own messages"))
+    };
+    let mut world = without_a_node();
+    assert!(!is_private(&mut world));
+    keep_nothing(&mut world, "");
+    assert!(is_private(&mut world));
 }
 
 #[test]

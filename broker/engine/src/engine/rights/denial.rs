@@ -63,6 +63,8 @@ pub enum NodeDenial {
     Unlisted,
     /// There is no node, and the account may not create one.
     NoCreator,
+    /// There is no node, and each message is private to its publisher.
+    OnlyOwn,
 }
 
 impl RuleDenial {
@@ -163,6 +165,7 @@ impl NodeDenial {
             }
             Self::NoPublisher => "the topic's node does not have it among its publishers",
             Self::Unlisted => "the topic's node does not admit it",
+            Self::OnlyOwn => "the topic is private and has no node, so the account gets only its own messages",
             Self::NoCreator => "the topic has no node, and the account may not create one",
         }
     }

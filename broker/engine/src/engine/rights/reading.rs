@@ -158,7 +158,9 @@ fn check_audience(facts: &Facts<'_>, reader: &Party<'_, '_>, audience: Audience<
         Audience::Accounts(accounts) => (accounts.contains(reader.address, config), NodeDenial::Unlisted.into()),
         Audience::Remaining(accounts) => (
             accounts.contains(reader.address, config),
-            Denial::Withdrawn("the topic's node has stopped admitting it while the message waited"),
+            Denial::Withdrawn(
+                "the topic has stopped admitting it while the message waited: its node has changed, or an office or all rules have ended",
+            ),
         ),
         Audience::RecipientsOf(sender) => return facts.check_waiting_message(sender, reader),
         Audience::ClosedRecord { is_private, is_own } => {
