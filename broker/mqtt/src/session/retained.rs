@@ -17,7 +17,9 @@ use crate::{MqttService, Task};
 use heronry_broker_engine::engine::{Io, Transaction};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::Sequencer;
-use heronry_broker_engine::link::mqtt::peer::{PeerBody, Publication, Read, Reply, account_of, transaction_of_service};
+use heronry_broker_engine::link::mqtt::peer::{
+    PeerBody, Publication, Read, Reply, Version, account_of, transaction_of_service,
+};
 use heronry_broker_engine::link::mqtt::{Message, Notice, Options, RETAINED_PAGES as PAGES};
 use heronry_broker_engine::tables::mqtt::QueueRow;
 use heronry_broker_engine::topic_index::unqualified;
@@ -59,8 +61,7 @@ pub struct Page {
     frame_ref: FrameRef,
     /// Qualified.
     filter: String,
-    /// Each with its stamp.
-    values: Vec<(Message, u64)>,
+    values: Vec<(Message, Version)>,
 }
 
 impl Page {
@@ -122,11 +123,17 @@ impl Retrieval {
             retain_as_published: true,
             ..options
         });
-        let is_newest = |(value, at): &&(Message, u64)| self.newest.get(&*value.topic).is_none_or(|newest| newest < at);
+        let is_newest = |(value, version): &&(Message, Version)| {
+            self.newest.get(&*value.topic).is_none_or(|newest| *newest < version.at)
+        };
         page.values
             .iter()
             .filter(is_newest)
-            .map(|(value, _)| recipient.gets(value))
+            .map(|(value, version)| QueueRow {
+                is_by_office: version.is_by_office,
+                is_by_rules: version.is_by_rules,
+                ..recipient.gets(value)
+            })
             .collect()
     }
 
@@ -257,12 +264,12 @@ impl MqttService<'_> {
                 retrieval.pages.push_back((from, Read { from: next, ..read }));
             }
         }
-        let stamps = reply
-            .versions
-            .iter()
-            .map(|version| version.at)
-            .chain(std::iter::repeat(u64::MAX));
-        let values = reply.retained.into_iter().zip(stamps).collect();
+        let unknown = Version {
+            at: u64::MAX,
+            ..Version::default()
+        };
+        let versions = reply.versions.iter().cloned().chain(std::iter::repeat(unknown));
+        let values = reply.retained.into_iter().zip(versions).collect();
         let page = Page {
             frame_ref: frame_ref.clone(),
             filter,

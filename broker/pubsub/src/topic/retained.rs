@@ -164,9 +164,15 @@ impl PubsubService<'_> {
         let message = self.look_at_topic(topic, account, io, |evaluation| {
             let node = evaluation.node().ok()?;
             let may_read = evaluation.has_topic_name() && reads(&node, evaluation.asks_as(&node).ok()?);
-            evaluation.retained_message(&node, &row).filter(|_| may_read)
+            let message = evaluation.retained_message(&node, &row).filter(|_| may_read)?;
+            let is_by_office = evaluation.subscribes_by_office(&node, evaluation.origin).ok()?;
+            let is_by_rules = evaluation.feature_level >= heronry_broker_engine::levels::EXCLUSIONS
+                && evaluation.admits_by_rules(&node, evaluation.origin).ok()?;
+            Some((message, is_by_office, is_by_rules))
         });
-        let Some(message) = message else { return 0 };
+        let Some((message, is_by_office, is_by_rules)) = message else {
+            return 0;
+        };
         if self.engine.feature_level() >= heronry_broker_engine::levels::SEQUENCER {
             let (at, here) = (row.item.at, self.engine.id().0.into());
             let is_recent =
@@ -191,6 +197,8 @@ impl PubsubService<'_> {
                 at,
                 sequencer,
                 is_former,
+                is_by_office,
+                is_by_rules,
             });
         }
         let bytes = message.encoded_len();

@@ -282,6 +282,36 @@ fn an_explanation_knows_that_a_topic_without_a_node_is_private() {
 }
 
 #[test]
+fn a_queued_retained_value_goes_with_the_rules_or_the_office_that_gave_it() {
+    for (is_by_rules, is_kept) in [(true, true), (true, false), (false, true), (false, false)] {
+        let give = |world: &mut World, has_right: bool| match is_by_rules {
+            true => apply(
+                world,
+                if has_right {
+                    "allow publish,subscribe who=* topics=#"
+                } else {
+                    ""
+                },
+            ),
+            false => {
+                world.configure(|config| config.admins = Vec::from_iter(has_right.then(|| "dan@example.org".into())));
+            }
+        };
+        let mut world = world();
+        world.configure(|config| config.topics_are_open = false);
+        let publisher = world.client("bob/c");
+        world.publish(publisher, crate::mqtt::retained("t", "news"));
+        give(&mut world, true);
+        let reader = world.client_with("dan/c", lasting(9000));
+        world.clients[reader].is_stalled = true;
+        world.subscribe(reader, "#", crate::mqtt::options(1));
+        world.leave_silently(reader);
+        give(&mut world, is_kept);
+        assert_eq!(by_mqtt(&mut world, "dan").len(), usize::from(is_kept), "{is_by_rules}");
+    }
+}
+
+#[test]
 fn a_fetch_of_stored_messages_leaves_them_out_too() {
     let fetch = "<iq type='get' id='f'><offline xmlns='http://jabber.org/protocol/offline'><fetch/></offline></iq>";
     let mut world = closed();

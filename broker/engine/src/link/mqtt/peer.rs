@@ -254,6 +254,12 @@ pub struct Version {
     /// No rule with `thing:` gives the value: it is from before the thing's owner, or this shard knows of no owner.
     #[prost(bool, tag = "102")]
     pub is_former: bool,
+    /// Its node admits the reader only as an administrator. Older programs neither set nor read this and the next.
+    #[prost(bool, tag = "113")]
+    pub is_by_office: bool,
+    /// Likewise, only because access rules open it.
+    #[prost(bool, tag = "114")]
+    pub is_by_rules: bool,
 }
 
 impl Reply {
