@@ -71,6 +71,12 @@ impl PubsubService<'_> {
         if subid == PUBLISHER || !(is_marked || self.engine.has_exclusion_since(0)) {
             return;
         }
+        if row.is_some() && !is_marked {
+            // No other subscription could be better.
+            return self
+                .engine
+                .note_subscription(transaction, (address.entity(), jid), Accounts::default(), io);
+        }
         let [all, left_out @ ..] = ["", subid, PUBLISHER]
             .map(|subid| subscriber_key(self.engine.own_slot(), address, incarnation, jid, subid));
         let rows = self.engine.rows(io).scan(&all, &all, SUBSCRIPTIONS_MAX);
