@@ -80,7 +80,7 @@ impl Evaluation<'_> {
         let mut node = self.node_to_change()?;
         self.screen_management()?;
         let owners = node.row.owners.clone();
-        let (mut undone, mut is_loss) = (Vec::new(), false);
+        let (mut done, mut undone, mut is_loss) = (Vec::new(), Vec::new(), false);
         for (jid, to) in changes {
             let Some(to) = to else { continue };
             let from = self.affiliation(&node, &jid)?;
@@ -97,11 +97,12 @@ impl Evaluation<'_> {
                 if !was_told && self.is_told(&node, &jid)? {
                     self.bring_last_item(&node, vec![Jid::from(&jid)])?;
                 }
+                done.push(jid);
             } else {
                 undone.push(element(jid.as_str(), from));
             }
         }
-        self.announce_readers(&mut node, is_loss)?;
+        self.announce_readers(&mut node, Some(&done), is_loss)?;
         // An unowned node stays so, though it is now configured.
         if node.row.owners != owners || node.row.is_unowned {
             self.put_node(&node);

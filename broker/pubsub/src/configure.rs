@@ -75,7 +75,7 @@ impl Evaluation<'_> {
             self.models_changed(node);
         }
         if node.config.access_model() != before.access_model() {
-            self.announce_readers(node, before.access_model() == AccessModel::Open)?;
+            self.announce_readers(node, None, before.access_model() == AccessModel::Open)?;
         }
         self.look_at_subscribers(node, before)?;
         self.notify_admitted(node, before)

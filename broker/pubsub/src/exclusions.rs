@@ -1,5 +1,7 @@
 //! Exclusions: a node tells the shards of its readers who may still get the messages that wait there.
 
+use std::collections::BTreeMap;
+
 use super::access::Found;
 use super::evaluation::{Evaluation, Node, NodeEffect};
 use heronry_broker_engine::engine::rights::{Accounts, Affiliation, Exclusion};
@@ -32,16 +34,44 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Tells the shards with MQTT subscribers who the node's readers are after a change. `is_loss`: some are none any more.
-    pub(crate) fn announce_readers(&mut self, node: &mut Node, is_loss: bool) -> Result<(), StanzaError> {
+    /// Tells the shards where MQTT messages of the node may wait who its readers are after a change. `changed`: the accounts
+    /// that it concerns, if not all. `is_loss`: some are no readers any more.
+    pub(crate) fn announce_readers(
+        &mut self,
+        node: &mut Node,
+        changed: Option<&[BareJid]>,
+        is_loss: bool,
+    ) -> Result<(), StanzaError> {
         // Messages that only access rules have allowed may wait for a reader that has a right of its own now.
         let is_news = is_loss || (node.config.topic && !self.config.topics_are_open);
-        if is_news || node.state.has_excluded {
-            for (shard, readers) in self.readers_by_shard(node)? {
-                self.send_exclusion(node, (shard, ""), readers, !is_news);
+        let is_due = (is_news || node.state.has_excluded) && !self.address.is_of_account();
+        let Some(topics) = self.topic.topics.filter(|_| is_due) else {
+            return Ok(());
+        };
+        let mut shards = BTreeMap::new();
+        // A queue outlasts its subscription, and so its route.
+        if self.can_be_topic() && (is_loss || node.state.has_excluded) {
+            shards.extend(self.shards_of_clients(changed)?.into_iter().map(|it| (it, !is_loss)));
+        }
+        let routed = topics.routes.shards(self.address.entity(), &self.config.map);
+        shards.extend(routed.into_iter().map(|shard| (shard, !is_news)));
+        if !shards.is_empty() {
+            let access = self.topic_access(node)?;
+            for (shard, is_amendment) in shards {
+                self.send_exclusion(node, (shard, ""), access.readers_in(shard).clone(), is_amendment);
             }
         }
         Ok(())
+    }
+
+    /// The shards in which these accounts, or any, may have MQTT clients.
+    fn shards_of_clients(&self, accounts: Option<&[BareJid]>) -> Result<Vec<ShardId>, StanzaError> {
+        Ok(match accounts.map(|accounts| accounts.iter().map(BareJid::as_str)) {
+            Some(names) if self.fleets_among(names.clone())?.is_empty() => {
+                names.map(|name| self.config.shard_of(name)).collect()
+            }
+            _ => (0..self.config.map.shards()).map(ShardId).collect(),
+        })
     }
 
     fn send_exclusion(

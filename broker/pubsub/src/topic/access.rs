@@ -117,7 +117,7 @@ impl Access {
         self.policy_changes == other.policy_changes && catalogue(self) == catalogue(other)
     }
 
-    pub(super) fn readers_in(&self, shard: ShardId) -> &Accounts {
+    pub(crate) fn readers_in(&self, shard: ShardId) -> &Accounts {
         in_shard(&self.readers, shard)
     }
 
@@ -154,7 +154,7 @@ fn publishes(node: &Node, affiliation: Affiliation) -> bool {
 }
 
 impl Evaluation<'_> {
-    pub(super) fn topic_access(&self, node: &Node) -> Result<Access, StanzaError> {
+    pub(crate) fn topic_access(&self, node: &Node) -> Result<Access, StanzaError> {
         let mut affiliated = self.all_affiliated(node)?;
         let members = affiliated.iter().filter(|(_, affiliation)| reads(node, *affiliation));
         let without_rules = (node.row.is_open_by_rules)
@@ -223,20 +223,6 @@ impl Evaluation<'_> {
         Ok((sets.collect(), Accounts::new(only, fleets)))
     }
 
-    /// The shards that have MQTT subscribers to the node, each with the readers there.
-    pub(crate) fn readers_by_shard(&self, node: &Node) -> Result<BTreeMap<ShardId, Accounts>, StanzaError> {
-        let topics = self.topic.topics.filter(|_| !self.address.is_of_account());
-        let shards = topics.map(|topics| topics.routes.shards(self.address.entity(), &self.config.map));
-        let Some(shards) = shards.filter(|shards| !shards.is_empty()) else {
-            return Ok(BTreeMap::new());
-        };
-        let access = self.topic_access(node)?;
-        Ok(shards
-            .into_iter()
-            .map(|shard| (shard, access.readers_in(shard).clone()))
-            .collect())
-    }
-
     /// The rights at a topic without a node, where each publish counts as creating one. Unless topics are open, they
     /// hold only for this publisher.
     pub(super) fn unwritten_access(&self, node: &Node) -> Result<Access, StanzaError> {
@@ -253,7 +239,10 @@ impl Evaluation<'_> {
     }
 
     /// Those of these accounts that have clients in all shards.
-    fn fleets_among<'a>(&self, accounts: impl Iterator<Item = &'a str>) -> Result<BTreeSet<&'a str>, StanzaError> {
+    pub(crate) fn fleets_among<'a>(
+        &self,
+        accounts: impl Iterator<Item = &'a str>,
+    ) -> Result<BTreeSet<&'a str>, StanzaError> {
         let (slot, mut accounts) = (self.own_slot(), accounts.peekable());
         let (all, mut fleets) = (shard_key(Table::MqttFleet, slot, &[]), BTreeSet::new());
         if accounts.peek().is_none() || self.rows.scan(&all, &all, 1)?.is_empty() {

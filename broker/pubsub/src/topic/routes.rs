@@ -120,7 +120,7 @@ impl Routes {
     }
 
     /// The shards that may get a topic's messages, perhaps repeated.
-    pub(super) fn shards(&self, topic: &str, map: &ShardMap) -> Vec<ShardId> {
+    pub(crate) fn shards(&self, topic: &str, map: &ShardMap) -> Vec<ShardId> {
         let (mut shards, groups) = (self.plain_shards(topic, map), self.shared.matching(topic).into_iter());
         shards.extend(groups.flat_map(|(_, group)| group.shards()));
         shards

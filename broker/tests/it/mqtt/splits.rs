@@ -79,7 +79,7 @@ impl World {
         self.calm();
     }
 
-    pub(super) fn stop_subscribing(&mut self, client: usize, filter: &str) {
+    pub(crate) fn stop_subscribing(&mut self, client: usize, filter: &str) {
         let unsubscribe = Unsubscribe {
             id: 1,
             filters: vec![filter.into()],

@@ -131,6 +131,52 @@ fn a_subscriber_that_leaves_gets_what_has_waited() {
 }
 
 #[test]
+fn a_client_that_has_unsubscribed_loses_its_backlog_with_the_right() {
+    // So many clients of one account are in all shards.
+    for (clients, is_by_model, is_regained) in [1, 16].into_iter().flat_map(|it| {
+        [
+            (it, false, false),
+            (it, false, true),
+            (it, true, false),
+            (it, true, true),
+        ]
+    }) {
+        let mut world = world();
+        world.sets("bob", &creation("t", &[]));
+        let connect = |world: &mut World, id| world.client_with(&format!("dan/{id}"), lasting(9000));
+        let readers = Vec::from_iter((0..clients).map(|id| connect(&mut world, id)));
+        for &reader in &readers {
+            world.subscribe(reader, "t", crate::mqtt::options(1));
+            world.clients[reader].is_stalled = true;
+        }
+        let publisher = world.client("bob/c");
+        world.publish(publisher, message("t", "news", 1));
+        for reader in readers {
+            assert_eq!(world.got(reader), ["t news"]);
+            world.stop_subscribing(reader, "t");
+            world.leave_silently(reader);
+        }
+        for (model, to) in [("whitelist", "outcast"), ("open", "none")]
+            .into_iter()
+            .take(1 + usize::from(is_regained))
+        {
+            match is_by_model {
+                true => set_model(&mut world, model),
+                false => affiliate(&mut world, "t", "dan", to),
+            }
+        }
+        for id in 0..clients {
+            let reader = connect(&mut world, id);
+            assert_eq!(
+                world.got(reader).len(),
+                usize::from(is_regained),
+                "{clients} {is_by_model}"
+            );
+        }
+    }
+}
+
+#[test]
 fn an_exclusion_outlasts_a_failover_a_split_and_restores() {
     let mut world = closed();
     for shard in 0..3 {
