@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 21;
+pub const HIGHEST: u32 = 22;
 
 // Level 2
 
@@ -211,3 +211,14 @@ pub const EXCLUSIONS: u32 = 21;
 pub const COMMAND_STANZAS: u32 = 21;
 /// Delegation, by which an aggregator follows the roles of the account as which it reads.
 pub const DELEGATION: u32 = 21;
+
+// Level 22
+
+/// Formats and schemas of topics.
+pub const PAYLOAD_FORMATS: u32 = 22;
+/// Mappings with templates, and fields of a twin that are marked as unknown.
+pub const RUN_TEMPLATES: u32 = 22;
+/// Sinks that make several rows of a record, keep latest values, know a time zone, or have columns of attributes.
+pub const SINK_ROWS: u32 = 22;
+/// Streams that record a repeated message once.
+pub const UNIQUE_RECORDS: u32 = 22;
