@@ -41,8 +41,8 @@ mod wire;
 pub use blocking::blocking;
 pub use error::{ProposeError, StartError};
 pub use group::{
-    ChangeError, Committed, ExportError, Exported, Group, Leadership, Membership, Position, Proposal, Refused, Round,
-    Term,
+    ChangeError, Committed, ExportError, Exported, Forecast, Group, Leadership, Membership, Position, Proposal,
+    Refused, Round, Term,
 };
 pub use groups::{Groups, GroupsHandle};
 pub use heronry_storage::{

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use crate::link::ShardId;
 use crate::tables::{OwnSlot, SHARD_SLOTS, Table};
-use heronry_rows::{Rows, RowsError};
 
 /// The shard of each slot. Clones share the table.
 #[derive(Clone, Debug)]
@@ -105,18 +104,6 @@ impl ShardMap {
         let shard = shard.parse::<u16>().ok().filter(|shard| *shard < then)?;
         let is_earlier = self.shards().is_multiple_of(then) && then.is_multiple_of(self.founded);
         is_earlier.then(|| self.successors(ShardId(shard), then))
-    }
-
-    /// The slots of a shard that have a row, found by one scan each.
-    pub(crate) fn slots_with_rows(&self, shard: ShardId, rows: &dyn Rows) -> Result<Vec<u16>, RowsError> {
-        let mut slots = Vec::new();
-        for slot in self.slots_of(shard) {
-            let prefix = slot.to_be_bytes();
-            if !rows.scan(&prefix, &prefix, 1)?.is_empty() {
-                slots.push(slot);
-            }
-        }
-        Ok(slots)
     }
 
     /// The slots of a shard; none for a shard that the map lacks.

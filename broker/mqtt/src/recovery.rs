@@ -5,7 +5,7 @@ use prost::Message;
 use super::MqttService;
 use super::rows::{Position, SubscriptionRow, client_key, end_of, split_key};
 use heronry_broker_engine::engine::{Io, Transaction};
-use heronry_broker_engine::rows::{damaged_row, for_each_row};
+use heronry_broker_engine::rows::damaged_row;
 use heronry_broker_engine::tables::Table;
 use heronry_broker_engine::tables::mqtt::{QueueRow, SessionRow};
 use heronry_rows::{Key, RowsError, Value};
@@ -19,49 +19,55 @@ pub(crate) fn is_session_row(key: &[u8]) -> bool {
 }
 
 impl MqttService<'_> {
-    /// Reads the routes, and the sessions in these slots, at the start of a term.
-    pub(crate) fn load_mqtt(&mut self, slots: &[u16], io: &Io<'_>) -> Result<(), RowsError> {
-        self.topics().load_routes(io)?;
+    /// Reads what belongs to the shard as a whole, at the start of a term.
+    pub(crate) fn load_mqtt(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+        self.topics().load_announcements(io)?;
         self.load_splits(io)?;
         self.load_fleets(io.rows)?;
-        self.load_wills(io)?;
-        slots.iter().try_for_each(|slot| self.load_sessions(*slot, io))
+        self.load_wills(io)
     }
 
-    fn load_sessions(&mut self, slot: u16, io: &Io<'_>) -> Result<(), RowsError> {
-        let rows = io.rows;
-        let prefix = |table: Table| Key::from([&slot.to_be_bytes()[..], &[table as u8]].concat());
-        for_each_row(rows, &prefix(Table::MqttMember), |key, value| {
-            self.load_member(key, value)
-        })?;
-        let sessions = for_each_row(rows, &prefix(Table::MqttSession), |key, value| {
-            let (name, row) = (split_key(key)?.0, SessionRow::decode(&value[..]).ok()?);
-            self.mqtt.sessions.load(name, &row);
-            self.identify(name, &row, io).ok()?;
-            self.note_arrival(name, &row);
-            self.note_grace(name, &row);
-            Some(())
-        })?;
-        if sessions == 0 {
-            return Ok(());
+    /// See [`Clients::load_row`](heronry_broker_engine::engine::hooks::Clients::load_row).
+    pub(crate) fn load_mqtt_row(
+        &mut self,
+        table: Table,
+        (key, value): (&Key, &Value),
+        io: &Io<'_>,
+    ) -> Result<Option<Key>, RowsError> {
+        let loaded = match table {
+            Table::MqttRoute => self.topics().load_route(key, value),
+            Table::MqttMember => self.load_member(key, value),
+            Table::MqttSession => self.load_session(key, value, io),
+            Table::MqttSubscription => split_key(key).and_then(|(name, filter)| {
+                let row = SubscriptionRow::decode(&value[..]).ok()?;
+                self.load_subscription(name, std::str::from_utf8(filter).ok()?, row);
+                Some(())
+            }),
+            Table::MqttQueue => return self.load_queue(key, io).map(Some),
+            _ => None,
+        };
+        loaded.map(|()| None).ok_or_else(|| damaged_row(key))
+    }
+
+    fn load_session(&mut self, key: &Key, value: &Value, io: &Io<'_>) -> Option<()> {
+        let (name, row) = (split_key(key)?.0, SessionRow::decode(&value[..]).ok()?);
+        self.mqtt.sessions.load(name, &row);
+        self.identify(name, &row, io).ok()?;
+        self.note_arrival(name, &row);
+        self.note_grace(name, &row);
+        Some(())
+    }
+
+    /// Takes both ends of a queue, and returns a key beyond it.
+    fn load_queue(&mut self, first: &Key, io: &Io<'_>) -> Result<Key, RowsError> {
+        let (name, position) = split_key(first).ok_or_else(|| damaged_row(first))?;
+        let prefix = first.slice(..first.len() - position.len());
+        let end = end_of(&prefix);
+        let last = io.rows.scan_back(&prefix, &end, 1)?;
+        for key in last.iter().map(|(key, _)| key).chain([first]) {
+            self.load_queue_row(name, key).ok_or_else(|| damaged_row(key))?;
         }
-        for_each_row(rows, &prefix(Table::MqttSubscription), |key, value| {
-            let (name, filter) = split_key(key)?;
-            let filter = std::str::from_utf8(filter).ok()?;
-            self.load_subscription(name, filter, SubscriptionRow::decode(&value[..]).ok()?);
-            Some(())
-        })?;
-        let queues = prefix(Table::MqttQueue);
-        let mut from = queues.clone();
-        while let Some((first, _)) = rows.scan(&queues, &from, 1)?.pop() {
-            let (name, _) = split_key(&first).ok_or_else(|| damaged_row(&first))?;
-            from = end_of(&client_key(self.engine, Table::MqttQueue, name, &[]));
-            let last = rows.scan_back(&queues, &from, 1)?;
-            for key in last.iter().map(|(key, _)| key).chain([&first]) {
-                self.load_queue_row(name, key).ok_or_else(|| damaged_row(key))?;
-            }
-        }
-        Ok(())
+        Ok(end)
     }
 
     fn load_queue_row(&mut self, name: &str, key: &Key) -> Option<()> {

@@ -15,6 +15,7 @@
 //! |---|---|---|
 //! | [`Output::Propose`] | makes a batch durable and applies it | [`Shard::committed`] |
 //! | [`Output::Actor`] | drives an [actor](heronry_broker_engine::actors) | [`Shard::from_actor`] |
+//! | [`Output::Load`] | lets other work go first | [`Shard::load`] |
 //! | [`Output::Scan`] | calls [`Scan::read`] | [`Shard::scanned`] |
 //! | [`Output::Cut`], [`Output::StartOver`] | commits the cut of a [split](heronry_broker_engine::split), if any | [`Shard::failed`] |
 //!
@@ -32,7 +33,7 @@ use crate::services::Services;
 use heronry_broker_engine::actors::{Activation, Reply};
 use heronry_broker_engine::engine::{Engine, Router};
 use heronry_broker_engine::link::{EdgeId, ShardId, Term, ToPeer, ToReplica, ToShard};
-use heronry_rows::{RowsError, Timestamp};
+use heronry_rows::{Batch, RowsError, Timestamp};
 
 pub use crate::pubsub::shard::SlowSubscriber;
 pub use crate::services::place::place_of;
@@ -99,7 +100,10 @@ impl Shard {
     /// The shard's current state, for status and metrics.
     pub fn stats(&self) -> Stats {
         let (stats, pubsub) = (self.engine.stats(), &self.services.pubsub);
-        let (connected, disconnected) = self.services.mqtt.sessions.counts();
+        let (connected, disconnected) = match self.engine.is_loading() {
+            true => (0, 0),
+            false => self.services.mqtt.sessions.counts(),
+        };
         Stats {
             attached: stats.attached + connected,
             detached: stats.detached + disconnected,
@@ -129,6 +133,23 @@ impl Shard {
     /// When the rows cannot be read; the shard then follows.
     pub fn lead(&mut self, term: u64, io: &mut Io<'_>) -> Result<(), RowsError> {
         self.step(io, |router, io| router.lead(term, io))
+    }
+
+    /// Lets a follower begin to read what it needs in order to lead, from the rows as these batches will leave them. The next
+    /// [`Self::lead`] goes on from there, so [`Self::follow`] must precede that if the rows have turned out otherwise.
+    ///
+    /// # Errors
+    /// When the rows cannot be read.
+    pub fn load_ahead(&mut self, unapplied: &[Batch], io: &mut Io<'_>) -> Result<(), RowsError> {
+        self.step(io, |router, io| router.load_ahead(unapplied, io))
+    }
+
+    /// Reads the next slice of its sessions, if it is at that.
+    ///
+    /// # Errors
+    /// When the rows cannot be read; the shard then follows.
+    pub fn load(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
+        self.step(io, |router, io| router.load(io))
     }
 
     /// Begins another round of the same term. To be called when a batch could not be committed, which voids everything

@@ -39,13 +39,7 @@ pub(super) fn take(
     step: impl FnOnce(&mut Shard, &mut Io<'_>),
 ) -> usize {
     let rows = Counted::new(io.rows);
-    let mut counted = Io {
-        rows: &rows,
-        now: io.now,
-        elapsed: io.elapsed,
-        random: &mut *io.random,
-        out: &mut *io.out,
-    };
+    let mut counted = io.reading(&rows);
     let term = is_checked.then(|| begin_check(shard));
     step(shard, &mut counted);
     shard.flush(&mut counted);
@@ -88,13 +82,11 @@ impl Work {
         }
     }
 
-    /// A shard that begins a term serves nobody yet, and reads each of its sessions. What it writes and sends is
-    /// bounded even then.
+    /// A shard that begins a term serves nobody yet, and may look up each of its sessions in memory.
     fn check(self, is_serving: bool) {
-        let reads_little = self.rows_read <= STEP_READ_MAX && self.sessions <= STEP_WORK_MAX;
-        let causes_little = self.rows_written.max(self.messages) <= STEP_WORK_MAX;
+        let reads_little = self.rows_read <= STEP_READ_MAX && (self.sessions <= STEP_WORK_MAX || !is_serving);
         assert!(
-            causes_little && (reads_little || !is_serving),
+            reads_little && self.rows_written.max(self.messages) <= STEP_WORK_MAX,
             "a step of a shard does too much, and has to be sliced: {self:?}"
         );
     }

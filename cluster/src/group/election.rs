@@ -208,7 +208,7 @@ impl Group {
 
     /// How many of the voters stand before this node does; `None`: it does not vote. Which is the first differs from
     /// shard to shard, so that the groups of a dead node do not all get the same leader.
-    fn rank(&self) -> Option<u32> {
+    pub(super) fn rank(&self) -> Option<u32> {
         let inner = &*self.0;
         let voters = Arc::clone(&lock(&inner.state.voters));
         let former = inner.state.guard.leader().map(|(leader, _)| leader.node);

@@ -148,7 +148,7 @@ impl Log {
     }
 
     /// The entries of a range that the log contains.
-    fn read(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
+    pub(super) fn read(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
         let (start, end, mut recent, recent_start) = {
             let tail = self.tail();
             let start = start.max(tail.first);

@@ -9,6 +9,7 @@ mod convert;
 mod cut;
 mod election;
 mod export;
+mod forecast;
 mod guard;
 mod lease;
 mod log;
@@ -43,6 +44,7 @@ use tokio::sync::{Notify, watch};
 
 pub(crate) use self::cut::{Cuts, Origin};
 pub use self::export::{ExportError, Exported, Position};
+pub use self::forecast::Forecast;
 pub use self::membership::{ChangeError, Membership};
 pub use self::proposal::{Committed, Proposal, Refused};
 use self::{
@@ -159,6 +161,8 @@ struct State {
     hand_overs: Mutex<HandOvers>,
     /// A hand-over begins, so no entry may wait for a spare replica.
     handing_over: Notify,
+    /// See [`Group::leader_falls_silent`].
+    leader_is_silent: Notify,
     unapplied: Mutex<commits::Unapplied>,
     /// The last look found nothing to do, and the role has not changed since.
     is_calm: AtomicBool,

@@ -192,6 +192,16 @@ impl Liveness {
             .collect()
     }
 
+    /// The processes whose promise still holds, and that have not renewed it for so long.
+    pub(crate) fn silent_for(&self, time: Duration) -> Vec<PeerId> {
+        let (now, given) = (self.now(), lock(&self.given));
+        let ending = now..now + self.lease.saturating_sub(time);
+        let silent = given.iter().filter(|(_, given)| ending.contains(&given.until));
+        silent
+            .map(|(&node, &Given { start, .. })| PeerId { node, start })
+            .collect()
+    }
+
     /// The epoch in which that node promises now; `None`: no promise of it holds.
     pub(crate) fn promise_of(&self, by: NodeId) -> Option<Epoch> {
         let now = self.now();

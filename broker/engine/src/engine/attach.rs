@@ -9,20 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message;
-
 use super::endings::Subject;
 use super::former_leader::FormerLeaders;
 use super::hooks::{ClientIndex, Clients};
+use super::loading::{Found, Loaded};
 use super::{Effect, Engine, Hooks, Io, Output, Role, Router, Service, SessionIndex, Transaction};
 use crate::devices::events::Arrival;
 use crate::engine::account::presence;
-use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, SessionRow, session_key};
+use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, session_key};
 use crate::identity::SessionIdentity;
-use crate::link::{Attachment, Conn, Delivery, EdgeId, NodeId, SessionId, Term, ToEdge, ToReplica};
-use crate::rows::{damaged_row, for_each_row};
-use crate::tables::Table;
-use heronry_rows::{Rows, RowsError};
+use crate::link::{Attachment, Conn, Delivery, EdgeId, SessionId, ToEdge, ToReplica};
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::stanza::{PresenceType, Stanza};
 use heronry_xmpp::stream::StreamError;
@@ -36,8 +32,8 @@ pub(super) struct CatchingUp {
     of_clients: BTreeSet<EdgeId>,
     /// The rows, until an attachment is found for them.
     rows: BTreeMap<SessionId, Found>,
-    /// Sessions that have rows in their queue.
-    queued: BTreeSet<SessionId>,
+    /// Attached sessions that have rows in their queue, or stored messages.
+    draining: Vec<SessionId>,
     /// Ended sessions whose unavailable presence may not have reached all recipients.
     unavailables: Vec<(BareJid, SessionId)>,
     /// Connections that will repeat their bind or resume request.
@@ -86,29 +82,6 @@ impl Awaited {
     }
 }
 
-#[derive(Debug)]
-struct Found {
-    full: FullJid,
-    row: SessionRow,
-}
-
-impl Found {
-    fn edge(&self) -> EdgeId {
-        EdgeId {
-            node: NodeId(self.row.edge_node),
-            start: self.row.edge_start,
-        }
-    }
-
-    fn conn(&self) -> Conn {
-        Conn(self.row.conn)
-    }
-
-    fn is_lost(&self) -> bool {
-        self.row.managed.as_ref().is_some_and(|managed| managed.lost)
-    }
-}
-
 impl CatchingUp {
     /// Sessions that could be resumed and that no edge has attached, with the edge that had them.
     pub(super) fn missing(&self) -> impl Iterator<Item = (EdgeId, SessionId)> {
@@ -137,45 +110,9 @@ impl CatchingUp {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Starts over in `term`.
-    pub(super) fn begin(&mut self, term: Term, io: &mut Io<'_>) -> Result<(), RowsError> {
-        self.forget();
-        self.engine.overload = super::Overload::after_failover(io.elapsed);
-        if self.engine.carried_over.is_succeeded(self.engine.term) {
-            self.engine.carried_over.forget_sessions();
-        }
-        self.engine.load_split(io)?;
-        self.read_domains(io)?;
-        self.read_policies(io)?;
-        self.engine.load_owners(io)?;
-        self.engine.load_grants(io)?;
-        self.engine.load_exclusions(io)?;
-        self.engine.load_streams(io)?;
-        self.engine.load_connections(io)?;
-        self.engine.restoring = self.read_restoring(io)?;
-        if self.engine.split.is_sealed() {
-            self.engine.stay_sealed(term, io);
-            return Ok(());
-        }
-        self.engine.read_federation_queues(io)?;
-        let slots = self.engine.config.map.slots_with_rows(self.engine.id, io.rows)?;
-        self.clients().load(&slots, io)?;
-        let mut rows = BTreeMap::new();
-        let mut queued = BTreeSet::new();
-        let mut unavailables = Vec::new();
-        for slot in slots {
-            for_each_row(io.rows, &table_prefix(slot, Table::Session), |key, value| {
-                let (session, found) = read_session(key, value)?;
-                rows.insert(session, found);
-                Some(())
-            })?;
-            find_queues(io.rows, slot, &mut queued)?;
-            for_each_row(io.rows, &table_prefix(slot, Table::Unavailable), |key, _| {
-                let (account, session) = split_session_key(key)?;
-                unavailables.push((BareJid::parse(account).ok()?, session));
-                Some(())
-            })?;
-        }
+    /// Asks the edges to attach, once the sessions are loaded.
+    pub(super) fn await_attachments(&mut self, loaded: Loaded, io: &mut Io<'_>) {
+        let (Loaded { rows, unavailables }, term) = (loaded, self.engine.term);
         let attached = rows.values().filter(|found| found.row.detached_until == 0);
         let of_sessions = BTreeSet::from_iter(
             attached
@@ -192,13 +129,12 @@ impl<H: Hooks> Router<'_, H> {
         };
         let (awaited, unheard) = (awaited(waiting.clone()), awaited(BTreeSet::new()));
         self.engine.unheard = unheard;
-        self.engine.term = term;
         self.engine.sessions_bound = 0;
         self.engine.role = Role::CatchingUp(Box::new(CatchingUp {
             waiting: awaited,
             of_clients,
             rows,
-            queued,
+            draining: Vec::new(),
             unavailables,
             asking: BTreeSet::new(),
             left: Vec::new(),
@@ -216,7 +152,6 @@ impl<H: Hooks> Router<'_, H> {
             io.out.push(Output::Await(waiting.into_iter().collect()));
         }
         self.try_to_lead(io);
-        Ok(())
     }
 
     /// Takes the sessions that an edge holds.
@@ -258,7 +193,9 @@ impl<H: Hooks> Router<'_, H> {
                 continue;
             };
             let was_lost = found.is_lost();
-            let queued = catching_up.queued.contains(&id);
+            catching_up
+                .draining
+                .extend((found.has_queue || found.has_stored).then_some(id));
             for delivery in &attachment.unreleased {
                 // Stanzas that are accepted from now on get later stamps.
                 self.engine.clock = self.engine.clock.max(delivery.at.0);
@@ -267,8 +204,8 @@ impl<H: Hooks> Router<'_, H> {
             let mut session = Session::attached(edge, attachment, managed, io.elapsed);
             session.handed_over = found.row.handed_over;
             session.bound_at = found.row.bound_at;
-            session.identity = SessionIdentity::default().with(found.row.grant.as_deref());
-            session.drain = queued.then(|| Box::new(Drain::inherited()));
+            found.account.apply_to(&mut session);
+            session.drain = found.has_queue.then(|| Box::new(Drain::inherited()));
             let index = self.engine.sessions.insert(session, io.elapsed);
             catching_up.regained.extend(was_lost.then_some(index));
         }
@@ -360,7 +297,6 @@ impl<H: Hooks> Router<'_, H> {
         if !self.engine.alone {
             self.engine.federation.await_reports(io.elapsed);
         }
-        self.engine.read_blocks(io);
         self.administration().read_notices(io);
         self.engine.read_access_lists(io);
         self.begin_metering(io);
@@ -407,18 +343,19 @@ impl<H: Hooks> Router<'_, H> {
         self.continue_endings(io);
         self.send_outboxes(io);
         self.engine.hold_results_again(io);
-        self.resume_drains(io);
+        self.resume_drains(caught_up.draining, io);
     }
 
     /// Continues the drains of a former leader.
-    fn resume_drains(&mut self, io: &mut Io<'_>) {
-        let attached = self.engine.sessions.iter().filter(|(_, session)| session.is_attached());
-        let indexes: Vec<_> = attached.map(|(index, _)| index).collect();
-        for index in indexes {
-            let Some(session) = self.engine.sessions.get(index) else {
+    fn resume_drains(&mut self, sessions: Vec<SessionId>, io: &mut Io<'_>) {
+        for id in sessions {
+            let Some(index) = self.engine.sessions.find(id) else {
                 continue;
             };
-            let (id, drains, takes) = (session.id, session.drain.is_some(), session.takes_bare());
+            let Some(session) = self.engine.sessions.get(index).filter(|it| it.is_attached()) else {
+                continue;
+            };
+            let (drains, takes) = (session.drain.is_some(), session.takes_bare());
             let account = session.full.bare();
             if takes {
                 self.engine.drain_stored(&account, index, io);
@@ -465,7 +402,7 @@ fn given_up() -> StreamError {
 /// A session that no edge holds: detached, lost, or bound by a connection that will repeat its request.
 fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
     let (edge, conn) = (found.edge(), found.conn());
-    let Found { full, row } = found;
+    let Found { full, row, account, .. } = found;
     let base = row.managed.as_ref().map_or(0, |managed| managed.delivery_base);
     let detached = (row.detached_until != 0).then_some(row.detached_until);
     let presence = row.presence.and_then(|presence| Stanza::decode(presence).ok());
@@ -476,7 +413,7 @@ fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
     let mut outbound = Outbound::after(row.released, base, row.acknowledged);
     outbound.resume_after(row.last);
     let given = Repeats::of(row.given.iter().map(OriginRow::origin), elapsed);
-    Session {
+    let mut session = Session {
         id,
         full,
         edge,
@@ -489,7 +426,7 @@ fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
         flags: row.flags.map(|flags| Arc::new(flags.into())),
         blocks: false,
         uses: Default::default(),
-        identity: SessionIdentity::default().with(row.grant.as_deref()),
+        identity: SessionIdentity::default(),
         handed_over: row.handed_over,
         bound_at: row.bound_at,
         given,
@@ -497,40 +434,7 @@ fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
             detached_until: detached,
             ..Drain::inherited()
         })),
-    }
-}
-
-/// The session in a row; `None` if the row is damaged.
-fn read_session(key: &[u8], value: &[u8]) -> Option<(SessionId, Found)> {
-    let (account, id) = split_session_key(key)?;
-    let row = SessionRow::decode(value).ok()?;
-    let full = BareJid::parse(account).ok()?.with_resource(&row.resource).ok()?;
-    Some((id, Found { full, row }))
-}
-
-/// Adds each session that has rows in its queue to `queued`, reading one row of each.
-fn find_queues(rows: &dyn Rows, slot: u16, queued: &mut BTreeSet<SessionId>) -> Result<(), RowsError> {
-    let prefix = table_prefix(slot, Table::Queue);
-    let mut from = prefix.to_vec();
-    while let Some((key, _)) = rows.scan(&prefix, &from, 1)?.pop() {
-        let (queue, _order) = key.split_last_chunk::<8>().ok_or_else(|| damaged_row(&key))?;
-        let (_, id) = split_session_key(queue).ok_or_else(|| damaged_row(&key))?;
-        queued.insert(id);
-        // This key is beyond every order, so the scan continues with the next session's queue.
-        from = [queue, &[0xff; 9]].concat();
-    }
-    Ok(())
-}
-
-/// The prefix of the keys that a table has in a slot.
-pub(super) fn table_prefix(slot: u16, table: Table) -> [u8; 3] {
-    let [high, low] = slot.to_be_bytes();
-    [high, low, table as u8]
-}
-
-fn split_session_key(key: &[u8]) -> Option<(&str, SessionId)> {
-    let rest = key.get(3..)?;
-    let end = rest.iter().position(|byte| *byte == 0)?;
-    let account = std::str::from_utf8(rest.get(..end)?).ok()?;
-    Some((account, SessionId::from_bytes(rest.get(end + 1..)?)?))
+    };
+    account.apply_to(&mut session);
+    session
 }

@@ -194,7 +194,7 @@ impl<H: Hooks> Router<'_, H> {
     /// attaches. Afterwards they apply to the sessions that have ended or were lost without them.
     pub(super) fn inherit(&mut self, former: EdgeId, sessions: Vec<UnderWay>, last: bool, io: &mut Io<'_>) {
         match &mut self.engine.role {
-            Role::Following | Role::Sealed => return,
+            Role::Following | Role::Loading | Role::Sealed => return,
             Role::CatchingUp(catching_up) => {
                 sessions
                     .into_iter()

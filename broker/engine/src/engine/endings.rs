@@ -194,13 +194,7 @@ impl<H: Hooks> Router<'_, H> {
         self.perform_ready(io);
         while !self.engine.performing && !self.engine.endings.is_full() {
             let (rows, outputs) = (Counted::new(io.rows), io.out.len());
-            let mut counted = Io {
-                rows: &rows,
-                now: io.now,
-                elapsed: io.elapsed,
-                random: &mut *io.random,
-                out: &mut *io.out,
-            };
+            let mut counted = io.reading(&rows);
             match self.engine.endings.pop() {
                 Some(ending) => self.carry_out_ending(ending, &mut counted),
                 None if self.engine.endings.may_be_overdue

@@ -20,8 +20,7 @@ use crate::link::mqtt::{ImportedValue, Request};
 use crate::link::{Conn, Durable, EdgeId, Forward, ShardId, ToPeer, streams};
 use crate::split::Heirs;
 use crate::tables::{RestorePlace, Table, UnknownRow};
-use heronry_rows::RowsError;
-use heronry_rows::Value;
+use heronry_rows::{Key, RowsError, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{PresenceType, Stanza, StanzaError};
 use heronry_xmpp::xml::Element;
@@ -206,11 +205,17 @@ pub struct Notified {
 
 /// MQTT clients, which are resources of accounts without being sessions of the engine.
 pub trait Clients {
-    /// Reads the sessions in these slots at the start of a term, before edges attach.
+    /// Reads what belongs to the shard as a whole, at the start of a term.
     ///
     /// # Errors
     /// When the rows cannot be read.
-    fn load(&mut self, slots: &[u16], io: &Io<'_>) -> Result<(), RowsError>;
+    fn load(&mut self, io: &Io<'_>) -> Result<(), RowsError>;
+
+    /// Takes a route or a row of a session afterwards. For the first row of a queue it returns a key beyond the last one.
+    ///
+    /// # Errors
+    /// When the row is damaged, or another cannot be read.
+    fn load_row(&mut self, table: Table, row: (&Key, &Value), io: &Io<'_>) -> Result<Option<Key>, RowsError>;
 
     /// Takes a request of a client's connection.
     fn request(&mut self, edge: EdgeId, conn: Conn, request: Request, io: &mut Io<'_>);

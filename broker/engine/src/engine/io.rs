@@ -24,6 +24,17 @@ pub struct Io<'a> {
 }
 
 impl Io<'_> {
+    /// The same with other rows.
+    pub fn reading<'r>(&'r mut self, rows: &'r dyn Rows) -> Io<'r> {
+        Io {
+            rows,
+            now: self.now,
+            elapsed: self.elapsed,
+            random: &mut *self.random,
+            out: &mut *self.out,
+        }
+    }
+
     /// Puts out a message to an edge, which waits for no commit.
     pub(super) fn send_to_edge(&mut self, to: EdgeId, term: Term, message: ToEdge) {
         self.out.push(Output::Edge { to, term, message });
@@ -56,6 +67,8 @@ pub enum Output {
         /// The shard's term.
         term: Term,
     },
+    /// Call `Shard::load`, after other shards have had their turn.
+    Load,
     /// Call `Shard::failed`, as if a proposal had failed.
     StartOver,
     /// Send this to an edge.

@@ -38,7 +38,10 @@ impl<H: Hooks> Router<'_, H> {
     /// Ends a step.
     pub fn settle_meter(&mut self) {
         let engine = &mut *self.engine;
-        engine.meter.settle([&mut engine.sessions.tally, self.hooks.tally()]);
+        // Sessions that are loaded ahead still count at their leader.
+        if !engine.is_loading() {
+            engine.meter.settle([&mut engine.sessions.tally, self.hooks.tally()]);
+        }
     }
 
     /// Takes a place for a connection of this account.

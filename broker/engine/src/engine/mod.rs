@@ -15,7 +15,7 @@
 //! frames   Answer ► the frame is done ► Accepted
 //! ```
 //!
-//! - Terms: [`attach`] begins one; [`carried_over`], [`former_leader`] and [`lost`] save sessions and deliveries across
+//! - Terms: [`loading`] and [`attach`] begin one; [`carried_over`], [`former_leader`] and [`lost`] save sessions and deliveries across
 //!   a failover; [`executed`] recognizes repeated frames.
 //! - Sessions: [`session`] is the record and [`sessions`] the table. [`negotiation`] binds and resumes, [`drain`]
 //!   delivers queued rows, [`detach`] and [`endings`] end sessions, [`displacement`] makes room for new ones, and
@@ -70,6 +70,7 @@ mod inbox;
 mod incidents;
 mod inspection;
 mod io;
+mod loading;
 mod losses;
 mod lost;
 mod metering;
@@ -166,6 +167,8 @@ pub use transaction::{Effect, Transaction};
 #[derive(Debug)]
 enum Role {
     Following,
+    /// It has the term, and reads its sessions.
+    Loading,
     CatchingUp(Box<CatchingUp>),
     Leading,
     /// It has the term, and evaluates nothing before its split is cut or given up.
@@ -180,6 +183,7 @@ pub struct Engine {
     services: &'static ServiceFunctions,
     term: Term,
     role: Role,
+    loading: Option<Box<loading::Loading>>,
     /// The last time that was given to a batch or a row.
     clock: u64,
     /// Uncommitted writes and cached rows, over the applied rows that each step is given.
@@ -280,6 +284,7 @@ impl Engine {
             push_deadlines: Deadlines::default(),
             term: Term::default(),
             role: Role::Following,
+            loading: None,
             clock: 0,
             overlay: WorkingRows::default(),
             pipeline: Pipeline::new(),

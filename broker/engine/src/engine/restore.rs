@@ -14,7 +14,7 @@ use std::sync::Arc;
 use prost::Message;
 
 use self::NotRestored::Damaged;
-use super::attach::table_prefix;
+use super::loading::table_prefix;
 use super::{Administered, Effect, Hooks, Io, Router, Service, Transaction};
 use crate::engine::account::management::AccountRow;
 use crate::engine::account::stored::{StoredCountRow, StoredRow, is_storable, stored_count_key, stored_key};

@@ -337,7 +337,7 @@ impl<H: Hooks> Router<'_, H> {
     pub fn edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
         self.engine.unheard.remove(edge);
         match &mut self.engine.role {
-            Role::Following | Role::Sealed => {}
+            Role::Following | Role::Loading | Role::Sealed => {}
             Role::CatchingUp(catching_up) => {
                 catching_up.edge_died(edge);
                 self.try_to_lead(io);
@@ -357,7 +357,7 @@ impl<H: Hooks> Router<'_, H> {
         self.end_forgotten_trials(io.elapsed);
         self.engine.holds.expire(io);
         match &mut self.engine.role {
-            Role::Following | Role::Sealed => {}
+            Role::Following | Role::Loading | Role::Sealed => {}
             Role::CatchingUp(catching_up) => {
                 catching_up.give_up_if_late(io.elapsed);
                 self.try_to_lead(io);
@@ -443,6 +443,7 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.carried_over.keep(sessions, led, uncommitted);
         }
         self.engine.role = Role::Following;
+        self.engine.loading = None;
         self.engine.overlay.clear();
         self.engine.pipeline = Pipeline::new();
         self.engine.holds = super::holds::Holds::default();

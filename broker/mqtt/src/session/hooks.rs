@@ -14,13 +14,18 @@ use heronry_broker_engine::link::mqtt::Request;
 use heronry_broker_engine::link::mqtt::peer::{PeerBody, account_of};
 use heronry_broker_engine::link::streams::MemberMessage;
 use heronry_broker_engine::link::{Conn, Durable, EdgeId, Forward, ShardId, ToPeer};
-use heronry_rows::RowsError;
+use heronry_broker_engine::tables::Table;
+use heronry_rows::{Key, RowsError, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 
 impl Clients for MqttService<'_> {
-    fn load(&mut self, slots: &[u16], io: &Io<'_>) -> Result<(), RowsError> {
-        self.load_mqtt(slots, io)
+    fn load(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+        self.load_mqtt(io)
+    }
+
+    fn load_row(&mut self, table: Table, row: (&Key, &Value), io: &Io<'_>) -> Result<Option<Key>, RowsError> {
+        self.load_mqtt_row(table, row, io)
     }
 
     fn request(&mut self, edge: EdgeId, conn: Conn, request: Request, io: &mut Io<'_>) {

@@ -52,7 +52,7 @@ pub(crate) fn note_cut(engine: &mut Engine, transaction: &mut Transaction, map: 
 }
 
 impl MqttService<'_> {
-    /// Reads the cuts at the start of a term, after the routes.
+    /// Reads the cuts at the start of a term, after the announcements of routes.
     pub(crate) fn load_splits(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
         if self.engine.config().map.after_split() == 0 {
             return Ok(());

@@ -167,24 +167,27 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Reads the routes at the start of a term.
+    /// Takes a route from its row at the start of a term; `None` if that is damaged.
+    pub fn load_route(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
+        let routes = shard_key(Table::MqttRoute, self.engine.own_slot(), &[]);
+        let (config, known) = (self.engine.config(), &mut self.pubsub.topics.routes);
+        let name = std::str::from_utf8(key.get(routes.len()..)?).ok()?;
+        let mut row = RouteRow::decode(value).ok()?;
+        match group_and_client(name) {
+            Some((_, client)) => row.shard = shard_of_session(config, client, row.shard, row.shards),
+            None if row.shards != u32::from(config.map.after_split()) => known.inherited.push(name.to_owned()),
+            None => {}
+        }
+        known.set(name, Some(row));
+        Some(())
+    }
+
+    /// Reads which shards have announced their routes since the last split, at the start of a term.
     ///
     /// # Errors
     /// When a row cannot be read.
-    pub fn load_routes(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
-        let routes = shard_key(Table::MqttRoute, self.engine.own_slot(), &[]);
+    pub fn load_announcements(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
         let (config, known) = (self.engine.config(), &mut self.pubsub.topics.routes);
-        for_each_row(io.rows, &routes, |key, value| {
-            let name = std::str::from_utf8(key.get(routes.len()..)?).ok()?;
-            let mut row = RouteRow::decode(&value[..]).ok()?;
-            match group_and_client(name) {
-                Some((_, client)) => row.shard = shard_of_session(config, client, row.shard, row.shards),
-                None if row.shards != u32::from(config.map.after_split()) => known.inherited.push(name.to_owned()),
-                None => {}
-            }
-            known.set(name, Some(row));
-            Some(())
-        })?;
         if config.map.after_split() > 0 {
             let prefix = SplitRow::Announced.key(self.engine.own_slot(), None);
             for_each_row(io.rows, &prefix, |key, _| {

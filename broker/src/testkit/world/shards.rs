@@ -125,6 +125,9 @@ impl World {
         host.vacant = false;
         host.term += 1;
         let term = host.term;
+        if term.is_multiple_of(2) {
+            self.with_shard(shard, |shard, io| shard.load_ahead(&[], io).expect("readable"));
+        }
         self.with_shard(shard, |shard, io| shard.lead(term, io).expect("readable"));
         // Who has said that it leads says so to whoever comes later.
         let leading: Vec<(ShardId, Term)> = self
@@ -202,6 +205,7 @@ impl World {
                 assert!(cut.batch.size() < 128 << 10, "a cut has {} bytes", cut.batch.size());
                 (self.hosts[place].starts_over, self.hosts[place].cut) = (true, Some(cut));
             }
+            Output::Load => self.with_shard(place, |shard, io| shard.load(io).expect("readable")),
             Output::StartOver => self.hosts[place].starts_over = true,
             Output::Pause { term } => {
                 self.hosts[place].has_announced = false;

@@ -1,6 +1,7 @@
 //! Crowds: one shard with more sessions and rows than a [step](take_step) may touch. Edges are left out, and devices
 //! confirm nothing.
 
+mod loading;
 mod topics;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -89,7 +90,9 @@ impl Crowd {
         take_step(&mut self.shard, &mut io, step);
         for output in out {
             match output {
-                Output::Propose { .. } | Output::Actor(_) | Output::Scan(_) => self.pending.push_back(output),
+                Output::Propose { .. } | Output::Actor(_) | Output::Scan(_) | Output::Load => {
+                    self.pending.push_back(output)
+                }
                 Output::Administered { result, .. } => self.administered.push(result),
                 Output::Edge { message, .. } => match message {
                     ToEdge::Bound { conn, result } => drop(self.sessions.insert(conn.0, (result.unwrap().session, 0))),
@@ -134,6 +137,7 @@ impl Crowd {
                         self.step(|shard, io| outcome.tell(shard, io));
                     }
                 }
+                Output::Load => self.step(|shard, io| shard.load(io).unwrap()),
                 Output::Scan(mut scan) => {
                     scan.read(&self.disk);
                     self.step(|shard, io| shard.scanned(Some(scan), io));
@@ -328,6 +332,7 @@ fn sessions_that_no_edge_attaches_end_in_slices_and_keep_what_comes_meanwhile() 
         let mut crowd = Crowd::new(alone).with_devices();
         crowd.shard = Shard::new(ShardId(0), Arc::clone(probe::config(&crowd.shard)));
         crowd.step(|shard, io| shard.lead(2, io).unwrap());
+        crowd.run();
         crowd.step(|shard, io| shard.edge_died(EDGE, io));
         crowd.elapsed += Duration::from_secs(3);
         if !crowd.shard.is_leading() {

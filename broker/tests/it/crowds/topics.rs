@@ -6,7 +6,7 @@ use super::*;
 use heronry_broker::link::mqtt::{Options, Publish};
 
 impl Crowd {
-    fn publish(&mut self, client: u64, frame: u64, topic: &str, qos: u32) {
+    pub(super) fn publish(&mut self, client: u64, frame: u64, topic: &str, qos: u32) {
         let message = Message {
             topic: topic.into(),
             payload: "x".into(),

@@ -52,6 +52,46 @@ async fn a_dead_leader_is_followed_within_its_lease_and_a_moment() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_next_leader_knows_its_rows_long_before_its_election() {
+    let town = three().await;
+    let (leader, group, term) = town.leader(SHARD).await;
+    sleep(Duration::from_secs(2)).await;
+    let followers = Vec::from_iter((1..=3).filter(|node| *node != leader));
+    let warned = followers.iter().map(|node| {
+        let replica = town.group(*node, SHARD).unwrap();
+        Box::pin(async move {
+            replica.leader_falls_silent().await;
+            replica
+        })
+    });
+    group.propose(term, vec![put("a", 1)]).await.unwrap();
+    town.kill(leader);
+    let warning = tokio::time::timeout(options().lease / 2, futures::future::select_all(warned));
+    let (replica, index, _) = warning.await.unwrap();
+    let (forecast, unapplied) = replica.forecast().unwrap();
+    assert_eq!((read(&replica, "a"), unapplied), (None, vec![put("a", 1)]));
+
+    let (next, group, term) = town.leader(SHARD).await;
+    assert_eq!((next, read(&group, "a")), (followers[index], Some(1)));
+    assert!(group.confirms(forecast));
+    group.propose(term, vec![put("a", 2)]).await.unwrap();
+    assert!(!group.confirms(forecast));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_forecast_fails_with_an_entry_that_another_leader_replaces() {
+    let town = three().await;
+    let (leader, group, term) = town.leader(SHARD).await;
+    town.isolate(leader);
+    drop(group.propose(term, vec![put("a", 1)]));
+    sleep(Duration::from_secs(3)).await;
+    let (forecast, unapplied) = group.forecast().unwrap();
+    assert!(unapplied.len() == 1 && group.confirms(forecast));
+    town.heal();
+    until("the entry is gone", || !group.confirms(forecast)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn idle_groups_keep_their_leader_and_their_lease() {
     let town = three().await;
     let (leader, group, term) = town.leader(SHARD).await;

@@ -160,6 +160,10 @@ pub enum Control {
     FeatureLevel(u32),
     /// Batches have waited long enough for others to share their entry.
     Lingered,
+    /// The leader has fallen silent, and this replica would follow it.
+    LoadAhead,
+    /// The next slice of the shard's sessions has its turn.
+    Load,
     /// A proposal has ended.
     Proposed {
         /// The term it was evaluated in.

@@ -179,6 +179,9 @@ pub const METRICS: &[Metric] = &[
     Metric::counter("heronry_shard_slices_total", "Slices of large jobs, such as fan-outs, backlogs and scans")
         .with(&[("turn", "`taken`, or `missed` by one that has waited for 25 ms")])
         .each(&[&["taken", "missed"]]),
+    Metric::counter("heronry_shard_loads_ahead_total", "Times that a follower has read the sessions of a shard whose leader was silent")
+        .with(&[("outcome", "`used` after its election, or `dropped`")])
+        .each(&[&["used", "dropped"]]),
     Metric::counter("heronry_shard_actors_failed_total", "Actors of shards that failed and were started anew"),
 ];
 
@@ -360,4 +363,9 @@ pub(super) fn entity_failed(kind: &'static str) {
 /// A shard's actor failed and was started anew.
 pub(super) fn shard_failed() {
     counter!("heronry_shard_actors_failed_total").increment(1);
+}
+
+/// What a follower has loaded ahead is `used` or `dropped`.
+pub(super) fn loaded_ahead(outcome: &'static str) {
+    counter!("heronry_shard_loads_ahead_total", "outcome" => outcome).increment(1);
 }

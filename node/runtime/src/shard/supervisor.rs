@@ -335,11 +335,21 @@ async fn watch_leadership(group: Group, inboxes: Arc<Inboxes>) {
     let Some(inbox) = inboxes.of(ShardId(group.shard().0)) else {
         return;
     };
+    watch.mark_changed();
     loop {
-        let leadership = *watch.borrow_and_update();
-        inbox.leadership(leadership);
-        if leadership == Leadership::Closed || watch.changed().await.is_err() {
-            return;
+        // Both only wait, so they are cancel safe.
+        tokio::select! {
+            biased;
+            changed = watch.changed() => {
+                let leadership = *watch.borrow_and_update();
+                inbox.leadership(leadership);
+                if leadership == Leadership::Closed || changed.is_err() {
+                    return;
+                }
+            }
+            () = group.leader_falls_silent() => {
+                inbox.control(Control::LoadAhead);
+            }
         }
     }
 }

@@ -23,7 +23,7 @@ pub struct Image {
 }
 
 /// §4: the presence with the hash, unless the client has put in a `<photo/>` of its own.
-pub(super) fn with_hash(presence: Arc<Stanza>, hash: &str) -> Arc<Stanza> {
+pub(crate) fn with_hash(presence: Arc<Stanza>, hash: &str) -> Arc<Stanza> {
     let has_photo = |root: Element| {
         root.child("x", UPDATE)
             .is_some_and(|x| x.child("photo", UPDATE).is_some())

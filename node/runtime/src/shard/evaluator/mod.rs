@@ -1,6 +1,7 @@
 //! Shard evaluator. One shard at work: a run of messages in, what comes of it performed.
 
 mod inline;
+mod terms;
 mod traces;
 
 use std::collections::HashMap;
@@ -12,10 +13,10 @@ use heronry_broker::{
     link::{EdgeId, ShardId, Term, ToEdge, ToPeer},
     shard::{Administered, BatchNo, Config, Io, Output, Relief, Shard},
 };
-use heronry_cluster::{Group, Leadership, ShardRows};
+use heronry_cluster::{Forecast, Group, Leadership, ShardRows};
 use heronry_node_clock::{Clock, SystemRandom};
 use heronry_node_telemetry::Trace;
-use heronry_rows::{RowsError, Timestamp};
+use heronry_rows::Timestamp;
 use tokio::sync::oneshot;
 
 use super::{
@@ -82,6 +83,8 @@ pub(super) struct Evaluator {
     unleased: Option<Duration>,
     /// It leads in this term again, once what it had proposed in it has ended.
     leads_again: Option<u64>,
+    /// The rows from which this follower loads ahead, and until when it keeps them.
+    forecast: Option<(Forecast, Duration)>,
     /// What edges of other nodes have sent and have not been told was taken.
     taken: Vec<Far>,
     run: Run,
@@ -125,6 +128,7 @@ impl Evaluator {
             used_at: Duration::ZERO,
             unleased: None,
             leads_again: None,
+            forecast: None,
             taken: Vec::new(),
             run: Run::default(),
             out: Vec::new(),
@@ -213,6 +217,7 @@ impl Evaluator {
         for leadership in run.leadership.drain(..) {
             match leadership {
                 Leadership::Leader { term } => self.lead(term.0),
+                Leadership::Follower { leader: None } if self.forecast.is_some() => self.leads_again = None,
                 Leadership::Follower { .. } | Leadership::Closed => self.follow(),
             }
         }
@@ -323,7 +328,15 @@ impl Evaluator {
             Control::Mark(mark) => drop(mark),
             Control::Lingered => self.proposer.lingered(),
             Control::Alone(alone) => self.shard.set_alone(alone),
-            Control::FeatureLevel(level) => self.shard.set_feature_level(level),
+            Control::FeatureLevel(level) => {
+                self.drop_forecast();
+                self.shard.set_feature_level(level);
+            }
+            Control::LoadAhead => self.load_ahead(),
+            Control::Load => {
+                self.check_forecast();
+                self.load_with(Shard::load);
+            }
             Control::Proposed {
                 term,
                 no,
@@ -377,6 +390,7 @@ impl Evaluator {
     }
 
     fn tick(&mut self) {
+        self.check_forecast();
         let router = &self.around.router;
         self.shard
             .await_living_edges(|edge| router.may_live(edge), self.elapsed);
@@ -394,76 +408,6 @@ impl Evaluator {
                 .statuses
                 .busy_entities(self.id, self.shard.busiest_entities());
         }
-    }
-
-    /// This node leads the shard: in a new term, or again in the one it was in.
-    fn lead(&mut self, term: u64) {
-        self.leads_again = None;
-        if self.shard.term().term == term {
-            if !self.shard.is_following() {
-                return;
-            }
-            if self.proposer.is_awaiting(term) {
-                // The rows must hold what it had proposed before it followed.
-                self.leads_again = Some(term);
-                return;
-            }
-        }
-        self.floor = self.group.last_at();
-        self.now = self.now.max(Timestamp(self.floor.0 + 1));
-        let mut begun = self.begin(|shard, io| shard.lead(term, io));
-        while begun && self.shard.term() <= self.former {
-            // An actor before this one was in this term: what it said must not be taken for what we say.
-            self.out.clear();
-            begun = self.begin(Shard::failed);
-        }
-    }
-
-    /// A proposal has failed: everything evaluated since is void.
-    fn start_over(&mut self) {
-        let leading = *self.group.leadership().borrow();
-        let term = self.shard.term().term;
-        if matches!(leading, Leadership::Leader { term: leading } if leading.0 == term) {
-            self.begin(Shard::failed);
-        } else {
-            self.follow();
-        }
-    }
-
-    fn begin(&mut self, begin: impl FnOnce(&mut Shard, &mut Io<'_>) -> Result<(), RowsError>) -> bool {
-        self.tickets.clear();
-        self.committing.clear();
-        self.entities.clear();
-        self.taken.clear();
-        self.unleased = None;
-        let former = self.shard.map().shards();
-        let begun = self.step(begin);
-        self.proposer.begin(self.shard.term());
-        let shards = self.shard.map().shards();
-        if begun.is_ok() {
-            self.around.statuses.begins(self.id, self.shard.term(), shards);
-        }
-        if shards != former {
-            // Successors may have said that they lead before this shard knew of them.
-            self.around.router.introduce(self.id);
-        }
-        if let Err(error) = &begun {
-            tracing::error!(shard = self.id.0, %error, "the shard cannot begin its term");
-            self.follow();
-        }
-        begun.is_ok()
-    }
-
-    fn follow(&mut self) {
-        self.out.clear();
-        self.step(Shard::follow);
-        self.leads_again = None;
-        self.unleased = None;
-        self.around.router.resigns(self.id);
-        self.tickets.clear();
-        self.committing.clear();
-        self.entities.clear();
-        self.proposer.begin(Term::default());
     }
 
     fn entity_reports(&mut self, activation: Activation, report: Report) {
@@ -541,6 +485,7 @@ impl Evaluator {
                 self.around.router.announce(self.id, term, shards, leads);
             }
             Output::Pause { term } => self.around.router.pause(self.id, term),
+            Output::Load => self.load_later(),
             Output::StartOver => self.proposer.give_up(),
             Output::Dial { term, pair } => self.around.router.dial(self.id, term, pair),
             Output::Await(edges) => self.await_edges(&edges),

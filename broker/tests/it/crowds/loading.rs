@@ -1,0 +1,59 @@
+//! A crowd gets a new leader.
+
+use super::*;
+
+#[test]
+fn a_follower_loads_ahead_with_the_writes_that_are_not_applied() {
+    // The election comes after so many slices, or after all.
+    for slices in [3, 1000] {
+        let mut crowd = Crowd::new(false).with_clients();
+        let version = crowd.account("fleet");
+        crowd.run();
+        crowd.connect(CROWD, CROWD, version);
+        crowd.request(0, 0, 0, Action::Disconnect(Disconnect::default()));
+        let unapplied = Vec::from_iter(crowd.pending.drain(..).filter_map(|output| match output {
+            Output::Propose { batch, .. } => Some(batch),
+            _ => None,
+        }));
+        crowd.shard = Shard::new(ShardId(0), Arc::clone(probe::config(&crowd.shard)));
+        crowd.step(|shard, io| shard.load_ahead(&unapplied, io).unwrap());
+        let is_loaded = (0..slices).any(|_| !crowd.round());
+        assert_eq!(
+            (is_loaded, crowd.shard.is_following(), crowd.counts()),
+            (slices > 3, true, (0, 0))
+        );
+
+        unapplied.iter().for_each(|batch| crowd.disk.apply(batch));
+        crowd.step(|shard, io| shard.lead(2, io).unwrap());
+        assert_eq!(crowd.pending.is_empty(), is_loaded);
+        crowd.run();
+        crowd.send(ToShard::Attach {
+            sessions: Vec::new(),
+            asking: (1..=CROWD).map(|client| Conn(CROWD + client)).collect(),
+            last: true,
+        });
+        for client in [999, CROWD] {
+            crowd.request(client, client, 0, Action::Resume(0));
+        }
+        crowd.publish(CROWD, 1, "orders/999", 1);
+        crowd.run();
+        assert_eq!(crowd.counts(), (CROWD, 1));
+        assert_eq!(crowd.delivered, [(CROWD + 999, "orders/999".to_owned())]);
+    }
+}
+
+#[test]
+fn a_follower_forgets_what_it_has_loaded_in_vain() {
+    let mut crowd = Crowd::new(false);
+    let version = crowd.account("fleet");
+    crowd.run();
+    crowd.connect(0, 0, version);
+    let Some(Output::Propose { batch, .. }) = crowd.pending.pop_front() else {
+        panic!("no batch");
+    };
+    crowd.step(Shard::follow);
+    crowd.step(|shard, io| shard.load_ahead(&[batch], io).unwrap());
+    crowd.step(Shard::follow);
+    crowd.step(|shard, io| shard.lead(2, io).unwrap());
+    assert_eq!((crowd.shard.is_leading(), crowd.counts()), (true, (0, 0)));
+}

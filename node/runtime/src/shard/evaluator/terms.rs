@@ -1,0 +1,139 @@
+//! Terms of an evaluator: it loads ahead, leads, starts over and follows.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use heronry_broker::{
+    link::Term,
+    shard::{Io, Shard},
+};
+use heronry_cluster::Leadership;
+use heronry_rows::{RowsError, Timestamp};
+
+use super::Evaluator;
+use crate::shard::{Control, metrics};
+
+/// How long a follower keeps what it has loaded ahead, if no entry outdates that.
+const FORECAST_TIME: Duration = Duration::from_secs(10);
+
+impl Evaluator {
+    /// This node leads the shard: in a new term, or again in the one it was in.
+    pub(super) fn lead(&mut self, term: u64) {
+        self.leads_again = None;
+        if self.shard.term().term == term {
+            if !self.shard.is_following() {
+                return;
+            }
+            if self.proposer.is_awaiting(term) {
+                // The rows must hold what it had proposed before it followed.
+                self.leads_again = Some(term);
+                return;
+            }
+        }
+        self.check_forecast();
+        if self.forecast.take().is_some() {
+            metrics::loaded_ahead("used");
+        }
+        self.floor = self.group.last_at();
+        self.now = self.now.max(Timestamp(self.floor.0 + 1));
+        let mut begun = self.begin(|shard, io| shard.lead(term, io));
+        while begun && self.shard.term() <= self.former {
+            // An actor before this one was in this term: what it said must not be taken for what we say.
+            self.out.clear();
+            begun = self.begin(Shard::failed);
+        }
+    }
+
+    /// A proposal has failed: everything evaluated since is void.
+    pub(super) fn start_over(&mut self) {
+        let leading = *self.group.leadership().borrow();
+        let term = self.shard.term().term;
+        if matches!(leading, Leadership::Leader { term: leading } if leading.0 == term) {
+            self.begin(Shard::failed);
+        } else {
+            self.follow();
+        }
+    }
+
+    fn begin(&mut self, begin: impl FnOnce(&mut Shard, &mut Io<'_>) -> Result<(), RowsError>) -> bool {
+        self.tickets.clear();
+        self.committing.clear();
+        self.entities.clear();
+        self.taken.clear();
+        self.unleased = None;
+        let is_begun = self.load_with(begin);
+        if is_begun {
+            self.proposer.begin(self.shard.term());
+            self.around
+                .statuses
+                .begins(self.id, self.shard.term(), self.shard.map().shards());
+        }
+        is_begun
+    }
+
+    pub(super) fn follow(&mut self) {
+        self.drop_forecast();
+        self.out.clear();
+        self.step(Shard::follow);
+        self.leads_again = None;
+        self.unleased = None;
+        self.around.router.resigns(self.id);
+        self.tickets.clear();
+        self.committing.clear();
+        self.entities.clear();
+        self.proposer.begin(Term::default());
+    }
+
+    /// Has a follower load its sessions while it waits for the lease of a silent leader to end.
+    pub(super) fn load_ahead(&mut self) {
+        self.check_forecast();
+        if self.shard.is_following()
+            && self.leads_again.is_none()
+            && self.forecast.is_none()
+            && let Some((forecast, unapplied)) = self.group.forecast()
+        {
+            self.forecast = Some((forecast, self.elapsed + FORECAST_TIME));
+            self.load_with(|shard, io| shard.load_ahead(&unapplied, io));
+        }
+    }
+
+    /// Forgets what was loaded ahead, if it is outdated or old.
+    pub(super) fn check_forecast(&mut self) {
+        if let Some((forecast, until)) = self.forecast
+            && !(self.elapsed < until && self.group.confirms(forecast))
+        {
+            self.drop_forecast();
+        }
+    }
+
+    /// Forgets what was loaded ahead.
+    pub(super) fn drop_forecast(&mut self) {
+        if self.forecast.take().is_some() {
+            metrics::loaded_ahead("dropped");
+            self.step(Shard::follow);
+        }
+    }
+
+    /// Asks for a turn for the next slice.
+    pub(super) fn load_later(&self) {
+        let (id, inboxes) = (self.id, Arc::clone(self.around.router.inboxes()));
+        let scheduler = Arc::clone(&self.around.scheduler);
+        let turn = async move { inboxes.of(id).map(|inbox| inbox.control(Control::Load)) };
+        tokio::spawn(async move { scheduler.run(turn).await });
+    }
+
+    /// Takes a step that loads rows. If it fails, the shard follows.
+    pub(super) fn load_with(&mut self, load: impl FnOnce(&mut Shard, &mut Io<'_>) -> Result<(), RowsError>) -> bool {
+        let former = self.shard.map().shards();
+        let loaded = self.step(load);
+        if self.shard.map().shards() != former {
+            // Successors may have said that they lead before this shard knew of them.
+            self.around.router.introduce(self.id);
+        }
+        if let Err(error) = &loaded {
+            tracing::error!(shard = self.id.0, %error, "the shard cannot begin its term");
+            self.follow();
+        }
+        loaded.is_ok()
+    }
+}
