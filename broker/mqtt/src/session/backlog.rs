@@ -26,10 +26,10 @@ pub(super) enum Reading {
 }
 
 impl Queue {
-    /// Whether its unsent deliveries are more than one read, and more than its window takes. Their packet identifiers
+    /// Whether its unsent rows are more than one read, and more than its window takes. Their packet identifiers
     /// count them, unless there are gaps or more than 65 535; either reader would be right.
     pub(super) fn is_long(&self, room: usize, engine: &Engine) -> bool {
-        let unsent = usize::from(self.last.id.wrapping_sub(self.cursor.id));
+        let unsent = usize::from(self.end_of_rows().id.wrapping_sub(self.cursor.id));
         unsent > room.max(engine.config().limits.drain_rows)
     }
 

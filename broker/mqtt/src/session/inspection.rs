@@ -118,7 +118,7 @@ impl MqttService<'_> {
         };
         let (in_flight, (sent, last)) = (queue.backlog().0 as u64, queue.unsent());
         let first = self.row_after_seq(name, sent.seq, io);
-        in_flight + first.map_or(0, |first| self.rows_between(name, first, last, io))
+        in_flight + queue.rowless.len() as u64 + first.map_or(0, |first| self.rows_between(name, first, last, io))
     }
 
     /// The rows from one to another, both included. Their packet identifiers count them, so a few reads for each

@@ -38,8 +38,10 @@ pub(super) struct Queue {
     /// Deliveries that have been sent and are not complete, and the sum of their bytes.
     pub(super) in_flight: VecDeque<Open>,
     in_flight_bytes: usize,
-    /// Deliveries without a row that wait for room in the window. While there are any, no row waits.
+    /// Deliveries without a row that wait for room in the window. They follow all rows.
     pub(super) rowless: VecDeque<Open>,
+    /// The newest delivery before them.
+    pub(super) before_rowless: Position,
     /// Whether its client is among the watched members of shared subscriptions.
     pub(super) is_watched: bool,
     pub(super) reading: Reading,
@@ -81,6 +83,15 @@ impl Queue {
         IN_FLIGHT_BYTES_MAX.saturating_sub(self.in_flight_bytes)
     }
 
+    /// No row comes after this position.
+    pub(super) fn end_of_rows(&self) -> Position {
+        if self.rowless.is_empty() {
+            self.last
+        } else {
+            self.before_rowless
+        }
+    }
+
     fn may_send(&self, position: Position, window: u16) -> bool {
         self.room(window) > 0 && self.in_flight.iter().all(|open| open.position.id != position.id)
     }
@@ -103,7 +114,7 @@ impl Queue {
 
     /// The unsent rows are those after the first position, up to the second.
     pub(super) fn unsent(&self) -> (Position, Position) {
-        (self.cursor, self.last)
+        (self.cursor, self.end_of_rows())
     }
 
     /// Deliveries in flight, and bytes that wait behind them.
@@ -161,9 +172,12 @@ impl Client {
         (std::mem::replace(&mut queue.last, position).seq, position)
     }
 
-    /// The next delivery without a row, if it has room in the window.
+    /// The next delivery without a row, if all rows are sent and it has room in the window.
     pub(super) fn next_rowless(&self) -> Option<(Position, &QueueRow)> {
-        let queue = self.queue.as_ref()?;
+        let queue = self
+            .queue
+            .as_ref()
+            .filter(|it| it.cursor.seq >= it.before_rowless.seq)?;
         let next = queue
             .rowless
             .front()
@@ -285,8 +299,13 @@ impl MqttService<'_> {
             return;
         };
         queue.committed = queue.committed.max(position.seq);
+        let has_more = !queue.rowless.is_empty();
         match next.filter(|(after, _)| (*after..position.seq).contains(&queue.cursor.seq)) {
-            Some((_, row)) => drop(self.send_rows(&client, [(position, row)], io)),
+            Some((_, row)) => {
+                if self.send_rows(&client, [(position, row)], io) && has_more {
+                    self.send_waiting_rowless(&client, io);
+                }
+            }
             None => self.send_queue(&client, io),
         }
     }
@@ -298,18 +317,6 @@ impl MqttService<'_> {
 
     /// As [`Self::send_queue`]. Unless it `may_ask` the session's actor, its first read is the shard's in any case.
     pub(super) fn send_queue_from(&mut self, name: &str, mut may_ask: bool, io: &mut Io<'_>) {
-        if let Some(client) = self.mqtt.sessions.connected(name) {
-            while let Some((position, row)) = client.next_rowless() {
-                let Ok(permit) =
-                    client.may_get_row(self.engine, (name, position), (row, Some(position)), Asking::Ahead, io)
-                else {
-                    // Only rows can be withheld.
-                    self.keep_in_rows([name], io);
-                    break;
-                };
-                client.send_rowless(&permit, self.engine);
-            }
-        }
         while let Some(client) = self.mqtt.sessions.connected(name)
             && let Some(queue) = client.queue.as_mut().filter(|queue| queue.cursor.seq < queue.committed)
             && let room @ 1.. = queue.room(client.window)
@@ -323,13 +330,14 @@ impl MqttService<'_> {
             };
             if rows.is_empty() {
                 // The last rows have been handed on.
-                queue.cursor = queue.last;
+                queue.cursor = queue.cursor.max(queue.end_of_rows());
                 client.queue.take_if(|queue| queue.is_empty());
             }
             if !self.send_rows(name, rows, io) {
-                return;
+                break;
             }
         }
+        self.send_waiting_rowless(name, io);
     }
 
     /// Sends the next rows, and returns whether to continue at once. Those that have expired or may no longer be read

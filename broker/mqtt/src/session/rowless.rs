@@ -17,7 +17,7 @@ use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::{Deliver, Publication};
 use heronry_broker_engine::tables::mqtt::QueueRow;
 
-/// Bytes of deliveries without a row that may wait behind a client's window. Beyond: they get rows.
+/// Bytes that may wait behind a client's window. Beyond: deliveries get rows.
 const WAITING_BYTES_MAX: u64 = 512 << 10;
 
 /// A delivery without a row, for all clients that get it alike.
@@ -37,12 +37,9 @@ impl Rowless {
 }
 
 impl Client {
-    /// Whether it is connected, and no row waits in its queue.
+    /// Whether it is connected, and little waits in its queue.
     fn takes_rowless(&self, queue_bytes_max: u64) -> bool {
-        let has_room = |queue: &Queue| {
-            let newest = queue.rowless.back().map_or(queue.cursor, |open| open.position);
-            newest.seq >= queue.last.seq && queue.backlog().1 < WAITING_BYTES_MAX.min(queue_bytes_max)
-        };
+        let has_room = |queue: &Queue| queue.backlog().1 < WAITING_BYTES_MAX.min(queue_bytes_max);
         self.state == State::Connected && self.queue.as_deref().is_none_or(has_room)
     }
 }
@@ -132,6 +129,9 @@ impl MqttService<'_> {
                 .trace_client("queued", name, rowless.row.message.as_ref(), io.now);
         }
         let (bytes, is_shared) = (bytes_of(&rowless.row, name), rowless.row.share.is_some());
+        if let Some(queue) = &mut client.queue {
+            queue.before_rowless = queue.end_of_rows();
+        }
         let (_, position) = client.append(self.engine.stamp(io).0, bytes);
         let Some(queue) = &mut client.queue else { return };
         queue.rowless.push_back(Open {
@@ -147,6 +147,22 @@ impl MqttService<'_> {
         client.note_live(permit.object());
         if is_unwatched {
             self.mqtt.sessions.watch(name);
+        }
+    }
+
+    /// Sends the deliveries that wait in a client's memory, as far as it is their turn.
+    pub(super) fn send_waiting_rowless(&mut self, name: &str, io: &mut Io<'_>) {
+        if let Some(client) = self.mqtt.sessions.connected(name) {
+            while let Some((position, row)) = client.next_rowless() {
+                let Ok(permit) =
+                    client.may_get_row(self.engine, (name, position), (row, Some(position)), Asking::Ahead, io)
+                else {
+                    // Only rows can be withheld.
+                    self.keep_in_rows([name], io);
+                    break;
+                };
+                client.send_rowless(&permit, self.engine);
+            }
         }
     }
 
