@@ -256,6 +256,12 @@ impl Engine {
         }
     }
 
+    /// Queues the rest of an ending before all others.
+    pub fn continue_ending(&mut self, (subject, rest): (Subject, Ending)) {
+        self.endings.order.push_front(subject.clone());
+        self.endings.waiting.entry(subject).or_default().insert(0, rest);
+    }
+
     /// Whether a request waits for the end of the account's clients. No client of it connects meanwhile.
     pub fn is_closing(&self, account: &str) -> bool {
         !self.endings.waiting.is_empty() && self.endings.waiting.contains_key(&Subject::Account(account.into()))

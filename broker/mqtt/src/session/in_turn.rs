@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Client;
 use super::lifecycle::Ending as How;
+use super::subscribing::ENDED_MAX;
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::ServiceTask;
 use heronry_broker_engine::engine::endings::{Ending, Subject};
@@ -24,9 +25,11 @@ impl MqttService<'_> {
         self.engine.queue_endings(lost);
     }
 
-    /// Whether a request would end more of an account's clients than one step may.
+    /// Whether a request would end more of an account's clients than one step may, or remove a large session.
     pub(crate) fn has_many_clients(&self, account: &str, cause: Cause) -> bool {
+        let is_large = |client: &Client| client.subscriptions > ENDED_MAX || (client.shares && client.queue.is_some());
         self.clients_to_end(account, cause).nth(AT_ONCE_MAX).is_some()
+            || (matches!(cause, Cause::Removed) && self.mqtt.sessions.of_account(account).any(|(_, it)| is_large(it)))
     }
 
     /// Queues the ends of these accounts' clients, and after them the request that would have ended them all at once.
@@ -65,7 +68,9 @@ impl MqttService<'_> {
                 }
             }
             Cause::Removed => {
-                if let Ok(client) = Jid::parse(name) {
+                if self.remove_slice(name, io) {
+                    self.engine.continue_ending(ending(name, cause));
+                } else if let Ok(client) = Jid::parse(name) {
                     self.remove_clients(&client, io);
                 }
             }

@@ -69,6 +69,12 @@ impl MqttService<'_> {
             false => match self.admit_client(name, &connect, io) {
                 Ok((account, identity)) => {
                     let former = self.close_former(name, &connect, io);
+                    if former.is_none() && self.mqtt.sessions.is(name, super::Client::has_remains) {
+                        // Its edge asks again, if the client still waits.
+                        let mut transaction = Transaction::of_shard();
+                        transaction.cause(notice_to(edge, conn, Notice::InUse(())));
+                        return self.engine.finish(transaction, io);
+                    }
                     if let Some(host) = self.referred_to(name, io) {
                         return self.refer((edge, conn), name, (connect.version, identity), host, io);
                     }
@@ -187,6 +193,7 @@ impl MqttService<'_> {
     }
 
     /// Ends the former connection, and the former session unless it continues. Returns its row if it does.
+    /// A large session may [remain](super::Client::has_remains) without continuing.
     fn close_former(&mut self, name: &str, connect: &Connect, io: &mut Io<'_>) -> Option<SessionRow> {
         let is_silent = self.mqtt.sessions.is(name, |client| client.is_silent);
         let mut ending = Ending::forced(Reason::SESSION_TAKEN_OVER, "replaced");
@@ -199,8 +206,9 @@ impl MqttService<'_> {
         }
         if let Some(row) = former.take_if(|row| connect.clean_start || row.deadline() <= now) {
             let expiry = if connect.clean_start { 0 } else { row.expiry };
-            self.settle_session(name, SessionRow { expiry, ..row }, io);
-            former = self.take_disconnected(name, io);
+            if !self.settle_session(name, SessionRow { expiry, ..row }, io) {
+                former = self.take_disconnected(name, io);
+            }
         }
         former
     }
@@ -342,15 +350,15 @@ impl MqttService<'_> {
             row.expiry = expiry.min(self.engine.config().limits.mqtt.session_expiry_max);
         }
         self.leave_queues(name, ending.why == "lost" && !wish.is_outage);
-        match row.expiry {
-            0 => self.unsubscribe_all(name, io),
-            _ => self.update_shared_routes(name, false, io),
+        let is_over = row.expiry == 0 && self.empty_session(name, io);
+        if !is_over {
+            self.update_shared_routes(name, false, io);
         }
         io.out.push(Output::Count(Event::SessionEnded(ending.why)));
         io.report_end(name, ending.why);
         self.announce_client(&mut transaction, name, Some(row.connection), io);
         self.end_check(name, false);
-        self.settle_in(&mut transaction, name, row, io);
+        self.settle_in(&mut transaction, name, (row, is_over), io);
         let cause = devices::Cause::of_number(wish.cause);
         let cause = cause.unwrap_or_else(|| devices::Cause::of_any_session_end(ending.why));
         self.engine
@@ -358,13 +366,17 @@ impl MqttService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// Settles a session without a connection: publishes its will if that is due, and ends the session or keeps it
-    /// until its next deadline.
-    fn settle_in(&mut self, transaction: &mut Transaction, name: &str, mut row: SessionRow, io: &mut Io<'_>) {
+    /// Settles a session without a connection: publishes its will if that is due, and keeps the session until its next
+    /// deadline unless it `is_over`: expired and [emptied](Self::empty_session).
+    fn settle_in(
+        &mut self,
+        transaction: &mut Transaction,
+        name: &str,
+        (mut row, is_over): (SessionRow, bool),
+        io: &mut Io<'_>,
+    ) {
         let now = self.engine.stamp(io).0;
-        let has_expired = row.expires_at() <= now;
-        if has_expired {
-            self.unsubscribe_all(name, io);
+        if is_over {
             self.abandon_queue(transaction, name, row.expiry, io);
         }
         if row.will_at() <= now {
@@ -376,7 +388,7 @@ impl MqttService<'_> {
             .clients
             .get(name)
             .map(|client| client.identity.clone());
-        if has_expired && let Some(client) = self.mqtt.sessions.remove(name) {
+        if is_over && let Some(client) = self.mqtt.sessions.remove(name) {
             row.expiry = 0;
             self.note_left(name);
             transaction.delete(session_key(self.engine, name));
@@ -401,18 +413,24 @@ impl MqttService<'_> {
                 }
             }
         }
-        if !has_expired || row.will.is_some() {
+        if !is_over || row.will.is_some() {
             transaction.put(session_key(self.engine, name), &row);
             self.mqtt.sessions.update(name, &row, State::Disconnected).identity = identity.unwrap_or_default();
         }
         self.report_member(transaction, name, &row, io);
     }
 
-    /// As [`Self::settle_in`], in a transaction of its own.
-    fn settle_session(&mut self, name: &str, row: SessionRow, io: &mut Io<'_>) {
+    /// As [`Self::settle_in`], in a transaction of its own. Returns whether it has expired and needs further slices.
+    fn settle_session(&mut self, name: &str, mut row: SessionRow, io: &mut Io<'_>) -> bool {
+        let has_expired = row.expires_at() <= self.engine.stamp(io).0;
+        let is_over = has_expired && self.empty_session(name, io);
+        if has_expired && !is_over {
+            row.expiry = 0;
+        }
         let mut transaction = transaction_of(name);
-        self.settle_in(&mut transaction, name, row, io);
+        self.settle_in(&mut transaction, name, (row, is_over), io);
         self.engine.finish(transaction, io);
+        has_expired && !is_over
     }
 
     pub(crate) fn expire_clients(&mut self, io: &mut Io<'_>) {
@@ -498,15 +516,21 @@ impl MqttService<'_> {
     /// Ends the sessions at an address whose account is removed, each in batches of its own. Their wills are not
     /// published.
     pub(crate) fn remove_clients(&mut self, jid: &Jid, io: &mut Io<'_>) {
-        let mut ending = Ending::forced(Reason::NOT_AUTHORIZED, "account-removed");
-        (ending.wish.discard_will, ending.wish.session_expiry) = (true, Some(0));
         for name in self.clients_at(jid) {
-            self.disconnect_client(&name, ending, io);
-            if self.take_disconnected(&name, io).is_some() {
-                self.settle_session(&name, SessionRow::default(), io);
-            }
+            while self.remove_slice(&name, io) {}
         }
         self.end_members(jid, Cause::Removed, io);
+    }
+
+    /// Takes one step towards the removal of a session, and returns whether it needs more.
+    pub(super) fn remove_slice(&mut self, name: &str, io: &mut Io<'_>) -> bool {
+        let mut ending = Ending::forced(Reason::NOT_AUTHORIZED, "account-removed");
+        (ending.wish.discard_will, ending.wish.session_expiry) = (true, Some(0));
+        self.disconnect_client(name, ending, io);
+        self.take_disconnected(name, io).is_some_and(|mut row| {
+            (row.expiry, row.will) = (0, None);
+            self.settle_session(name, row, io)
+        })
     }
 }
 

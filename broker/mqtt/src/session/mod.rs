@@ -185,6 +185,11 @@ impl Client {
         self.state != State::Disconnected
     }
 
+    /// Whether it has subscriptions, or messages for other members of its groups.
+    fn has_remains(&self) -> bool {
+        self.subscriptions > 0 || (self.shares && self.queue.is_some())
+    }
+
     fn is_at(&self, edge: EdgeId, conn: Conn) -> bool {
         self.has_connection() && (self.edge, self.conn) == (edge, conn)
     }
@@ -239,6 +244,8 @@ impl Sessions {
         };
         let client = self.update(name, row, state);
         (client.has_received, client.has_sequenced) = (true, true);
+        // One that is ending may have left its groups, and still have their messages.
+        client.shares |= state == State::Disconnected && row.expiry == 0;
     }
 
     /// Brings a session in line with its row; adds it if it is new.

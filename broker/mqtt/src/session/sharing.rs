@@ -159,35 +159,40 @@ impl MqttService<'_> {
     }
 
     /// A member's session ends: its queue is handed on as far as there are other members, and the rest is lost.
-    pub(super) fn hand_on_all(&mut self, name: &str, io: &mut Io<'_>) {
+    /// Takes one slice, and returns whether that was the last.
+    pub(super) fn hand_on_remains(&mut self, name: &str, io: &mut Io<'_>) -> bool {
         let client = self.mqtt.sessions.clients.get_mut(name);
         let Some(client) = client.filter(|client| client.shares && self.engine.feature_level() >= levels::HANDING_ON)
         else {
-            return;
+            return true;
         };
         let sent = client.sent();
-        let Some(mut after) = client.queue.take().map(|queue| queue.first_seq().saturating_sub(1)) else {
-            return;
+        client.rewind(sent);
+        let Some(mut queue) = client.queue.take() else {
+            return true;
         };
-        let (mut batch, mut lost) = (Batch::new(), 0);
-        while let Some(rows) = read_queue(self.engine, name, after, ROWS.0, io).filter(|rows| !rows.is_empty()) {
-            for (position, row) in rows {
-                after = position.seq;
-                let other = row
-                    .share
-                    .as_ref()
-                    .filter(|share| self.pubsub.topics.routes.other_member(share, name).is_some());
-                if other.is_some() && may_move(&row, position, sent) {
-                    self.hand_on_row(&mut batch, name, position, row, io);
-                } else {
-                    lost += u64::from(row.message.is_some());
-                    batch.transaction.delete(position.key(self.engine, name));
-                    batch.count(name.len() + size_of::<Position>());
-                }
-            }
-            self.finish_batch(&mut batch, io);
+        let rows = read_queue(self.engine, name, queue.cursor.seq, ROWS.0, io).unwrap_or_default();
+        if let Some((last, _)) = rows.get(ROWS.0 - 1) {
+            queue.cursor = *last;
+            client.queue = Some(queue);
         }
+        let (mut batch, mut lost, is_last) = (Batch::new(), 0, client.queue.is_none());
+        for (position, row) in rows {
+            let other = row
+                .share
+                .as_ref()
+                .filter(|share| self.pubsub.topics.routes.other_member(share, name).is_some());
+            if other.is_some() && may_move(&row, position, sent) {
+                self.hand_on_row(&mut batch, name, position, row, io);
+            } else {
+                lost += u64::from(row.message.is_some());
+                batch.transaction.delete(position.key(self.engine, name));
+                batch.count(name.len() + size_of::<Position>());
+            }
+        }
+        self.finish_batch(&mut batch, io);
         self.engine.count_loss(Loss::MqttSharedMember, name, lost, io);
+        is_last
     }
 
     /// Replaces a row of a queue by a durable effect for its topic.

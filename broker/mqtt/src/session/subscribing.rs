@@ -28,6 +28,9 @@ const POSTPONED_MAX: usize = 16;
 /// A session that ends with more subscriptions than these leaves the routes of its wildcards to the sweep.
 const FEW_FILTERS: usize = 8;
 
+/// Subscriptions that a session which ends leaves in one step.
+pub(super) const ENDED_MAX: u32 = 512;
+
 /// Writes of subscriptions in one batch, one filter more or less. With the longest filters they have about 128 KiB.
 pub(super) const BATCH_WRITES: usize = 64;
 
@@ -431,9 +434,10 @@ impl MqttService<'_> {
         }
     }
 
-    /// A session ends: it leaves all its subscriptions, and other members get its messages of the shared ones.
-    pub(super) fn unsubscribe_all(&mut self, name: &str, io: &mut Io<'_>) {
-        let all = self.subscriptions_of_client(name, "", io);
+    /// A session ends: it leaves its subscriptions, and other members get its messages of the shared ones. Takes one slice,
+    /// and returns whether that was the last.
+    pub(super) fn empty_session(&mut self, name: &str, io: &mut Io<'_>) -> bool {
+        let all = self.first_subscriptions(name, "", ENDED_MAX, io);
         let withdrawal = if all.len() > FEW_FILTERS {
             Withdrawal::Later
         } else {
@@ -451,7 +455,8 @@ impl MqttService<'_> {
             self.engine.finish(transaction, io);
             self.want_records(name);
         }
-        self.hand_on_all(name, io);
+        let has_more = all.len() == ENDED_MAX as usize && self.mqtt.sessions.is(name, |it| it.subscriptions > 0);
+        !has_more && self.hand_on_remains(name, io)
     }
 
     /// The subscriptions whose filters begin with `start`.
@@ -461,7 +466,16 @@ impl MqttService<'_> {
         start: &str,
         io: &Io<'_>,
     ) -> Vec<(String, SubscriptionRow)> {
-        let Some(count @ 1..) = self.mqtt.sessions.clients.get(name).map(|client| client.subscriptions) else {
+        self.first_subscriptions(name, start, u32::MAX, io)
+    }
+
+    fn first_subscriptions(&self, name: &str, start: &str, max: u32, io: &Io<'_>) -> Vec<(String, SubscriptionRow)> {
+        let Some(count @ 1..) = self
+            .mqtt
+            .sessions
+            .client(name)
+            .map(|client| client.subscriptions.min(max))
+        else {
             return Vec::new();
         };
         let prefix = subscription_key(self.engine, name, start);

@@ -8,7 +8,7 @@ fn a_follower_loads_ahead_with_the_writes_that_are_not_applied() {
     for slices in [3, 1000] {
         let mut crowd = Crowd::new(false).with_clients();
         let version = crowd.account("fleet");
-        crowd.run();
+        crowd.pass(8, Duration::from_millis(250));
         crowd.connect(CROWD, CROWD, version);
         crowd.request(0, 0, 0, Action::Disconnect(Disconnect::default()));
         let unapplied = Vec::from_iter(crowd.pending.drain(..).filter_map(|output| match output {
