@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::endings::Subject;
+use super::endings::{Ending, Subject};
 use super::former_leader::FormerLeaders;
 use super::hooks::{ClientIndex, Clients};
 use super::loading::{Found, Loaded};
@@ -310,7 +310,8 @@ impl<H: Hooks> Router<'_, H> {
                 let here = self.engine.carried_over.attachment(id, edge);
                 let here = here.filter(|known| known.conn == conn);
                 if let Some(attachment) = here.or_else(|| caught_up.former_leaders.attachment(id, conn)) {
-                    self.recover(index, attachment, io);
+                    self.adopt(index, attachment, io);
+                    self.end_in_slices([(Subject::Session(id), Ending::Adopted(id))], io);
                     continue;
                 }
             }

@@ -12,8 +12,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::endings::Subject;
-use super::{BatchNo, Effect, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
+use super::endings::{Ending, Subject};
+use super::{BatchNo, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
 use crate::engine::session::{Queued, Session};
 use crate::link::{Attachment, Delivery, EdgeId, Origin, SessionId, Term, ToReplica, UnderWay};
 use heronry_xmpp::jid::FullJid;
@@ -225,11 +225,9 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Lets a former leader drop its deliveries in flight, once all resulting writes are committed.
+    /// Lets a former leader drop its deliveries in flight, once the endings that wait and all resulting writes are committed.
     pub(super) fn report_safe(&mut self, former: EdgeId, io: &mut Io<'_>) {
-        let mut transaction = Transaction::of_shard();
-        transaction.cause(Effect::Safe(former));
-        self.finish(transaction, io);
+        self.end_in_slices([(Subject::FormerLeader(former), Ending::Safe(former))], io);
     }
 
     /// Takes stanzas that an edge still holds for a session that has ended without it. They are treated as undelivered,

@@ -11,10 +11,10 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use super::hooks::{Cause, Clients};
-use super::{Administer, BatchNo, Engine, Hooks, Io, Output, Router, Service, SessionIndex};
+use super::{Administer, BatchNo, Effect, Engine, Hooks, Io, Output, Router, Service, SessionIndex, Transaction};
 use crate::engine::ServiceTask;
 use crate::engine::account::registration::by_owner::OwnersChange;
-use crate::engine::session::Receipt;
+use crate::engine::session::{Receipt, Session};
 use crate::link::mqtt::{Action, Request};
 use crate::link::{Conn, EdgeId, Forward, SessionId};
 use crate::rows::Counted;
@@ -32,6 +32,8 @@ pub enum Subject {
     Client(Arc<str>),
     /// All clients of an account, by its bare JID.
     Account(Arc<str>),
+    /// What a former leader keeps of the sessions.
+    FormerLeader(EdgeId),
 }
 
 /// A unit of work in the queue of endings.
@@ -43,6 +45,10 @@ pub enum Ending {
     EdgeLost(SessionId, EdgeId, Conn),
     /// No edge has attached the session to this term.
     Unattached(SessionId),
+    /// A former leader has attached the session in place of its edge.
+    Adopted(SessionId),
+    /// That former leader is not needed any more.
+    Safe(EdgeId),
     /// A step that ends an MQTT connection or session.
     Service(ServiceTask),
     /// An MQTT client disconnects.
@@ -163,7 +169,7 @@ impl<H: Hooks> Router<'_, H> {
         };
         let id = session.id;
         if self.engine.carried_over.has_under_way(id) {
-            // Former leaders are about to receive `Safe` for these deliveries.
+            // A sender may repeat one of these deliveries, which only the end of the session notes.
             return self.carry_out_ending(Ending::Unattached(id), io);
         }
         session.drain.get_or_insert_default().detached_until = Some(u64::MAX);
@@ -234,6 +240,20 @@ impl<H: Hooks> Router<'_, H> {
                 if let Some(index) = self.engine.sessions.find(session) {
                     self.give_up_session(index, io);
                 }
+            }
+            Ending::Adopted(session) => {
+                let sessions = &self.engine.sessions;
+                if let Some(index) = sessions
+                    .find(session)
+                    .filter(|it| sessions.is(*it, Session::is_attached))
+                {
+                    self.detach_adopted(index, Some(crate::devices::Cause::EdgeLost), io);
+                }
+            }
+            Ending::Safe(former) => {
+                let mut transaction = Transaction::of_shard();
+                transaction.cause(Effect::Safe(former));
+                self.finish(transaction, io);
             }
             Ending::Service(task) => self.services().perform(task, io),
             Ending::Client(edge, conn, request) => self.clients().request(edge, conn, *request, io),

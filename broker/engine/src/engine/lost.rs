@@ -65,10 +65,14 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Turns a lost session into an ordinary detached one, with the counters of `attachment`.
     pub(super) fn recover(&mut self, index: SessionIndex, attachment: Attachment, io: &mut Io<'_>) {
-        let Some(lost) = self.engine.sessions.remove(index) else {
-            return;
-        };
-        let cause = lost.is_attached().then_some(Cause::EdgeLost);
+        if let Some(index) = self.adopt(index, attachment, io) {
+            self.detach_adopted(index, None, io);
+        }
+    }
+
+    /// Gives a session that its edge has not attached the counters of `attachment`, in memory. It then counts as attached.
+    pub(super) fn adopt(&mut self, index: SessionIndex, attachment: Attachment, io: &Io<'_>) -> Option<SessionIndex> {
+        let lost = self.engine.sessions.remove(index)?;
         let managed = lost.managed.map(|managed| Box::new(managed.known_again()));
         let mut session = Session::attached(lost.edge, attachment, managed, io.elapsed);
         session.blocks = lost.blocks;
@@ -85,7 +89,15 @@ impl<H: Hooks> Router<'_, H> {
         session
             .outbound
             .find_rows(|delivery| self.row_under_way(&mut transaction, &full, id, delivery, io));
-        let index = self.engine.sessions.insert(session, io.elapsed);
+        Some(self.engine.sessions.insert(session, io.elapsed))
+    }
+
+    /// Detaches a session after [`Self::adopt`]. It has a `cause` unless the end of its connection is known already.
+    pub(super) fn detach_adopted(&mut self, index: SessionIndex, cause: Option<Cause>, io: &mut Io<'_>) {
+        let Some(session) = self.engine.sessions.get(index) else {
+            return;
+        };
+        let mut transaction = Transaction::of(&session.full.bare());
         self.engine.pushes().wake_for_unconfirmed(&mut transaction, index, io);
         self.engine.detach(&mut transaction, index, cause, io);
         self.finish(transaction, io);

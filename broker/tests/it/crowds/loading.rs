@@ -57,3 +57,14 @@ fn a_follower_forgets_what_it_has_loaded_in_vain() {
     crowd.step(|shard, io| shard.lead(2, io).unwrap());
     assert_eq!((crowd.shard.is_leading(), crowd.counts()), (true, (0, 0)));
 }
+
+#[test]
+fn sessions_that_only_the_former_round_knows_are_detached_in_slices() {
+    let mut crowd = Crowd::new(false).with_devices();
+    crowd.step(|shard, io| shard.failed(io).unwrap());
+    crowd.run();
+    crowd.step(|shard, io| shard.edge_died(EDGE, io));
+    crowd.assert_little_is_ahead();
+    crowd.run();
+    assert_eq!(crowd.counts(), (0, CROWD / 2));
+}

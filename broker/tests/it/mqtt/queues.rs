@@ -60,6 +60,29 @@ fn a_message_that_is_not_acknowledged_gets_a_row_and_keeps_its_identifier() {
 }
 
 #[test]
+fn deliveries_wait_in_memory_behind_rows_and_keep_their_order() {
+    let mut world = world();
+    let (subscriber, publisher) = (world.subscriber("bob/c", "t", 1), world.client("ann/c"));
+    world.clients[subscriber].is_stalled = true;
+    for number in 0..200 {
+        world.publish(publisher, message("t", &number.to_string(), 1));
+        if number == 149 {
+            world.sleep(1);
+        }
+    }
+    assert_eq!(world.rows_in(Table::MqttQueue), 150);
+    world.clients[subscriber].is_stalled = false;
+    for id in Vec::from_iter(world.clients[subscriber].messages.iter().map(|it| it.id)) {
+        world.mqtt_send(subscriber, Packet::PubAck(heronry_mqtt::Ack::new(id)));
+    }
+    world.drain();
+    assert_eq!(
+        world.got(subscriber),
+        Vec::from_iter((0..200).map(|number| format!("t {number}")))
+    );
+}
+
+#[test]
 fn a_slow_client_does_not_hold_up_its_neighbours() {
     let mut world = world();
     world.configure(|config| config.limits.durables_under_way_max = 16);
