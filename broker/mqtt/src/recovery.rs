@@ -87,7 +87,7 @@ impl MqttService<'_> {
         match (table, self.mqtt.sessions.contains(name)) {
             (Table::MqttSession, false) if !self.is_member(name) => {
                 let (row, now) = (SessionRow::decode(value.clone()).ok()?, self.engine.stamp(io).0);
-                if row.expiry > 0 {
+                if row.expiry > 0 && !row.is_ending {
                     let sent = if row.left_at == 0 { now } else { row.sent };
                     let row = SessionRow {
                         left_at: now,

@@ -422,7 +422,7 @@ fn a_cluster_that_cannot_take_a_backup_is_left_as_it_is() {
         (
             "\"feature_level\": 22",
             "\"feature_level\": 77",
-            "the backup needs feature level 77, but this cluster is at 21, and this program knows 21: upgrade it first",
+            "the backup needs feature level 77, but this cluster is at 22, and this program knows 22: upgrade it first",
         ),
     ] {
         copy(&whole, &changed);

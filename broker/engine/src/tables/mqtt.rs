@@ -61,6 +61,12 @@ pub struct SessionRow {
     /// It has come from a backup, and its client may not know. Older programs neither set nor read it.
     #[prost(bool, tag = "14")]
     pub is_restored: bool,
+    /// It has expired, and is being emptied in slices.
+    #[prost(bool, tag = "15")]
+    pub is_ending: bool,
+    /// It is ending, and its queue may have messages of groups that it has left.
+    #[prost(bool, tag = "16")]
+    pub hands_on: bool,
 }
 
 impl SessionRow {
@@ -84,6 +90,7 @@ impl SessionRow {
     /// When the will is due or the session expires, whichever is first.
     pub fn deadline(&self) -> u64 {
         match (&self.will, self.expiry) {
+            _ if self.is_ending => self.left_at,
             (Some(_), 0) => self.will_at(),
             (Some(_), _) => self.will_at().min(self.expires_at()),
             (None, _) => self.expires_at(),

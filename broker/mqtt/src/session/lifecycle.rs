@@ -254,7 +254,7 @@ impl MqttService<'_> {
                 None => 0,
             },
             receive_maximum: connect.receive_maximum,
-            is_restored: false,
+            ..SessionRow::default()
         }
     }
 
@@ -351,7 +351,7 @@ impl MqttService<'_> {
         }
         self.leave_queues(name, ending.why == "lost" && !wish.is_outage);
         let is_over = row.expiry == 0 && self.empty_session(name, io);
-        if !is_over {
+        if row.expiry > 0 {
             self.update_shared_routes(name, false, io);
         }
         io.out.push(Output::Count(Event::SessionEnded(ending.why)));
@@ -376,6 +376,8 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) {
         let now = self.engine.stamp(io).0;
+        row.is_ending = !is_over && row.expires_at() <= now;
+        row.hands_on = row.is_ending && self.mqtt.sessions.is(name, |client| client.shares);
         if is_over {
             self.abandon_queue(transaction, name, row.expiry, io);
         }
@@ -421,12 +423,9 @@ impl MqttService<'_> {
     }
 
     /// As [`Self::settle_in`], in a transaction of its own. Returns whether it has expired and needs further slices.
-    fn settle_session(&mut self, name: &str, mut row: SessionRow, io: &mut Io<'_>) -> bool {
+    fn settle_session(&mut self, name: &str, row: SessionRow, io: &mut Io<'_>) -> bool {
         let has_expired = row.expires_at() <= self.engine.stamp(io).0;
         let is_over = has_expired && self.empty_session(name, io);
-        if has_expired && !is_over {
-            row.expiry = 0;
-        }
         let mut transaction = transaction_of(name);
         self.settle_in(&mut transaction, name, (row, is_over), io);
         self.engine.finish(transaction, io);

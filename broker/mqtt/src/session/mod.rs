@@ -244,8 +244,7 @@ impl Sessions {
         };
         let client = self.update(name, row, state);
         (client.has_received, client.has_sequenced) = (true, true);
-        // One that is ending may have left its groups, and still have their messages.
-        client.shares |= state == State::Disconnected && row.expiry == 0;
+        client.shares |= row.hands_on;
     }
 
     /// Brings a session in line with its row; adds it if it is new.

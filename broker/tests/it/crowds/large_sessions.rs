@@ -52,6 +52,7 @@ fn it_ends_in_slices_also_under_the_next_leader() {
     let (mut crowd, _) = with_large_session();
     let disconnect = Disconnect {
         session_expiry: Some(0),
+        is_outage: true,
         ..Disconnect::default()
     };
     crowd.request(0, 0, 0, Action::Disconnect(disconnect));
@@ -61,7 +62,7 @@ fn it_ends_in_slices_also_under_the_next_leader() {
     crowd.run();
     crowd.step(|shard, io| shard.edge_died(EDGE, io));
     assert_handed_on(&mut crowd);
-    assert_eq!(crowd.counts(), (0, 2));
+    assert_eq!(crowd.counts(), (0, 3), "its will is in its grace period");
 }
 
 #[test]

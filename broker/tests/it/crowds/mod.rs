@@ -59,6 +59,7 @@ impl Crowd {
         let config = Config {
             alone,
             registration: true,
+            will_grace: Duration::from_secs(300),
             admins: vec!["d0@example.org".into()],
             ..Config::alone("example.org", 1)
         };
