@@ -48,14 +48,22 @@ const streamFields = (stream) => [
     ],
     { value: stream?.when_full ?? undefined },
   ),
+  h(
+    "div",
+    { class: "fields" },
+    field("Unique by", "unique_by", { value: stream?.unique_by, placeholder: "/seq; empty records repeats" }),
+    field("Unique within", "unique_within", { value: stream?.unique_within, placeholder: "10m" }),
+  ),
 ];
 
 /** @param {Values} values */
-const streamSettings = ({ topics, max_age: age, max_bytes: size, when_full: full }) => ({
+const streamSettings = ({ topics, max_age: age, max_bytes: size, when_full: full, ...unique }) => ({
   topics: filters(topics),
   max_age: age.trim() || "forever",
   max_bytes: size.trim() || "unlimited",
   when_full: /** @type {"drop-oldest" | "refuse"} */ (full),
+  unique_by: unique.unique_by.trim() || "none",
+  unique_within: unique.unique_by.trim() ? unique.unique_within.trim() || "10m" : undefined,
 });
 
 const readerFields = () => [

@@ -161,6 +161,10 @@ function streamPage(lifetime, domain, stream) {
             Domain: found.domain,
             Topics: badges(found.topics ?? []),
             "When full": found.when_full === "refuse" ? "It refuses publishes" : "It deletes its oldest records",
+            ...(found.unique_by && {
+              "Unique by": `${found.unique_by}, within ${found.unique_within}`,
+              Repeats: `${count(found.repeats ?? 0)} left out, ${count(found.keyless_repeats ?? 0)} recorded without a key`,
+            }),
           }),
         ),
         card({ title: "Sinks", actions: addSink }, sinkTable(own, false)),

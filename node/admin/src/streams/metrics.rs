@@ -44,6 +44,11 @@ pub const METRICS: &[Metric] = &[
         "Records that a stream has ever taken",
     )
     .with(STREAM),
+    Metric::gauge(
+        "heronry_stream_repeats",
+        "Repeats that a stream with `unique_by` has not recorded again",
+    )
+    .with(STREAM),
     Metric::gauge("heronry_stream_refusing", "1 while a full stream refuses publishes").with(STREAM),
     Metric::gauge(
         "heronry_consumer_lag_records",
@@ -95,6 +100,9 @@ fn record(mut survey: Survey) {
             gauge!("heronry_stream_kept_records", &labels).set(stream.records as f64);
             gauge!("heronry_stream_bytes", &labels).set(stream.bytes as f64);
             gauge!("heronry_stream_appended_records", &labels).set(stream.appended as f64);
+            if let Some(repeats) = stream.repeats {
+                gauge!("heronry_stream_repeats", &labels).set(repeats as f64);
+            }
         }
     }
     let (sinks, queues) = (survey.sinks.into_iter(), survey.consumers.into_iter());

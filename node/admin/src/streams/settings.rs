@@ -6,7 +6,7 @@
 use std::{collections::HashSet, time::Duration};
 
 use bytesize::ByteSize;
-use heronry_broker::link::streams::{self as stored, Consumer, Position, RecordId, Start, Stream};
+use heronry_broker::link::streams::{self as stored, Consumer, Position, RecordId, Start, Stream, Unique};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,9 @@ const FOREVER: &str = "forever";
 
 /// The size of a stream without a bound.
 const UNLIMITED: &str = "unlimited";
+
+/// The key of a stream that records repeats too.
+const NO_KEY: &str = "none";
 
 /// The account of a consumer that is for all accounts.
 const ANYBODY: &str = "*";
@@ -41,6 +44,15 @@ pub struct StreamSettings {
     /// What happens at that size
     #[arg(long, value_name = "WHAT")]
     pub(crate) when_full: Option<WhenFull>,
+    /// Record a repeated message once, if it has a counter or a time here: at a JSON pointer such as `/seq`, in
+    /// `property.NAME`, or anywhere in its `payload`; `none` switches that off
+    #[arg(long, value_name = "KEY")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unique_by: Option<String>,
+    /// How long after a record a repeat of it is recognized, up to `24h`; by default `10m`
+    #[arg(long, value_name = "TIME")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unique_within: Option<String>,
 }
 
 /// A number of bytes, or a text with a unit.
@@ -114,8 +126,20 @@ impl StreamSettings {
             max_age,
             max_bytes: self.max_bytes.as_ref().map_or(Ok(base.max_bytes), Size::bytes)?,
             when_full: when_full.unwrap_or(base.when_full),
+            unique: self.unique(base.unique)?,
             ..base
         })
+    }
+
+    fn unique(&self, base: Option<Unique>) -> Result<Option<Unique>, String> {
+        let (by, within) = base.map(|it| (it.by, it.within)).unzip();
+        let by = self.unique_by.clone().or(by).filter(|by| by != NO_KEY);
+        let within = match self.unique_within.as_deref() {
+            None => within.unwrap_or(Unique::WITHIN),
+            Some(_) if by.is_none() => return Err("`unique_within` needs `unique_by`, such as `/seq`".to_owned()),
+            Some(text) => duration("unique_within", text, "10m")?.as_secs().max(1),
+        };
+        Ok(by.map(|by| Unique { by, within }))
     }
 }
 
@@ -136,6 +160,8 @@ impl From<&Stream> for StreamSettings {
                 stored::WhenFull::DropOldest => WhenFull::DropOldest,
                 stored::WhenFull::Refuse => WhenFull::Refuse,
             }),
+            unique_by: stream.unique.as_ref().map(|it| it.by.clone()),
+            unique_within: stream.unique.as_ref().map(|it| written(it.within.saturating_mul(1000))),
         }
     }
 }

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use heronry_broker::{
     link::{
         ShardId,
-        streams::{Catalog, Consumer, LEASE, PartFigures, Position, Stream, What},
+        streams::{Catalog, Consumer, LEASE, PartFigures, Position, Repeats, Stream, What},
     },
     policy::FIRST_SHARD,
 };
@@ -59,6 +59,12 @@ pub struct StreamState {
     pub bytes: u64,
     /// The records that it has ever taken.
     pub(crate) appended: u64,
+    /// With `unique_by`: the repeats that it has not recorded again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) repeats: Option<u64>,
+    /// With `unique_by`: the messages that were like an earlier one, and were recorded because they lack that key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) keyless_repeats: Option<u64>,
     /// The time of its oldest record.
     pub(crate) oldest: Option<Time>,
     /// The time of its newest record.
@@ -197,12 +203,18 @@ impl Survey {
 
     fn add(&mut self, catalog: &Catalog, stream: &Stream, parts: &[&PartFigures], now: u64) {
         let times = |time: fn(&PartFigures) -> u64| parts.iter().map(move |part| time(part)).filter(|at| *at > 0);
+        let repeats = |count: fn(Repeats) -> u64| {
+            let of_parts = parts.iter().filter_map(|part| part.repeats);
+            stream.unique.as_ref().map(|_| of_parts.map(count).sum())
+        };
         self.streams.push(StreamState {
             domain: catalog.domain.clone(),
             settings: stream.into(),
             records: parts.iter().map(|part| part.records).sum(),
             bytes: parts.iter().map(|part| part.bytes).sum(),
             appended: parts.iter().map(|part| part.appended).sum(),
+            repeats: repeats(|it| it.skipped),
+            keyless_repeats: repeats(|it| it.keyless),
             oldest: times(|part| part.first_at).min().map(Time),
             newest: times(|part| part.last_at).max().map(Time),
             refusing: parts.iter().any(|part| part.is_refusing),

@@ -68,7 +68,7 @@ pub const METRICS: &[Metric] = &[
         .with(&[(
             "what",
             "`appended`, `left-out` (QoS 0, a will or an event for which a full stream had no room), `repeated` (sent \
-             again by an MQTT client, and not appended again), `read` (by operators and sinks); \
+             again by a device, and not appended again), `read` (by operators and sinks); \
              deleted as `expired` (`max_age`), `dropped` (`max_bytes`) or `consumed` (`max_bytes`, \
              after all consumers had them)",
         )])
