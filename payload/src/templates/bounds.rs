@@ -1,0 +1,141 @@
+//! Bounds of a template beyond MiniJinja's fuel, which counts neither how deep a value is nor how often it has the same
+//! part, and lets a namespace contain itself. Checks for these are added to the compiled program.
+
+use std::cmp::Ordering;
+
+use minijinja::machinery::{self, CodeGenerator, Instruction, Instructions, Token};
+use minijinja::value::{Tuple, ValueKind};
+use minijinja::{Environment, Error, ErrorKind, State, Value};
+
+use super::{BYTES_MAX, USED, refusal};
+
+/// Operators, brackets and names in one tag. The parser and the compiler recurse for them.
+const TOKENS_MAX: usize = 128;
+
+/// Levels of a value, of brackets, and of scopes.
+const DEPTH_MAX: usize = 24;
+
+/// Filters that no template can spell.
+const WEIGH: &str = "$weigh";
+const COPY: &str = "$copy";
+
+pub(super) fn add(environment: &mut Environment<'_>) {
+    environment.set_recursion_limit(DEPTH_MAX);
+    environment.remove_global("debug");
+    environment.add_filter(WEIGH, |state: &State, value: Value| {
+        weigh(state, &value, 0).map(|()| value)
+    });
+    environment.add_filter(COPY, |state: &State, value: Value| {
+        weigh(state, &value, 0).and_then(|()| copy(value))
+    });
+    environment.add_filter("<", |one: Value, other: Value| order(&one, &other).map(Ordering::is_lt));
+    environment.add_filter("<=", |one: Value, other: Value| {
+        order(&one, &other).map(Ordering::is_le)
+    });
+    environment.add_filter(">", |one: Value, other: Value| order(&one, &other).map(Ordering::is_gt));
+    environment.add_filter(">=", |one: Value, other: Value| {
+        order(&one, &other).map(Ordering::is_ge)
+    });
+}
+
+pub(super) fn compile(template: &str) -> Result<Instructions<'_>, Error> {
+    use Instruction::*;
+    check_size(template)?;
+    let mut generator = CodeGenerator::new("", template);
+    generator.compile_stmt(&machinery::parse(template, "", Default::default())?);
+    let (mut program, _) = generator.finish();
+    let filter = |name, arguments| ApplyFilter(name, Some(arguments), !0);
+    // An instruction with a check becomes a jump behind the end and back, so that all others keep their places.
+    let end = program.add(Jump(u32::MAX));
+    let mut last = end;
+    for at in 0..end {
+        let Some(instruction) = program.get_mut(at) else { break };
+        let detour = match instruction.clone() {
+            // `loop.changed(loop)` would never be freed.
+            CallMethod("changed", _) => return Err(refusal("`changed` is not offered")),
+            Lt => vec![filter("<", 2)],
+            Lte => vec![filter("<=", 2)],
+            Gt => vec![filter(">", 2)],
+            Gte => vec![filter(">=", 2)],
+            sets @ SetAttr(_) => vec![Swap, filter(COPY, 1), Swap, sets],
+            LoadConst(value) if value.as_object().is_none() || value.is_kwargs() => continue,
+            makes @ (LoadConst(_) | BuildList(_) | BuildTuple(_) | BuildMap(_) | Add | Mul | Slice | Iterate(_)
+            | ApplyFilter(..) | CallFunction(..) | CallMethod(..) | CallObject(_)) => vec![makes, filter(WEIGH, 1)],
+            _ => continue,
+        };
+        *instruction = Jump(last + 1);
+        for instruction in detour.into_iter().chain([Jump(at + 1)]) {
+            last = program.add(instruction);
+        }
+    }
+    Ok(program)
+}
+
+/// Uses fuel, and notes how much the run has used.
+pub(super) fn spend(state: &State, fuel: usize) -> Result<(), Error> {
+    state.consume_fuel(fuel as u64)?;
+    USED.set(state.fuel_levels().map_or(0, |(used, _)| used));
+    Ok(())
+}
+
+/// Pays for all that is in a value.
+pub(super) fn weigh(state: &State, value: &Value, depth: usize) -> Result<(), Error> {
+    spend(state, 1 + value.as_str().map_or(0, |text| text.len() / 64))?;
+    match value.kind() {
+        _ if depth > DEPTH_MAX => Err(refusal(format!("a value has more than {DEPTH_MAX} levels"))),
+        ValueKind::Seq | ValueKind::Iterable => value.try_iter()?.try_for_each(|item| weigh(state, &item, depth + 1)),
+        ValueKind::Map => value.try_iter()?.try_for_each(|key| {
+            weigh(state, &key, depth + 1)?;
+            weigh(state, &value.get_item(&key)?, depth + 1)
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// A value that has been weighed, as data that refers to nothing else.
+fn copy(value: Value) -> Result<Value, Error> {
+    let items = || value.try_iter()?.map(copy).collect::<Result<Vec<_>, Error>>();
+    Ok(match value.kind() {
+        _ if value.is_tuple() => Tuple::from(items()?).into(),
+        ValueKind::Seq | ValueKind::Iterable => items()?.into(),
+        ValueKind::Map => {
+            let members = value
+                .try_iter()?
+                .map(|key| Ok((copy(key.clone())?, copy(value.get_item(&key)?)?)));
+            Value::from_pairs(members.collect::<Result<Vec<_>, Error>>()?)
+        }
+        ValueKind::Plain => return Err(refusal("a namespace takes only data")),
+        _ => value,
+    })
+}
+
+/// As in Python. MiniJinja orders any two values, so that `none < 5` would be a reading.
+fn order(one: &Value, other: &Value) -> Result<Ordering, Error> {
+    use ValueKind::{Number, String, Undefined};
+    match (one.kind(), other.kind()) {
+        (Undefined, _) | (_, Undefined) => Err(ErrorKind::UndefinedError.into()),
+        (Number, Number) | (String, String) => Ok(one.cmp(other)),
+        (one, other) => Err(refusal(format!("{one} and {other} have no order"))),
+    }
+}
+
+fn check_size(template: &str) -> Result<(), Error> {
+    if template.len() > BYTES_MAX {
+        return Err(refusal(format!("it has more than {BYTES_MAX} bytes")));
+    }
+    let (mut tokens, mut blocks, mut depth) = (0, 0, 0_usize);
+    for token in machinery::tokenize(template, false, Default::default()) {
+        match token?.0 {
+            Token::BlockStart => (tokens, blocks) = (0, blocks + 1),
+            Token::VariableStart => tokens = 0,
+            Token::ParenOpen | Token::BracketOpen | Token::BraceOpen => (tokens, depth) = (tokens + 1, depth + 1),
+            Token::ParenClose | Token::BracketClose | Token::BraceClose => depth = depth.saturating_sub(1),
+            Token::Str(_) | Token::String(_) | Token::Int(_) | Token::Float(_) | Token::Comma | Token::Colon => {}
+            _ => tokens += 1,
+        }
+        if tokens.max(blocks) > TOKENS_MAX || depth > DEPTH_MAX {
+            return Err(refusal("it has too many statements, or too long an expression"));
+        }
+    }
+    Ok(())
+}
