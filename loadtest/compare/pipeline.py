@@ -2,7 +2,11 @@
 """From devices into PostgreSQL while everything between them is killed: every acknowledged reading must be exactly one row.
 
 MQTT devices publish with QoS 1 through two edges into three cores. A sink in a process of its own writes their stream to a real
-PostgreSQL. A core, an edge, the sink's process and PostgreSQL each get SIGKILL in turn, and are started again.
+PostgreSQL. A core and an edge get SIGKILL together at the first messages. Then a core, an edge, the sink's process and PostgreSQL
+each get it in turn. All are started again.
+
+Most devices have clean sessions and reuse packet identifiers; some change their client identifiers, and some share an account.
+The stream has --unique-by.
 
 Exit code 1: a reading is missing, is there twice or out of its device's order, or a row is no acknowledged reading.
 """
@@ -12,6 +16,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import astuple, dataclass
@@ -25,7 +30,6 @@ from servers import keep_nothing
 # How long any one step may take.
 PATIENCE_SECONDS = 180
 READINGS = "select split_part(topic, '/', 2), payload->>'number' from heronry_records order by id"
-SECOND_READINGS = "select count(distinct topic) from heronry_records where payload->>'number' = '1'"
 
 
 @dataclass(frozen=True)
@@ -74,7 +78,7 @@ class Sink:
 def start_devices(options: argparse.Namespace, cluster: Cluster) -> "subprocess.Popen[str]":
     first, second = (f"{cluster.nodes[edge].address}:{MQTT_PORT}" for edge in cluster.edges)
     line = (f"readings --devices {options.devices} --interval {options.interval} --duration 3600 --server {first} --also {second} "
-            f"--password-template {command.PASSWORD} --json -")
+            f"--mixed-firmware --password-template {command.PASSWORD} --json -")
     return subprocess.Popen([options.bin / "heronry-loadtest", *line.split()], stdout=subprocess.PIPE, text=True)
 
 
@@ -88,7 +92,7 @@ def main(options: argparse.Namespace) -> bool:
         cluster.start()
         cluster.create_accounts(options.devices, command.PASSWORD)
         keep_nothing(cluster.binary, cluster.directory, cluster.nodes[1].flags)
-        for line in ("stream add readings --topics devices/#", f"sink add database --stream readings --to {postgres.url}"):
+        for line in ("stream add readings --topics devices/# --unique-by /number", f"sink add database --stream readings --to {postgres.url}"):
             say(f"  heronry {line}")
             cluster.nodes[1].tell(*line.split())
         sink = Sink(cluster)
@@ -110,9 +114,19 @@ def main(options: argparse.Namespace) -> bool:
             edges = (cluster.nodes[edge] for edge in cluster.edges if cluster.alive(edge))
             return float(sum(edge.metric('heronry_mqtt_messages_total{direction="received"') for edge in edges))
 
+        # In a pause of `until`, all devices might get past their first reading.
+        while devices.poll() is None and received() == 0:
+            time.sleep(0.01)
+        core, edge = cluster.nodes[cluster.cores[-1]], cluster.nodes[cluster.edges[-1]]
+        core.kill()
+        edge.kill()
+        say("kill -9: a core and an edge, at the first messages")
         grows(postgres.records)
-        # The repeat of a session's very first message cannot be told from a new one (docs/promises/once-and-in-order.md).
-        until(PATIENCE_SECONDS, lambda: postgres.query(SECOND_READINGS) == [[str(options.devices)]])
+        core.start()
+        edge.start()
+        until(PATIENCE_SECONDS, lambda: core.serves() and edge.serves())
+        grows(postgres.records)
+
         # The leader of the first shard also has the sink's lease.
         core, edge = cluster.nodes[cluster.leaders()[0][0] or 1], cluster.nodes[cluster.edges[0]]
         for name, victim in (("a core", core), ("an edge", edge), ("the sink's process", sink), ("PostgreSQL", postgres)):
@@ -135,11 +149,12 @@ def main(options: argparse.Namespace) -> bool:
             return bool(sinks) and sinks[0]["complete"] and sinks[0]["lag"] == 0
 
         until(PATIENCE_SECONDS, has_no_lag)
+        repeats = json.loads(cluster.nodes[1].tell("stream", "show", "readings", "--json"))["repeats"]
         counts = count(result["acknowledged"], ((int(device), int(number)) for device, number in postgres.query(READINGS)))
 
-    names = ("connections lost", "readings sent again", "readings acknowledged", "rows", "missing", "twice", "out of their device's order",
-             "never acknowledged")
-    for name, value in zip(names, (result["reconnections"], result["repeats"], *astuple(counts)), strict=True):
+    names = ("connections lost", "readings sent again", "recognized by their key", "readings acknowledged", "rows", "missing", "twice",
+             "out of their device's order", "never acknowledged")
+    for name, value in zip(names, (result["reconnections"], result["repeats"], repeats, *astuple(counts)), strict=True):
         print(f"{command.number(value):>10}  {name}")
     holds = not any(astuple(counts)[2:])
     print("Every acknowledged reading is exactly one row, in its device's order." if holds else "The promise is broken.")

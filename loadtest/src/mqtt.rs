@@ -38,10 +38,20 @@ impl Client {
     /// # Errors
     /// When the connection fails or is refused; the message names the account.
     pub async fn connect(fleet: &Fleet, number: usize, session: Option<String>) -> anyhow::Result<Self> {
+        let clean_start = session.is_none();
+        let client_id = session.unwrap_or_else(|| fleet.server().user(number));
+        Self::connect_as(fleet, number, &client_id, clean_start).await
+    }
+
+    /// Connects as account `number` with any client id.
+    ///
+    /// # Errors
+    /// As [`Self::connect`].
+    pub async fn connect_as(fleet: &Fleet, number: usize, client_id: &str, clean_start: bool) -> anyhow::Result<Self> {
         let (server, user) = (fleet.server(), fleet.server().user(number));
         let connect = Connect {
-            clean_start: session.is_none(),
-            client_id: session.as_deref().unwrap_or(&user).into(),
+            clean_start,
+            client_id: client_id.into(),
             // Longer than any run, so there are no pings.
             keep_alive: u16::MAX,
             username: Some(format!("{user}@{}", server.domain).into()),

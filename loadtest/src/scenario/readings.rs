@@ -51,6 +51,10 @@ pub struct ReadingsOptions {
     /// Devices, each with an account and a persistent session.
     #[arg(long, default_value_t = 2000, value_parser = value_parser!(u32).range(1..))]
     pub devices: u32,
+    /// Only every fourth device is like that. The others have clean sessions, reuse packet identifiers and repeat without
+    /// DUP; two in four take a new client identifier for each connection, and half of those share one account.
+    #[arg(long)]
+    pub mixed_firmware: bool,
     /// From one reading of a device to its next, in seconds; 0: as fast as they are acknowledged.
     #[arg(long, value_parser = seconds, default_value = "1")]
     pub interval: Duration,
@@ -77,16 +81,30 @@ pub struct Readings {
     pub readings_per_second: f64,
     /// Connections that were lost.
     pub reconnections: u64,
-    /// Readings that were sent again with DUP.
+    /// Readings that were sent again.
     pub repeats: u64,
     /// From the first write of a reading to its PUBACK.
     pub latency: Summary,
+}
+
+/// How a device connects and repeats.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Firmware {
+    /// It has a persistent session, counts its packet identifiers, and sets DUP.
+    Careful,
+    /// It does none of that.
+    Clean,
+    /// Nor does it keep its client identifier.
+    Nameless,
+    /// Nor has it an account of its own.
+    Shared,
 }
 
 /// What all devices of a run share.
 struct Load {
     /// One for each address.
     fleets: Vec<Fleet>,
+    is_mixed: bool,
     interval: Duration,
     window: usize,
     body_bytes: usize,
@@ -170,6 +188,7 @@ impl Load {
         let addresses = std::iter::once(options.server.server).chain(options.also.iter().copied());
         Ok(Self {
             fleets: addresses.map(fleet_at).collect::<anyhow::Result<_>>()?,
+            is_mixed: options.mixed_firmware,
             interval: options.interval,
             window: options.window.into(),
             body_bytes: options.body_bytes,
@@ -183,7 +202,20 @@ impl Load {
     /// Connects a device at the address that is its turn after so many attempts.
     async fn connect(&self, index: usize, attempts: usize) -> anyhow::Result<Client> {
         let fleet = &self.fleets[(index + attempts) % self.fleets.len()];
-        Client::connect(fleet, index, Some(fleet.server().user(index))).await
+        let name = fleet.server().user(index);
+        let account = match self.firmware(index) {
+            Firmware::Careful => return Client::connect(fleet, index, Some(name)).await,
+            Firmware::Clean => return Client::connect(fleet, index, None).await,
+            Firmware::Nameless => index,
+            // That of the first such device.
+            Firmware::Shared => index % 4,
+        };
+        Client::connect_as(fleet, account, &format!("{name}-{attempts}"), true).await
+    }
+
+    fn firmware(&self, index: usize) -> Firmware {
+        let all = [Firmware::Careful, Firmware::Clean, Firmware::Nameless, Firmware::Shared];
+        all[if self.is_mixed { index % all.len() } else { 0 }]
     }
 }
 
@@ -245,11 +277,15 @@ impl Device {
             format!(r#"{{"number":{number}}}"#),
             self.load.body_bytes.min(0xffff)
         );
+        let (dup, ids) = match self.load.firmware(self.index) {
+            Firmware::Careful => (dup, u16::MAX.into()),
+            _ => (false, self.load.window as u64),
+        };
         Packet::Publish(Publish {
             dup,
             qos: QoS::AtLeastOnce,
             topic: format!("devices/{}/reading", self.index).into(),
-            id: (number % u64::from(u16::MAX)) as u16 + 1,
+            id: (number % ids) as u16 + 1,
             payload: payload.into(),
             ..Publish::default()
         })
