@@ -1,0 +1,123 @@
+//! Protocol Buffers as JSON. Unlike in their own mapping, fields have the names of the file, a zero is not left out, and
+//! numbers of 64 bits are numbers: a column or a twin needs them so.
+
+use chrono::{DateTime, SecondsFormat};
+use prost_reflect::{Cardinality, DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value};
+
+use crate::writer::{Writer, too_large};
+use crate::{BYTES_MAX, Document, Invalid};
+
+/// Fields that are looked at in one payload, whether it has them or not.
+const FIELDS_MAX: usize = BYTES_MAX / 4;
+
+pub(crate) fn read(type_: &MessageDescriptor, payload: &[u8]) -> Result<Document<'static>, Invalid> {
+    let message = DynamicMessage::decode(type_.clone(), payload).map_err(|error| {
+        let error = error.to_string();
+        let why = error.trim_start_matches("failed to decode Protobuf message: ");
+        Invalid::new(format!(
+            "is no {}: {}",
+            type_.full_name(),
+            why.replace("buffer underflow", "it is cut off")
+        ))
+    })?;
+    let mut view = View::default();
+    view.message(&message)?;
+    Ok(view.out.finish())
+}
+
+#[derive(Default)]
+struct View {
+    out: Writer,
+    fields: usize,
+}
+
+impl View {
+    fn message(&mut self, message: &DynamicMessage) -> Result<(), Invalid> {
+        let type_ = message.descriptor();
+        if type_.full_name() == "google.protobuf.Timestamp" {
+            self.out
+                .string(&time(message).ok_or_else(|| Invalid::new("is no time"))?);
+            return Ok(());
+        }
+        if type_.parent_file().name() == "google/protobuf/wrappers.proto"
+            && let Some(field) = type_.get_field(1)
+        {
+            return self.value(&message.get_field(&field), &field.kind());
+        }
+        self.fields += type_.fields().len();
+        if self.fields > FIELDS_MAX {
+            return Err(too_large());
+        }
+        self.out.open(b'{')?;
+        for field in type_.fields() {
+            if !field.supports_presence() || message.has_field(&field) {
+                self.out.member(field.name())?;
+                let written = self.value(&message.get_field(&field), &field.kind());
+                written.map_err(|invalid| invalid.below(field.name()))?;
+            } else if field.cardinality() == Cardinality::Required {
+                return Err(Invalid::new("is missing").below(field.name()));
+            }
+        }
+        self.out.close(b'}');
+        Ok(())
+    }
+
+    fn value(&mut self, value: &Value, kind: &Kind) -> Result<(), Invalid> {
+        match value {
+            Value::Bool(truth) => self.out.literal(truth),
+            Value::I32(number) => self.out.literal(number),
+            Value::I64(number) => self.out.literal(number),
+            Value::U32(number) => self.out.literal(number),
+            Value::U64(number) => self.out.literal(number),
+            Value::F32(number) => self.out.float(*number),
+            Value::F64(number) => self.out.double(*number),
+            Value::String(text) => self.out.string(text),
+            Value::Bytes(bytes) => self.out.bytes(bytes),
+            Value::EnumNumber(number) => match kind.as_enum().and_then(|names| names.get_value(*number)) {
+                Some(known) => self.out.string(known.name()),
+                None => self.out.literal(number),
+            },
+            Value::Message(message) => self.message(message)?,
+            Value::List(values) => {
+                self.out.open(b'[')?;
+                for (index, value) in values.iter().enumerate() {
+                    self.out.element()?;
+                    self.value(value, kind).map_err(|invalid| invalid.below(index))?;
+                }
+                self.out.close(b']');
+            }
+            Value::Map(entries) => {
+                let kind = kind
+                    .as_message()
+                    .map_or(Kind::Bytes, |entry| entry.map_entry_value_field().kind());
+                let mut entries = Vec::from_iter(entries);
+                entries.sort_unstable_by_key(|(key, _)| *key);
+                self.out.open(b'{')?;
+                for (key, value) in entries {
+                    let name = name_of(key);
+                    self.out.member(&name)?;
+                    self.value(value, &kind).map_err(|invalid| invalid.below(name))?;
+                }
+                self.out.close(b'}');
+            }
+        }
+        Ok(())
+    }
+}
+
+fn name_of(key: &MapKey) -> String {
+    match key {
+        MapKey::Bool(truth) => truth.to_string(),
+        MapKey::I32(number) => number.to_string(),
+        MapKey::I64(number) => number.to_string(),
+        MapKey::U32(number) => number.to_string(),
+        MapKey::U64(number) => number.to_string(),
+        MapKey::String(text) => text.clone(),
+    }
+}
+
+fn time(timestamp: &DynamicMessage) -> Option<String> {
+    let seconds = timestamp.get_field_by_number(1)?.as_i64()?;
+    let nanos = timestamp.get_field_by_number(2)?.as_i32()?.try_into().ok()?;
+    Some(DateTime::from_timestamp(seconds, nanos)?.to_rfc3339_opts(SecondsFormat::AutoSi, true))
+}

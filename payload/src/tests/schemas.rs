@@ -1,0 +1,192 @@
+//! What schemas say about payloads, and which schemas are refused.
+
+use serde_json::{Map, Value, json};
+
+use super::{PROTO, bytes, reader};
+use crate::{Definitions, Format, SchemaSource, TopicFormat};
+
+pub(super) const STATE: &str = r##"{
+  "$id": "https://example.org/state", "type": "object", "required": ["rpm"], "additionalProperties": false,
+  "properties": {
+    "rpm": {"$ref": "#/$defs/rpm"},
+    "tag": {"pattern": "^P-\\d+$"},
+    "stages": {"anyOf": [{"type": "null"}, {"type": "array", "items": {"$ref": "#/$defs/rpm"}}]}
+  },
+  "$defs": {"rpm": {"type": "integer", "maximum": 3000}}
+}"##;
+
+fn checked(schema: &Value, payload: &Value) -> Result<(), String> {
+    Ok(reader(Format::Json, &schema.to_string()).check(payload.to_string().as_bytes())?)
+}
+
+/// Definitions of which each applies the next so many times.
+fn chain(levels: usize, times: usize) -> Value {
+    let level = |at: usize| {
+        (
+            at.to_string(),
+            json!({"allOf": vec![json!({"$ref": format!("#/$defs/{}", at + 1)}); times]}),
+        )
+    };
+    let last = (levels.to_string(), json!({"minimum": 0}));
+    json!({"items": {"$ref": "#/$defs/0"}, "$defs": Map::from_iter((0..levels).map(level).chain([last]))})
+}
+
+#[test]
+fn a_fault_names_its_field_and_no_value() {
+    let states = reader(Format::Json, STATE);
+    assert_eq!(states.check(br#"{"rpm":1.0,"tag":"P-7","stages":null}"#), Ok(()));
+    for (payload, said) in [
+        ("[]", r#"the payload is not of type "object""#),
+        ("{}", "the field `/rpm` is missing"),
+        (
+            r#"{"rpm":3001}"#,
+            "the field `/rpm` is greater than the maximum of 3000",
+        ),
+        (
+            r#"{"rpm":1,"rpm":"secret"}"#,
+            r#"the field `/rpm` is not of type "integer""#,
+        ),
+        (
+            r#"{"rpm":1,"tag":"secret"}"#,
+            r#"the field `/tag` does not match "^P-\d+$""#,
+        ),
+        (
+            r#"{"rpm":1,"stages":[1,0.5]}"#,
+            r#"the field `/stages/1` is not of type "integer""#,
+        ),
+        (
+            r#"{"rpm":1,"a/\u0000":1}"#,
+            "the field `/a~1\u{fffd}` is not in the schema",
+        ),
+    ] {
+        assert_eq!(states.check(payload.as_bytes()).unwrap_err().to_string(), said);
+    }
+    let in_cbor = reader(Format::Cbor, STATE);
+    assert_eq!(in_cbor.check(&bytes("a1 6372706d 190bb8")), Ok(()));
+    assert_eq!(in_cbor.check(&bytes("a1 6372706d 190bb9")).unwrap_err().field, "/rpm");
+}
+
+#[test]
+fn a_json_schema_that_could_hold_up_a_shard_is_refused() {
+    let unevaluated = (0..20).fold(
+        json!({}),
+        |inner, _| json!({"allOf": [inner], "unevaluatedProperties": false}),
+    );
+    for (schema, reason) in [
+        (json!({"$ref": "#"}), "refers to itself"),
+        (
+            json!({"items": {"$ref": "#/a%20b"}, "a b": {"not": {"$ref": "#/items"}}}),
+            "refers to itself",
+        ),
+        (
+            json!({"$dynamicRef": "#a", "$dynamicAnchor": "a"}),
+            "may refer to itself",
+        ),
+        (
+            json!({"items": {"$id": "b", "$ref": "#/a", "a": {"$ref": "#"}}, "a": {}}),
+            "inner identifier",
+        ),
+        (json!({"$ref": "other.json"}), "nothing is fetched"),
+        (json!({"$schema": "urn:example:mine"}), "nothing is fetched"),
+        (chain(10, 10), "more than 30000 parts"),
+        (unevaluated, "more than 30000 parts"),
+        (chain(1000, 1), "more than 32 levels"),
+        (json!({"pattern": "^(a+)\\1$"}), "refers back"),
+        (json!({"pattern": "((a{1000}){1000}){1000}"}), "patterns are too large"),
+        (
+            json!({"properties": {"a": {"type": "int"}}}),
+            "at `#/properties/a/type`",
+        ),
+    ] {
+        let said = SchemaSource::new("s", &schema.to_string(), "").unwrap_err();
+        assert!(said.contains(reason), "{said}");
+    }
+}
+
+#[test]
+fn the_work_of_a_check_has_a_bound_that_large_ordinary_payloads_do_not_reach() {
+    let too_large = Err("the payload is too large for the patterns and alternatives of its schema".to_owned());
+    assert_eq!(checked(&chain(3, 10), &json!([1, 2])), Ok(()));
+    assert_eq!(checked(&chain(3, 10), &json!(vec![1; 10_000])), too_large);
+    assert_eq!(
+        checked(&json!({"pattern": "a[ab]{999}c"}), &json!("ab".repeat(10_000))),
+        too_large
+    );
+    let backtracking = checked(&json!({"pattern": "^(a+)+$"}), &json!("a".repeat(10_000) + "b"));
+    assert!(backtracking.unwrap_err().contains("does not match"));
+
+    let reading =
+        json!({"required": ["n", "v"], "properties": {"n": {"pattern": "^[a-z-]{1,32}$"}, "v": {"type": "number"}}});
+    let mut readings = vec![json!({"n": "inlet-pressure", "v": 21.5}); 8000];
+    readings.push(json!({"n": "last"}));
+    let said = checked(&json!({"items": reading}), &json!(readings));
+    assert_eq!(said.unwrap_err(), "the field `/8000/v` is missing");
+}
+
+#[test]
+fn a_proto_file_names_its_message_or_its_mistake() {
+    let two = "package p; message A {} message B { message C {} }";
+    let deep_option = format!(
+        "option (a) = {}{}; message A {{}}",
+        "{a".repeat(10_000),
+        "}".repeat(10_000)
+    );
+    for (text, message, said) in [
+        (PROTO, "", "plant.Pump"),
+        (two, "B.C", "p.B.C"),
+        (two, "p.A", "p.A"),
+        (two, "", "name the `message` that a payload is: A, B"),
+        (two, "D", "no message \"D\", only A, B"),
+        ("message A {\n  optional int32 a 1;\n}", "", "line 2:"),
+        (
+            "import 'b.proto';\nmessage A { optional B b = 1; }",
+            "",
+            "'B' is not defined",
+        ),
+        (
+            "message E { option map_entry = true; } message A { repeated E e = 1; }",
+            "A",
+            "map",
+        ),
+        (&"message A {".repeat(10_000), "", "no usable .proto file"),
+        (
+            &format!("message A {{{}", "optional group G=1{".repeat(5000)),
+            "",
+            "no usable .proto file",
+        ),
+        (&format!("package deep; {deep_option}"), "", "deep.A"),
+        (" \n", "", "it is empty"),
+        ("{}", "A", "only a .proto file"),
+    ] {
+        let found = SchemaSource::new("s", text, message).map_or_else(|why| why, |source| source.message);
+        assert!(found.contains(said), "{found}");
+    }
+    let from_windows = format!("\u{feff}{}", PROTO.replace('\n', "\r\n"));
+    assert_eq!(
+        SchemaSource::new("s", &from_windows, ""),
+        SchemaSource::new("s", PROTO, "")
+    );
+}
+
+#[test]
+fn a_filter_needs_a_schema_of_its_kind() {
+    let check = |format: &str, schema: &str| {
+        let topics = vec![TopicFormat {
+            filter: "#".into(),
+            format: format.into(),
+            schema: schema.into(),
+            refuses: false,
+        }];
+        let schemas =
+            [("j", "{}"), ("p", "message A {}")].map(|(name, text)| SchemaSource::new(name, text, "").unwrap());
+        Definitions {
+            topics,
+            schemas: schemas.into(),
+        }
+        .check()
+    };
+    assert_eq!([check("cbor", "j"), check("protobuf", "p")], [Ok(()), Ok(())]);
+    assert!(check("json", "p").unwrap_err().ends_with("is a .proto file"));
+    assert!(check("protobuf", "j").unwrap_err().ends_with("is a JSON Schema"));
+    assert!(check("json", "x").unwrap_err().contains("the domain lacks"));
+}
