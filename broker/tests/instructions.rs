@@ -17,11 +17,12 @@ use std::{env, fs};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use heronry_broker::link::streams::{Change, Request, Stream, What};
+use heronry_broker::link::streams::{Change, Request, Stream, Unique, What};
 use heronry_broker::policy::{Action, PartyKind, PartyRow, PolicyRequest, PolicyRow, RuleRow, TopicsRow};
 use heronry_broker::shard::{Account, Administer};
 use heronry_broker::{link::Conn, tables::Table, testkit::Lone};
 use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS, Subscribe, SubscriptionOptions, Version};
+use heronry_payload::{Definitions, SchemaSource, TopicFormat};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{Mechanism, Password, ScramHash, ScramKeys};
 
@@ -67,8 +68,22 @@ const RULES: [Shape; 3] = [
     }),
 ];
 
-/// At the end come the two with QoS 1 again, with a stream that records them. It may add so many per cent.
-const STREAM_ADDS_MAX: f64 = 15.0;
+/// At the end the two with QoS 1 come again, four times. Each of these features may add so many per cent to them.
+const FEATURE_ADDS_MAX: f64 = 15.0;
+const FEATURE_COUNTS: usize = 8;
+
+/// 200 bytes, and a schema that says something about each of their fields.
+const STATE: &str = concat!(
+    r#"{"device":"pump-0007-north-basin","time":"2027-01-01T12:00:00.000Z","seq":NNNN,"mode":"automatic","rpm":1450,"#,
+    r#""pressure_bar":2.75,"temperature_celsius":41.5,"is_running":true,"firmware":"2.14.0-rc.12"}"#
+);
+const _: () = assert!(STATE.len() == 200);
+const SCHEMA: &str = r#"{"type": "object", "required": ["device", "time", "seq", "rpm"], "additionalProperties": false,
+  "properties": {
+    "device": {"type": "string", "maxLength": 64}, "time": {"type": "string"}, "seq": {"type": "integer"},
+    "mode": {"enum": ["off", "manual", "automatic"]}, "rpm": {"type": "integer", "minimum": 0, "maximum": 3000},
+    "pressure_bar": {"type": "number", "minimum": 0}, "temperature_celsius": {"type": "number"},
+    "is_running": {"type": "boolean"}, "firmware": {"type": "string"}}}"#;
 
 type Shape = (&'static str, fn(u32) -> RuleRow);
 
@@ -102,12 +117,10 @@ fn instructions_per_operation_do_not_grow() {
         println!("rules for 10 000 {shape} add {added:.1} % to mqtt-qos0");
     }
     assert!(added.iter().all(|added| *added <= 10.0), "rules add more than 10 %");
-    let recorded = &counts[OPERATIONS.len() + RULES.len()..];
-    for (operation, count) in OPERATIONS[OPERATIONS.len() - 2..].iter().zip(recorded) {
-        let added = 100.0 * (count / number_after(operation, &measured) - 1.0);
-        println!("a stream adds {added:.1} % to {operation}");
-        assert!(added <= STREAM_ADDS_MAX, "a stream adds more than {STREAM_ADDS_MAX} %");
-    }
+    check_features(
+        &counts[OPERATIONS.len() - 2..],
+        &counts[OPERATIONS.len() + RULES.len()..],
+    );
     if mode == "record" {
         return fs::write(BASELINE, measured).unwrap();
     }
@@ -122,6 +135,27 @@ fn instructions_per_operation_do_not_grow() {
             "a {operation} takes {count:.0} instructions instead of {recorded}; if that is intended, run `make instructions`"
         );
     }
+}
+
+/// Compares the pairs of counts at the end, which are in the order of [`workload`].
+fn check_features(plain: &[f64], counts: &[f64]) {
+    let [recorded, unique, unchecked, checked] = [0, 2, 4, 6].map(|at| &counts[at..]);
+    let mut most = 0.0_f64;
+    for (feature, without, with) in [
+        ("a stream", plain, recorded),
+        ("unique_by", recorded, unique),
+        ("a schema", unchecked, checked),
+    ] {
+        for (at, operation) in OPERATIONS[OPERATIONS.len() - 2..].iter().enumerate() {
+            let added = 100.0 * (with[at] / without[at] - 1.0);
+            println!("{feature} adds {added:.1} % to {operation}");
+            most = most.max(added);
+        }
+    }
+    assert!(
+        most <= FEATURE_ADDS_MAX,
+        "a feature adds more than {FEATURE_ADDS_MAX} %"
+    );
 }
 
 /// Names what the counts depend on, besides the code.
@@ -156,7 +190,9 @@ fn count() -> Vec<f64> {
     };
     take(&file);
     let of_dump = |dump| number_after("totals:", &take(&format!("{file}.{dump}"))) / f64::from(REPETITIONS);
-    (1..=OPERATIONS.len() + RULES.len() + 2).map(of_dump).collect()
+    (1..=OPERATIONS.len() + RULES.len() + FEATURE_COUNTS)
+        .map(of_dump)
+        .collect()
 }
 
 fn number_after(label: &str, text: &str) -> f64 {
@@ -183,29 +219,75 @@ fn workload() {
     }
     let clients = ["juliet", "romeo"].map(|name| connect_mqtt(&mut broker, name));
     count_mqtt(&mut broker, clients, "plant/0", QoS::AtMostOnce, &text);
-    count_qos_1(&mut broker, clients, &text);
+    count_qos_1(&mut broker, clients, &text, None);
     count_rules(&mut broker, clients, &text);
+    count_stream(&text, None);
+    let unique = Unique {
+        by: "/seq".into(),
+        within: 600,
+    };
+    count_stream(&format!("{:100}", r#"{"seq":NNNN}"#), Some(unique));
+    let (mut broker, clients) = lone_with_clients();
+    count_qos_1(&mut broker, clients, STATE, None);
+    count_schema();
+}
 
-    let mut broker = lone();
-    let clients = ["juliet", "romeo"].map(|name| {
-        log_in(&mut broker, name);
-        connect_mqtt(&mut broker, name)
+fn count_schema() {
+    let (mut broker, clients) = lone_with_clients();
+    let payloads = Some(Definitions {
+        topics: vec![TopicFormat {
+            filter: "plant/+".into(),
+            format: "json".into(),
+            schema: "state".into(),
+            refuses: true,
+        }],
+        schemas: vec![SchemaSource::new("state", SCHEMA, "").expect("a schema")],
     });
+    apply(
+        &mut broker,
+        PolicyRow {
+            payloads: payloads.clone(),
+            ..PolicyRow::default()
+        },
+    );
+    count_qos_1(&mut broker, clients, STATE, payloads);
+    let invalid = Publish {
+        topic: "plant/2".into(),
+        payload: "{}".into(),
+        ..Publish::default()
+    };
+    broker.write(clients[0], &encoded(&Packet::Publish(invalid)));
+    assert!(broker.read(clients[1]).is_empty(), "the schema is not in force");
+}
+
+fn count_stream(text: &str, unique: Option<Unique>) {
+    let (mut broker, clients) = lone_with_clients();
+    let digests = unique.as_ref().map(|_| Table::StreamDigest);
     let stream = Stream {
         name: "plant".into(),
         topics: vec!["plant/#".into()],
+        unique,
         ..Stream::default()
     };
     broker.administer(Administer::Streams(Box::new(Request {
         domain: "example.org".into(),
         what: Some(What::Change(Box::new(Change::PutStream(stream).into()))),
     })));
-    count_qos_1(&mut broker, clients, &text);
-    let records = broker.rows_of_shard();
-    let records = records
-        .iter()
-        .filter(|key| Table::of_key(key) == Some(Table::StreamRecord));
-    assert!(records.count() >= 2 * REPETITIONS as usize);
+    count_qos_1(&mut broker, clients, text, None);
+    let keys = broker.rows_of_shard();
+    for table in digests.into_iter().chain([Table::StreamRecord]) {
+        let rows = keys.iter().filter(|key| Table::of_key(key) == Some(table));
+        assert!(rows.count() >= 2 * REPETITIONS as usize);
+    }
+}
+
+fn lone_with_clients() -> (Lone, [Conn; 2]) {
+    let mut broker = lone();
+    let clients = ["juliet", "romeo"].map(|name| {
+        log_in(&mut broker, name);
+        connect_mqtt(&mut broker, name)
+    });
+    (broker, clients)
 }
 
 fn lone() -> Lone {
@@ -215,38 +297,47 @@ fn lone() -> Lone {
 
 /// Counts a device that takes turns among five topics below its name, under a rule and with `keep = 0`.
 fn count_five_topics() {
-    let mut broker = lone();
-    let clients = ["juliet", "romeo"].map(|name| {
-        log_in(&mut broker, name);
-        connect_mqtt(&mut broker, name)
-    });
+    let (mut broker, clients) = lone_with_clients();
     let below = |name, filter: &str| rule(PartyRow::new(PartyKind::Account, name), false, filter.to_owned());
     let rules = vec![below("juliet", "+/${account}/#"), below("romeo", "#")];
-    keep_nothing(&mut broker, rules);
+    apply(
+        &mut broker,
+        PolicyRow {
+            rules,
+            ..keeping_nothing()
+        },
+    );
     for qos in [QoS::AtMostOnce, QoS::AtLeastOnce] {
         count_mqtt(&mut broker, clients, "plant/juliet/+", qos, &"21.5 ".repeat(20));
     }
 }
 
 /// Counts QoS 1 to a topic with a history, and then with `keep = 0`.
-fn count_qos_1(broker: &mut Lone, clients: [Conn; 2], text: &str) {
+fn count_qos_1(broker: &mut Lone, clients: [Conn; 2], text: &str, payloads: Option<Definitions>) {
     count_mqtt(broker, clients, "plant/1", QoS::AtLeastOnce, text);
-    keep_nothing(broker, Vec::new());
+    apply(
+        broker,
+        PolicyRow {
+            payloads,
+            ..keeping_nothing()
+        },
+    );
     count_mqtt(broker, clients, "plant/2", QoS::AtLeastOnce, text);
 }
 
-fn keep_nothing(broker: &mut Lone, rules: Vec<RuleRow>) {
+fn keeping_nothing() -> PolicyRow {
     let topics = TopicsRow {
         filter: "#".into(),
         keep: Some(0),
         expire_after_seconds: None,
     };
+    PolicyRow::new("", vec![topics])
+}
+
+fn apply(broker: &mut Lone, policy: PolicyRow) {
     broker.administer(Administer::Policy(PolicyRequest {
         domain: "example.org".into(),
-        policy: Some(PolicyRow {
-            rules,
-            ..PolicyRow::new("", vec![topics])
-        }),
+        policy: Some(policy),
         ..PolicyRequest::default()
     }));
 }
@@ -257,11 +348,7 @@ fn count_rules(broker: &mut Lone, clients: [Conn; 2], text: &str) {
             rules: (0..10_000).map(rule).collect(),
             ..PolicyRow::new(shape, Vec::new())
         };
-        broker.administer(Administer::Policy(PolicyRequest {
-            domain: "example.org".into(),
-            policy: Some(policy),
-            ..PolicyRequest::default()
-        }));
+        apply(broker, policy);
         count_mqtt(broker, clients, "plant/mqtt", QoS::AtMostOnce, text);
     }
 }
@@ -285,7 +372,7 @@ fn counted(operation: &mut dyn FnMut()) {
 }
 
 /// Counts a message to a persistent session, with both acknowledgements if it has QoS 1. A `+` in the topic stands
-/// for five levels in turn.
+/// for five levels in turn, and `NNNN` in the text for a counter.
 fn count_mqtt(broker: &mut Lone, [publisher, subscriber]: [Conn; 2], topic: &str, qos: QoS, text: &str) {
     let options = SubscriptionOptions {
         qos,
@@ -298,18 +385,20 @@ fn count_mqtt(broker: &mut Lone, [publisher, subscriber]: [Conn; 2], topic: &str
     };
     broker.write(subscriber, &encoded(&Packet::Subscribe(subscribe)));
     assert!(matches!(packet(broker, subscriber), Packet::SubAck(_)));
-    let publishes = ["a", "b", "c", "d", "e"].map(|level| {
+    let numbers = (1000..1005 + REPETITIONS).zip(["a", "b", "c", "d", "e"].iter().cycle());
+    let publishes = numbers.map(|(number, level)| {
         encoded(&Packet::Publish(Publish {
             qos,
             id: 1,
             topic: topic.replace('+', level).into(),
-            payload: text.to_owned().into(),
+            payload: text.replace("NNNN", &number.to_string()).into(),
             ..Publish::default()
         }))
     });
-    let mut publishes = publishes.iter().cycle();
+    let publishes = Vec::from_iter(publishes);
+    let mut publishes = publishes.iter();
     let mut operation = || {
-        broker.write(publisher, publishes.next().expect("a cycle"));
+        broker.write(publisher, publishes.next().expect("one for each operation"));
         let Packet::Publish(message) = packet(broker, subscriber) else {
             panic!("no message");
         };

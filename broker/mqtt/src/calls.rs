@@ -54,7 +54,7 @@ enum Query {
 }
 
 impl Call {
-    /// A call without a query only waits for routes.
+    /// A call without a query only waits for durable effects, such as routes.
     pub(super) fn new(to: ShardId, query: Option<PeerBody>, frame_ref: FrameRef, part: u32) -> Self {
         let query = query.map_or(Query::Nothing, |query| Query::Other(Box::new(query)));
         Self {

@@ -54,6 +54,8 @@ pub enum Task {
     Connected(FrameRef, link::Connected),
     /// A step that a frame waits for has ended, with this reason code.
     Step(FrameRef, Reason),
+    /// A frame's message is committed. Its step ends when this other shard has recorded it.
+    StepAfterRecord(FrameRef, heronry_broker_engine::link::ShardId),
     /// A connection's messages with QoS 0 have their routes, or have left after a commit.
     Sent(String),
     /// The twin has the message of this client's first turn.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::calls::Call;
 use super::recovery::is_session_row;
 use super::session::{Sent, Whom};
 use super::{Mqtt, Task};
@@ -89,6 +90,9 @@ impl Service for MqttService<'_> {
         match task {
             Task::Connected(frame_ref, connected) => self.client_connected(&frame_ref, connected, io),
             Task::Step(frame_ref, reason) => self.frame_step(&frame_ref, 0, reason, io),
+            Task::StepAfterRecord(frame_ref, recorder) => {
+                self.call_topic_after_routes(Call::new(recorder, None, frame_ref, 0), io);
+            }
             Task::Queued(queued) => self.queue_row_committed(*queued, io),
             Task::SendQueue(client) => {
                 self.mqtt.sessions.release_queue(&client, self.engine);

@@ -345,6 +345,7 @@ impl Evaluation<'_> {
         self.notify_retracted(node, &retracted);
         if !published.is_empty() {
             self.fits(node, &published)?;
+            self.check_payloads(&published)?;
             self.put_items(node, Affiliation::Publisher, &published)?;
         }
         Ok(())

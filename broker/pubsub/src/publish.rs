@@ -62,6 +62,7 @@ impl Evaluation<'_> {
             self.compare(&node, form)?;
         }
         self.fits(&node, items)?;
+        self.check_payloads(items)?;
         self.admit_items(&node, items)?;
         if let Some(target) = &target {
             self.are_attachments(items)?;

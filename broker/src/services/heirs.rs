@@ -74,7 +74,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::RoomOutgoing
         | Table::RoomProgress => crate::muc::split::heirs(config, table, rest),
 
-        Table::Connection | Table::StreamCatalog | Table::StreamRequest => {
+        Table::Connection | Table::StreamCatalog | Table::StreamDigest | Table::StreamRequest => {
             heronry_broker_engine::engine::streams::split::heirs(table, rest)
         }
 
@@ -85,10 +85,12 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::SinkLease
         | Table::SinkNote
         | Table::Split
+        | Table::StreamBirth
         | Table::StreamDeadLetter
         | Table::StreamFloor
         | Table::StreamPosition
-        | Table::StreamRecord => Heirs::None,
+        | Table::StreamRecord
+        | Table::StreamRepeats => Heirs::None,
 
         // In the slots of addresses.
         Table::Account

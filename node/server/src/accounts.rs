@@ -195,6 +195,14 @@ impl Accounts {
                 levels::LABELS
             )));
         }
+        if matches!(request, Administer::Policy(request) if request.policy.iter().any(|row| row.payloads.is_some()))
+            && self.router.feature_level() < levels::PAYLOAD_FORMATS
+        {
+            return Err(BrokerError::Refused(format!(
+                "formats and schemas need feature level {}: see `heronry cluster upgrade`",
+                levels::PAYLOAD_FORMATS
+            )));
+        }
         let has_rules = |request: &PolicyRequest| request.policy.as_ref().is_some_and(|row| !row.rules.is_empty());
         if (matches!(request, Administer::Policy(request) if has_rules(request))
             || matches!(request, Administer::Rules(_)))

@@ -83,6 +83,7 @@ causes! {
     Restored = "restored", "the cluster was restored from a backup";
     DeniedLabel = "denied-label", "a security label did not allow it";
     DeniedCommand = "denied-command", "the sender did not have the right to command it";
+    InvalidPayload = "invalid-payload", "a payload was not valid";
 }
 
 impl Cause {
@@ -96,6 +97,7 @@ impl Cause {
             Reason::ADMINISTRATIVE_ACTION => Self::of_violation(text),
             Reason::KEEP_ALIVE_TIMEOUT => Self::KeepAlive,
             Reason::SESSION_TAKEN_OVER => Self::TakenOver,
+            Reason::PAYLOAD_FORMAT_INVALID => Self::InvalidPayload,
             Reason::PACKET_TOO_LARGE => Self::TooLarge,
             Reason::MESSAGE_RATE_TOO_HIGH => Self::RateLimit,
             Reason::QUOTA_EXCEEDED => Self::Quota,

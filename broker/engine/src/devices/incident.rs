@@ -40,6 +40,8 @@ pub enum IncidentKind {
     Delay,
     /// A connection or a session has ended.
     Disconnect,
+    /// A message has been taken, although something is wrong with it.
+    Warning,
 }
 
 impl Incident {

@@ -187,6 +187,8 @@ pub enum Event {
     TopicRemoved(&'static str),
     /// The lease of a topic was `granted` or `recalled`, or a recall had no answer and was `waited-out`.
     Lease(&'static str),
+    /// A payload that does not fit its topic was `refused`, or `accepted` all the same.
+    InvalidPayload(&'static str),
     /// A Sparkplug birth is being retained.
     SparkplugBirth,
     /// This happened in a room.

@@ -77,6 +77,7 @@ mod negotiation;
 mod operator;
 mod overload;
 pub mod owners;
+mod payloads;
 mod peers;
 mod performing;
 mod pipeline;

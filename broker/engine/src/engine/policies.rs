@@ -35,6 +35,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn administer_policy(&mut self, ticket: u64, request: PolicyRequest, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         let level = match request.policy.as_ref().map_or(&[][..], |policy| &policy.rules[..]) {
+            _ if request.policy.iter().any(|policy| policy.payloads.is_some()) => levels::PAYLOAD_FORMATS,
             _ if request.policy.as_ref().is_some_and(|policy| policy.catalogue.is_some()) => levels::LABELS,
             [] => levels::POLICIES,
             rules if rules.iter().any(RuleRow::names_things) => levels::EVERY_THING,
@@ -82,6 +83,8 @@ impl<H: Hooks> Router<'_, H> {
             };
             text = row.text;
         }
+        let payloads = self.engine.config.policies.definitions_of(domain);
+        let payloads = payloads.filter(|_| request.wants_payloads).cloned().unwrap_or_default();
         if let Some(mut row) = request.policy {
             if row.version == 0 {
                 // An older file must not open all that is labelled.
@@ -93,7 +96,11 @@ impl<H: Hooks> Router<'_, H> {
                         && held.topics == row.topics
                         && held.rules == row.rules
                         && held.catalogue == row.catalogue
+                        && held.payloads == row.payloads
                 });
+                if !is_same && request.follows.is_some_and(|version| version != former) {
+                    return Administered::Unknown;
+                }
                 row.version = match is_same {
                     true => former,
                     false => self.engine.stamp(io).0.max(former + 1),
@@ -105,7 +112,11 @@ impl<H: Hooks> Router<'_, H> {
             self.put_later_policy(transaction, domain, &row);
         }
         let version = self.engine.config.policies.version_of(domain);
-        Administered::Policy { version, text }
+        Administered::Policy {
+            version,
+            text,
+            payloads,
+        }
     }
 
     /// Fits a provisional policy to the one that it follows. Rules that follow final rules are final, since all shards

@@ -1,13 +1,15 @@
-//! Interning: the shards of a process hold one index of equal rules between them.
+//! Interning: the shards of a process hold one index of equal rules between them, and compile a schema once.
 
+use std::any::Any;
 use std::sync::{Arc, PoisonError, Weak};
 
+use heronry_payload::{Definitions, Readers};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
 use super::{RuleRow, Rules};
 
-/// The indexes that are in use, by the digest of their domain and rules. Its clones share them.
+/// The indexes that are in use, by the digest of what they are made of. Its clones share them.
 #[derive(Clone, Debug, Default)]
 #[expect(
     clippy::disallowed_types,
@@ -15,7 +17,7 @@ use super::{RuleRow, Rules};
 )]
 pub(super) struct Interned(Arc<std::sync::Mutex<Vec<Entry>>>);
 
-type Entry = ([u8; 32], Weak<Rules>);
+type Entry = ([u8; 32], Weak<dyn Any + Send + Sync>);
 
 impl Interned {
     /// As [`Rules::new`]. Shards that want the same rules wait for the first, which takes no longer than their own work would.
@@ -24,18 +26,26 @@ impl Interned {
         let mut hasher = Sha256::new_with_prefix([domain.as_bytes(), &[0]].concat());
         rows.iter()
             .for_each(|row| hasher.update(row.encode_length_delimited_to_vec()));
-        let digest: [u8; 32] = hasher.finalize().into();
+        self.shared(hasher.finalize().into(), || Rules::new(domain, rows))
+    }
+
+    /// As [`Readers::new`].
+    pub(super) fn readers(&self, definitions: &Definitions) -> Option<Arc<Readers>> {
+        self.shared(Sha256::digest(definitions.encode_to_vec()).into(), || {
+            Some(Readers::new(definitions))
+        })
+    }
+
+    fn shared<T: Any + Send + Sync>(&self, digest: [u8; 32], make: impl FnOnce() -> Option<T>) -> Option<Arc<T>> {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(rules) = entries
-            .iter()
-            .find_map(|(of, rules)| (*of == digest).then(|| rules.upgrade())?)
-        {
-            return Some(rules);
+        let mut equal = entries.iter().filter(|(of, _)| *of == digest);
+        if let Some(index) = equal.find_map(|(_, index)| index.upgrade()?.downcast().ok()) {
+            return Some(index);
         }
-        let rules = Arc::new(Rules::new(domain, rows)?);
-        entries.retain(|(_, rules)| rules.strong_count() > 0);
-        entries.push((digest, Arc::downgrade(&rules)));
-        Some(rules)
+        let index = Arc::new(make()?);
+        entries.retain(|(_, index)| index.strong_count() > 0);
+        entries.push((digest, Arc::<T>::downgrade(&index)));
+        Some(index)
     }
 }
 

@@ -6,9 +6,11 @@
 //! `rules` decides about a `subject` by a `trie` of the rules' `template`s, and `overlap` about a filter. `asking` finds
 //! the rules that govern a topic or a message, and `trial` has operators' questions and the counts of a dry run.
 //! `things` has the rules that follow the `owners` of things, and `grants` the topics that contracts pass on.
-//! `labels` has the catalogue of security labels. By `interning`, all shards of a process share the index of the rules.
+//! `labels` has the catalogue of security labels, and `formats` the readers of payloads.
+//! By `interning`, all shards of a process share the index of the rules.
 
 mod asking;
+mod formats;
 mod grants;
 mod interning;
 mod labels;
@@ -28,7 +30,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use heronry_payload::Readers;
+
 pub use self::asking::Attempt;
+pub use self::formats::InvalidPayload;
 pub(crate) use self::grants::GrantedLevels;
 pub use self::grants::stem_of;
 use self::interning::Interned;
@@ -71,6 +76,7 @@ pub struct Policy {
     shortest_expiry: Option<Duration>,
     rules: Option<Arc<Rules>>,
     catalogue: Option<Arc<Catalogue>>,
+    readers: Option<Arc<Readers>>,
     ignores_denied_publish: bool,
     is_provisional: bool,
 }
@@ -95,6 +101,7 @@ pub struct Policies {
     /// The [`GrantedLevels`] of the shard's rows; 0 while the trust provider is off.
     pub granted_levels: u32,
     has_labels: bool,
+    has_formats: bool,
     changes: u64,
     interned: Interned,
 }
@@ -119,6 +126,7 @@ impl Policy {
             shortest_expiry: expiries.map(Duration::from_secs).filter(|after| *after != NEVER).min(),
             rules: interned.rules(domain, &row.rules),
             catalogue: row.catalogue.as_ref().and_then(|row| Catalogue::new(domain, row)),
+            readers: row.payloads.as_ref().and_then(|it| interned.readers(it)),
             ignores_denied_publish: row.ignores_denied_publish,
             is_provisional: row.is_provisional,
         }
@@ -277,6 +285,7 @@ impl Policies {
         let mut all = in_force.chain(self.on_trial.values().map(|rules| &**rules));
         self.name_things = all.any(|rules| rules.names_things);
         self.has_labels = self.by_domain.values().any(|policy| policy.catalogue.is_some());
+        self.has_formats = self.by_domain.values().any(|policy| policy.readers.is_some());
         self.changes += 1;
     }
 }

@@ -1,5 +1,7 @@
 //! The stored form of a policy, and the requests with which operators read and replace it.
 
+use heronry_payload::Definitions;
+
 use super::Action;
 
 /// A domain's policy as shards store it. Shards read only the entries, so none of them parses the text.
@@ -8,7 +10,7 @@ pub struct PolicyRow {
     /// See [`Policy::version`](super::Policy::version). 0 in a policy that has not been applied.
     #[prost(uint64, tag = "1")]
     pub version: u64,
-    /// The file, with its comments.
+    /// The file, with its comments; empty if the domain has only schemas.
     #[prost(string, tag = "2")]
     pub text: String,
     /// The entries of `[[topics]]`, from the most specific filter on.
@@ -27,6 +29,9 @@ pub struct PolicyRow {
     /// The entries of `[[label]]`; `None` if the file does not name the key. From feature level 17 on.
     #[prost(message, optional, tag = "200")]
     pub catalogue: Option<CatalogueRow>,
+    /// The formats of topics, and the domain's schemas, which the file does not have. From feature level 22 on.
+    #[prost(message, optional, tag = "300")]
+    pub payloads: Option<Definitions>,
 }
 
 impl PolicyRow {
@@ -196,4 +201,11 @@ pub struct PolicyRequest {
     /// Whether the answer is to have the text of the policy that the shard had before.
     #[prost(bool, tag = "3")]
     pub wants_text: bool,
+    /// Whether the answer is to have the formats and schemas that the shard had before.
+    #[prost(bool, tag = "4")]
+    pub wants_payloads: bool,
+    /// The version from which a policy without one has taken its text or its schemas. If the shard has another by now,
+    /// nothing changes, and the answer is `Unknown`.
+    #[prost(uint64, optional, tag = "5")]
+    pub follows: Option<u64>,
 }

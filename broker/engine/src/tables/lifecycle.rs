@@ -44,6 +44,8 @@ pub enum Afterwards {
     WithNode,
     /// To the shard of the subscriber that they are for.
     WithSubscriber,
+    /// To the shard of the account or the topic whose message they are the digest of.
+    WithHome,
 }
 
 /// The kinds of state that a restore leaves out.
@@ -194,7 +196,8 @@ impl Table {
             // Each becomes the event that its device has disconnected.
             Self::Connection => OnRestore::Afterwards(Afterwards::Effects),
             Self::StreamCatalog => OnRestore::Catalog,
-            Self::SinkLease | Self::SinkNote => OnRestore::WithPart,
+            Self::StreamDigest => OnRestore::Afterwards(Afterwards::WithHome),
+            Self::SinkLease | Self::SinkNote | Self::StreamRepeats | Self::StreamBirth => OnRestore::WithPart,
             Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter | Self::StreamPosition => {
                 OnRestore::WithPart
             }
@@ -285,7 +288,7 @@ impl Table {
             Self::Connection => OnRemoval::Forgotten,
             // Its consumers. What it has published belongs to its domain.
             Self::StreamCatalog => OnRemoval::Forgotten,
-            Self::SinkLease | Self::SinkNote => OnRemoval::Stay,
+            Self::SinkLease | Self::SinkNote | Self::StreamDigest | Self::StreamBirth | Self::StreamRepeats => OnRemoval::Stay,
             Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter | Self::StreamPosition => OnRemoval::Stay,
             // Its nodes, and its relations to other nodes.
             Self::PubsubNode
@@ -372,8 +375,10 @@ impl Table {
                 | Self::StreamFloor
                 | Self::StreamDeadLetter
                 | Self::StreamPosition
+                | Self::StreamRepeats
                 | Self::SinkLease
                 | Self::SinkNote
+                | Self::StreamBirth
         )
     }
 }

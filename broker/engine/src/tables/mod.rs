@@ -387,10 +387,16 @@ pub enum Table {
     SinkLease = 240,
     /// (stream, part 0, sink): what a sink's target keeps in the cluster. Written by the first shard.
     SinkNote = 241,
+    /// (stream, part, kind, …): the births of Sparkplug that its records need. Written by the shard.
+    StreamBirth = 242,
     /// (domain, protocol, full JID): a connected device, and the streams that have its event. Written with its session.
     Connection = 237,
     /// (stream, part, consumer): how far a consumer or a sink has come. Written by the shard.
     StreamPosition = 234,
+    /// (stream, period, slot, digest): when a message was recorded that is not to be recorded again. Written with it.
+    StreamDigest = 235,
+    /// (stream, part): how many repeats it has met. Written by the shard.
+    StreamRepeats = 236,
     /// (kind, session, frame): a session's member of a consumer, or its read that waits. Written by the account.
     StreamRequest = 244,
     /// The number of shards, and how far a split is. Written by the shard.

@@ -360,7 +360,16 @@ impl MqttService<'_> {
         }
     }
 
-    /// Refuses a connection whose will would be denied now (§3.2.2.2), unless such a publish is ignored.
+    /// As [`Self::denied_publish`], for a payload that its topic refuses.
+    #[cold]
+    pub(super) fn refused_payload(&self, name: &str, message: &Message, is_strict: bool) -> Reason {
+        match is_strict && ignores_denied(self.engine.config(), name, message) {
+            true => IGNORED,
+            false => Reason::PAYLOAD_FORMAT_INVALID,
+        }
+    }
+
+    /// Refuses a connection whose will would be refused now (§3.2.2.2), unless such a publish is ignored.
     /// `stored` is the identity of the account, if this is its shard.
     pub(super) fn admit_will(
         &self,
@@ -382,6 +391,14 @@ impl MqttService<'_> {
         let identity = account.with(connect.grant.as_deref());
         match may_publish(self.engine, (name, &identity), &topic, will, io) {
             Err(denial) if !is_ignored(config, name, will, &denial) => Err(Reason::NOT_AUTHORIZED),
+            Ok(_)
+                if let Some(invalid) = config.invalid_payload(&topic, &will.payload, will.retain)
+                    && invalid.is_refused
+                    && !ignores_denied(config, name, will) =>
+            {
+                self.engine.record_invalid(name, &topic, &invalid, io);
+                Err(Reason::PAYLOAD_FORMAT_INVALID)
+            }
             _ => Ok(()),
         }
     }

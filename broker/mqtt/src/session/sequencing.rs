@@ -48,6 +48,8 @@ struct Turn {
     is_strict: bool,
     /// A stream records it if its topic takes it.
     is_recorded: bool,
+    /// The shard of its account, if that is another and records it for a stream with `unique_by`.
+    recorder: Option<ShardId>,
     /// The twin of its account gets it if its topic takes it, and its label allows that.
     is_for_twin: bool,
     /// It has QoS 0 and its topic's shard is silent, so it is dropped rather than waited for.
@@ -126,7 +128,7 @@ impl Turn {
             .ok()?
             .as_ref()
             .filter(|_| self.publish.message.qos > 0)?;
-        let mut shards = routing.audiences.iter().map(Audience::shard);
+        let mut shards = routing.audiences.iter().map(Audience::shard).chain(self.recorder);
         shards.find(|shard| is_full(engine, *shard, elapsed))
     }
 }
@@ -182,6 +184,7 @@ impl MqttService<'_> {
             id: packet.id,
             is_strict: packet.is_strict,
             is_recorded: false,
+            recorder: None,
             is_for_twin: false,
             is_dispensable: false,
             since: io.elapsed,
@@ -189,6 +192,10 @@ impl MqttService<'_> {
         };
         let home = self.engine.config().shard_of(&turn.publish.topic);
         let admitted = self.admit(&mut turn, home, refusal, io);
+        if (turn.is_recorded || repeat) && turn.publish.message.qos > 0 {
+            let elsewhere = self.home_of(&turn.publish.publisher);
+            turn.recorder = elsewhere.filter(|_| recording::is_unique(self.engine, &turn.publish.topic));
+        }
         match (admitted, turn.publish.frame) {
             (Err(_), 0) => {}
             (Ok(()), 0) if !turn.publish.is_sequenced => self.engine.defer(PeerBody::Publish(turn.publish).to(home, 0)),
@@ -227,6 +234,9 @@ impl MqttService<'_> {
         }
         let permit = self.may_publish(client, &publish.topic, message, io);
         let permit = permit.map_err(|denial| self.denied_publish(client, message, &denial, turn.is_strict))?;
+        if self.engine.refuses_payload(client, &publish.topic, message, io) {
+            return Err(self.refused_payload(client, message, turn.is_strict));
+        }
         if self.would_overtake_will(client, home) {
             io.count_refusal(RefusalReason::ForwardTimeout);
             return Err(Reason::UNSPECIFIED_ERROR);
@@ -469,12 +479,15 @@ impl Turning<'_> {
         let committing = turns.committing;
         let waits = turn.publish.message.qos > 0 || !self.engine.pipeline().is_committed(committing);
         let frame_ref = waits.then(|| self.client.frame_ref(&*turn.publish.publisher, frame));
+        let recorder = turn.recorder.filter(|_| !reason.is_error());
         let mut transaction = self.transaction_for(turn, answer, io);
+        let has_work = recorder.is_some() || !(transaction.writes.is_empty() && transaction.effects.is_empty());
         let Some(frames) = &mut self.client.frames else { return };
         match frame_ref {
-            Some(frame_ref) if follows_batch || !(transaction.writes.is_empty() && transaction.effects.is_empty()) => {
-                transaction.cause(match frame {
-                    0 => Task::Sent(frame_ref.client),
+            Some(frame_ref) if follows_batch || has_work => {
+                transaction.cause(match (frame, recorder) {
+                    (0, _) => Task::Sent(frame_ref.client),
+                    (_, Some(recorder)) => Task::StepAfterRecord(frame_ref, recorder),
                     _ => Task::Step(frame_ref, reason),
                 });
                 self.engine.finish(transaction, io);

@@ -141,6 +141,9 @@ impl MqttService<'_> {
                 let Ok(permit) = self.may_publish(name, &topic, &message, io) else {
                     return;
                 };
+                if self.engine.refuses_payload(name, &topic, &message, io) {
+                    return;
+                }
                 self.mqtt.sessions.report_to_twin(self.engine, &permit, io);
                 let to = self.engine.config().shard_of(&topic);
                 let number = self.engine.last_durable(to, io) + 1;

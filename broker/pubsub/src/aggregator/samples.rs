@@ -1,5 +1,6 @@
 //! Samples: the numbers that an item has for a field.
 
+use heronry_payload::{Format, Reader};
 use heronry_xmpp::xep::payload::Payload;
 use heronry_xmpp::xml::{Element, Limits};
 use serde_json::Value;
@@ -11,28 +12,44 @@ const NAMED_VALUES: [(&str, &str); 3] = [("name", "value"), ("n", "v"), ("id", "
 /// No sum of numbers up to this magnitude overflows.
 const MAGNITUDE_MAX: f64 = 1e280;
 
-/// The numbers for `field` in the payload of an item. Bytes of another protocol are read as XML or JSON, whatever their
-/// media type says.
-pub(super) fn samples(payload: &Element, field: &str) -> Vec<f64> {
-    let found = Payload::unwrapped(payload).and_then(|content| in_content(content.text()?, field));
+/// The numbers for `field` in the payload of an item. Bytes of another protocol are read in the format of their topic, or
+/// else as XML or JSON, whatever their media type says.
+pub(super) fn samples(reader: &Reader, payload: &Element, field: &str) -> Vec<f64> {
+    let found = Payload::unwrapped(payload).and_then(|content| in_content(reader, &content.bytes, field));
     // The wrapper has the user properties of MQTT.
     found
         .filter(|found| !found.is_empty())
         .unwrap_or_else(|| in_xml(payload, field))
 }
 
-fn in_content(text: &str, field: &str) -> Option<Vec<f64>> {
-    let text = text.trim_start_matches('\u{FEFF}').trim();
-    if text.starts_with('<') {
+fn in_content(reader: &Reader, bytes: &[u8], field: &str) -> Option<Vec<f64>> {
+    if reader.format().is_none()
+        && let Ok(text) = heronry_payload::text(bytes).map(str::trim)
+        && text.starts_with('<')
+    {
         let declared = text.strip_prefix("<?xml").and_then(|rest| rest.split_once("?>"));
         let root = declared.map_or(text, |(_, root)| root.trim_start());
         return Some(in_xml(&Element::parse(root, &Limits::trusted()).ok()?, field));
     }
-    let json = serde_json::from_str(text).ok()?;
-    Some(match field {
-        "" => numbers(&json).collect(),
+    let json = reader.read(bytes).ok()?.to_value();
+    Some(match (field, reader.format()) {
+        ("", _) => numbers(&json).collect(),
+        (_, Some(Format::Senml)) => in_senml(json.as_array()?, field),
         _ => in_json(&json, field),
     })
+}
+
+/// The numbers of the resolved records of that name. A base name, by which devices differ, may precede it.
+fn in_senml(records: &[Value], field: &str) -> Vec<f64> {
+    let is_named = |record: &&Value| {
+        let base = record["n"].as_str().and_then(|name| name.strip_suffix(field));
+        base.is_some_and(|base| base.is_empty() || base.ends_with([':', '/']))
+    };
+    let values = records
+        .iter()
+        .filter(is_named)
+        .filter_map(|record| record.get("v").or_else(|| record.get("vb")));
+    values.flat_map(numbers).collect()
 }
 
 /// The numbers of members and SenML records of that name, at any depth. A name with dots is also a path from any
@@ -136,13 +153,39 @@ mod tests {
         ];
         for (text, field, expected) in table {
             assert_eq!(
-                samples(&Payload::new(text, None).to_element(), field),
+                samples(Reader::plain(), &Payload::new(text, None).to_element(), field),
                 expected,
                 "{text}"
             );
         }
         for nested in ["[", "<a>"] {
-            assert!(samples(&Payload::new(nested.repeat(100_000), None).to_element(), "t").is_empty());
+            assert!(
+                samples(
+                    Reader::plain(),
+                    &Payload::new(nested.repeat(100_000), None).to_element(),
+                    "t"
+                )
+                .is_empty()
+            );
+        }
+    }
+
+    #[test]
+    fn a_field_is_found_in_the_format_of_its_topic() {
+        let table: [(Format, &[u8]); 3] = [
+            (Format::Cbor, b"\xa1\x61t\x15"),
+            (
+                Format::Senml,
+                br#"[{"bn":"pump-7/","bv":20,"n":"t","v":1},{"n":"out","v":2}]"#,
+            ),
+            (Format::Sparkplug, b"\x12\x07\x0a\x01t\x20\x03\x50\x15"),
+        ];
+        for (format, bytes) in table {
+            assert_eq!(
+                samples(&Reader::of(format), &Payload::new(bytes, None).to_element(), "t"),
+                [21.0],
+                "{format}"
+            );
         }
     }
 
@@ -173,7 +216,11 @@ mod tests {
         ];
         for (xml, field, expected) in table {
             assert_eq!(
-                samples(&Element::parse(xml, &Limits::trusted()).unwrap(), field),
+                samples(
+                    Reader::plain(),
+                    &Element::parse(xml, &Limits::trusted()).unwrap(),
+                    field
+                ),
                 expected,
                 "{xml}"
             );

@@ -7,6 +7,7 @@ use super::item::{self, Member};
 use super::reduction::{Function, Reduction};
 use super::samples::samples;
 use crate::{Evaluation, Node, of_node};
+use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::pubsub::notice::DEPTH_MAX;
 use heronry_broker_engine::link::pubsub::notice::Event;
 use heronry_broker_engine::link::pubsub::notice::Provenance;
@@ -85,11 +86,13 @@ impl Evaluation<'_> {
         reduction.label = label;
 
         let for_percentiles = functions(node).any(|(_, function)| matches!(function, Function::Percentile(_)));
+        let source = NodeAddress::new(self.address.service.clone(), event.origin.node.clone());
+        let reader = self.config.reader(source.entity());
         for item in items {
             let found = item
                 .children()
                 .next()
-                .map(|payload| samples(payload, &node.config.aggregate_field))
+                .map(|payload| samples(reader, payload, &node.config.aggregate_field))
                 .unwrap_or_default();
             reduction.skipped += u64::from(found.is_empty());
             found

@@ -238,6 +238,7 @@ impl PubsubService<'_> {
         evaluation.usage.meter = Some(self.engine.meter());
         let answer = evaluate(&mut evaluation);
         let denial = evaluation.labels.denial.take();
+        let invalid = std::mem::take(&mut evaluation.topic.invalid);
         if let Some(reason) = evaluation.strained {
             io.out.push(Output::Count(Event::Refused(reason.name())));
         }
@@ -246,6 +247,10 @@ impl PubsubService<'_> {
                 && let Some(quota) = heronry_broker_engine::quotas::Quota::of_error(error)
             {
                 io.count_refusal(quota.refusal());
+            }
+            if let Some(refused) = invalid.last().filter(|it| it.is_refused) {
+                self.engine
+                    .record_invalid(origin.as_str(), address.entity(), refused, io);
             }
             if let Some(denial) = denial {
                 self.engine
@@ -270,6 +275,10 @@ impl PubsubService<'_> {
         }
         for effect in effects {
             self.carry_out_for_node(transaction, effect, io);
+        }
+        for invalid in &invalid {
+            self.engine
+                .record_invalid(origin.as_str(), address.entity(), invalid, io);
         }
         self.usage_evaluated(&address.service, usage, io);
         self.topic_evaluated(transaction, address, for_mqtt, io);

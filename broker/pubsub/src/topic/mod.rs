@@ -18,6 +18,7 @@ mod browsing;
 mod cache;
 pub mod credit;
 mod explaining;
+mod formats;
 mod group;
 mod history;
 mod home;

@@ -20,6 +20,7 @@ use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::mqtt::peer::Publication;
 use heronry_broker_engine::link::mqtt::peer::Sequencer;
 use heronry_broker_engine::link::mqtt::{CERTIFICATES, Message, SECOND};
+use heronry_broker_engine::policy::InvalidPayload;
 use heronry_broker_engine::tables::Table;
 use heronry_broker_engine::topic_index::is_topic;
 use heronry_xmpp::jid::Jid;
@@ -40,6 +41,10 @@ pub(crate) struct AsTopic<'a> {
     pub(crate) is_answered: bool,
     /// Whether the streams have admitted the published items.
     pub(super) is_admitted: bool,
+    /// Whether the publisher's shard has checked the payload.
+    pub(super) is_checked: bool,
+    /// What is wrong with the published payloads.
+    pub(crate) invalid: Vec<InvalidPayload>,
     /// The message that the item was made of.
     pub(super) source: Option<Message>,
     /// The policy's `keep` for the node's name, once it is looked up.

@@ -228,6 +228,7 @@ impl PubsubService<'_> {
         let (mut taken, mut is_strained) = (None, false);
         let answer = self.at_node(transaction, address, &origin, io, |evaluation| {
             evaluation.topic.source = Some(publish.message.clone());
+            evaluation.topic.is_checked = true;
             if publish.is_sequenced {
                 let topic = &mut evaluation.topic;
                 (topic.topics, topic.sequencer, topic.retained_at) = (None, Some(from), publish.at);

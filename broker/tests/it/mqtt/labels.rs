@@ -703,7 +703,7 @@ fn a_label_that_leaves_the_catalogue_closes_its_items_and_the_catalogue_goes_onl
     let silent = Administer::Policy(PolicyRequest {
         domain: "example.org".to_owned(),
         policy: Some(PolicyRow::new("an older file", Vec::new())),
-        wants_text: false,
+        ..PolicyRequest::default()
     });
     assert_eq!(insist(&mut world, 0, &silent), Administered::Exists);
     assert_eq!(read(&mut world, "dan"), ["open"]);

@@ -10,6 +10,7 @@ mod domains;
 mod exactly_once;
 pub(crate) mod faults;
 mod fleets;
+mod formats;
 mod groups;
 mod identities;
 mod imports;

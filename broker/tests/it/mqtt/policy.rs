@@ -42,12 +42,13 @@ impl World {
             domain: "example.org".to_owned(),
             policy,
             wants_text: true,
+            ..PolicyRequest::default()
         };
         self.administered.clear();
         self.administer(shard, Administer::Policy(request));
         assert!(self.until(8, |world| !world.administered.is_empty()));
         match self.administered.remove(0) {
-            Administered::Policy { version, text } => (version, text),
+            Administered::Policy { version, text, .. } => (version, text),
             other => panic!("{other:?}"),
         }
     }

@@ -37,7 +37,7 @@ pub(crate) fn apply_row(world: &mut World, mut row: PolicyRow) {
         let request = Administer::Policy(PolicyRequest {
             domain: "example.org".to_owned(),
             policy: Some(row.clone()),
-            wants_text: false,
+            ..PolicyRequest::default()
         });
         match insist(world, shard, &request) {
             Administered::Policy { version, .. } => row.version = version,
@@ -323,7 +323,7 @@ fn private_topics_stay_closed_while_a_shard_has_no_rules() {
         let request = Administer::Policy(PolicyRequest {
             domain: "example.org".to_owned(),
             policy: Some(row),
-            wants_text: false,
+            ..PolicyRequest::default()
         });
         for shard in shards {
             insist(&mut world, shard, &request);

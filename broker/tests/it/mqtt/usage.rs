@@ -32,7 +32,7 @@ fn policy(keep: Option<u32>, expire_after: &str) -> Administer {
     Administer::Policy(PolicyRequest {
         domain: "example.org".into(),
         policy: Some(PolicyRow::new(&format!("{entry:?}"), vec![entry])),
-        wants_text: false,
+        ..PolicyRequest::default()
     })
 }
 

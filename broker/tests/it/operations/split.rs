@@ -334,7 +334,7 @@ fn policy(domain: usize, bytes: usize) -> Administer {
     Administer::Policy(PolicyRequest {
         domain: format!("{domain}.example.org"),
         policy: Some(PolicyRow::new(&"#".repeat(bytes), Vec::new())),
-        wants_text: false,
+        ..PolicyRequest::default()
     })
 }
 

@@ -265,7 +265,7 @@ fn an_aggregator_keeps_the_role_of_the_token_that_has_configured_it() {
     broker.administer(Administer::Policy(PolicyRequest {
         domain: "example.org".to_owned(),
         policy: Some(policy("allow publish,subscribe who=role:staff topics=#")),
-        wants_text: false,
+        ..PolicyRequest::default()
     }));
     let (conn, _) = session(&mut broker, &bearer("eyJ.ann.staff"));
     let mut ask = |kind: &str, request: &str| {
@@ -398,7 +398,7 @@ fn auth_renews_a_login_with_the_roles_of_the_new_token() {
             rules: vec![rule],
             ..PolicyRow::new("writers", Vec::new())
         }),
-        wants_text: false,
+        ..PolicyRequest::default()
     }));
     let (conn, answer) = connect(&mut broker, by_method("eyJ.ann.writer"));
     let is_method = |property: Property| matches!(property, Property::AuthenticationMethod(_));

@@ -147,6 +147,7 @@ fn described(device: &str, entry: &Entry, node_id: u64) -> admin::Incident {
         IncidentKind::Refusal => Kind::Refusal,
         IncidentKind::Loss => Kind::Loss,
         IncidentKind::Delay => Kind::Delay,
+        IncidentKind::Warning => Kind::Warning,
         IncidentKind::Disconnect => Kind::Disconnect,
     };
     admin::Incident {

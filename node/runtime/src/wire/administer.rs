@@ -228,7 +228,11 @@ impl Answer {
             Some(answer::What::Findings(found)) => {
                 Administered::Findings(Box::new(Findings::decode(found).map_err(form)?))
             }
-            Some(answer::What::Policy(proto::Policy { version, text })) => Administered::Policy { version, text },
+            Some(answer::What::Policy(policy)) => Administered::Policy {
+                version: policy.version,
+                text: policy.text,
+                payloads: prost::Message::decode(policy.payloads).map_err(form)?,
+            },
             Some(answer::What::Access(answer)) => {
                 Administered::Access(Box::new(AccessAnswer::decode(answer).map_err(form)?))
             }
@@ -355,7 +359,12 @@ fn administered_of(administered: &Administered) -> answer::What {
             steps: steps.iter().cloned().map(trace_step_of).collect(),
             dropped: *dropped,
         }),
-        Administered::Policy { version, text } => answer::What::Policy(proto::Policy {
+        Administered::Policy {
+            version,
+            text,
+            payloads,
+        } => answer::What::Policy(proto::Policy {
+            payloads: payloads.encode_to_vec().into(),
             version: *version,
             text: text.clone(),
         }),

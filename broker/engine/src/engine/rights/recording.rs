@@ -119,7 +119,12 @@ impl Engine {
             Denial::Label(_) => {
                 io.count_refusal(RefusalReason::LabelWithheld);
                 for trace in &self.traces {
-                    trace.label_refuses(reader.address, source, &format!("withheld ({})", denial.clause()));
+                    trace.objects(
+                        "label",
+                        reader.address,
+                        source,
+                        &format!("withheld ({})", denial.clause()),
+                    );
                 }
                 (IncidentKind::Loss, Cause::DeniedLabel)
             }
@@ -165,7 +170,7 @@ impl Engine {
             io.report(incident(IncidentKind::Loss, ("from", Subject::at(from, None).account)).of(to));
         }
         for trace in &self.traces {
-            trace.label_refuses(from, to, &format!("refused ({})", denial.whole_clause()));
+            trace.objects("label", from, to, &format!("refused ({})", denial.whole_clause()));
         }
         let subject = format!("{} to {to}", denial.label);
         if self.labels_audited.is_new(from, &subject, io.elapsed)

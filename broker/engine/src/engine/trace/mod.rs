@@ -187,14 +187,14 @@ impl Trace {
         refused.push((step, header));
     }
 
-    /// Notes a step that a security label has caused, for a client and a qualified topic or another address.
-    pub(super) fn label_refuses(&self, client: &str, other: &str, step: &str) {
+    /// Notes a step that a `label` or a `payload` has caused, for a client and a qualified topic or another address.
+    pub(super) fn objects(&self, what: &str, client: &str, other: &str, step: &str) {
         let mut refused = self.refused.borrow_mut();
         if (self.is_about(client) || self.is_about(other)) && refused.len() <= STEPS_MAX {
             let other = other
                 .split_once('/')
                 .map_or(("with", other), |(_, topic)| ("topic", topic));
-            refused.push((step.to_owned(), words("label", &[other, ("client", client)])));
+            refused.push((step.to_owned(), words(what, &[other, ("client", client)])));
         }
     }
 

@@ -58,6 +58,7 @@ impl MqttService<'_> {
             id: 0,
             is_strict: false,
             is_recorded: true,
+            recorder: None,
             is_for_twin: false,
             is_dispensable: false,
             since,

@@ -190,6 +190,8 @@ pub enum Administered {
         version: u64,
         /// Empty unless it was asked for.
         text: String,
+        /// The formats and schemas; empty unless they were asked for.
+        payloads: heronry_payload::Definitions,
     },
     /// The answer to [`Administer::Access`].
     Access(Box<AccessAnswer>),
