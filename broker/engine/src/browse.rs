@@ -456,6 +456,9 @@ pub struct TwinField {
     /// When the service got it.
     #[prost(uint64, tag = "5")]
     pub received: u64,
+    /// Why its value, which is then empty, is unknown.
+    #[prost(string, optional, tag = "6")]
+    pub unknown: Option<String>,
 }
 
 /// A room, without its password.

@@ -63,15 +63,16 @@ fn with_twin(engine: &Engine, clients: &dyn Listeners, name: &ThingName, io: &mu
     let rows = engine.rows(io);
     let cx = Evaluation::new(engine, &rows, home, io.now.0, &mut *io.random);
     let record = RecordRow::of(&cx, &name.node)?.ok_or_else(StanzaError::item_not_found)?;
-    let fields = twin::fields(&cx, std::slice::from_ref(&name.node))?.into_iter();
+    let fields = twin::entries(&cx, std::slice::from_ref(&name.node), |_| true)?.into_iter();
     // A transducer that is only described has no time.
-    let fields = fields.filter(|(field, _)| !field.timestamp.is_empty());
-    let fields = fields.map(|(field, received)| TwinField {
-        name: field.name,
-        value: field.value.text,
-        unit: field.unit,
-        is_writable: field.writable,
-        received,
+    let fields = fields.filter(|entry| !entry.field.timestamp.is_empty() || entry.unknown.is_some());
+    let fields = fields.map(|entry| TwinField {
+        name: entry.field.name,
+        value: entry.field.value.text,
+        unit: entry.field.unit,
+        is_writable: entry.field.writable,
+        received: entry.received,
+        unknown: entry.unknown,
     });
     let mut twin: Vec<TwinField> = fields.collect();
     twin.sort_unstable_by(|one, other| one.name.cmp(&other.name));

@@ -71,6 +71,8 @@ pub(super) struct Caused {
     pub(super) stanzas: Vec<Stanza>,
     /// Messages for MQTT clients, each a durable effect for that shard.
     pub(super) told: Vec<(ShardId, Deliver)>,
+    /// Reports that streams record.
+    pub(super) reports: Vec<heronry_broker_engine::link::mqtt::Message>,
     pub(super) counted: Vec<Activity>,
     /// Durable effects for the homes that they name.
     pub(super) rollouts: Vec<RolloutEffect>,
@@ -171,7 +173,7 @@ impl<'a> Evaluation<'a> {
     /// Writes a row, unless it is as it was. `resource-constraint`, and no change, when it is too large or one too
     /// many.
     pub(super) fn put<R: Row + PartialEq>(&mut self, key: &Key, row: &R) -> Result<()> {
-        let max = self.limits.row_bytes_max;
+        let max = R::bytes_max(self.limits);
         let old = self.get::<R>(key)?;
         match &old {
             Some(old) if old == row => return Ok(()),

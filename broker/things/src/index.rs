@@ -29,7 +29,7 @@ pub(super) enum By {
     Token = 10,
     /// (thing, topic): its descriptions of what it reports there.
     Report = 99,
-    /// (thing, node, name): its description of that control.
+    /// (thing, node, name): its description of that field or control.
     Control = 100,
     /// (domain, latitude): positions.
     Latitude = 11,

@@ -28,6 +28,11 @@ pub(super) trait Row: Message + Default {
         None
     }
 
+    /// Bytes of one row.
+    fn bytes_max(limits: &Limits) -> usize {
+        limits.row_bytes_max
+    }
+
     /// Its [deadline](IndexTerm::deadline) has come.
     fn expire(self, cx: &mut Evaluation<'_>, key: &Key) -> Result<()> {
         cx.delete::<Self>(key)

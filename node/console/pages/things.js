@@ -186,7 +186,7 @@ function thing(lifetime, address, { node, source, partition }) {
           ? muted("It has reported no value.")
           : table("Twin", thing.twin, [
               ["Field", ({ name, writable }) => [name, " ", writable && badge("writable")]],
-              ["Value", ({ value, unit }) => [value, " ", muted(unit)]],
+              ["Value", ({ value, unit, unknown }) => [unknown ? badge("unknown") : value, " ", muted(unknown ?? unit)]],
               ["Reported", ({ at }) => ago(at)],
             ]),
       ),

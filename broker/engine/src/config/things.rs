@@ -44,7 +44,7 @@ pub struct Limits {
     /// Bytes of a request, or of a document in JSON. Beyond: `policy-violation`. Sensor data and answers in XMPP may be as large as any stanza.
     #[serde(with = "units::Bytes")]
     pub request_bytes_max: usize,
-    /// Bytes of one stored object, such as all rules of a thing or the twin of a node. Beyond: `resource-constraint`.
+    /// Bytes of one stored object, such as all rules of a thing, and of a payload that a profile reads. Beyond: `resource-constraint`.
     #[serde(with = "units::Bytes")]
     pub row_bytes_max: usize,
     /// Registered nodes, twins, descriptions and data sheets of one account, each. Beyond: `resource-constraint`.
@@ -81,6 +81,10 @@ pub struct Limits {
     /// or a report in JSON with more, is refused.
     #[serde(with = "units::U32")]
     pub twin_fields_max: usize,
+    /// Bytes of the twin of one node, in which a field takes about 170 and twice its name; and of the twins in one read. A Sparkplug birth or a
+    /// discovery message is kept in a third of it. Beyond: as with `twin_fields_max`.
+    #[serde(with = "units::Bytes")]
+    pub twin_bytes_max: usize,
     /// How long the service waits for the answer of a thing, and for the proof of a token.
     #[serde(with = "units::Time")]
     pub answer_timeout: Duration,
@@ -122,7 +126,8 @@ impl Default for Limits {
             questions_max: 32,
             tokens_max: 16,
             calls_max: 32,
-            twin_fields_max: 128,
+            twin_fields_max: 2500,
+            twin_bytes_max: 560 << 10,
             answer_timeout: Duration::from_secs(30),
             readout_timeout: Duration::from_secs(300),
             lifetime_max: Duration::from_secs(7 * 24 * 3600),

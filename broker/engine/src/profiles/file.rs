@@ -2,7 +2,8 @@
 
 use serde::Deserialize;
 
-use super::mapping::{Control, Mapping, Report};
+use super::control::Control;
+use super::mapping::{Mapping, Report};
 use heronry_mqtt::topic;
 
 /// The names and files of the shipped profiles.
@@ -124,6 +125,7 @@ mod tests {
             (field("pointer = '/${node'"), "without its `}`"),
             (field("pointer = '/${node}${key}'"), "two variables"),
             (field("unit = '${Unit}'"), "the pointer `Unit`"),
+            (field("template = '{{ value'"), "its template is wrong"),
             (field("type = 'float'"), "the type `float`"),
             (field("type = 'boolean', on = 'open'"), "`on` and `off`"),
             (field("pionter = '/a'"), "line 4: unknown field `pionter`"),

@@ -2,21 +2,26 @@
 //! (`docs/decisions/0046-profiles.md`). They are a part of the configuration, and the things service applies them.
 //!
 //! [`mod@file`] reads a profile. Its [`mapping`] has [`template`]s for topics, pointers and commands, and says how [`values`]
-//! are written.
+//! are written. It turns a message into what is [`Heard`], and a parameter of a [`control`] into a [`Command`].
 
+pub mod control;
 pub mod file;
+mod heard;
 pub mod mapping;
+pub mod reading;
+mod sent;
 pub mod template;
 pub mod values;
 
 pub use file::Profile;
+pub use heard::{Heard, Said, Sweep, Update, Validity};
+pub use sent::Sent;
 
 use bytes::Bytes;
 
 use crate::config::things::Settings;
-use heronry_xmpp::xep::iot::json::NAME_BYTES_MAX;
-use heronry_xmpp::xep::iot::{Field, NodeRef, Value, ValueType};
-use heronry_xmpp::xml::are_chars;
+use heronry_payload::sparkplug::{Kind, Topic};
+use heronry_xmpp::xep::iot::{Value, ValueType};
 
 /// A message that sets one parameter.
 pub struct Command {
@@ -28,58 +33,20 @@ pub struct Command {
     pub qos: u32,
     /// The value with which the field of the parameter's name confirms it, if there is such a field.
     pub awaited: Option<Value>,
+    /// How far from that a number may be.
+    pub tolerance: f64,
 }
 
-/// What one message of a device says.
-pub struct Heard {
-    /// The values that could be read.
-    pub fields: Vec<Field>,
-    /// What is left out, each as a clause.
-    pub problems: Vec<String>,
-    /// The time of the fields, as XEP-0082 writes it.
-    pub timestamp: String,
-    /// The size of the largest payload that is read.
-    pub bytes_max: usize,
-}
-
-impl Heard {
-    /// Adds the field of a node and a name, or why it cannot be read.
-    pub fn add(
-        &mut self,
-        (node, name): (&str, &str),
-        value: Result<Option<Value>, String>,
-        unit: &str,
-        writable: bool,
-    ) -> Option<&mut Field> {
-        let is_fit = |text: &&str| text.len() <= NAME_BYTES_MAX && are_chars(text);
-        if name.is_empty() || ![node, name, unit].iter().all(is_fit) {
-            self.unreadable(format!(
-                "a node, name or unit has a control character or more than {NAME_BYTES_MAX} bytes"
-            ));
-            return None;
-        }
-        let value = value.map_err(|problem| self.unreadable(format!("`{name}` {problem}")));
-        let mut field = Field::momentary(name, value.ok()??, &*self.timestamp);
-        // XEP-0323 §5.4: only a numeric field has a unit.
-        if !unit.is_empty() && matches!(field.value.type_, ValueType::Int | ValueType::Long | ValueType::Number) {
-            (field.value.type_, field.unit) = (ValueType::Number, unit.to_owned());
-        }
-        (field.node, field.writable) = (NodeRef::new(node), writable);
-        self.fields.push(field);
-        self.fields.last_mut()
-    }
-
-    /// Notes that something is left out, by a clause.
-    pub fn unreadable(&mut self, problem: String) {
-        self.problems.push(problem);
-    }
-
-    /// Checks a payload against `bytes_max`; the error is a clause.
-    pub fn check_size(&self, payload: &[u8]) -> Result<(), String> {
-        match payload.len() <= self.bytes_max {
-            true => Ok(()),
-            false => Err(format!("the payload has more than {} bytes", self.bytes_max)),
-        }
+impl Command {
+    /// Whether its field confirms it with this value, however numbers are written.
+    pub fn is_confirmed_by(&self, value: &Value) -> bool {
+        self.awaited.as_ref().is_none_or(|awaited| {
+            let numbers = awaited
+                .number()
+                .zip(value.number())
+                .filter(|_| awaited.type_ != ValueType::String);
+            awaited.text == value.text || numbers.is_some_and(|(one, other)| (one - other).abs() <= self.tolerance)
+        })
     }
 }
 
@@ -102,10 +69,6 @@ impl Profile {
 
 /// The edge node and the device, which may be empty, in the topic of a command (Sparkplug 3.0 §4.1).
 pub fn sparkplug_command(topic: &str) -> Option<(&str, &str)> {
-    let mut levels = topic.strip_prefix("spBv1.0/")?.split('/').skip(1);
-    match (levels.next()?, levels.next()?, levels.next(), levels.next()) {
-        ("NCMD", edge, None, _) => Some((edge, "")),
-        ("DCMD", edge, Some(device), None) => Some((edge, device)),
-        _ => None,
-    }
+    let topic = Topic::parse(topic).filter(|topic| topic.kind == Kind::Command)?;
+    Some((topic.edge, topic.device))
 }

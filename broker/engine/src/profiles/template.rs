@@ -32,19 +32,33 @@ impl<'a> Bindings<'a> {
         levels.next().is_none().then_some(bound)
     }
 
-    /// Adds the values that a pointer (RFC 6901) finds. A variable in it stands for the names of members.
-    pub(crate) fn find(self, pointer: &str, json: &'a Json, found: &mut Vec<(Self, &'a Json)>) {
+    /// Whether the key is a number from 1 to `channels`, unless that is 0.
+    pub(crate) fn is_channel(&self, channels: u32) -> bool {
+        channels == 0 || (!self.key.starts_with(['0', '+']) && self.key.parse().is_ok_and(|key: u32| key <= channels))
+    }
+
+    /// The values that a pointer (RFC 6901) finds. A variable in it stands for the names of members.
+    pub(crate) fn find(self, pointer: &str, json: &'a Json) -> Vec<(Self, &'a Json)> {
+        let mut found = Vec::new();
+        self.collect(pointer, json, &mut found);
+        found
+    }
+
+    fn collect(self, pointer: &str, json: &'a Json, found: &mut Vec<(Self, &'a Json)>) {
         let Some(tokens) = pointer.strip_prefix('/') else {
             return found.push((self, json));
         };
         let (first, rest) = pointer.split_at(1 + tokens.find('/').unwrap_or(tokens.len()));
         if !first.contains("${") {
-            return json.pointer(first).map_or((), |inner| self.find(rest, inner, found));
+            return json.pointer(first).map_or((), |inner| self.collect(rest, inner, found));
+        }
+        if first == "/${node}" && !self.node.is_empty() {
+            return json.get(self.node).map_or((), |inner| self.collect(rest, inner, found));
         }
         let token = first[1..].replace("~1", "/").replace("~0", "~");
         for (member, inner) in json.as_object().into_iter().flatten() {
             if let Some(bound) = self.of_level(&token, member) {
-                bound.find(rest, inner, found);
+                bound.collect(rest, inner, found);
             }
         }
     }
@@ -55,6 +69,7 @@ impl<'a> Bindings<'a> {
         };
         let part = text.strip_prefix(before)?.strip_suffix(after)?;
         let bound = match variable {
+            "any" => return Some(self),
             "node" => &mut self.node,
             _ => &mut self.key,
         };

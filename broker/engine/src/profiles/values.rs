@@ -11,8 +11,8 @@ pub(crate) const BYTES_MAX: usize = 1024;
 /// What devices send instead of a number or a boolean while they have none.
 pub(crate) const NO_VALUE: [&str; 6] = ["", "nan", "null", "none", "unknown", "unavailable"];
 
-/// The types that a profile can name.
-pub(crate) const TYPES: [&str; 3] = ["boolean", "number", "string"];
+/// The types that a profile can name. With `json`, a value has the type that it has in its message.
+pub(crate) const TYPES: [&str; 4] = ["boolean", "number", "string", "json"];
 
 /// How a value is written.
 #[derive(Clone, Copy, Default)]
@@ -27,7 +27,13 @@ pub struct Form<'a> {
 
 impl Form<'_> {
     /// Reads a value; `None` if the device says that it has none. The error is a clause about the value.
-    pub(crate) fn read(self, json: &Json) -> Result<Option<Value>, String> {
+    pub fn read(mut self, json: &Json) -> Result<Option<Value>, String> {
+        self.type_ = match (self.type_, json) {
+            ("json" | "", Json::Number(_)) => "number",
+            ("json", Json::Bool(_)) => "boolean",
+            ("json", _) => "string",
+            (type_, _) => type_,
+        };
         match json {
             Json::Null => Ok(None),
             Json::String(text) => self.read_text(text),
@@ -51,6 +57,7 @@ impl Form<'_> {
             "boolean" if has_words && is(&[self.on, self.off]) => is(&[self.on]).into(),
             "boolean" if !has_words && is(&["1", "0"]) => is(&["1"]).into(),
             "boolean" | "" if !has_words && is(&["on", "true", "off", "false"]) => is(&["on", "true"]).into(),
+            "" if is_number && is_identifier(text) => written.into(),
             "number" | "" if is_number => Value::new(ValueType::Number, text),
             "number" | "" if has_comma => return Err(format!("is `{text}`, whose comma is ambiguous")),
             "" if !is(&["nan"]) => written.into(),
@@ -60,16 +67,10 @@ impl Form<'_> {
     }
 }
 
-/// A payload as text, without a byte order mark and the NULs of a C string.
-pub fn text_of(payload: &[u8]) -> Result<&str, String> {
-    let text = std::str::from_utf8(payload).map_err(|_| "the payload is no UTF-8")?;
-    Ok(text.trim_start_matches('\u{feff}').trim_end_matches('\0'))
-}
-
-/// Whether two values are the same, however their numbers are written.
-pub fn are_equal(one: &Value, other: &Value) -> bool {
-    let is_numeric = one.type_ != ValueType::String && one.number().is_some();
-    one.text == other.text || (is_numeric && one.number() == other.number())
+/// Whether digits would lose something as a number, as `0041`, `04E2` and those of a SIM card do.
+fn is_identifier(text: &str) -> bool {
+    let whole = text.trim_start_matches('-').split('.').next().unwrap_or_default();
+    text.contains(['e', 'E', '+']) || whole.len() > f64::DIGITS as usize || (whole.len() > 1 && whole.starts_with('0'))
 }
 
 #[cfg(test)]
@@ -98,6 +99,9 @@ mod tests {
             ("string", json!("21,5"), Some(json!("21,5"))),
             ("string", json!(7), Some(json!("7"))),
             ("", json!("-3.5"), Some(json!(-3.5))),
+            ("", json!("0041"), Some(json!("0041"))),
+            ("", json!("14E2"), Some(json!("14E2"))),
+            ("json", json!("1.10"), Some(json!("1.10"))),
             ("", json!("OFF"), Some(json!(false))),
             ("", json!("single, long"), Some(json!("single, long"))),
         ] {

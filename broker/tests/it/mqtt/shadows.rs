@@ -129,7 +129,7 @@ fn a_bad_update_is_rejected_and_changes_nothing() {
     world.request(lamp, "update", &reported(json!({"On": true})));
     world.by_topic(owner);
     let deep = (0..9).fold(json!(1), |inner, _| json!({"a": inner}));
-    let many = Json::Object((0..128).map(|number| (number.to_string(), json!(1))).collect());
+    let many = Json::Object((0..2500).map(|number| (number.to_string(), json!(1))).collect());
     for (payload, code) in [
         ("ON".to_owned(), 400),
         (String::new(), 400),
@@ -506,4 +506,50 @@ fn an_event_or_a_delta_behind_a_full_window_is_withheld_when_its_caller_loses_th
             assert_eq!(has, [true, keeps_right, true], "{got}");
         }
     }
+}
+
+#[test]
+fn a_shadow_takes_eight_kilobytes_keeps_numbers_and_is_cleared_by_null() {
+    let (mut world, _) = World::with_lamp();
+    let [lamp, owner] = ["bob/c", "ann/c"].map(|name| world.follower(name));
+    let mut many = Json::from_iter((0..1100).map(|number| (number.to_string(), 1)));
+    many["double"] = json!(94.95886283158103);
+    assert!(many.to_string().len() > 8 << 10);
+    for client in [lamp, owner] {
+        many["list"] = json!([1.0, {"a": 2}]);
+        assert_eq!(
+            world.request(owner, "update", &desired(many.clone()))["update/delta"]["state"],
+            many
+        );
+        world.by_topic(lamp);
+        many["list"] = json!([1, {"a": 2.0}]);
+        world.request(lamp, "update", &reported(many.clone()));
+        world.by_topic(owner);
+        let got = world.request(lamp, "get", &json!({}));
+        assert_eq!(got["get/accepted"]["state"]["reported"], many);
+        assert_eq!(got["get/accepted"]["state"]["delta"], Json::Null);
+        let got = world.request(client, "update", &json!({"state": null}));
+        assert_eq!(got["update/documents"]["current"]["state"], json!({}));
+        world.by_topic(lamp);
+        world.by_topic(owner);
+    }
+}
+
+#[test]
+fn an_update_has_the_format_of_its_topic() {
+    let (mut world, _) = World::with_lamp();
+    let (lamp, topic) = (world.follower("bob/c"), format!("{SHADOW}/update"));
+    crate::things::readings::in_cbor(&mut world, "$aws/things/+/shadow/update");
+    let payload = b"\xa1\x65state\xa1\x68reported\xa1\x62On\xf5"[..].into();
+    world.publish(
+        lamp,
+        Publish {
+            payload,
+            ..message(&topic, "", 1)
+        },
+    );
+    assert_eq!(
+        world.by_topic(lamp)["update/accepted"]["state"],
+        json!({"reported": {"On": true}})
+    );
 }

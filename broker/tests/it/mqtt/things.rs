@@ -244,14 +244,14 @@ fn a_bad_publish_changes_nothing_and_is_told_why() {
     let before = world.state_of_bob("ann");
     let deep = format!("{}1{}", r#"{"On":"#.repeat(9), "}".repeat(9));
     let large = json!({"On": "x".repeat(40_000)}).to_string();
-    let many = Json::Object((0..129).map(|number| (number.to_string(), json!(1))).collect()).to_string();
+    let many = Json::Object((0..2501).map(|number| (number.to_string(), json!(1))).collect()).to_string();
     let (invalid, quota) = (Reason::PAYLOAD_FORMAT_INVALID, Reason::QUOTA_EXCEEDED);
     for (action, payload, reason, why) in [
         ("report", "ON", invalid, "no JSON"),
         ("report", &*"[".repeat(30_000), invalid, "no JSON"),
         ("report", &*deep, invalid, "8 levels"),
         ("report", &*large, quota, "32768 bytes"),
-        ("report", &*many, quota, "128 fields"),
+        ("report", &*many, quota, "2500 fields"),
         ("register", r#"{"tags": {"SN": true}}"#, invalid, "`SN`"),
         ("answer", "{}", invalid, "`id`"),
         ("events", r#"{"event": "disowned"}"#, invalid, "publishes to"),

@@ -6,8 +6,10 @@ mod faults;
 mod lifecycle;
 mod pages;
 mod profiles;
+pub(crate) mod readings;
 pub(crate) mod rollouts;
 mod search;
+mod sparkplug;
 mod tokens;
 
 use base64::Engine as _;

@@ -14,7 +14,7 @@ use heronry_broker::things::Profile;
 use heronry_mqtt::{Ack, Connect, Packet, Property, Publish, Reason, Version};
 use heronry_xmpp::xep::iot::sensor_data::Response;
 
-const TWIN: &str = "ann@things.example.org";
+pub(super) const TWIN: &str = "ann@things.example.org";
 const ON: &str = "<boolean name='On' value='true'/>";
 
 /// A gateway whose devices are levels of its topics.
@@ -63,20 +63,21 @@ fn claim((mut world, device): (World, usize)) -> (World, usize) {
     (world, device)
 }
 
-fn claimed(attributes: &str, filter: &str) -> (World, usize) {
+pub(super) fn claimed(attributes: &str, filter: &str) -> (World, usize) {
     claim(unclaimed(Topology::Apart, 1, attributes, filter))
 }
 
-fn tasmota() -> (World, usize) {
+pub(super) fn tasmota() -> (World, usize) {
     claimed("profile='tasmota' name='Lamp'", "cmnd/#")
 }
 
-/// The fields that the owner reads, as `node/name value unit`, sorted.
-fn read(world: &mut World, nodes: &str) -> Vec<String> {
-    let request = format!("<req xmlns='urn:xmpp:iot:sensordata' seqnr='1' all='true'>{nodes}</req>");
+/// The fields that the owner reads, as `node/name value unit`, and its failures, sorted.
+pub(super) fn read(world: &mut World, nodes: &str) -> Vec<String> {
+    let request = format!("<req xmlns='urn:xmpp:iot:sensordata' seqnr='1' momentary='true'>{nodes}</req>");
     let mut lines = Vec::new();
     for stanza in stanzas(&world.stanza("bob", &iq("get", TWIN, &request))) {
         if let Some(Ok(Response::Readout(readout))) = stanza.children().next().map(Response::parse) {
+            lines.extend(readout.failures.into_iter().map(|failure| failure.text));
             for field in readout.fields {
                 let line = format!("{}/{} {} {}", field.node.id, field.name, field.value.text, field.unit);
                 lines.push(line.trim_start_matches('/').trim_end().to_owned());
@@ -95,7 +96,7 @@ fn set_request(parameters: &str) -> String {
     )
 }
 
-fn set(world: &mut World, parameters: &str) -> String {
+pub(super) fn set(world: &mut World, parameters: &str) -> String {
     world.stanza("bob", &set_request(parameters))
 }
 
@@ -231,7 +232,7 @@ fn all_clients_of_a_thing_stay_in_its_shard_and_a_fleet_gets_no_profile() {
 }
 
 #[test]
-fn what_cannot_be_read_is_counted_and_shown_and_changes_no_value() {
+fn what_cannot_be_read_is_counted_and_shown_and_leaves_no_former_value() {
     let (mut world, lamp) = tasmota();
     let sensor = |payload: &str| message("tele/Lamp/SENSOR", payload, 1);
     world.publish(lamp, sensor("\u{feff}{\"ENERGY\":{\"Power\":\"21.5\"}}\0"));
@@ -239,7 +240,12 @@ fn what_cannot_be_read_is_counted_and_shown_and_changes_no_value() {
     let shown = "LastUnreadable tele/Lamp/SENSOR: `Power` is `21,5`, whose comma is ambiguous";
     assert_eq!(
         read(&mut world, ""),
-        [shown, "Power 21.5 W", "Unreadable 1", "Voltage 230 V"]
+        [
+            shown,
+            "Unreadable 1",
+            "Voltage 230 V",
+            "`Power` is unknown: it is `21,5`, whose comma is ambiguous"
+        ]
     );
     let nodes = Vec::from_iter((0..65).map(|node| format!(r#""{node}":{{"Power":1}}"#)));
     let bad = [
@@ -247,18 +253,21 @@ fn what_cannot_be_read_is_counted_and_shown_and_changes_no_value() {
         ("[".repeat(1000), "no JSON"),
         (" ".repeat(70_000), "65536 bytes"),
         (r#"{"ENERGY":{"Power":"\u0001"}}"#.to_owned(), "control character"),
-        (r#"{"\u0001":{"Humidity":1}}"#.to_owned(), "control character"),
+        (
+            r#"{"\u0001":{"Humidity":1},"ENERGY":{"Power":null}}"#.to_owned(),
+            "control character",
+        ),
         (format!(r#"{{"ZbReceived":{{{}}}}}"#, nodes.join(",")), "64 nodes"),
     ];
     for (count, (payload, reason)) in (2..).zip(bad) {
+        world.publish(lamp, sensor(r#"{"ENERGY":{"Power":1}}"#));
+        world.clients[lamp].answers.clear();
         world.publish(lamp, sensor(&payload));
         assert!(!world.reason(lamp).is_error());
         let fields = read(&mut world, "");
         has(&fields[0], reason);
-        assert_eq!(
-            fields[1..],
-            ["Power 21.5 W", &format!("Unreadable {count}"), "Voltage 230 V"]
-        );
+        assert_eq!(fields[1], format!("Unreadable {count}"));
+        has(&fields[2], "`Power` is unknown");
     }
 }
 
@@ -389,10 +398,7 @@ const DESCRIPTIONS: [(&str, &str); 6] = [
             "speed":{"p":"number","val_tpl":"{{value_json.rpm|int}}","cmd_t":"pump/a/set","cmd_tpl":"{\"rpm\":{{ value }}}","max":900},
             "load":{"p":"sensor","val_tpl":"{{ value_json.load * 10 }}"}}}"#,
     ),
-    (
-        "homeassistant/update/0x01/update/config",
-        r#"{"state_topic":"z2m/hall"}"#,
-    ),
+    ("homeassistant/tag/0x01/reader/config", r#"{"state_topic":"z2m/hall"}"#),
 ];
 
 fn discovered() -> (World, usize) {
@@ -417,13 +423,12 @@ fn devices_describe_themselves_as_they_do_to_home_assistant() {
     ] {
         world.publish(gateway, message(topic, payload, 0));
     }
-    let mut fields = read(&mut world, "");
-    has(&fields.remove(4), "the template of `load` is not a simple one");
+    let fields = read(&mut world, "");
     let hall = ["0x01/contact false", "0x01/temperature 19.25 °C"];
     let others = [
         "0x02/light false",
         "0x02/light.brightness 3",
-        "Unreadable 1",
+        "pump/load 20",
         "pump/speed 600",
         "relay false",
     ];
@@ -451,10 +456,7 @@ fn devices_describe_themselves_as_they_do_to_home_assistant() {
     assert_eq!(world.got(gateway), ["homeassistant/status online"]);
     world.publish(gateway, retained(DESCRIPTIONS[1].0, ""));
     world.publish(gateway, message("z2m/hall", r#"{"temperature":20,"contact":false}"#, 0));
-    assert_eq!(
-        read(&mut world, "<node nodeId='0x01'/>"),
-        [hall[0], "0x01/temperature 20 °C"]
-    );
+    assert_eq!(read(&mut world, "<node nodeId='0x01'/>"), ["0x01/temperature 20 °C"]);
 }
 
 #[test]
@@ -465,7 +467,7 @@ fn descriptions_outlive_a_restore_and_a_split_and_end_with_their_account() {
     world.split(2 * world.disks().count() as u16);
     let gateway = world.client("ann/again");
     world.publish(gateway, message("z2m/hall", r#"{"temperature":18}"#, 1));
-    assert_eq!(world.rows_in(Table::ThingTwin), 2, "the node and the device itself");
+    assert_eq!(world.rows_in(Table::ThingTwin), 1);
     let ann = desk("ann").bare();
     world.administer(world.shard_of(&ann), heronry_broker::shard::Administer::Delete(ann));
     world.sleep(5);
@@ -473,7 +475,7 @@ fn descriptions_outlive_a_restore_and_a_split_and_end_with_their_account() {
 }
 
 /// A field of protobuf that has a length.
-fn nested(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+pub(super) fn nested(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     [&[tag << 3 | 2, u8::try_from(content.len()).unwrap()], &content[..]].concat()
 }
@@ -541,13 +543,16 @@ fn sparkplug_births_name_the_aliases_of_data_and_commands() {
     has(&world.stanzas_of("bob"), "<setResponse ");
 
     world.publish(edge, sparkplug("DDEATH/E1/press", &[]));
-    assert_eq!(read(&mut world, "<node nodeId='press'/>")[1], "press/Online false");
+    assert_eq!(read(&mut world, "<node nodeId='press'/>")[2], "press/Online false");
     world.publish(edge, sparkplug("NDATA/E1", &[&[&alias(9), &flag(1)]]));
     has(&read(&mut world, "")[0], "no birth has named the metric `9`");
     world.publish(edge, message("spBv1.0/plant/NBIRTH/E1", "ON", 0));
     has(&read(&mut world, "")[0], "no Sparkplug B");
     world.publish(edge, sparkplug("NDATA/E1", &[&[&alias(1), &[10 << 3, 7]]]));
-    assert_eq!(read(&mut world, "")[1], "Offset 7");
+    has(
+        &read(&mut world, "").concat(),
+        "`Offset` is unknown: its birth could not be read",
+    );
 }
 
 #[test]

@@ -2,6 +2,8 @@
 //!
 //! A twin keeps the *leaves* of a document: the members that are no objects. Rules know one by its name, `light.red`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::{Map, Value as Json, json};
 
 use crate::Result;
@@ -61,28 +63,13 @@ impl Leaf {
         forms::value(&self.to_json()).unwrap_or_else(|| Value::new(ValueType::String, &self.json))
     }
 
-    /// Whether it takes the place of the leaf with these keys: as the same, or as a member or the object of that.
-    pub(super) fn replaces(&self, keys: &[String]) -> bool {
-        keys.starts_with(&self.keys) || (!self.is_deletion() && self.keys.starts_with(keys)) || self.is_named_as(keys)
-    }
-
-    /// `{"a.b": 1}` and `{"a": {"b": 1}}` are one field.
-    fn is_named_as(&self, keys: &[String]) -> bool {
-        fn levels(keys: &[String]) -> impl Iterator<Item = &str> {
-            keys.iter().flat_map(|key| key.split('.'))
-        }
-        levels(&self.keys).eq(levels(keys))
-    }
-
     fn is_met_by(&self, reported: &Self) -> bool {
-        self.is_named_as(&reported.keys)
-            && match (self.to_json(), reported.to_json()) {
-                (Json::Number(one), Json::Number(other)) if one.is_f64() || other.is_f64() => {
-                    one.as_f64() == other.as_f64()
-                }
-                (Json::Array(_), Json::String(text)) => text == self.json,
-                (one, other) => one == other,
+        match (self.to_json(), reported.to_json()) {
+            (desired @ Json::Array(_), Json::String(text)) => {
+                serde_json::from_str(&text).is_ok_and(|reported| are_equal(&desired, &reported))
             }
+            (desired, reported) => are_equal(&desired, &reported),
+        }
     }
 
     fn is_in(&self, rights: &Selection) -> bool {
@@ -119,7 +106,15 @@ impl State {
 
     /// The desired values that are not reported.
     pub(super) fn delta(&self) -> Vec<Leaf> {
-        let is_open = |desired: &&Leaf| !self.reported.iter().any(|reported| desired.is_met_by(reported));
+        if self.desired.is_empty() {
+            return Vec::new();
+        }
+        let reported = BTreeMap::from_iter(self.reported.iter().map(|leaf| (leaf.name(), leaf)));
+        let is_open = |desired: &&Leaf| {
+            !reported
+                .get(&desired.name())
+                .is_some_and(|reported| desired.is_met_by(reported))
+        };
         self.desired.iter().filter(is_open).cloned().collect()
     }
 
@@ -154,9 +149,12 @@ impl State {
         }))
     }
 
-    /// Reads the `state` of an update at this time.
+    /// Reads the `state` of an update at this time. `null` deletes everything.
     pub(super) fn of_update(document: &Map<String, Json>, at: u64) -> Result<Self> {
-        let state = document.get("state").and_then(Json::as_object);
+        let nothing = json!({"desired": null, "reported": null});
+        let state = document
+            .get("state")
+            .and_then(|state| if state.is_null() { &nothing } else { state }.as_object());
         let mut changes = Self::default();
         for (part, json) in state.ok_or_else(|| malformed("an update needs the object `state`"))? {
             let leaves = match part.as_str() {
@@ -174,6 +172,37 @@ impl State {
         }
         Ok(changes)
     }
+}
+
+/// Tells whether one of the changes takes the place of the leaf with some keys: as the same, or as a member or the object of
+/// that. `{"a.b": 1}` and `{"a": {"b": 1}}` are one field.
+pub(super) fn replacing(changes: &[Leaf]) -> impl Fn(&[String]) -> bool {
+    fn paths(keys: &[String]) -> impl Iterator<Item = &[String]> {
+        (0..=keys.len()).map(move |depth| &keys[..depth])
+    }
+    let places = BTreeSet::from_iter(changes.iter().map(|change| &change.keys[..]));
+    let objects = BTreeSet::from_iter(
+        changes
+            .iter()
+            .filter(|change| !change.is_deletion())
+            .flat_map(|change| paths(&change.keys)),
+    );
+    let names = BTreeSet::from_iter(changes.iter().map(Leaf::name));
+    move |keys| {
+        paths(keys).any(|path| places.contains(path)) || objects.contains(keys) || names.contains(&keys.join("."))
+    }
+}
+
+/// The values that changes set: the last of each name.
+pub(super) fn set_by(changes: &[Leaf]) -> impl Iterator<Item = &Leaf> {
+    let mut names = BTreeSet::new();
+    let last = Vec::from_iter(
+        changes
+            .iter()
+            .rev()
+            .filter(|change| names.insert(change.name()) && !change.is_deletion()),
+    );
+    last.into_iter().rev()
 }
 
 /// The `version` that a request expects.
@@ -216,16 +245,39 @@ fn metadata(leaf: &Leaf) -> Json {
     json!({"timestamp": leaf.at / SECOND})
 }
 
-/// Of the fields `a` and `a.b`, a document can have only one: the later.
+/// Whether two values are the same, however their numbers are written.
+fn are_equal(one: &Json, other: &Json) -> bool {
+    match (one, other) {
+        (Json::Number(one), Json::Number(other)) if one.is_f64() || other.is_f64() => one.as_f64() == other.as_f64(),
+        (Json::Array(one), Json::Array(other)) => {
+            one.len() == other.len() && one.iter().zip(other).all(|(one, other)| are_equal(one, other))
+        }
+        (Json::Object(one), Json::Object(other)) => {
+            one.len() == other.len()
+                && one
+                    .iter()
+                    .all(|(key, one)| other.get(key).is_some_and(|other| are_equal(one, other)))
+        }
+        _ => one == other,
+    }
+}
+
+/// Beside a field `a`, the field `a.b` is a member of that name.
 fn nested(leaves: &[Leaf], value: fn(&Leaf) -> Json) -> Json {
+    let places = BTreeSet::from_iter(leaves.iter().map(|leaf| &leaf.keys[..]));
     let mut root = Json::Null;
     for leaf in leaves {
-        let place = leaf.keys.iter().fold(&mut root, |place, key| {
-            if !place.is_object() {
-                *place = Json::Object(Map::new());
-            }
-            &mut place[key.as_str()]
-        });
+        let taken = (1..leaf.keys.len()).position(|depth| places.contains(&leaf.keys[..depth]));
+        let (objects, rest) = leaf.keys.split_at(taken.unwrap_or(leaf.keys.len()));
+        let place = objects
+            .iter()
+            .chain(&taken.map(|_| rest.join(".")))
+            .fold(&mut root, |place, key| {
+                if !place.is_object() {
+                    *place = Json::Object(Map::new());
+                }
+                &mut place[key.as_str()]
+            });
         *place = value(leaf);
     }
     root

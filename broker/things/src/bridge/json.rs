@@ -3,6 +3,8 @@
 //!
 //! No event is kept. A thing that subscribes or returns is told what holds then: its owner, waiting control, the delta, its jobs.
 
+use std::borrow::Cow;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Map, Value as Json, json};
@@ -24,6 +26,7 @@ use heronry_broker_engine::link::mqtt::peer::Deliver;
 use heronry_broker_engine::link::mqtt::things::EVENTS;
 use heronry_broker_engine::rows::at_most;
 use heronry_broker_pubsub::topic::things::{CLAIM, COMMAND, PUBLISHED, THINGS, TOLD};
+use heronry_payload::{Document, Format};
 use heronry_xmpp::stanza::{Condition, IqType, Stanza, StanzaError};
 use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::iot::control::SetRequest;
@@ -89,7 +92,14 @@ pub(crate) fn published(cx: &mut Evaluation<'_>, request: &Request) -> Result<Re
     let Some(action) = topic.strip_prefix(THINGS) else {
         return shadow::published(cx, &request.sender, topic, &payload);
     };
-    act(cx, request, action, &payload).map_or_else(|error| refuse(cx, action, error), |()| Ok(Reply::Done))
+    let payload = if action == "report" {
+        decoded(cx, topic, &payload)
+    } else {
+        Ok(payload.as_slice().into())
+    };
+    payload
+        .and_then(|payload| act(cx, request, action, &payload))
+        .map_or_else(|error| refuse(cx, action, error), |()| Ok(Reply::Done))
 }
 
 /// Whether a request is the publish of a claim, which one home cannot answer.
@@ -260,7 +270,28 @@ pub(super) fn adopt(cx: &mut Evaluation<'_>) -> Result<()> {
 /// Reads the payload of a publish.
 pub(super) fn document(cx: &Evaluation<'_>, payload: &[u8]) -> Result<Map<String, Json>> {
     at_most(cx.limits.request_bytes_max, "bytes", payload.len())?;
-    forms::object(payload)
+    let json = heronry_payload::text(payload).and_then(|text| Document::json(text.trim_end_matches('\0').as_bytes()));
+    match json.map(|json| json.to_value()) {
+        Ok(Json::Object(members)) => Ok(members),
+        Ok(_) => Err(iot::malformed("the document is no JSON object")),
+        Err(invalid) => Err(iot::malformed(profiles::clipped(&format!(
+            "the document {}",
+            invalid.problem
+        )))),
+    }
+}
+
+/// A payload as JSON, if its topic has a binary format.
+pub(super) fn decoded<'p>(cx: &Evaluation<'_>, topic: &str, payload: &'p [u8]) -> Result<Cow<'p, [u8]>> {
+    let reader = cx.engine.config().reader_at(cx.home.domain(), topic);
+    if matches!(reader.format(), None | Some(Format::Json | Format::Text)) {
+        return Ok(payload.into());
+    }
+    at_most(cx.limits.request_bytes_max, "bytes", payload.len())?;
+    let document = reader
+        .read(payload)
+        .map_err(|invalid| iot::malformed(profiles::clipped(&invalid.to_string())))?;
+    Ok(document.as_json().as_bytes().to_vec().into())
 }
 
 /// A document for a topic as clients write it.

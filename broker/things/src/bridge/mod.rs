@@ -9,10 +9,13 @@ mod document;
 pub(super) mod gateway;
 pub(super) mod json;
 pub(super) mod read;
+pub(super) mod reports;
 mod shadow;
 pub(super) mod sox;
 pub(super) mod state;
 pub(super) mod twin;
+mod twin_field;
+mod twin_pages;
 
 use super::calls::{self, CallRow, Purpose};
 use super::evaluation::{Evaluation, Reply};

@@ -236,11 +236,13 @@ pub(super) fn payloads(request: &Request, response: Response) -> Result<Vec<Elem
         Response::Accepted { .. } => {}
         Response::Started => parts.push(response),
         Response::Readout(mut last) => {
-            while last.fields.len() > FIELDS_PER_MESSAGE {
-                let fields = last.fields.drain(..FIELDS_PER_MESSAGE).collect();
+            while last.fields.len().max(last.failures.len()) > FIELDS_PER_MESSAGE {
+                let [fields, failures] =
+                    [last.fields.len(), last.failures.len()].map(|all| ..all.min(FIELDS_PER_MESSAGE));
                 parts.push(Response::Readout(Readout {
-                    fields,
-                    ..Readout::default()
+                    fields: last.fields.drain(fields).collect(),
+                    failures: last.failures.drain(failures).collect(),
+                    done: false,
                 }));
             }
             parts.push(Response::Readout(last));

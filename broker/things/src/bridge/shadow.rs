@@ -54,8 +54,8 @@ struct Readers {
 }
 
 /// A client has published to a topic of a shadow. `redirect` says that the topic is an ordinary one.
-pub(super) fn published(cx: &mut Evaluation<'_>, sender: &BareJid, topic: &str, payload: &[u8]) -> Result<Reply> {
-    let topic = ShadowTopic::of(cx.engine, topic).ok_or_else(StanzaError::recipient_unavailable)?;
+pub(super) fn published(cx: &mut Evaluation<'_>, sender: &BareJid, name: &str, payload: &[u8]) -> Result<Reply> {
+    let topic = ShadowTopic::of(cx.engine, name).ok_or_else(StanzaError::recipient_unavailable)?;
     registry::check_registered(cx).map_err(|error| match error.condition {
         Condition::RegistrationRequired => StanzaError::redirect(),
         _ => error,
@@ -65,7 +65,7 @@ pub(super) fn published(cx: &mut Evaluation<'_>, sender: &BareJid, topic: &str, 
     }
     let document = match payload {
         [] if topic.action != "update" => Ok(Map::new()),
-        _ => json::document(cx, payload),
+        _ => json::decoded(cx, name, payload).and_then(|payload| json::document(cx, &payload)),
     };
     let token = document.as_ref().map_err(Clone::clone).and_then(document::token);
     let asker = Asker::new(sender, Some(topic.thing), token.clone().unwrap_or_default());

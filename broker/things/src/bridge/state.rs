@@ -9,8 +9,9 @@ use serde_json::{Map, Value as Json};
 
 use super::document::{self, Leaf, State};
 use super::shadow::{self, Asker};
-use super::twin::{StoredField, TwinRow};
-use super::{Protocol, calls_of, control, gateway, json, sox, twin};
+use super::twin::TwinRow;
+use super::twin_field::StoredField;
+use super::{Protocol, calls_of, control, gateway, json, reports, sox, twin};
 use crate::calls::{CallRow, Purpose};
 use crate::evaluation::{Evaluation, Reply};
 use crate::index::IndexTerm;
@@ -87,7 +88,10 @@ pub(super) fn update(
     let bytes = node.id.len() + node.source.len() + node.partition.len();
     at_most(NODE_BYTES_MAX, "bytes in the name of a node", bytes)?;
     check_size(cx, changes.desired.len().max(changes.reported.len()))?;
-    if !changes.reported.is_empty() && *asker.account != cx.home {
+    // An owner may also delete the shadow.
+    let owner_clears = document["state"].is_null()
+        && RecordRow::governing(cx, node)?.is_some_and(|record| record.owner == asker.account.as_str());
+    if !changes.reported.is_empty() && *asker.account != cx.home && !owner_clears {
         return Err(provisioning::denied().with_text("only the thing itself reports"));
     }
     let mut query = query(Action::Control, node, asker.account);
@@ -97,9 +101,14 @@ pub(super) fn update(
         return Ok(None);
     };
     let before = of(cx, &twin)?;
-    let is_replaced = |old: &&Leaf| changes.desired.iter().any(|change| change.replaces(&old.keys));
-    let mut touched = changes.desired.iter().chain(before.desired.iter().filter(is_replaced));
-    if !touched.all(|leaf| rights.has_name(&leaf.name())) {
+    let replaces = document::replacing(&changes.desired);
+    let replaced = before.desired.iter().filter(move |old| replaces(&old.keys));
+    if !changes
+        .desired
+        .iter()
+        .chain(replaced)
+        .all(|leaf| rights.has_name(&leaf.name()))
+    {
         return Ok(None);
     }
     check_version(&twin, version)?;
@@ -124,27 +133,28 @@ pub(super) fn apply(
     asker: Option<&Asker<'_>>,
 ) -> Result<State> {
     twin.desired.clone_from(&before.desired);
-    for change in &changes.desired {
-        twin.desired.retain(|old| !change.replaces(&old.keys));
-        twin.desired.extend((!change.is_deletion()).then(|| change.clone()));
-    }
+    let replaces = document::replacing(&changes.desired);
+    twin.desired.retain(move |old| !replaces(&old.keys));
+    twin.desired.extend(document::set_by(&changes.desired).cloned());
     let (mut fields, timestamp) = (Vec::new(), date_time(cx.now));
     if !changes.reported.is_empty() {
-        twin.fields.retain(|old| {
-            let keys = old.keys();
-            !changes.reported.iter().any(|change| change.replaces(&keys))
-        });
+        let replaces = document::replacing(&changes.reported);
+        twin.fields.retain(|old| !replaces(&old.keys()));
     }
-    for change in changes.reported.iter().filter(|change| !change.is_deletion()) {
+    for change in document::set_by(&changes.reported) {
         let field = Field {
             node: twin.node.clone(),
             ..Field::momentary(change.name(), change.to_value(), &*timestamp)
         };
-        twin.fields.retain(|old| old.name != field.name);
         twin.fields.push(StoredField::of_leaf(&field, change));
         fields.push(field);
     }
     check_size(cx, twin.desired.len().max(twin.fields.len()))?;
+    at_most(
+        cx.limits.twin_bytes_max,
+        "bytes in a twin",
+        prost::Message::encoded_len(&twin),
+    )?;
     twin.version += 1;
     changes.version = twin.version;
     twin.store(cx)?;
@@ -154,6 +164,7 @@ pub(super) fn apply(
     }
     if !fields.is_empty() {
         cx.count(Activity::Bridge("reported"));
+        reports::note(cx, &Vec::from_iter(fields.iter().cloned().map(Into::into)));
         sox::confirm(cx, &fields)?;
         sox::notify(cx, fields)?;
     }
@@ -227,7 +238,7 @@ pub(crate) fn remind(cx: &mut Evaluation<'_>, node: &NodeRef, filter: Option<&st
 /// The values of a twin, without those that are desired by a caller that may no longer control them.
 pub(super) fn of(cx: &Evaluation<'_>, twin: &TwinRow) -> Result<State> {
     let mut state = State {
-        reported: twin.reported()?,
+        reported: twin.reported(cx)?,
         version: twin.version,
         ..State::default()
     };
@@ -341,10 +352,11 @@ fn push(cx: &mut Evaluation<'_>, node: &NodeRef, state: &State) -> Result<()> {
         Some(Protocol::Json) => Vec::new(),
         _ => twin::fields(cx, std::slice::from_ref(node))?,
     };
+    let known = BTreeMap::from_iter(known.iter().map(|(field, _)| (&field.name, &field.value)));
     let parameter = |leaf: &Leaf| {
         let (name, value) = (leaf.name(), leaf.to_value());
-        let field = known.iter().find(|(field, _)| field.name == name);
-        (name, typed(value, field.map(|(field, _)| &field.value)))
+        let field = known.get(&name).copied();
+        (name, typed(value, field))
     };
     let set = SetRequest {
         parameters: delta.iter().map(parameter).collect(),

@@ -1,29 +1,36 @@
 //! Twins: the last value of each field of a thing, from what it reports and from the reads that pass the bridge.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
+use prost::Message as _;
 
-use super::document::{Leaf, State, keys_of};
-use super::{Protocol, asleep, read, shadow, sox, state};
+use super::document::{Leaf, State};
+use super::twin_field::{Entry, StoredField};
+use super::{Protocol, asleep, read, reports, shadow, sox, state};
 use crate::calls::{CallRow, Purpose};
 use crate::evaluation::{Evaluation, Reply};
 use crate::index::IndexTerm;
-use crate::listing::PAGE_BYTES;
+use crate::profiles::availability::Judge;
+use crate::profiles::is_status;
 use crate::registry::RecordRow;
 use crate::route::Request;
-use crate::row::{Row, node_key, stored_element};
+use crate::row::Row;
 use crate::{Limits, Result, provisioning};
 use heronry_broker_engine::engine::Activity;
 use heronry_broker_engine::levels;
+use heronry_broker_engine::profiles::{Said, Sweep, Update};
 use heronry_broker_engine::rows::{Quota, at_most};
 use heronry_broker_engine::tables::Table;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Condition, StanzaError};
+use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::delay::delayed;
-use heronry_xmpp::xep::iot::sensor_data::{Readout, Response, id_of};
-use heronry_xmpp::xep::iot::{Field, FieldTypes, Generation, NS_HERONRY, NodeRef, json};
+use heronry_xmpp::xep::iot::sensor_data::{Failure, Readout, Response, id_of};
+use heronry_xmpp::xep::iot::{Field, FieldTypes, NS_HERONRY, NodeRef};
 use heronry_xmpp::xml::Element;
+
+/// Fields of a twin whose shadow announces reports of other kinds. Each announcement has all of them twice.
+const ANNOUNCED_FIELDS_MAX: usize = 512;
 
 /// The twin of one node.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -45,57 +52,15 @@ pub(crate) struct TwinRow {
     /// Its shadow is in use, so reports of any kind are announced there.
     #[prost(bool, tag = "98")]
     pub(super) is_shadow: bool,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct StoredField {
-    #[prost(string, tag = "1")]
-    pub(super) name: String,
-    /// Empty for a transducer that is described and has no value yet.
-    #[prost(string, tag = "2")]
-    timestamp: String,
-    /// The element, in the XEPs' generation.
-    #[prost(bytes = "bytes", tag = "3")]
-    element: Bytes,
-    /// When the service got it. Ages do not depend on the thing's clock.
-    #[prost(uint64, tag = "4")]
-    received: u64,
-    /// The value as an update of the state had it; empty for a field of another source.
-    #[prost(string, tag = "96")]
-    json: String,
-    /// Its keys there, unless they are the parts of its name.
-    #[prost(string, repeated, tag = "97")]
-    keys: Vec<String>,
-}
-
-impl StoredField {
-    fn new(field: &Field, received: u64) -> Self {
-        Self {
-            name: field.name.clone(),
-            timestamp: field.timestamp.clone(),
-            element: field.to_element(Generation::Xep).to_bytes(),
-            received,
-            json: String::new(),
-            keys: Vec::new(),
-        }
-    }
-
-    /// A field that gives back the leaf that it was made of.
-    pub(super) fn of_leaf(field: &Field, leaf: &Leaf) -> Self {
-        let keys = Some(&leaf.keys).filter(|keys| **keys != keys_of(&field.name));
-        Self {
-            json: leaf.json.clone(),
-            keys: keys.cloned().unwrap_or_default(),
-            ..Self::new(field, leaf.at)
-        }
-    }
-
-    pub(super) fn keys(&self) -> Vec<String> {
-        match self.keys.is_empty() {
-            true => keys_of(&self.name),
-            false => self.keys.clone(),
-        }
-    }
+    /// Its fields are stored in [pages](super::twin_pages). As the next, not below feature level 22.
+    #[prost(bool, tag = "4")]
+    pub(super) has_pages: bool,
+    /// The row is such a page.
+    #[prost(bool, tag = "5")]
+    pub(super) is_page: bool,
+    /// It has had no room for fields that a profile has read.
+    #[prost(bool, tag = "6")]
+    pub(super) has_overflowed: bool,
 }
 
 impl Row for TwinRow {
@@ -107,7 +72,11 @@ impl Row for TwinRow {
     }
 
     fn quota(&self, limits: &Limits) -> Option<Quota> {
-        Some(Quota::new("twins of one account", "", limits.nodes_max))
+        (!self.is_page).then(|| Quota::new("twins of one account", "", limits.nodes_max))
+    }
+
+    fn bytes_max(limits: &Limits) -> usize {
+        limits.twin_bytes_max
     }
 }
 
@@ -117,8 +86,7 @@ impl TwinRow {
         let Some(record) = RecordRow::governing(cx, node)? else {
             return Ok(None);
         };
-        let stored = cx.get::<Self>(&cx.key::<Self>(node_key(node)))?;
-        let twin = stored.unwrap_or_default().under(cx, &record)?;
+        let twin = Self::load(cx, node)?.unwrap_or_default().under(cx, &record)?;
         Ok(Some(Self {
             node: node.clone(),
             owner: record.owner,
@@ -126,28 +94,76 @@ impl TwinRow {
         }))
     }
 
-    pub(super) fn store(&self, cx: &mut Evaluation<'_>) -> Result<()> {
-        cx.store(node_key(&self.node), self)
+    /// Its values as a state document has them.
+    pub(super) fn reported(&self, cx: &Evaluation<'_>) -> Result<Vec<Leaf>> {
+        let mut judge = Judge::new(cx);
+        self.fields
+            .iter()
+            .filter_map(|stored| stored.leaf(&self.node, &mut judge).transpose())
+            .collect()
     }
 
-    /// Its values as a state document has them.
-    pub(super) fn reported(&self) -> Result<Vec<Leaf>> {
-        let leaf = |stored: &StoredField| {
-            let (mut json, mut types) = (stored.json.clone(), FieldTypes::MOMENTARY);
-            if json.is_empty() {
-                let field = Field::parse(&stored_element(&stored.element)?, &self.node, &stored.timestamp)?;
-                (json, types) = (json::of_value(&field.value).to_string(), field.types);
+    /// Returns whether a value has changed.
+    fn sweep(&mut self, sweep: Sweep, now: u64) -> bool {
+        let mut has_changed = false;
+        self.has_overflowed &= sweep != Sweep::Gone;
+        self.fields.retain_mut(|field| {
+            let reason = match sweep {
+                _ if is_status(&field.name) => return true,
+                Sweep::Unreadable(source) if field.validity.as_ref().is_none_or(|it| it.source != source) => {
+                    return true;
+                }
+                Sweep::Unknown(_) if field.validity.as_ref().is_some_and(|it| it.is_presence) => return true,
+                Sweep::Unreadable(_) => "a later message could not be read",
+                Sweep::Unknown(reason) => reason,
+                Sweep::Gone => {
+                    has_changed = true;
+                    return false;
+                }
+            };
+            if field.content().is_some() {
+                (field.received, has_changed) = (now, true);
+                field.forget(reason);
             }
-            Ok(Leaf {
-                keys: stored.keys(),
-                json,
-                at: stored.received,
-                by: String::new(),
-                types: types.0,
-            })
-        };
-        let with_values = self.fields.iter().filter(|stored| !stored.timestamp.is_empty());
-        with_values.map(leaf).collect()
+            true
+        });
+        has_changed
+    }
+
+    /// Returns whether a value has changed.
+    fn merge(&mut self, updates: &[&Update], now: u64) -> bool {
+        let mut named = BTreeMap::from_iter(updates.iter().map(|update| (update.field.name.as_str(), (0, None))));
+        self.fields.retain_mut(|old| {
+            named
+                .get_mut(&*old.name)
+                .map(|(_, slot)| *slot = Some(std::mem::take(old)))
+                .is_none()
+        });
+        let mut has_changed = false;
+        for (place, update) in updates.iter().enumerate() {
+            let slot = named.entry(&update.field.name).or_default();
+            let new = StoredField::updated(slot.1.as_ref(), update, now);
+            has_changed |= slot.1.as_ref().map(StoredField::content) != new.as_ref().map(StoredField::content);
+            *slot = (place, new);
+        }
+        self.fields
+            .extend(BTreeMap::from_iter(named.into_values()).into_values().flatten());
+        has_changed
+    }
+
+    /// Drops the fields that were reported longest ago until it is within its limits, and returns their number.
+    fn trim(&mut self, limits: &Limits) -> usize {
+        // The version and the flags may still grow.
+        let (count, mut bytes, mut dropped) = (self.fields.len(), self.encoded_len() + 16, 0);
+        self.fields.retain(|field| {
+            let stays = (count - dropped <= limits.twin_fields_max && bytes <= limits.twin_bytes_max)
+                || field.validity.as_ref().is_some_and(|it| it.is_presence);
+            if !stays {
+                (bytes, dropped) = (bytes - field.encoded_len(), dropped + 1);
+            }
+            stays
+        });
+        dropped
     }
 
     /// Whether it has any value, reported or desired.
@@ -159,7 +175,10 @@ impl TwinRow {
     /// changes hands, so their older values are left out here.
     fn under(mut self, cx: &Evaluation<'_>, record: &RecordRow) -> Result<Self> {
         if !self.owner.is_empty() && self.owner != record.owner {
-            return Ok(Self::default());
+            return Ok(Self {
+                has_pages: self.has_pages,
+                ..Self::default()
+            });
         }
         if record.node.is_device() && self.has_values() {
             let since = cx.device()?.changed_hands;
@@ -188,10 +207,20 @@ pub(crate) fn reported(cx: &mut Evaluation<'_>, message: &Request) -> Result<Rep
 
 /// Keeps the fields that are not history, and notifies Sensor-Over-XMPP subscribers.
 pub(crate) fn update(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
-    let is_current = |field: &&Field| field.types.is_empty() || field.types.and(FieldTypes::HISTORICAL) != field.types;
-    let current: Vec<Field> = fields.iter().filter(is_current).cloned().collect();
-    store(cx, &current)?;
-    sox::notify(cx, current)
+    report(cx, &[], fields.iter().cloned().map(Update::from).collect()).map(drop)
+}
+
+/// As [`update`], for all that a profile can say. Returns how many fields were dropped for lack of room.
+pub(crate) fn report(cx: &mut Evaluation<'_>, sweeps: &[(String, Sweep)], updates: Vec<Update>) -> Result<usize> {
+    let is_current = |Update { field, .. }: &Update| {
+        field.types.is_empty() || field.types.and(FieldTypes::HISTORICAL) != field.types
+    };
+    let dropped = change(cx, sweeps, updates.iter().filter(|update| is_current(update)))?;
+    reports::note(cx, &updates);
+    let values = updates
+        .into_iter()
+        .filter(|update| update.said == Said::Value && is_current(update));
+    sox::notify(cx, values.map(|update| update.field).collect()).map(|()| dropped)
 }
 
 /// As [`update`]; a read does not fail because the twin is full.
@@ -204,27 +233,38 @@ pub(crate) fn update_if_room(cx: &mut Evaluation<'_>, fields: &[Field]) -> Resul
 
 /// Replaces the fields of these names.
 pub(super) fn store(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
-    let mut nodes: BTreeMap<&NodeRef, Vec<&Field>> = BTreeMap::new();
-    for field in fields {
-        nodes.entry(&field.node).or_default().push(field);
+    change(cx, &[], Vec::from_iter(fields.iter().cloned().map(Update::from)).iter()).map(drop)
+}
+
+fn change<'u>(
+    cx: &mut Evaluation<'_>,
+    sweeps: &[(String, Sweep)],
+    updates: impl Iterator<Item = &'u Update>,
+) -> Result<usize> {
+    let sweeps = BTreeSet::from_iter(sweeps.iter().map(|(node, sweep)| (NodeRef::new(&**node), *sweep)));
+    let mut nodes = BTreeMap::from_iter(sweeps.iter().map(|(node, _)| (node, Vec::new())));
+    for update in updates {
+        nodes.entry(&update.field.node).or_default().push(update);
     }
     at_most(cx.limits.nodes_per_request_max, "nodes", nodes.len())?;
-    for (node, fields) in nodes {
+    let mut all_dropped = 0;
+    for (node, updates) in nodes {
         let Some(mut twin) = TwinRow::of(cx, node)? else {
             continue;
         };
-        let before = twin.is_shadow.then(|| state::of(cx, &twin)).transpose()?;
-        let (kept, mut has_changed) = (&mut twin.fields, false);
-        for field in fields {
-            let new = StoredField::new(field, cx.now);
-            let old = kept
-                .iter()
-                .position(|old| old.name == new.name)
-                .map(|at| kept.remove(at));
-            has_changed |= old.is_none_or(|old| old.element != new.element);
-            kept.push(new);
-            kept.drain(..kept.len().saturating_sub(cx.limits.twin_fields_max));
+        let announces = twin.is_shadow && twin.fields.len().max(updates.len()) <= ANNOUNCED_FIELDS_MAX;
+        let before = announces.then(|| state::of(cx, &twin)).transpose()?;
+        let mut has_changed = false;
+        for (_, sweep) in sweeps.iter().filter(|(swept, _)| swept == node) {
+            has_changed |= twin.sweep(*sweep, cx.now);
         }
+        has_changed |= twin.merge(&updates, cx.now);
+        if !has_changed && twin.fields.is_empty() {
+            continue;
+        }
+        let dropped = twin.trim(cx.limits);
+        twin.has_overflowed |= dropped > 0 && updates.iter().any(|update| update.validity.is_some());
+        all_dropped += dropped;
         twin.version += u64::from(has_changed && cx.engine.feature_level() >= levels::EVERY_THING);
         twin.store(cx)?;
         if let Some(before) = before.filter(|_| has_changed) {
@@ -242,36 +282,57 @@ pub(super) fn store(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
             shadow::announce(cx, node, [&before, &changes, &after], None)?;
         }
     }
-    Ok(())
+    Ok(all_dropped)
 }
 
 /// The fields of some nodes, or of all when none is named, each with the time when it was received.
 pub(crate) fn fields(cx: &Evaluation<'_>, nodes: &[NodeRef]) -> Result<Vec<(Field, u64)>> {
-    let max = cx.limits.nodes_per_request_max;
-    let mut twins: Vec<TwinRow> = Vec::new();
-    if nodes.is_empty() {
-        twins.extend(cx.all("", max + 1)?.into_iter().map(|(_, twin)| twin));
-    }
-    for node in nodes {
-        twins.extend(cx.get(&cx.key::<TwinRow>(node_key(node)))?);
-    }
-    if twins.len() > max || twins.iter().map(prost::Message::encoded_len).sum::<usize>() > PAGE_BYTES {
-        return Err(StanzaError::policy_violation().with_text("the twin is too large for one read; name fewer nodes"));
-    }
-    let mut fields = Vec::new();
-    for twin in twins {
-        if let Some(record) = RecordRow::governing(cx, &twin.node)? {
-            let twin = twin.under(cx, &record)?;
-            for stored in &twin.fields {
-                let field = Field::parse(&stored_element(&stored.element)?, &twin.node, &stored.timestamp)?;
-                fields.push((field, stored.received));
-            }
-        }
-    }
-    Ok(fields)
+    Ok(entries(cx, nodes, |_| true)?
+        .into_iter()
+        .map(|entry| (entry.field, entry.received))
+        .collect())
 }
 
-/// Answers a read with the last values. Each message says how old the oldest of them is.
+/// As [`fields`], for those whose names are wanted.
+pub(crate) fn entries(cx: &Evaluation<'_>, nodes: &[NodeRef], is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Entry>> {
+    let (mut entries, mut judge) = (Vec::new(), Judge::new(cx));
+    for twin in twins(cx, nodes)? {
+        for stored in twin.fields.iter().filter(|stored| is_wanted(&stored.name)) {
+            entries.push(stored.entry(&twin.node, &mut judge)?);
+        }
+    }
+    Ok(entries)
+}
+
+fn twins(cx: &Evaluation<'_>, nodes: &[NodeRef]) -> Result<Vec<TwinRow>> {
+    let max = cx.limits.nodes_per_request_max;
+    let all = if nodes.is_empty() {
+        cx.all::<TwinRow>("", max + 1)?
+    } else {
+        Vec::new()
+    };
+    let all = all
+        .into_iter()
+        .filter(|(_, twin)| !twin.is_page)
+        .map(|(_, twin)| twin.with_pages(cx));
+    let named = nodes.iter().filter_map(|node| TwinRow::load(cx, node).transpose());
+    let (mut twins, mut bytes) = (Vec::new(), 0);
+    for (before, twin) in all.chain(named).enumerate() {
+        let twin = twin?;
+        bytes += twin.encoded_len();
+        if before >= max || (before > 0 && bytes > cx.limits.twin_bytes_max) {
+            return Err(
+                StanzaError::policy_violation().with_text("the twin is too large for one read; name fewer nodes")
+            );
+        }
+        if let Some(record) = RecordRow::governing(cx, &twin.node)? {
+            twins.push(twin.under(cx, &record)?);
+        }
+    }
+    Ok(twins)
+}
+
+/// Answers a read with the last values, and a failure for each that is unknown. Each message says how old the oldest of them is.
 pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
     let query = read::query(request)?;
     let wants_values = !sox::is_for_metadata(request);
@@ -279,22 +340,52 @@ pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
         done: true,
         ..Readout::default()
     };
-    let mut oldest = cx.now;
-    for of_node in fields(cx, &query.selection.nodes)?.chunk_by(|(left, _), (right, _)| left.node == right.node) {
-        let Some(rights) = provisioning::rights_at(cx, &query, &of_node[0].0.node)? else {
+    let (mut oldest, mut judge) = (cx.now, Judge::new(cx));
+    for twin in twins(cx, &query.selection.nodes)? {
+        let Some(rights) = provisioning::rights_at(cx, &query, &twin.node)? else {
             continue;
         };
-        for (field, received) in of_node {
-            if rights.has_field(field)
-                && query.selection.has_field(field)
-                && !(wants_values && field.timestamp.is_empty())
-            {
-                readout.fields.push(field.clone());
-                oldest = oldest.min(*received);
+        // The JSON of a failure has only its text.
+        let of_node = if twin.node.is_device() {
+            String::new()
+        } else {
+            format!(" of `{}`", twin.node.id)
+        };
+        let failure = |text| Failure {
+            node: twin.node.clone(),
+            timestamp: date_time(cx.now),
+            text,
+        };
+        for stored in twin
+            .fields
+            .iter()
+            .filter(|stored| query.selection.has_name(&stored.name))
+        {
+            let Entry {
+                field,
+                received,
+                unknown,
+            } = stored.entry(&twin.node, &mut judge)?;
+            if !rights.has_field(&field) || !query.selection.has_field(&field) {
+                continue;
+            }
+            if !wants_values || !field.timestamp.is_empty() {
+                readout.fields.push(field);
+                oldest = oldest.min(received);
+            } else if let Some(reason) = unknown {
+                readout
+                    .failures
+                    .push(failure(format!("`{}`{of_node} is unknown: {reason}", field.name)));
             }
         }
+        if twin.has_overflowed && query.selection.names.is_empty() {
+            readout
+                .failures
+                .push(failure(format!("the twin{of_node} has had no room for some fields")));
+        }
     }
-    if readout.fields.is_empty() {
+    drop(judge);
+    if readout.fields.is_empty() && (readout.failures.is_empty() || sox::is_request(request)) {
         return Err(asleep().with_text("the thing cannot be asked, and its twin has no such values"));
     }
     cx.count(Activity::Bridge("twin"));

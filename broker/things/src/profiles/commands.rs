@@ -1,6 +1,6 @@
 //! Commands: control of a thing with a profile becomes messages for its own clients, and its twin confirms it.
 
-use super::{BRIDGE, descriptions, nodes, of_thing};
+use super::{BRIDGE, descriptions, nodes, of_thing, sparkplug};
 use crate::Result;
 use crate::bridge::{asleep, commanded, control, twin};
 use crate::calls;
@@ -12,10 +12,11 @@ use heronry_broker_engine::engine::Activity;
 use heronry_broker_engine::engine::rights::Accounts;
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::peer::Deliver;
+use heronry_broker_engine::profiles::Command;
 use heronry_broker_engine::profiles::template::Bindings;
-use heronry_broker_engine::profiles::{Command, values};
 use heronry_broker_engine::rows::at_most;
 use heronry_mqtt::topic;
+use heronry_payload::templates::Runner;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::control::{SetRequest, parameter_error};
 use heronry_xmpp::xep::iot::{self, NodeRef, Selection};
@@ -30,7 +31,7 @@ pub(crate) fn actuate(
     mut call: CallRow,
     request: &Request,
 ) -> Result<()> {
-    let orders = orders(cx, &call, request)?;
+    let orders = orders(cx, &call, request, &Runner::new(cx.now))?;
     if orders.is_empty() || !orders.iter().all(|(.., command)| cx.listens(&command.topic)) {
         return match call.replied {
             _ if is_delta(cx, request) => Ok(()),
@@ -38,31 +39,40 @@ pub(crate) fn actuate(
             false => Err(asleep()),
         };
     }
-    let service = cx.engine.config().pubsub_service_of(cx.home.domain());
-    let service = service.ok_or_else(asleep)?;
     call.session = BRIDGE.into();
     call.store(cx)?;
-    let seconds = u32::try_from(cx.limits.answer_timeout.as_secs()).unwrap_or(u32::MAX);
     for (node, name, command) in &orders {
-        let message = Message {
-            topic: command.topic.clone(),
-            payload: command.payload.clone(),
-            qos: command.qos,
-            expiry: Some(seconds.max(1)),
-            ..Message::default()
-        };
-        let (topic, readers) = (
-            format!("{service}/{}", command.topic),
-            Accounts::of_shadow(true, [cx.home.as_str()]),
-        );
-        let shard = cx.engine.config().shard_of(&topic);
-        cx.caused
-            .told
-            .push((shard, Deliver::of_things(topic, message, readers, cx.now)));
+        send(cx, command)?;
         cx.note_commands(commanded::by_request(cx, request, node, std::slice::from_ref(name))?);
-        cx.count(Activity::Profile("sent"));
     }
     end_if_set(cx, &call, request, &orders)
+}
+
+/// Delivers a command to the thing's own clients.
+pub(super) fn send(cx: &mut Evaluation<'_>, command: &Command) -> Result<()> {
+    let service = cx
+        .engine
+        .config()
+        .pubsub_service_of(cx.home.domain())
+        .ok_or_else(asleep)?;
+    let seconds = u32::try_from(cx.limits.answer_timeout.as_secs()).unwrap_or(u32::MAX);
+    let message = Message {
+        topic: command.topic.clone(),
+        payload: command.payload.clone(),
+        qos: command.qos,
+        expiry: Some(seconds.max(1)),
+        ..Message::default()
+    };
+    let topic = format!("{service}/{}", command.topic);
+    let (shard, readers) = (
+        cx.engine.config().shard_of(&topic),
+        Accounts::of_shadow(true, [cx.home.as_str()]),
+    );
+    cx.caused
+        .told
+        .push((shard, Deliver::of_things(topic, message, readers, cx.now)));
+    cx.count(Activity::Profile("sent"));
+    Ok(())
 }
 
 /// The thing has subscribed to a filter. A call that waits is sent if it has a command for that, also once more.
@@ -72,7 +82,7 @@ pub(crate) fn resume(cx: &mut Evaluation<'_>, number: u32, filter: &str) -> Resu
         return Ok(());
     };
     let request = call.reopen(cx)?;
-    match orders(cx, &call, &request) {
+    match orders(cx, &call, &request, &Runner::new(cx.now)) {
         Ok(orders)
             if !orders
                 .iter()
@@ -87,10 +97,14 @@ pub(crate) fn resume(cx: &mut Evaluation<'_>, number: u32, filter: &str) -> Resu
 
 /// Ends the calls whose values the twin has now.
 pub(super) fn confirm(cx: &mut Evaluation<'_>) -> Result<()> {
+    let runner = Runner::new(cx.now);
     for call in calls::with_purpose(cx, Purpose::Set)? {
         let request = call.request()?;
         // A control that the thing no longer describes is left to its deadline.
-        if let Some(orders) = orders(cx, &call, &request).ok().filter(|_| !call.session.is_empty()) {
+        if let Some(orders) = orders(cx, &call, &request, &runner)
+            .ok()
+            .filter(|_| !call.session.is_empty())
+        {
             end_if_set(cx, &call, &request, &orders)?;
         }
     }
@@ -99,11 +113,13 @@ pub(super) fn confirm(cx: &mut Evaluation<'_>) -> Result<()> {
 
 fn end_if_set(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, orders: &[Order]) -> Result<()> {
     for of_node in orders.chunk_by(|one, other| one.0 == other.0) {
-        let fields = twin::fields(cx, std::slice::from_ref(&of_node[0].0))?;
+        let is_ordered = |field: &str| of_node.iter().any(|(_, name, _)| name == field);
+        let entries = twin::entries(cx, std::slice::from_ref(&of_node[0].0), is_ordered)?;
         let is_set = |(_, name, command): &Order| {
-            let field = fields.iter().find(|(field, _)| field.name == *name);
-            let has = |awaited| field.is_some_and(|(field, _)| values::are_equal(awaited, &field.value));
-            command.awaited.as_ref().is_none_or(has)
+            let entry = entries
+                .iter()
+                .find(|entry| entry.field.name == *name && entry.unknown.is_none());
+            command.awaited.is_none() || entry.is_some_and(|entry| command.is_confirmed_by(&entry.field.value))
         };
         if !of_node.iter().all(is_set) {
             return Ok(());
@@ -118,7 +134,7 @@ fn end_if_set(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, orders
 }
 
 /// The commands for the nodes and names that a call is allowed, node by node.
-fn orders(cx: &Evaluation<'_>, call: &CallRow, request: &Request) -> Result<Vec<Order>> {
+fn orders(cx: &Evaluation<'_>, call: &CallRow, request: &Request, runner: &Runner) -> Result<Vec<Order>> {
     let gone = || StanzaError::service_unavailable().with_text("the profile of the thing is not in the configuration");
     let (profile, thing) = of_thing(cx)?.ok_or_else(gone)?;
     let SetRequest {
@@ -143,9 +159,18 @@ fn orders(cx: &Evaluation<'_>, call: &CallRow, request: &Request) -> Result<Vec<
             key: "",
         };
         let is_known = node.is_device() || nodes::exists(cx, node)?;
+        let is_plain = *node == NodeRef::new(&*node.id);
+        let birth = (is_plain && profile.is_sparkplug)
+            .then(|| sparkplug::birth(cx, &node.id))
+            .transpose()?;
         for (name, value) in &parameters {
-            let command = match is_known.then(|| profile.mapping.command(bound, name, value)).flatten() {
-                None if *node == NodeRef::new(&*node.id) => descriptions::command(cx, profile, bound, (name, value))?,
+            let command = is_known
+                .then(|| profile.mapping.command(bound, (name, value), runner))
+                .flatten();
+            let command = match command.or_else(|| sparkplug::command(birth.as_ref()?, (name, value), cx.now)) {
+                None if is_plain && profile.discovery.is_some() => {
+                    descriptions::command(cx, bound, (name, value), runner)?
+                }
                 command => command,
             };
             let refusal = match command {
@@ -155,7 +180,7 @@ fn orders(cx: &Evaluation<'_>, call: &CallRow, request: &Request) -> Result<Vec<
                 }
                 // A desired value that no report meets would be sent again and again.
                 _ if is_delta(cx, request) => continue,
-                Some(Err(problem)) => iot::malformed(format!("`{name}` {problem}")),
+                Some(Err(problem)) => iot::malformed(super::clipped(&format!("`{name}` {problem}"))),
                 _ => StanzaError::item_not_found().with_text(format!("there is no such node, or no control `{name}`")),
             };
             let reason = parameter_error(request.generation, name, refusal.text.as_deref().unwrap_or_default());

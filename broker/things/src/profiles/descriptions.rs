@@ -1,78 +1,159 @@
 //! Descriptions: what a device has said about its own fields and controls, in discovery messages or Sparkplug births.
 
-use super::sparkplug::{self, Birth};
-use super::{Profile, discovery};
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message as _;
+
+use super::availability::Availability;
+use super::discovery::Subject;
 use crate::evaluation::Evaluation;
 use crate::index::{By, IndexTerm};
 use crate::row::Row;
 use crate::{Limits, Result};
+use heronry_broker_engine::levels;
 use heronry_broker_engine::profiles::mapping::Mapping;
 use heronry_broker_engine::profiles::template::Bindings;
-use heronry_broker_engine::profiles::{Command, Heard};
+use heronry_broker_engine::profiles::{Command, Heard, Said, Sent, Validity};
 use heronry_broker_engine::rows::Quota;
 use heronry_broker_engine::tables::Table;
+use heronry_payload::sparkplug::Birth;
+use heronry_payload::templates::Runner;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::iot::Value;
 
-/// A discovery message by its topic, or a birth by [`birth_key`].
+/// Descriptions that read one message.
+const READERS_MAX: usize = 1024;
+
+/// A discovery message by its topic, a birth, or an availability.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct DescriptionRow {
+    /// What a program without templates has made of a discovery message. It counts while there are no `entities`.
     #[prost(message, required, tag = "1")]
-    mapping: Mapping,
+    pub(super) former: Mapping,
     #[prost(message, required, tag = "2")]
-    birth: Birth,
+    pub(super) birth: Birth,
+    /// Programs below feature level 22 do not see them.
+    #[prost(message, repeated, tag = "3")]
+    pub(super) entities: Vec<Entity>,
+    /// When the birth came, in the shard's microseconds.
+    #[prost(uint64, tag = "4")]
+    pub(super) born: u64,
+    /// The birth no longer names data.
+    #[prost(bool, tag = "5")]
+    pub(super) is_dead: bool,
+    #[prost(message, optional, tag = "6")]
+    pub(super) availability: Option<Availability>,
+}
+
+/// A sensor, a switch or another part of a device.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Entity {
+    #[prost(message, required, tag = "1")]
+    pub(super) mapping: Mapping,
+    /// That of its values.
+    #[prost(message, required, tag = "2")]
+    pub(super) validity: Validity,
+    /// The names of its fields that cannot be read.
+    #[prost(string, repeated, tag = "3")]
+    pub(super) left_out: Vec<String>,
 }
 
 impl Row for DescriptionRow {
     const TABLE: Table = Table::ThingDescription;
 
     fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
-        let Mapping {
-            node,
-            reports,
-            controls,
-        } = &self.mapping;
-        let topics = reports.iter().flat_map(|report| &report.topics);
-        let controls = controls.iter().map(|control| control_term(home, node, &control.name));
-        topics.map(|topic| report_term(home, topic)).chain(controls).collect()
+        let mappings = self.entities.iter().map(|entity| &entity.mapping).chain([&self.former]);
+        let mappings = mappings.chain(self.availability.iter().flat_map(|it| &it.mapping));
+        let topics = mappings
+            .flat_map(|mapping| &mapping.reports)
+            .flat_map(|report| &report.topics);
+        let topics = topics.map(|topic| report_term(home, topic, topic.contains("${any}")));
+        let former = self
+            .former
+            .controls
+            .iter()
+            .map(|control| (&*self.former.node, &*control.name));
+        let names = self.entities.iter().flat_map(Entity::names).chain(former);
+        topics.chain(names.map(|name| name_term(home, name))).collect()
     }
 
     fn quota(&self, limits: &Limits) -> Option<Quota> {
         Some(Quota::new("descriptions of one account", "", limits.nodes_max))
     }
+
+    fn bytes_max(limits: &Limits) -> usize {
+        limits.row_bytes_max.max(limits.twin_bytes_max / 3)
+    }
 }
 
-/// Keeps a message that describes the thing, and reads one that it has described.
+impl DescriptionRow {
+    fn into_entities(mut self) -> Vec<Entity> {
+        if self.entities.is_empty() {
+            let readings = self.former.reports.iter_mut().flat_map(|report| &mut report.fields);
+            readings
+                .filter(|reading| reading.type_.is_empty())
+                .for_each(|reading| reading.type_ = "json".to_owned());
+            self.entities.push(Entity {
+                mapping: self.former,
+                ..Entity::default()
+            });
+        }
+        self.entities
+    }
+}
+
+impl Entity {
+    /// The node and the name of each field and control.
+    pub(super) fn names(&self) -> impl Iterator<Item = (&str, &str)> {
+        let Mapping {
+            node,
+            reports,
+            controls,
+        } = &self.mapping;
+        let fields = reports
+            .iter()
+            .flat_map(|report| &report.fields)
+            .map(|field| &field.name);
+        let names = fields
+            .chain(controls.iter().map(|control| &control.name))
+            .chain(&self.left_out);
+        names.map(move |name| (node.as_str(), name.as_str()))
+    }
+}
+
+/// Keeps a message below `prefix` that describes the thing, and reads one that it has described.
 pub(super) fn read(
     cx: &mut Evaluation<'_>,
-    (profile, name): (&Profile, &str),
-    (topic, payload): (&str, &[u8]),
+    (prefix, name): (&str, &str),
+    sent: &Sent<'_>,
     heard: &mut Heard,
 ) -> Result<()> {
-    if let Some(subject) = sparkplug::Subject::of(name, topic).filter(|_| profile.is_sparkplug) {
-        let key = cx.key::<DescriptionRow>(birth_key(subject.device));
-        let mut row: DescriptionRow = cx.get(&key)?.unwrap_or_default();
-        if let Err(problem) = subject.read(&mut row.birth, payload, heard) {
-            heard.unreadable(problem);
-        }
-        return replace(cx, &key, &row);
+    if let Some(subject) = Subject::of(prefix, name, sent.topic) {
+        return describe(cx, &subject, sent, heard);
     }
-    let Some(prefix) = &profile.discovery else {
-        return Ok(());
-    };
-    let Some(subject) = discovery::Subject::of(prefix, topic) else {
-        for mapping in found(cx, &report_term(&cx.home, topic), cx.limits.twin_fields_max)? {
-            mapping.read(name, (topic, payload), heard);
+    let mut keys = BTreeSet::new();
+    for has_wildcard in [false, true] {
+        let found = cx.find(&report_term(&cx.home, sent.topic, has_wildcard), &[], READERS_MAX + 1)?;
+        keys.extend(found.into_iter().map(|(_, key)| key));
+    }
+    let mut bytes = 0;
+    for (before, key) in keys.iter().enumerate() {
+        if before == READERS_MAX || bytes > cx.limits.twin_bytes_max {
+            heard.unreadable("too many entities have this topic".to_owned());
+            break;
         }
-        return Ok(());
-    };
-    let mapping = heard.check_size(payload);
-    match mapping.and_then(|()| subject.mapping(name, payload, &mut heard.problems)) {
-        Ok(mapping) => {
-            let birth = Birth::default();
-            replace(cx, &cx.key::<DescriptionRow>(topic), &DescriptionRow { mapping, birth })?;
+        let mut row: DescriptionRow = cx.get(key)?.unwrap_or_default();
+        bytes += row.encoded_len();
+        if let Some(availability) = row.availability.take() {
+            read_availability(cx, availability, sent)?;
         }
-        Err(problem) => heard.unreadable(problem),
+        for Entity { mapping, validity, .. } in row.into_entities() {
+            heard.validity = Validity {
+                source: heard.validity.source,
+                ..validity
+            };
+            mapping.read(name, sent, heard);
+        }
     }
     Ok(())
 }
@@ -80,51 +161,92 @@ pub(super) fn read(
 /// As [`Mapping::command`], for a control that the thing has described.
 pub(super) fn command(
     cx: &Evaluation<'_>,
-    profile: &Profile,
     thing: Bindings<'_>,
     (name, value): (&str, &Value),
+    runner: &Runner,
 ) -> Result<Option<std::result::Result<Command, String>>> {
-    if profile.is_sparkplug
-        && let Some(row) = cx.get::<DescriptionRow>(&cx.key::<DescriptionRow>(birth_key(thing.node)))?
-    {
-        return Ok(row.birth.command(name, value, cx.now));
-    }
-    if profile.discovery.is_none() {
+    let Some((_, key)) = cx.find(&name_term(&cx.home, (thing.node, name)), &[], 1)?.pop() else {
         return Ok(None);
+    };
+    let entities = cx.get::<DescriptionRow>(&key)?.unwrap_or_default().into_entities();
+    Ok(entities
+        .iter()
+        .find_map(|entity| entity.mapping.command(thing, (name, value), runner)))
+}
+
+/// Replaces a description. Fields that only the former one has leave the twin.
+fn describe(cx: &mut Evaluation<'_>, subject: &Subject<'_>, sent: &Sent<'_>, heard: &mut Heard) -> Result<()> {
+    let key = cx.key::<DescriptionRow>(sent.topic);
+    let is_taken = |name: (&str, &str)| {
+        cx.find(&name_term(&cx.home, name), &[], 2)
+            .is_ok_and(|found| found.iter().any(|(_, other)| *other != key))
+    };
+    let mut topics = BTreeMap::new();
+    let entities = match subject.entities(
+        sent,
+        (&is_taken, DescriptionRow::bytes_max(cx.limits)),
+        &mut topics,
+        heard,
+    ) {
+        Ok(entities) => entities,
+        Err(problem) => {
+            heard.unreadable(problem);
+            return Ok(());
+        }
+    };
+    let old: DescriptionRow = cx.get(&key)?.unwrap_or_default();
+    let former = match cx.engine.feature_level() < levels::RUN_TEMPLATES {
+        true => old.former.clone(),
+        false => Mapping::default(),
+    };
+    let old = old.into_entities();
+    let [had, has] = [&old, &entities].map(|all| BTreeSet::from_iter(all.iter().flat_map(Entity::names)));
+    had.difference(&has)
+        .for_each(|name| heard.mark(*name, Said::Gone, false));
+    for id in BTreeSet::from_iter(old.iter().flat_map(|entity| &entity.validity.availabilities)) {
+        if topics.remove(id).is_none() {
+            Availability::release(cx, *id)?;
+        }
     }
-    let mapping = found(cx, &control_term(&cx.home, thing.node, name), 1)?.pop();
-    Ok(mapping.and_then(|mapping| mapping.command(thing, name, value)))
-}
-
-/// Whether the birth of an edge node, or of one of its devices, takes commands at this topic.
-pub(super) fn is_born_at(cx: &Evaluation<'_>, device: &str, topic: &str) -> Result<bool> {
-    let row = cx.get::<DescriptionRow>(&cx.key::<DescriptionRow>(birth_key(device)))?;
-    Ok(row.is_some_and(|row| row.birth.topic == topic))
-}
-
-/// A description without content has no row.
-fn replace(cx: &mut Evaluation<'_>, key: &heronry_rows::Key, row: &DescriptionRow) -> Result<()> {
-    match row.mapping.reports.is_empty() && row.mapping.controls.is_empty() && row.birth == Birth::default() {
-        true => cx.delete::<DescriptionRow>(key),
-        false => cx.put(key, row),
+    for (id, mapping) in topics {
+        Availability::hold(cx, id, mapping)?;
+    }
+    match has.is_empty() {
+        true => cx.delete::<DescriptionRow>(&key),
+        false => cx.put(
+            &key,
+            &DescriptionRow {
+                former,
+                entities,
+                ..DescriptionRow::default()
+            },
+        ),
     }
 }
 
-fn found(cx: &Evaluation<'_>, term: &IndexTerm, limit: usize) -> Result<Vec<Mapping>> {
-    let keys = cx.find(term, &[], limit)?.into_iter();
-    keys.map(|(_, key)| Ok(cx.existing::<DescriptionRow>(&key)?.mapping))
-        .collect()
+/// As in Home Assistant, a payload that is neither of the two words says nothing.
+fn read_availability(cx: &mut Evaluation<'_>, mut availability: Availability, sent: &Sent<'_>) -> Result<()> {
+    let (Some(mapping), mut heard) = (&availability.mapping, Heard::default()) else {
+        return Ok(());
+    };
+    mapping.read("", sent, &mut heard);
+    let Some(is_online) = heard.updates.pop().and_then(|update| update.field.value.boolean()) else {
+        return Ok(());
+    };
+    let id = Availability::id_of(mapping);
+    (availability.is_offline, availability.at) = (!is_online, cx.now);
+    availability.note(cx, id)
 }
 
-/// No topic has a `#`.
-fn birth_key(device: &str) -> String {
-    format!("#{device}")
+/// A filter with wildcards is found by its last level.
+fn report_term(home: &BareJid, topic: &str, has_wildcard: bool) -> IndexTerm {
+    let term = IndexTerm::new(By::Report).text(home.as_str());
+    match has_wildcard {
+        true => term.text("+").text(topic.rsplit('/').next().unwrap_or_default()),
+        false => term.text(topic),
+    }
 }
 
-fn report_term(home: &BareJid, topic: &str) -> IndexTerm {
-    IndexTerm::new(By::Report).text(home.as_str()).text(topic)
-}
-
-fn control_term(home: &BareJid, node: &str, name: &str) -> IndexTerm {
+fn name_term(home: &BareJid, (node, name): (&str, &str)) -> IndexTerm {
     IndexTerm::new(By::Control).text(home.as_str()).text(node).text(name)
 }

@@ -2,8 +2,9 @@
 //! (`docs/decisions/0046-profiles.md`).
 //!
 //! [`Profile`] has the mapping. A device that describes itself, by `discovery` or in `sparkplug`, has `descriptions` as rows. `commands`
-//! go to the device, and `nodes` lists the devices behind it.
+//! go to the device, `availability` says whether its values still hold, and `nodes` lists the devices behind it.
 
+pub(super) mod availability;
 pub(super) mod commands;
 pub(super) mod descriptions;
 mod discovery;
@@ -22,7 +23,7 @@ use heronry_broker_engine::engine::account::management::AccountRow;
 use heronry_broker_engine::engine::rights::{Content, Denial, Facts, Party, may_read};
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::fleet::FleetRow;
-use heronry_broker_engine::profiles::{Heard, sparkplug_command};
+use heronry_broker_engine::profiles::{Heard, Sent, sparkplug_command};
 use heronry_broker_pubsub::topic::rows::fleet_key;
 use heronry_mqtt::topic;
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -32,6 +33,7 @@ use heronry_xmpp::xep::iot::json::NAME_BYTES_MAX;
 use heronry_xmpp::xep::iot::provisioning::{Action, Query};
 use heronry_xmpp::xep::iot::{self, Field, FieldTypes, NodeRef, Selection, Value};
 use heronry_xmpp::xml::are_chars;
+use sha2::{Digest, Sha256};
 
 /// The `bridge` of a device that has a profile.
 pub(super) const BRIDGE: &str = "profile";
@@ -40,7 +42,7 @@ pub(super) const BRIDGE: &str = "profile";
 const UNREADABLE: &str = "Unreadable";
 const LAST_UNREADABLE: &str = "LastUnreadable";
 
-/// Characters of [`LAST_UNREADABLE`].
+/// Characters of [`LAST_UNREADABLE`], and of the reason why a value is unknown.
 const PROBLEM_CHARS_MAX: usize = 256;
 
 /// The profile that an account has chosen.
@@ -91,41 +93,81 @@ pub(super) fn accept(cx: &mut Evaluation<'_>, profile: &str, name: Option<&str>)
     notices::withdraw(cx, &NodeRef::default())
 }
 
-/// Puts a message that the home's account has published into its twin.
-pub(super) fn published(cx: &mut Evaluation<'_>, message: &Message) -> Result<()> {
+/// Puts a message that the home's account has published into its twin. If that has failed, it is repeated with the
+/// `failure` in place of the payload, so that no former value passes for the new one.
+pub(super) fn published(cx: &mut Evaluation<'_>, message: &Message, failure: Option<&str>) -> Result<()> {
     let Some((profile, name)) = of_thing(cx)? else {
         return Ok(());
     };
     let mut heard = Heard {
-        fields: Vec::new(),
-        problems: Vec::new(),
         timestamp: date_time(cx.now),
-        bytes_max: cx.limits.row_bytes_max,
+        ..Heard::default()
     };
-    let sent = (message.topic.as_str(), &message.payload[..]);
-    profile.mapping.read(&name, sent, &mut heard);
-    descriptions::read(cx, (profile, &name), sent, &mut heard)?;
-    if !heard.fields.is_empty() {
-        twin::update(cx, &heard.fields)?;
-        cx.count(Activity::Profile("read"));
+    heard.validity.source = digest(message.topic.as_bytes()) as u32;
+    let reader = cx.engine.config().reader_at(cx.home.domain(), &message.topic);
+    let mut sent = Sent::new(
+        &message.topic,
+        &message.payload,
+        reader,
+        cx.now,
+        cx.limits.row_bytes_max,
+    );
+    if let Some(failure) = failure {
+        sent.payload = Err(failure.to_owned());
+    }
+    profile.mapping.read(&name, &sent, &mut heard);
+    if profile.is_sparkplug {
+        sparkplug::read(cx, &name, &sent, &mut heard)?;
+    }
+    if let Some(prefix) = &profile.discovery {
+        descriptions::read(cx, (prefix, &name), &sent, &mut heard)?;
+    }
+    if !heard.updates.is_empty() || !heard.sweeps.is_empty() {
+        if !heard.updates.is_empty() {
+            cx.count(Activity::Profile("read"));
+        }
+        match twin::report(cx, &heard.sweeps, heard.updates)? {
+            0 => {}
+            dropped => heard.problems.push(format!(
+                "{dropped} fields are beyond `limits.things.twin_fields_max` or `twin_bytes_max`"
+            )),
+        }
         commands::confirm(cx)?;
     }
     note_unreadable(cx, &message.topic, &heard.problems)
+}
+
+/// Whether the field of this name is the service's own.
+pub(super) fn is_status(name: &str) -> bool {
+    name == UNREADABLE || name == LAST_UNREADABLE
+}
+
+/// A problem, which may quote a device, as a twin can keep it.
+pub(super) fn clipped(problem: &str) -> String {
+    problem
+        .chars()
+        .filter(|c| are_chars(c.encode_utf8(&mut [0; 4])))
+        .take(PROBLEM_CHARS_MAX)
+        .collect()
+}
+
+/// A number for some bytes, which is the same in every program.
+pub(super) fn digest(bytes: &[u8]) -> u64 {
+    Sha256::digest(bytes)
+        .first_chunk()
+        .map_or(0, |first| u64::from_be_bytes(*first))
 }
 
 /// Counts the problems of a message in the twin, and shows the last one there.
 pub(super) fn note_unreadable(cx: &mut Evaluation<'_>, topic: &str, problems: &[String]) -> Result<()> {
     let Some(last) = problems.last() else { return Ok(()) };
     problems.iter().for_each(|_| cx.count(Activity::Profile("unreadable")));
-    let known = twin::fields(cx, &[NodeRef::default()])?;
-    let before = known.iter().find(|(field, _)| field.name == UNREADABLE);
-    let before = before.and_then(|(field, _)| field.value.text.parse::<i64>().ok());
+    let before = twin::entries(cx, &[NodeRef::default()], |name| name == UNREADABLE)?.pop();
+    let before = before.and_then(|entry| entry.field.value.text.parse::<i64>().ok());
     let count = before.unwrap_or_default().saturating_add(problems.len() as i64);
-    let last = format!("{topic}: {last}");
-    let last = last.chars().filter(|c| are_chars(c.encode_utf8(&mut [0; 4])));
-    let last = String::from_iter(last.take(PROBLEM_CHARS_MAX));
+    let last = clipped(&format!("{topic}: {last}"));
     let fields = [(UNREADABLE, Value::from(count)), (LAST_UNREADABLE, last.into())].map(|(name, value)| Field {
-        types: FieldTypes::STATUS,
+        types: FieldTypes::STATUS.or(FieldTypes::MOMENTARY),
         ..Field::momentary(name, value, date_time(cx.now))
     });
     twin::update_if_room(cx, &fields)
@@ -166,7 +208,7 @@ pub(super) fn command_denial(cx: &Evaluation<'_>, publisher: &BareJid, topic: &s
     let is_own = profile.commanded_name(topic) == Some(&*name)
         && match sparkplug_command(topic).filter(|_| profile.is_sparkplug) {
             // Another group may have an edge node of the same name.
-            Some((_, device)) => descriptions::is_born_at(cx, device, topic)?,
+            Some((_, device)) => sparkplug::is_born_at(cx, device, topic)?,
             None => true,
         };
     if !is_own {

@@ -1,280 +1,265 @@
-//! Sparkplug B: births name the metrics of an edge node and of its devices, data messages have their values, and NCMD
-//! and DCMD set them. Sections cited are those of Sparkplug 3.0.
+//! Sparkplug B: the service is a host application for the edge node that is the thing. Births name its metrics and those
+//! of its devices, data messages have their values, and NCMD and DCMD set them. Sections cited are those of Sparkplug 3.0.
 
-use prost::Message as _;
+use serde_json::Value as Json;
 
+use super::availability::{Availability, OFFLINE};
+use super::commands;
+use super::descriptions::DescriptionRow;
+use crate::Result;
+use crate::evaluation::Evaluation;
+use heronry_broker_engine::engine::Activity;
+use heronry_broker_engine::levels;
 use heronry_broker_engine::profiles::values::Form;
-use heronry_broker_engine::profiles::{Command, Heard};
-use heronry_xmpp::xep::date_time::date_time;
-use heronry_xmpp::xep::iot::{Value, ValueType};
+use heronry_broker_engine::profiles::{Command, Heard, Said, Sent, Sweep};
+use heronry_payload::sparkplug::{Birth, Declared, Kind, Payload, Topic, is_protocol, type_name};
+use heronry_rows::Key;
+use heronry_xmpp::xep::date_time::{date_time, parse_date_time};
+use heronry_xmpp::xep::iot::{FieldTypes, Value, ValueType};
 
 /// The field that births set and deaths clear.
 const ONLINE: &str = "Online";
 
+/// The id of the [`Availability`] that is the session of the edge node.
+const SESSION: u64 = 0;
+
 /// The year 10000, in milliseconds.
 const TIME_MAX: u64 = 253_402_300_800_000;
 
-/// §6.4.5, without the members that are not used, as the messages below.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Payload {
-    #[prost(uint64, optional, tag = "1")]
-    timestamp: Option<u64>,
-    #[prost(message, repeated, tag = "2")]
-    metrics: Vec<Metric>,
-}
-
-/// §6.4.6.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Metric {
-    #[prost(string, optional, tag = "1")]
-    name: Option<String>,
-    #[prost(uint64, optional, tag = "2")]
-    alias: Option<u64>,
-    #[prost(uint64, optional, tag = "3")]
-    timestamp: Option<u64>,
-    #[prost(uint32, optional, tag = "4")]
-    datatype: Option<u32>,
-    #[prost(bool, tag = "5")]
-    is_historical: bool,
-    #[prost(bool, tag = "7")]
-    is_null: bool,
-    #[prost(message, optional, tag = "9")]
-    properties: Option<Properties>,
-    #[prost(oneof = "Scalar", tags = "10, 11, 12, 13, 14, 15")]
-    value: Option<Scalar>,
-}
-
-#[derive(Clone, PartialEq, prost::Oneof)]
-enum Scalar {
-    /// `uint32` in the schema; some encoders extend the sign of a negative number to 64 bits.
-    #[prost(uint64, tag = "10")]
-    Int(u64),
-    #[prost(uint64, tag = "11")]
-    Long(u64),
-    #[prost(float, tag = "12")]
-    Float(f32),
-    #[prost(double, tag = "13")]
-    Double(f64),
-    #[prost(bool, tag = "14")]
-    Boolean(bool),
-    #[prost(string, tag = "15")]
-    Text(String),
-}
-
-/// §6.4.8.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Properties {
-    #[prost(string, repeated, tag = "1")]
-    keys: Vec<String>,
-    #[prost(message, repeated, tag = "2")]
-    values: Vec<Property>,
-}
-
-/// §6.4.9.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Property {
-    #[prost(bool, tag = "7")]
-    boolean: bool,
-    #[prost(string, tag = "8")]
-    text: String,
-}
-
-/// What the last birth of an edge node or a device has said.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Birth {
-    /// The topic of its commands.
-    #[prost(string, tag = "1")]
-    pub(super) topic: String,
-    #[prost(message, repeated, tag = "2")]
-    metrics: Vec<Declared>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Declared {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(uint64, optional, tag = "2")]
-    alias: Option<u64>,
-    /// §6.4.16.
-    #[prost(uint32, tag = "3")]
-    datatype: u32,
-    #[prost(string, tag = "4")]
-    unit: String,
-    #[prost(bool, tag = "5")]
-    is_read_only: bool,
-}
-
-/// The topic of a birth, a death or data (§4.1).
-pub(super) struct Subject<'a> {
-    group: &'a str,
-    /// Without its first letter.
-    kind: &'a str,
-    edge: &'a str,
-    /// Empty for the edge node itself.
-    pub(super) device: &'a str,
-}
-
-impl<'a> Subject<'a> {
-    /// Reads a topic of the edge node with this name, in any group.
-    pub(super) fn of(name: &str, topic: &'a str) -> Option<Self> {
-        let (group, kind, edge, device) = match topic.strip_prefix("spBv1.0/")?.split('/').collect::<Vec<_>>()[..] {
-            [group, kind, edge] => (group, kind.strip_prefix('N')?, edge, ""),
-            [group, kind, edge, device] if !device.is_empty() => (group, kind.strip_prefix('D')?, edge, device),
-            _ => return None,
-        };
-        (edge == name && matches!(kind, "BIRTH" | "DATA" | "DEATH")).then_some(Self {
-            group,
-            kind,
-            edge,
-            device,
-        })
+/// Reads a message of the edge node with this name, in any group.
+pub(super) fn read(cx: &mut Evaluation<'_>, name: &str, sent: &Sent<'_>, heard: &mut Heard) -> Result<()> {
+    let Some(topic) = Topic::parse(sent.topic).filter(|topic| topic.edge == name && topic.kind != Kind::Command) else {
+        return Ok(());
+    };
+    let payload = sent
+        .payload
+        .clone()
+        .and_then(Payload::decode)
+        .map_err(|problem| heard.unreadable(problem))
+        .ok();
+    let mut session = Availability::load(cx, SESSION)?;
+    if !follow(&mut session, &topic, payload.as_ref(), cx.now, heard) {
+        return Ok(());
     }
+    heard.validity.availabilities = vec![SESSION];
+    let key = key(cx, topic.device);
+    let mut row: DescriptionRow = cx.get(&key)?.unwrap_or_default();
+    let is_alive =
+        !row.is_dead && !session.is_offline && row.born >= session.born && row.birth.topic == topic.of_commands();
+    let mut sweep = |sweep| heard.sweeps.push((topic.device.to_owned(), sweep));
+    let is_understood = match (topic.kind, &payload) {
+        (Kind::Birth, Some(payload)) => {
+            // §5.16: it has all metrics that there are.
+            sweep(Sweep::Gone);
+            (row.birth, row.born, row.is_dead) = (Birth::of(&topic, payload), cx.now, false);
+            cx.put(&key, &row)?;
+            add_metrics(topic.device, payload, &row.birth, heard);
+            !session.is_offline
+        }
+        (Kind::Data, Some(payload)) if is_alive => add_metrics(topic.device, payload, &row.birth, heard),
+        (Kind::Data, _) => {
+            sweep(Sweep::Unknown("a later message could not be read"));
+            if payload.is_some() {
+                heard.unreadable("no birth has named its metrics".to_owned());
+            }
+            false
+        }
+        // §5.5, §5.7: a death makes all metrics stale. After a birth that cannot be read, an alias may be another metric's.
+        (kind, _) => {
+            sweep(Sweep::Unknown(if kind == Kind::Death {
+                OFFLINE
+            } else {
+                "its birth could not be read"
+            }));
+            // An older program would not take that back at the next birth.
+            if !row.birth.topic.is_empty() && cx.engine.feature_level() >= levels::RUN_TEMPLATES {
+                cx.put(&key, &DescriptionRow { is_dead: true, ..row })?;
+            }
+            true
+        }
+    };
+    if topic.kind != Kind::Data {
+        heard.validity.is_presence = true;
+        heard.add(
+            (topic.device, ONLINE),
+            Ok(Some((topic.kind != Kind::Death).into())),
+            "",
+            false,
+        );
+    }
+    if topic.kind != Kind::Death && (!is_understood || session.missed > 0) {
+        ask_for_rebirth(cx, &mut session, topic)?;
+    }
+    session.note(cx, SESSION)
+}
 
-    /// Adds the fields of a message. A birth replaces the former one.
-    pub(super) fn read(&self, birth: &mut Birth, payload: &[u8], heard: &mut Heard) -> Result<(), String> {
-        heard.check_size(payload)?;
-        let payload = Payload::decode(payload).map_err(|_| "the payload is no Sparkplug B")?;
-        if self.kind != "DATA" {
-            let is_online = Ok(Some((self.kind == "BIRTH").into()));
-            heard.add((self.device, ONLINE), is_online, "", false);
+/// The last birth of a device, or of the edge node itself; empty if there was none.
+pub(super) fn birth(cx: &Evaluation<'_>, device: &str) -> Result<Birth> {
+    Ok(cx.get::<DescriptionRow>(&key(cx, device))?.unwrap_or_default().birth)
+}
+
+/// Whether that birth takes commands at this topic.
+pub(super) fn is_born_at(cx: &Evaluation<'_>, device: &str, topic: &str) -> Result<bool> {
+    Ok(birth(cx, device)?.topic == topic)
+}
+
+/// The command that sets a metric, if there is such a one. The error is a clause about the value.
+pub(super) fn command(
+    birth: &Birth,
+    (name, value): (&str, &Value),
+    now: u64,
+) -> Option<std::result::Result<Command, String>> {
+    let declared = birth
+        .metrics
+        .iter()
+        .find(|declared| field_name(declared) == name && !declared.is_read_only)?;
+    Some(declared.command(&value.text, now / 1000).map(|(payload, set)| {
+        Command {
+            topic: birth.topic.clone(),
+            payload: payload.into(),
+            qos: 0,
+            awaited: value_of(&set, declared.datatype)
+                .ok()
+                .flatten()
+                .filter(|_| !is_protocol(name)),
+            tolerance: 0.0,
         }
-        match self.kind {
-            "DEATH" => return Ok(()),
-            "BIRTH" => *birth = self.birth(&payload),
-            _ => {}
+    }))
+}
+
+/// Takes a message into the session of its edge node. Returns whether it belongs to that.
+fn follow(
+    session: &mut Availability,
+    topic: &Topic<'_>,
+    payload: Option<&Payload>,
+    now: u64,
+    heard: &mut Heard,
+) -> bool {
+    let (seq, bd_seq) = (payload.and_then(|it| it.seq), payload.and_then(Payload::bd_seq));
+    match (topic.kind, topic.device) {
+        (Kind::Birth, "") => {
+            (session.is_offline, session.at, session.born, session.missed) = (false, now, now, 0);
+            (session.group, session.bd_seq) = (topic.group.to_owned(), bd_seq);
         }
-        // Devices send metrics in the order of their birth, mostly.
-        let mut next = 0;
-        for metric in payload.metrics.iter().filter(|metric| !metric.is_historical) {
-            let is_it = |at: &usize| match (&metric.name, &birth.metrics[*at]) {
-                (Some(name), declared) if !name.is_empty() => *name == declared.name,
-                (_, declared) => metric.alias.is_some() && metric.alias == declared.alias,
-            };
-            let Some(at) = (next..birth.metrics.len()).chain(0..next).find(is_it) else {
-                let name = metric.name.clone().unwrap_or_else(|| metric.alias().to_string());
-                return Err(format!("no birth has named the metric `{name}`"));
-            };
-            let declared = &birth.metrics[at];
-            next = at + 1;
-            if let Some(scalar) = metric.value.as_ref().filter(|_| !metric.is_null && declared.is_field()) {
-                let (name, value) = ((self.device, declared.name.as_str()), declared.value(scalar));
-                let at = metric.timestamp.or(payload.timestamp).filter(|at| *at < TIME_MAX);
-                if let (Some(field), Some(at)) = (heard.add(name, value, &declared.unit, !declared.is_read_only), at) {
-                    field.timestamp = date_time(at * 1000);
-                }
+        _ if session.born > 0 && session.group != topic.group => {
+            heard.unreadable(format!("the edge node was born in the group `{}`", session.group));
+            return false;
+        }
+        // §5.5: the will of a former connection.
+        (Kind::Death, "") if bd_seq.zip(session.bd_seq).is_some_and(|(died, born)| died != born) => return false,
+        (Kind::Death, "") => (session.is_offline, session.at) = (true, now),
+        // §5.9. A publisher's messages keep their order here, so there is nothing to wait for.
+        _ => {
+            if let Some((seq, last)) = seq
+                .zip(session.seq)
+                .filter(|(seq, last)| seq.wrapping_sub(*last) % 256 > 1)
+            {
+                heard.unreadable(format!("the message {seq} follows the message {last}"));
+                (session.missed, session.at) = (now, session.at.max(1));
             }
         }
-        Ok(())
     }
+    session.seq = seq;
+    true
+}
 
-    fn birth(&self, payload: &Payload) -> Birth {
-        let metrics = payload.metrics.iter().map(|metric| {
-            let property = |name: &str| {
-                let Properties { keys, values } = metric.properties.as_ref()?;
-                values.get(keys.iter().position(|key| key == name)?)
-            };
-            Declared {
-                name: metric.name().to_owned(),
-                alias: metric.alias,
-                datatype: metric.datatype(),
-                unit: property("engUnit").map(|unit| unit.text.clone()).unwrap_or_default(),
-                is_read_only: property("readOnly").is_some_and(|flag| flag.boolean),
+/// §5.17, once in `limits.things.answer_timeout`.
+fn ask_for_rebirth(cx: &mut Evaluation<'_>, session: &mut Availability, topic: Topic<'_>) -> Result<()> {
+    let node = Birth {
+        topic: Topic { device: "", ..topic }.of_commands(),
+        metrics: vec![Declared::rebirth()],
+    };
+    if session.asked_until <= cx.now
+        && cx.engine.feature_level() >= levels::RUN_TEMPLATES
+        && cx.listens(&node.topic)
+        && let Some(Ok(command)) = command(&node, (&node.metrics[0].name, &true.into()), cx.now)
+    {
+        session.asked_until = cx.after(cx.limits.answer_timeout);
+        cx.count(Activity::Profile("rebirth"));
+        commands::send(cx, &command)?;
+    }
+    Ok(())
+}
+
+/// Returns whether the birth has named all of them.
+fn add_metrics(device: &str, payload: &Payload, birth: &Birth, heard: &mut Heard) -> bool {
+    let mut are_named = true;
+    for metric in payload.metrics(Some(birth)) {
+        let Some(declared) = metric.declared.and_then(|at| birth.metrics.get(at)) else {
+            let name = metric
+                .name
+                .unwrap_or_else(|| metric.alias.unwrap_or_default().to_string());
+            heard.unreadable(format!("no birth has named the metric `{name}`"));
+            // If the birth has the alias twice, either metric may have changed.
+            for declared in birth
+                .metrics
+                .iter()
+                .take_while(|_| are_named)
+                .filter(|it| it.alias.is_some() && it.alias == metric.alias)
+            {
+                heard.mark(
+                    (device, field_name(declared)),
+                    Said::Unknown("another metric has its alias".to_owned()),
+                    false,
+                );
             }
-        });
-        let Self { group, edge, .. } = self;
-        Birth {
-            topic: match self.device {
-                "" => format!("spBv1.0/{group}/NCMD/{edge}"),
-                device => format!("spBv1.0/{group}/DCMD/{edge}/{device}"),
-            },
-            metrics: metrics.collect(),
+            are_named = false;
+            continue;
+        };
+        if is_protocol(&declared.name) {
+            continue;
+        }
+        let value = metric.value.and_then(|json| value_of(&json, metric.datatype));
+        let Some(update) = heard.add(
+            (device, field_name(declared)),
+            value,
+            &declared.unit,
+            !declared.is_read_only,
+        ) else {
+            continue;
+        };
+        match metric.bad_quality {
+            Some(code) => update.said = Said::Unknown(format!("its quality is {code}")),
+            None if update.said == Said::Nothing => update.said = Said::Unknown("it is null".to_owned()),
+            None => {}
+        }
+        if let Some(at) = metric.time.filter(|at| *at < TIME_MAX) {
+            update.field.timestamp = date_time(at * 1000);
+        }
+        // A twin does not keep it, but a stream of reports does.
+        if metric.is_historical {
+            update.field.types = FieldTypes::HISTORICAL;
         }
     }
+    are_named
 }
 
-impl Birth {
-    /// The command that sets a metric, if there is such a one. The error is a clause about the value.
-    pub(super) fn command(&self, name: &str, value: &Value, now: u64) -> Option<Result<Command, String>> {
-        let mut metrics = self.metrics.iter();
-        let declared = metrics.find(|declared| declared.name == name && !declared.is_read_only)?;
-        let command = |scalar: Scalar| {
-            let awaited = declared.value(&scalar).ok().flatten().filter(|_| declared.is_field());
-            let timestamp = Some(now / 1000);
-            // §6.4.6: an alias replaces the name. A rebirth is asked for by name (§5.15).
-            let alias = declared.alias.filter(|_| declared.is_field());
-            let metrics = vec![Metric {
-                name: alias.is_none().then(|| name.to_owned()),
-                alias,
-                timestamp,
-                datatype: Some(declared.datatype),
-                value: Some(scalar),
-                ..Metric::default()
-            }];
-            Command {
-                topic: self.topic.clone(),
-                payload: Payload { timestamp, metrics }.encode_to_vec().into(),
-                qos: 0,
-                awaited,
-            }
-        };
-        let scalar = declared.scalar(value);
-        Some(
-            scalar
-                .map(command)
-                .ok_or_else(|| "is no value of the metric's data type".to_owned()),
-        )
+fn field_name(declared: &Declared) -> &str {
+    if declared.name == ONLINE {
+        "Metrics/Online"
+    } else {
+        &declared.name
     }
 }
 
-impl Declared {
-    /// Whether it is a value of the device, and not a part of the protocol.
-    fn is_field(&self) -> bool {
-        self.name != "bdSeq" && !self.name.starts_with("Node Control/") && !self.name.starts_with("Device Control/")
-    }
+fn value_of(json: &Json, datatype: u32) -> std::result::Result<Option<Value>, String> {
+    Ok(match (type_name(datatype), json) {
+        (Some("DateTime"), Json::String(time)) => {
+            parse_date_time(time).map(|at| Value::new(ValueType::DateTime, date_time(at)))
+        }
+        (Some("Int8" | "Int16" | "Int32"), _) if json.is_i64() => Some(Value::new(ValueType::Int, json)),
+        _ if json.is_i64() => json.as_i64().map(Value::from),
+        // A larger one keeps its exponent, and does not pass for an integer.
+        _ if json.as_f64().is_some_and(|number| number.abs() < 1e15) => json.as_f64().map(Value::from),
+        _ => Form {
+            type_: "json",
+            ..Form::default()
+        }
+        .read(json)?,
+    })
+}
 
-    fn value(&self, scalar: &Scalar) -> Result<Option<Value>, String> {
-        let as_type = |type_, text: &str| {
-            let form = Form {
-                type_,
-                ..Form::default()
-            };
-            form.read_text(text)
-        };
-        let whole = match *scalar {
-            Scalar::Int(whole) | Scalar::Long(whole) => whole,
-            Scalar::Float(number) => return as_type("number", &number.to_string()),
-            Scalar::Double(number) => return as_type("number", &number.to_string()),
-            Scalar::Boolean(flag) => return Ok(Some(flag.into())),
-            Scalar::Text(ref text) => return as_type("string", text),
-        };
-        Ok(Some(match self.datatype {
-            1 => i32::from(whole as i8).into(),
-            2 => i32::from(whole as i16).into(),
-            3 => (whole as i32).into(),
-            4 => (whole as i64).into(),
-            13 if whole < TIME_MAX => Value::new(ValueType::DateTime, date_time(whole * 1000)),
-            _ => i64::try_from(whole).map_or_else(|_| Value::new(ValueType::Number, whole), Value::from),
-        }))
-    }
-
-    fn scalar(&self, value: &Value) -> Option<Scalar> {
-        let text = value.text.trim();
-        let whole = text.strip_suffix(".0").unwrap_or(text);
-        let signed = |number: i32| Scalar::Int(number.cast_unsigned().into());
-        Some(match self.datatype {
-            1 => signed(whole.parse::<i8>().ok()?.into()),
-            2 => signed(whole.parse::<i16>().ok()?.into()),
-            3 => signed(whole.parse().ok()?),
-            4 => Scalar::Long(whole.parse::<i64>().ok()?.cast_unsigned()),
-            5 => Scalar::Int(whole.parse::<u8>().ok()?.into()),
-            6 => Scalar::Int(whole.parse::<u16>().ok()?.into()),
-            7 => Scalar::Int(whole.parse::<u32>().ok()?.into()),
-            8 => Scalar::Long(whole.parse().ok()?),
-            9 => Scalar::Float(text.parse().ok().filter(|number: &f32| number.is_finite())?),
-            10 => Scalar::Double(text.parse().ok().filter(|number: &f64| number.is_finite())?),
-            11 => Scalar::Boolean(value.boolean()?),
-            12 | 14 | 15 => Scalar::Text(value.text.clone()),
-            _ => return None,
-        })
-    }
+/// No topic has a `#`.
+fn key(cx: &Evaluation<'_>, device: &str) -> Key {
+    cx.key::<DescriptionRow>(format!("#{device}"))
 }

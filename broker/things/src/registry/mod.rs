@@ -116,7 +116,7 @@ pub(super) fn claim(cx: &mut Evaluation<'_>, request: &Request, key: &Key) -> Re
         let device = cx.device()?;
         if device.changed_hands != 0 || (device.has_released_node && !record.node.is_device()) {
             // It may have been reported in the former owner's home.
-            cx.delete::<TwinRow>(&cx.key::<TwinRow>(node_key(&record.node)))?;
+            TwinRow::delete(cx, &record.node)?;
         }
         record.owner = request.sender.as_str().to_owned();
         record.claimed_in = request.generation as u32;
@@ -231,7 +231,7 @@ fn note_release(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<()> {
 
 /// The next owner inherits no rules, questions or values.
 fn forget_owner(cx: &mut Evaluation<'_>, node: &NodeRef) -> Result<()> {
-    cx.delete::<TwinRow>(&cx.key::<TwinRow>(node_key(node)))?;
+    TwinRow::delete(cx, node)?;
     notices::withdraw(cx, node)?;
     rules::delete_all(cx, node)
 }

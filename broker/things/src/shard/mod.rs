@@ -280,6 +280,7 @@ impl ThingsService<'_> {
             self.things.in_use = Some(true);
             transaction.writes.push(write);
         }
+        crate::bridge::reports::append(self.engine, transaction, home, &caused.reports, io);
         self.send_caused(transaction, announcement, caused.stanzas, io);
         for effect in caused.rollouts {
             let to = self.engine.config().map.shard_of(effect.slot());

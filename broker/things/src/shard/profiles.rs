@@ -47,15 +47,12 @@ impl ThingsService<'_> {
             return;
         };
         if !self.engine.is_departing(home.as_str())
-            && let Err(error) = self.transact_at_home(&home, io, |cx| profiles::published(cx, message))
+            && let Err(error) = self.transact_at_home(&home, io, |cx| profiles::published(cx, message, None))
         {
-            let problem = [error
-                .text
-                .as_deref()
-                .unwrap_or_else(|| error.condition.name())
-                .to_owned()];
-            let noted = self.transact_at_home(&home, io, |cx| profiles::note_unreadable(cx, &message.topic, &problem));
-            if let Err(error) = noted {
+            let problem = error.text.as_deref().unwrap_or_else(|| error.condition.name());
+            let noted = self.transact_at_home(&home, io, |cx| profiles::published(cx, message, Some(problem)));
+            let note = |cx: &mut Evaluation<'_>| profiles::note_unreadable(cx, &message.topic, &[problem.to_owned()]);
+            if let Err(error) = noted.or_else(|_| self.transact_at_home(&home, io, note)) {
                 tracing::error!(%error, "a message of a thing cannot be put into its twin");
             }
         }

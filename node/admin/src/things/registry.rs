@@ -84,6 +84,9 @@ pub struct TwinField {
     pub unit: Option<String>,
     /// Whether its owner can set it.
     pub writable: bool,
+    /// Why its value, which is then empty, is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unknown: Option<String>,
     /// When the broker got it.
     pub at: Time,
 }
@@ -115,6 +118,7 @@ impl AdminService {
             value: field.value,
             unit: non_empty(field.unit),
             writable: field.is_writable,
+            unknown: field.unknown,
             at: Time(field.received),
         });
         Ok(ThingDetails {

@@ -59,7 +59,10 @@ pub(super) fn show(args: ShowArgs, config: &Config) -> Result<(), Failure> {
     let named = ThingRef::from(args.thing);
     let ThingDetails { thing, twin, .. } = client::operate(config, calls::show_thing(&named))?;
     let twin = BTreeMap::from_iter(twin.into_iter().map(|field| {
-        let value = format!("{} {}", field.value, field.unit.unwrap_or_default());
+        let value = match field.unknown {
+            Some(reason) => format!("unknown: {reason}"),
+            None => format!("{} {}", field.value, field.unit.unwrap_or_default()),
+        };
         (field.name, value.trim_end().to_owned())
     }));
     // A cluster below feature level 16 has none.

@@ -25,7 +25,7 @@ pub const METRICS: &[Metric] = &[
     Metric::counter("heronry_things_profile_events_total", "Events of things with a profile")
         .with(&[(
             "what",
-            "a message was `read` into a twin, a value `unreadable`, a command `sent`, a stranger's message `withheld`",
+            "a message was `read` into a twin, a value `unreadable`, a command `sent`, a `rebirth` asked for, a stranger's message `withheld`",
         )])
         .each(&[&["read", "unreadable", "sent", "withheld"]]),
     Metric::counter("heronry_things_rollouts_total", "Rollouts that have entered a state")
