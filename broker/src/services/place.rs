@@ -4,6 +4,7 @@ use crate::pubsub::shard::{node_of_leftover, subscriber_of_digest};
 use crate::pubsub::topic::rows::topic_of_retained;
 use heronry_broker_engine::engine::account::subscription::states::Verb;
 use heronry_broker_engine::engine::federation::queued_stanza;
+use heronry_broker_engine::engine::streams::digests;
 use heronry_broker_engine::engine::streams::rows::part_in;
 use heronry_broker_engine::engine::{Phase, ShardMap};
 use heronry_broker_engine::link::pubsub::PubsubEffect;
@@ -61,6 +62,7 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                 Afterwards::WithNode if table == Table::MqttRetained => of(topic_of_retained(key).ok_or_else(damaged)?),
                 Afterwards::WithNode => Some(map.shard_of(node_of_leftover(value).ok_or_else(damaged)?.slot())),
                 Afterwards::WithSubscriber => of(subscriber_of_digest(key).ok_or_else(damaged)?.bare_str()),
+                Afterwards::WithHome => Some(map.shard_of(digests::place_in(&key[3..]).ok_or_else(damaged)?.1)),
                 // The part that has the device's former events.
                 Afterwards::Effects if table == Table::Connection => {
                     Some(shard_of_part(owner.ok_or_else(damaged)?.0.into(), map.shards()))
@@ -86,7 +88,7 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         // Routes are made anew. Messages are later than the backup's beginning (`backlog.rs`), and may
                         // be in both shards.
                         Durable::Mqtt(_) => return Ok(None),
-                        // All shards get the first one's catalog.
+                        // All shards get the first one's catalog. A referred message is later than the backup's beginning.
                         Durable::Streams(_) => return Ok(None),
                         // The thing's own row has the change.
                         Durable::Owners(_) => return Ok(None),

@@ -4,7 +4,7 @@ use prost::Message as _;
 
 use super::service::answer;
 use super::{StreamsService, Task};
-use heronry_broker_engine::engine::streams::rows;
+use heronry_broker_engine::engine::streams::{digests, rows};
 use heronry_broker_engine::engine::{Io, Transaction};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::streams::{
@@ -102,6 +102,7 @@ impl StreamsService<'_> {
             Change::PutStream(stream) => {
                 let id = stream.id;
                 self.engine.change_catalog(transaction, domain, change);
+                self.streams.retention.forget(id);
                 return self.set_room(id);
             }
             _ => return self.engine.change_catalog(transaction, domain, change),
@@ -173,7 +174,7 @@ impl StreamsService<'_> {
         self.engine.finish(transaction, io);
     }
 
-    /// Restores the first shard's catalogs, and then the rows of the parts of those streams. `None`: a row is damaged.
+    /// Restores the first shard's catalogs, and then the parts and digests of those streams. `None`: a row is damaged.
     pub(super) fn restore_streams(
         &mut self,
         transaction: &mut Transaction,
@@ -192,6 +193,12 @@ impl StreamsService<'_> {
             if self.engine.parts().get(id).is_some() {
                 let prefix = rows::part_key(table, self.engine.id(), id, &[]);
                 transaction.put_bytes([&prefix[..], &key[prefix.len()..]].concat().into(), row.clone());
+            }
+        }
+        for (key, row) in backup.extract_if(.., |(key, _)| Table::of_key(key) == Some(Table::StreamDigest)) {
+            let (stream, _) = digests::place_in(&key[3..])?;
+            if self.stream_by_id(stream).is_some_and(|it| it.unique.is_some()) {
+                transaction.put_bytes(self.engine.own_slot().rebase(key), row.clone());
             }
         }
         Some(())

@@ -107,6 +107,10 @@ impl Deciding<'_> {
         let former = self.catalogs.stream(self.domain, &stream.name);
         let kept = former.map(|former| (former.id, former.parts, former.eras.clone()));
         (stream.id, stream.parts, stream.eras) = kept.unwrap_or((self.stamp, 0, Vec::new()));
+        stream.rerouted_at = match former {
+            Some(former) if former.unique.is_some() != stream.unique.is_some() => self.stamp,
+            _ => former.map_or(0, |former| former.rerouted_at),
+        };
         stream.restores = former.map(|former| former.restores.clone()).unwrap_or_default();
         match former {
             Some(former) if *former == stream => return Ok(Vec::new()),

@@ -2,7 +2,7 @@
 
 use super::Limits;
 use heronry_broker_engine::link::address::ID_BYTES_MAX;
-use heronry_broker_engine::link::streams::{Consumer, Refusal, RefusalKind, Start, Stream, WhenFull};
+use heronry_broker_engine::link::streams::{Consumer, Refusal, RefusalKind, Start, Stream, Unique, WhenFull};
 use heronry_broker_engine::tables::SHARD_SLOTS;
 use heronry_mqtt::topic;
 use heronry_xmpp::jid::BareJid;
@@ -56,7 +56,21 @@ pub(super) fn stream(stream: &mut Stream, limits: &Limits) -> Result<(), Refusal
     if WhenFull::try_from(stream.when_full).is_err() {
         return invalid("a stream that is full can `drop-oldest` or `refuse`".to_owned());
     }
+    stream.unique.as_ref().map_or(Ok(()), unique)?;
     filters(&mut stream.topics, limits)
+}
+
+fn unique(unique: &Unique) -> Result<(), Refusal> {
+    if !unique.has_valid_key() || !is_usable(&unique.by) {
+        return invalid(format!(
+            "{} is no key for `unique_by`: write a JSON pointer such as `/seq`, `property.NAME`, `payload` or `none`",
+            quoted(&unique.by)
+        ));
+    }
+    if !Unique::WITHIN_RANGE.contains(&unique.within) {
+        return invalid("`unique_within` is between a second and 24 hours".to_owned());
+    }
+    Ok(())
 }
 
 /// Checks a consumer's name and settings, prepares its account, and drops repeated filters.

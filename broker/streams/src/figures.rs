@@ -1,4 +1,4 @@
-//! Figures of the parts of a shard, for operators. They come from memory.
+//! Figures of the parts of a shard, for operators.
 
 use super::StreamsService;
 use heronry_broker_engine::engine::Io;
@@ -16,6 +16,7 @@ impl StreamsService<'_> {
         let found = Vec::from_iter(parts.map(|part| (part.id, figures_of(part))));
         let with_consumers = |(id, figures): (_, PartFigures)| PartFigures {
             consumers: self.consumer_figures(id, io),
+            repeats: self.engine.repeats(id, io),
             ..figures
         };
         Answer {
@@ -37,5 +38,6 @@ fn figures_of(part: &Part) -> PartFigures {
         appended: part.head.records,
         is_refusing: part.is_full(),
         consumers: Vec::new(),
+        repeats: None,
     }
 }

@@ -6,15 +6,18 @@
 //! - `changes` and `checks`: what the first shard makes of a change of a catalog; `catalog`: how all shards take it;
 //! - `retention` deletes records by age and by size, and `sizes` tells it what the other shards have;
 //! - `reading` and `figures` answer operators and sinks, and `leases` gives each sink to one runner;
+//! - `lookup` tells readers the attributes of accounts and Sparkplug's births, and `births` is how they ask for those;
 //! - `consumers`: positions and dead letters, beside the parts; `members`: those that take records, beside their sessions;
 //! - `xmpp` is the service `streams.DOMAIN`.
 
+mod births;
 mod catalog;
 mod changes;
 mod checks;
 mod consumers;
 mod figures;
 mod leases;
+mod lookup;
 pub mod members;
 mod reading;
 mod retention;
@@ -22,6 +25,7 @@ mod service;
 mod sizes;
 mod xmpp;
 
+pub use births::Births;
 pub use changes::rehearse;
 pub use heronry_broker_engine::config::streams::Limits;
 pub use heronry_broker_engine::levels::STREAMS as FEATURE_LEVEL;

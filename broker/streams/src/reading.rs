@@ -65,6 +65,8 @@ pub struct Reading {
     /// The part as it was when the scan began.
     part: Part,
     page: Page,
+    /// See [`Answer::policy_version`].
+    policy_version: u64,
 }
 
 impl StreamsService<'_> {
@@ -110,6 +112,7 @@ impl StreamsService<'_> {
             until: io.elapsed + wait,
             part,
             page,
+            policy_version: 0,
         };
         self.go_on(Box::new(reading), io);
     }
@@ -130,6 +133,7 @@ impl StreamsService<'_> {
         };
         if reading.page.through < part.committed.at {
             reading.part = part.clone();
+            reading.policy_version = self.policy_version(&part.domain);
             let failed = asker.answer(&reading.read, None);
             return self.engine.scan_for_service(reading, failed, io);
         }
@@ -219,6 +223,7 @@ impl Reading {
     fn answer(self) -> Effect {
         let found = Answer {
             page: Some(self.page),
+            policy_version: self.policy_version,
             ..Answer::default()
         };
         self.asker.answer(&self.read, Some(found))

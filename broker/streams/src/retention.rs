@@ -1,5 +1,5 @@
 //! Retention: the oldest records of a part are deleted as one range, when they are too old or their stream is too
-//! large. A stream is looked at only after it has changed, and at the time when its oldest record expires.
+//! large. A stream is looked at only after it has changed, and at the time when its oldest record or digest expires.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +29,8 @@ pub(super) struct Retention {
     deadline_of: BTreeMap<u64, u64>,
     /// For how many ticks the streams that are too large have been so.
     too_large_for: BTreeMap<u64, u32>,
+    /// When digests expire next, for the streams that have some.
+    digests_due: BTreeMap<u64, u64>,
 }
 
 /// The records to delete from a part: so many bytes of the oldest, and none after a time.
@@ -44,6 +46,7 @@ impl Retention {
     pub(super) fn forget(&mut self, stream: u64) {
         self.set_deadline(stream, None);
         self.too_large_for.remove(&stream);
+        self.digests_due.remove(&stream);
     }
 
     fn set_deadline(&mut self, stream: u64, deadline: Option<u64>) {
@@ -112,8 +115,22 @@ impl StreamsService<'_> {
                 Err(error) => tracing::error!(%error, "records of a stream cannot be deleted"),
             }
         }
+        let known = self
+            .streams
+            .retention
+            .digests_due
+            .remove(&id)
+            .filter(|at| *at > io.now.0);
+        let digests_due = known.or_else(|| self.engine.expire_digests(&stream, io));
+        self.streams
+            .retention
+            .digests_due
+            .extend(digests_due.map(|at| (id, at)));
         let deadlines = self.engine.parts().of(id);
-        let next = deadlines.filter_map(|part| deadline(&stream, part)).min();
+        let next = deadlines
+            .filter_map(|part| deadline(&stream, part))
+            .chain(digests_due)
+            .min();
         self.streams.retention.set_deadline(id, next);
         cuts.len()
     }

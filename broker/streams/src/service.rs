@@ -46,6 +46,7 @@ impl hooks::Streams for StreamsService<'_> {
         let found = match what.filter(|_| self.engine.feature_level() >= super::FEATURE_LEVEL) {
             Some(What::Change(changing)) => return self.operator_changes(ticket, &domain, *changing, io),
             Some(What::Read(read)) => return self.read(ticket, &domain, read, io),
+            Some(What::Lookup(lookup)) => return self.look_up(ticket, &domain, *lookup, io),
             Some(What::Catalog(())) => Some(self.catalogs(&domain)),
             Some(What::Figures(stream)) => Some(self.figures(&domain, &stream, io)),
             Some(What::Commit(commit)) => self.commit(&mut transaction, &domain, &commit, io),
@@ -141,6 +142,7 @@ impl Service for StreamsService<'_> {
         };
         match effect.body {
             Some(EffectBody::Update(update)) => self.update(transaction, update, io),
+            Some(EffectBody::Referral(referral)) => self.engine.append_referral(transaction, &referral, io),
             None => {}
         }
         None

@@ -363,8 +363,13 @@ impl Engine {
             is_private: false,
             claim,
             packet_id: 0,
+            home: None,
+            may_repeat: false,
         };
-        let takes = |id: &u64| self.append_record_where(transaction, &entry, |stream| stream.id == *id, io);
+        let takes = |id: &u64| {
+            self.append_record_where(transaction, &entry, |stream| stream.id == *id, io)
+                .is_recorded
+        };
         ids.iter().copied().filter(takes).collect()
     }
 

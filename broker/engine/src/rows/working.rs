@@ -49,6 +49,11 @@ impl WorkingRows {
         self.in_flight.over_recent(Some(&self.recent), applied)
     }
 
+    /// As [`Self::over`], for rows that are hardly read twice and would only displace others from the cache.
+    pub(crate) fn uncached<'a>(&'a self, applied: &'a dyn Rows) -> View<'a> {
+        self.in_flight.over(applied)
+    }
+
     /// All applied rows under a prefix, without the writes in flight, if there are no more than `max`. The prefix names
     /// at least a table, and may not begin with another prefix that is asked for.
     ///

@@ -165,6 +165,8 @@ impl MqttService<'_> {
             .engine
             .catalogs()
             .recording(Subject::at(name, None).domain(), &publish.message.topic);
+        // With `unique_by`, the records of a fleet's client are in the shard of its account.
+        let recording = recording.filter(|stream| stream.unique.is_none() || self.home_of(name).is_none());
         // All have got the message in one batch, or else are younger than it.
         let oldest = recording.min_by_key(|stream| stream.id)?;
         let row: SessionRow = self.engine.row_or_log(&session_key(self.engine, name), io)?;

@@ -3,6 +3,7 @@
 
 use crate::payload::NewItem;
 use crate::{Evaluation, Node, Waiver};
+use heronry_broker_engine::engine::streams::births::is_birth;
 use heronry_broker_engine::engine::streams::{Claim, Entry};
 use heronry_broker_engine::engine::{Engine, Io, Transaction};
 use heronry_broker_engine::link::mqtt::Message;
@@ -25,10 +26,16 @@ fn domain_of<'e>(engine: &'e Engine, topic: &str) -> Option<&'e str> {
     has_streams.then(|| engine.config().domain_of(account_of(topic)))?
 }
 
-/// Whether a stream records a qualified topic.
+/// Whether a stream records a qualified topic, or may keep its message as a birth.
 pub fn matches(engine: &Engine, topic: &str) -> bool {
     let recording = |domain| engine.catalogs().recording(domain, unqualified(topic)).next();
-    domain_of(engine, topic).and_then(recording).is_some()
+    domain_of(engine, topic).is_some_and(|domain| recording(domain).is_some() || is_birth(unqualified(topic)))
+}
+
+/// Whether a stream with `unique_by` records a qualified topic.
+pub fn is_unique(engine: &Engine, topic: &str) -> bool {
+    let recording = |domain| engine.catalogs().recording(domain, unqualified(topic));
+    domain_of(engine, topic).is_some_and(|domain| recording(domain).any(|stream| stream.unique.is_some()))
 }
 
 /// Whether streams record the message of an MQTT client.
@@ -64,7 +71,7 @@ pub fn record(
     append(
         engine,
         transaction,
-        &publish.topic,
+        (&publish.topic, account_of(&publish.publisher)),
         sent,
         (routing.is_closed, routing.is_private, is_relayed, claim),
         io,
@@ -121,7 +128,7 @@ impl Recorded {
             append(
                 engine,
                 transaction,
-                topic,
+                (topic, topic),
                 (&self.publisher, 0, message),
                 (access.is_closed(), access.is_private(), false, claim),
                 io,
@@ -133,12 +140,16 @@ impl Recorded {
 fn append(
     engine: &mut Engine,
     transaction: &mut Transaction,
-    topic: &str,
+    (topic, home): (&str, &str),
     (publisher, packet_id, message): (&str, u32, &Message),
     (is_closed, is_private, is_relayed, claim): (bool, bool, bool, Claim),
     io: &mut Io<'_>,
 ) {
-    let entry = domain_of(engine, topic).map(|domain| Entry {
+    let config = std::sync::Arc::clone(engine.config());
+    let Some(domain) = config.domain_of(account_of(topic)) else {
+        return;
+    };
+    let entry = Entry {
         domain,
         publisher,
         message,
@@ -147,8 +158,9 @@ fn append(
         is_relayed,
         claim,
         packet_id,
-    });
-    if entry.is_some_and(|entry| engine.append_record(transaction, &entry, io)) {
-        engine.trace_client("appended to a stream", publisher, Some(message), io.now);
-    }
+        home: Some(home),
+        // Wills and the service's own items come once.
+        may_repeat: claim != Claim::Unrefusable,
+    };
+    engine.append_record(transaction, &entry, io);
 }

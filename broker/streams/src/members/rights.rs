@@ -6,7 +6,9 @@ use super::super::checks::{self, no_stream, quoted};
 use heronry_broker_engine::engine::rights::{Age, Asking, Audience, Content, Party, ReadPermit};
 use heronry_broker_engine::engine::{Engine, Io};
 use heronry_broker_engine::link::mqtt::queue::PREFIX;
-use heronry_broker_engine::link::streams::{Consumer, ConsumerName, Handed, Record, RecordId, Refusal, RefusalKind};
+use heronry_broker_engine::link::streams::{
+    Consumer, ConsumerName, Handed, REPORTS, Record, RecordId, Refusal, RefusalKind,
+};
 use heronry_broker_engine::policy::{Label, Subject};
 use heronry_xmpp::jid::BareJid;
 
@@ -105,6 +107,8 @@ pub(crate) fn may_read<'a>(
     let content = Content {
         source: &topic,
         audience: match record.is_closed {
+            // The owner's rules are about single fields and the present, and only the thing's shard has them.
+            true if record.message.topic.starts_with(REPORTS) => Audience::Owner(false),
             true => Audience::ClosedRecord {
                 is_private: record.is_private,
                 is_own: has_published(engine, reader.account(), record, io),

@@ -304,7 +304,7 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     // The domain has no stream.
     seen.insert(Table::StreamRequest as u8);
     // `streams` restores these.
-    seen.insert(Table::Connection as u8);
+    seen.extend([Table::Connection as u8, Table::StreamDigest as u8]);
     let of_streams = |table: &&Table| matches!(table.on_restore(), OnRestore::Catalog | OnRestore::WithPart);
     seen.extend(Table::ALL.iter().filter(of_streams).map(|table| *table as u8));
     let unseen = Table::ALL.iter().filter(|table| !seen.contains(&(**table as u8)));

@@ -2,6 +2,7 @@
 //! `reading`, `retention`, `backups`, and `split`.
 
 mod backups;
+mod births;
 mod bridging;
 mod catalog;
 mod consuming;
@@ -11,9 +12,11 @@ mod leases;
 mod reading;
 mod recording;
 mod relayed;
+mod reports;
 mod resent;
 mod retention;
 mod split;
+mod unique;
 mod xmpp;
 
 use crate::world::World;

@@ -134,6 +134,9 @@ pub const METRICS: &[Metric] = &[
     Metric::counter("heronry_mqtt_topic_leases_total", "Leases under which the shard of a publisher routes a topic's messages without asking")
         .with(&[("event", "`granted`, `recalled` (before a change), `waited-out` (a shard has not answered a recall, and commits have waited for up to 3.5 s)")])
         .each(&[&["granted", "recalled", "waited-out"]]),
+    Metric::counter("heronry_pubsub_payloads_invalid_total", "Published payloads that do not have the format of their topic, or do not fit its schema")
+        .with(&[("outcome", "`refused`, `accepted` (the topic only counts them)")])
+        .each(&[&["refused", "accepted"]]),
     Metric::counter("heronry_mqtt_sparkplug_births_total", "NBIRTH and DBIRTH messages that were copied below `$sparkplug/certificates/`"),
     Metric::gauge(
         "heronry_pubsub_nodes_needed_ratio",
@@ -313,6 +316,9 @@ pub(super) fn event(event: Event) {
         Event::Notified(lag) => histogram!("heronry_fanout_lag_seconds").record(lag.as_secs_f64()),
         Event::TopicRemoved(cause) => counter!("heronry_pubsub_topics_removed_total", "cause" => cause).increment(1),
         Event::Lease(event) => counter!("heronry_mqtt_topic_leases_total", "event" => event).increment(1),
+        Event::InvalidPayload(outcome) => {
+            counter!("heronry_pubsub_payloads_invalid_total", "outcome" => outcome).increment(1);
+        }
         Event::SparkplugBirth => counter!("heronry_mqtt_sparkplug_births_total").increment(1),
         Event::Room(event) => counter!("heronry_muc_events_total", "event" => event).increment(1),
         Event::RoomDelivered(lag) => histogram!("heronry_muc_delivery_seconds").record(lag.as_secs_f64()),

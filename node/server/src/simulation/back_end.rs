@@ -9,7 +9,7 @@ use std::{
 };
 
 use heronry_broker::{
-    link::streams::{self, Change, Consumer, PROPERTY_ID, Stream, WhenFull},
+    link::streams::{self, Change, Consumer, PROPERTY_ID, Stream, Unique, WhenFull},
     policy::{PolicyRequest, PolicyRow, TopicsRow},
     shard::Administer,
 };
@@ -44,6 +44,8 @@ pub(super) struct BackEnds(Arc<Mutex<Seen>>);
 
 #[derive(Default)]
 struct Seen {
+    /// The stream has `unique_by`, so a message with QoS 1 is one record too.
+    is_unique: bool,
     subscribed: BTreeSet<String>,
     /// The ids of the records of each message, by filter, publisher and number.
     got: BTreeMap<(&'static str, String, u64), BTreeSet<String>>,
@@ -67,11 +69,13 @@ struct BackEnd {
 impl BackEnds {
     /// Makes the stream and the accounts, and waits until all have subscribed.
     pub(super) fn start(world: &mut World) -> Self {
-        prepare(world);
+        let is_unique = world.has("a stream without repeats", 2);
+        prepare(world, is_unique);
         let names = Vec::from_iter((0..4).map(|number| format!("worker{number}")));
         let address = |name: &String| BareJid::new(Some(name), "localhost").expect("an address");
         world.add_accounts(names.iter().map(address).collect());
         let (all, stays) = (Self::default(), !world.has("members that leave", 2));
+        all.seen().is_unique = is_unique;
         let are_slow = world.has("slow members", 2);
         for (name, filter) in names.into_iter().zip(FILTERS.into_iter().cycle()) {
             let (random, devices, all) = (world.random.fork(), Arc::clone(&world.devices), all.clone());
@@ -114,7 +118,7 @@ impl BackEnds {
                     for key in FILTERS.map(|filter| (filter, event.by.clone(), *number)) {
                         match seen.got.get(&key) {
                             None => faults.push(format!("{key:?} has reached no member")),
-                            Some(ids) if *qos == 2 && ids.len() > 1 => {
+                            Some(ids) if (*qos == 2 || seen.is_unique) && ids.len() > 1 => {
                                 faults.push(format!("{key:?} has the records {ids:?}"));
                             }
                             Some(_) => {}
@@ -133,12 +137,16 @@ impl BackEnds {
 }
 
 /// The stream with its consumer, and the settings of its topics.
-fn prepare(world: &mut World) {
+fn prepare(world: &mut World, is_unique: bool) {
     let stream = Stream {
         name: "plant".to_owned(),
         topics: vec!["plant/#".to_owned()],
         max_bytes: if world.has(REFUSING, 3) { SMALL_BYTES } else { 0 },
         when_full: WhenFull::Refuse.into(),
+        unique: is_unique.then(|| Unique {
+            by: "payload".to_owned(),
+            within: *Unique::WITHIN_RANGE.end(),
+        }),
         ..Stream::default()
     };
     let consumer = Consumer {
@@ -169,7 +177,7 @@ fn prepare(world: &mut World) {
         let request = PolicyRequest {
             domain: "localhost".to_owned(),
             policy,
-            wants_text: false,
+            ..PolicyRequest::default()
         };
         (0..SHARDS).for_each(|shard| world.administer(shard, Administer::Policy(request.clone())));
     }

@@ -105,6 +105,40 @@ fn records_are_read_in_the_order_of_time_from_any_place() {
 }
 
 #[test]
+fn a_repeat_is_counted_and_not_recorded_also_after_a_restart() {
+    let place = Place::new();
+    let broker = place.start();
+    let api = Api::of(&place);
+    for (flags, advice) in [
+        ("--unique-by seq", "`/seq`"),
+        ("--unique-within 1h", "needs `unique_by`"),
+    ] {
+        let refused = run(&place, &format!("stream add air --topics air/# {flags}"));
+        assert!(refused.stderr.contains(advice), "{refused:?}");
+    }
+    assert_eq!(
+        object(&place, "stream add air --topics air/# --unique-by /seq")["unique_within"],
+        "10m"
+    );
+    assert_eq!(
+        object(&place, "stream change air --unique-within 1h")["unique_by"],
+        "/seq"
+    );
+    let publish_both = || [r#"{"seq":1}"#, "on"].map(|payload| publish(&api, "air/1", payload));
+    publish_both();
+    drop(broker);
+    let _broker = place.start();
+    publish_both();
+    assert_eq!(read(&place, "").0, r#"{"seq":1}onon"#);
+    let listed = first_of(&place, "stream list");
+    assert!(listed["repeats"] == 1 && listed["keyless_repeats"] == 1, "{listed}");
+    assert_eq!(
+        object(&place, "stream change air --unique-by none")["unique_by"],
+        Value::Null
+    );
+}
+
+#[test]
 fn the_status_names_a_stream_that_refuses_and_stays_healthy() {
     let place = Place::new();
     let _broker = place.start();

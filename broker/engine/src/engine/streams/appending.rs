@@ -1,4 +1,4 @@
-//! Appending: a message becomes one row in each stream that records its topic, and no row is read for that.
+//! Appending: a message becomes one row in each stream that records its topic. Only `unique_by` reads rows for that.
 //!
 //! A record gets its time and its running counts when its transaction is finished. So the records of a part are
 //! committed in the order of their times however transactions nest, and one that is given up leaves no gap.
@@ -8,14 +8,18 @@ use prost::Message as _;
 use prost::encoding::{self, WireType};
 
 use super::PartId;
+use super::births::is_birth;
 use super::rows::{HEADER_BYTES, Mark, part_in, part_key};
 use super::tail::PACKET_ID_TAG;
 use crate::engine::{Engine, Event, Io, Output, Transaction};
+use crate::link::ShardId;
 use crate::link::mqtt::Message;
-use crate::link::streams::{DeadLetter, Record, Stream};
+use crate::link::mqtt::peer::account_of;
+use crate::link::streams::{DeadLetter, EffectBody, Record, Referral, Stream};
 use crate::quotas::Quota;
 use crate::tables::Table;
 use heronry_rows::{Key, Value, Write};
+use heronry_xmpp::jid;
 
 /// A message for the streams of a domain.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +40,22 @@ pub struct Entry<'a> {
     pub claim: Claim,
     /// That of an MQTT client's PUBLISH, by which a [`Tail`](super::Tail) recognizes it; else 0.
     pub packet_id: u32,
+    /// The address whose shard gets all repeats of it, and so records it for the streams with `unique_by`: the
+    /// publisher's account, or a qualified topic of this shard. `None` for a connection event.
+    pub home: Option<&'a str>,
+    /// Whether its publisher may send it twice. A will that is like the last one is still another.
+    pub may_repeat: bool,
+}
+
+/// What streams have made of an [`Entry`].
+#[derive(Debug, Default)]
+pub(crate) struct Appended {
+    /// The transaction has a record of it.
+    pub(crate) is_recorded: bool,
+    /// A stream had one already.
+    is_repeat: bool,
+    /// The shard of its home, and the ids of the streams for which that has to record it.
+    referred: Option<(ShardId, Vec<u64>)>,
 }
 
 /// The claim of a message to a place in a stream that is full and refuses publishes. One that is left out is counted.
@@ -67,32 +87,82 @@ impl Engine {
         }
         match copies > 1 && copies * bytes > self.config.limits.streams.copies_bytes_max {
             true => Err(Quota::StreamCopies),
-            false => Ok(copies > 0),
+            false => Ok(copies > 0 || is_birth(topic)),
         }
     }
 
-    /// Adds a record to the transaction for each stream that records the message's topic. Returns whether there was one.
-    pub fn append_record(&self, transaction: &mut Transaction, entry: &Entry<'_>, io: &mut Io<'_>) -> bool {
-        self.append_record_where(transaction, entry, |_| true, io)
+    /// Adds a record to the transaction for each stream that records the message's topic, or the durable effect
+    /// with which the shard of its [home](Entry::home) does.
+    pub fn append_record(&mut self, transaction: &mut Transaction, entry: &Entry<'_>, io: &mut Io<'_>) {
+        let mut birth_for = None;
+        if is_birth(&entry.message.topic) {
+            // A birth is kept beside its data, also by a stream that does not record it.
+            let home = entry.home.map_or(self.id, |home| self.config.shard_of(home));
+            let is_here = |stream: &Stream| stream.unique.is_none() || home == self.id;
+            self.note_birth(transaction, entry, is_here, io);
+            if !self.catalogs().of(entry.domain).all(|it| is_here(&it.stream)) {
+                birth_for = Some((home, Vec::new()));
+            }
+        }
+        let appended = self.append_record_where(transaction, entry, |_| true, io);
+        self.trace_appended(entry, &appended, io);
+        if let Some((home, streams)) = appended.referred.or(birth_for) {
+            self.refer_record(transaction, entry, (home, streams), io);
+        }
     }
 
-    /// As [`Engine::append_record`], for only some of those streams.
+    /// Records what the client of one of this shard's accounts has published in another shard.
+    pub fn append_referral(&mut self, transaction: &mut Transaction, referral: &Referral, io: &mut Io<'_>) {
+        let record = &referral.record;
+        let entry = Entry {
+            domain: &referral.domain,
+            publisher: &record.publisher,
+            message: &record.message,
+            is_closed: record.is_closed,
+            is_private: record.is_private,
+            is_relayed: record.is_relayed,
+            claim: Claim::Admitted,
+            packet_id: 0,
+            home: Some(account_of(&record.publisher)),
+            may_repeat: referral.may_repeat,
+        };
+        let streams = self.streams.catalogs.of(entry.domain).map(|it| &it.stream);
+        let streams = streams.filter(|stream| referral.streams.contains(&stream.id));
+        if is_birth(&entry.message.topic) {
+            self.note_birth(transaction, &entry, |stream| stream.unique.is_some(), io);
+        }
+        let appended = self.append_to(transaction, &entry, streams, io);
+        self.trace_appended(&entry, &appended, io);
+    }
+
+    /// Adds the records of this shard for some of the streams that record the message's topic.
     pub(crate) fn append_record_where(
         &self,
         transaction: &mut Transaction,
         entry: &Entry<'_>,
         is_wanted: impl Fn(&&Stream) -> bool,
         io: &mut Io<'_>,
-    ) -> bool {
-        let (written, mut room) = (transaction.writes.len(), self.config.limits.streams.copies_bytes_max);
+    ) -> Appended {
         let recording = self.streams.catalogs.recording(entry.domain, &entry.message.topic);
-        for stream in recording.filter(is_wanted) {
+        self.append_to(transaction, entry, recording.filter(is_wanted), io)
+    }
+
+    fn append_to<'s>(
+        &self,
+        transaction: &mut Transaction,
+        entry: &Entry<'_>,
+        streams: impl Iterator<Item = &'s Stream>,
+        io: &mut Io<'_>,
+    ) -> Appended {
+        let (mut appended, mut room) = (Appended::default(), self.config.limits.streams.copies_bytes_max);
+        for stream in streams {
+            let is_copy = appended.is_recorded || appended.referred.is_some();
             let is_left_out = match entry.claim {
                 Claim::Restored => false,
                 // The running counts of a part are not known before its rows are.
                 _ if self.restoring => true,
                 Claim::Admitted => false,
-                _ if room < entry.message.payload.len() && transaction.writes.len() > written => true,
+                _ if room < entry.message.payload.len() && is_copy => true,
                 Claim::Unrefusable => self.is_stream_over_by(stream, stream.max_bytes),
                 Claim::Volatile if self.holds.is_full() => true,
                 Claim::Volatile => self.is_stream_over_by(stream, 0) || self.meter.is_full(&self.config, entry.domain),
@@ -102,9 +172,20 @@ impl Engine {
                 continue;
             }
             room = room.saturating_sub(entry.message.payload.len());
-            // Access rules may be taken away later.
-            let is_closed = entry.is_closed || self.config.policies.rules_of(entry.domain).is_some();
-            let marks = (is_closed, entry.is_private, entry.is_relayed);
+            if let (Some(unique), Some(home)) = (&stream.unique, entry.home) {
+                let slot = jid::slot(home);
+                let shard = self.config.map.shard_of(slot);
+                if shard != self.id {
+                    appended.referred.get_or_insert((shard, Vec::new())).1.push(stream.id);
+                    continue;
+                }
+                if entry.may_repeat && self.is_repeat(transaction, (stream, unique), (entry, slot), io) {
+                    io.out.push(Output::Count(Event::Stream("repeated", 1)));
+                    appended.is_repeat = true;
+                    continue;
+                }
+            }
+            let marks = (self.is_closed_record(entry), entry.is_private, entry.is_relayed);
             let row = row(
                 entry.publisher,
                 entry.message,
@@ -113,8 +194,56 @@ impl Engine {
                 None,
             );
             transaction.put_bytes(self.unsealed_key(PartId::of_shard(stream, self.id)), row);
+            appended.is_recorded = true;
         }
-        transaction.writes.len() > written
+        appended
+    }
+
+    /// Sends a message to the shard of its home. If that outbox is full, one with QoS 0 is left out; the sequencer holds
+    /// the others back.
+    fn refer_record(
+        &mut self,
+        transaction: &mut Transaction,
+        entry: &Entry<'_>,
+        (home, streams): (ShardId, Vec<u64>),
+        io: &mut Io<'_>,
+    ) {
+        // Without a birth, later data would get the names of the former one.
+        let owed_max = self.config.limits.pubsub.outbox_max * if is_birth(&entry.message.topic) { 16 } else { 1 };
+        let owed = self.peers().pressure(home, io.elapsed).owed;
+        if entry.claim == Claim::Volatile && owed >= owed_max {
+            return io
+                .out
+                .push(Output::Count(Event::Stream("left-out", streams.len() as u64)));
+        }
+        let referral = Referral {
+            domain: entry.domain.to_owned(),
+            streams,
+            record: Record {
+                publisher: entry.publisher.to_owned(),
+                message: entry.message.clone(),
+                is_closed: self.is_closed_record(entry),
+                is_private: entry.is_private,
+                is_relayed: entry.is_relayed,
+                ..Record::default()
+            },
+            may_repeat: entry.may_repeat,
+        };
+        self.enqueue_effect(transaction, home, EffectBody::Referral(Box::new(referral)).into(), io);
+    }
+
+    /// Access rules may be taken away later.
+    fn is_closed_record(&self, entry: &Entry<'_>) -> bool {
+        entry.is_closed || self.config.policies.rules_of(entry.domain).is_some()
+    }
+
+    fn trace_appended(&mut self, entry: &Entry<'_>, appended: &Appended, io: &Io<'_>) {
+        if appended.is_recorded {
+            self.trace_client("appended to a stream", entry.publisher, Some(entry.message), io.now);
+        }
+        if appended.is_repeat {
+            self.trace_client("in a stream already", entry.publisher, Some(entry.message), io.now);
+        }
     }
 
     /// Adds the copy of a record that a consumer has given up to the record's part, which is one of this shard.
@@ -141,6 +270,9 @@ impl Engine {
         writes.retain_mut(|write| match write {
             Write::Put(key, row) if Table::of_key(key) == Some(Table::StreamRecord) && key.ends_with(&[0; 8]) => {
                 self.seal_record((key, row), &mut index, io).is_some()
+            }
+            Write::Put(key, row) if key.get(2) == Some(&(Table::StreamBirth as u8)) => {
+                !self.seal_birth((key, row), &mut index, io)
             }
             _ => true,
         });

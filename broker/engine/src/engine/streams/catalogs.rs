@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::link::streams::{Catalog, Change, Consumer, Sink, Stream};
+use crate::link::streams::{Catalog, Change, Consumer, REPORTS, Sink, Stream};
 use heronry_mqtt::topic;
 
 /// The streams of the domains that have some, by domain and name.
@@ -57,10 +57,13 @@ impl Catalogs {
         self.of(domain).find_map(|definition| definition.sinks.get(name))
     }
 
-    /// The streams of a domain that record a topic.
+    /// The streams of a domain that record a topic. Reports are only for filters that name them, which `$SYS/#` does not.
     pub fn recording<'c>(&'c self, domain: &str, topic: &'c str) -> impl Iterator<Item = &'c Stream> + use<'c> {
         let streams = self.of(domain).map(|definition| &definition.stream);
-        streams.filter(move |stream| stream.topics.iter().any(|filter| topic::matches(filter, topic)))
+        let is_report = topic.starts_with('$') && topic.starts_with(REPORTS);
+        let matches =
+            move |filter: &String| topic::matches(filter, topic) && (!is_report || filter.starts_with(REPORTS));
+        streams.filter(move |stream| stream.topics.iter().any(matches))
     }
 
     /// All that a domain has, unless that is nothing.

@@ -5,10 +5,14 @@
 //! - [`Engine::parts`](mod@parts): where each part begins and ends, and how much of it is committed;
 //! - `appending`: how a message becomes a row; [`rows`]: keys and rows;
 //! - `tail`: whether a message that an MQTT client sends again is recorded;
+//! - [`digests`]: whether a stream with `unique_by` has recorded a message;
+//! - [`births`]: the names of Sparkplug's metrics;
 //! - [`split`]: what a split does to their rows.
 
 mod appending;
+pub mod births;
 mod catalogs;
+pub mod digests;
 mod parts;
 pub mod rows;
 pub mod split;
@@ -88,6 +92,18 @@ impl Engine {
         let Some(key) = rows::catalog_key(self.own_slot(), domain, &change) else {
             return;
         };
+        let changed = match &change {
+            Change::PutStream(stream) => Some((&stream.name, &stream.unique)),
+            Change::RemoveStream(name) => Some((name, &None)),
+            _ => None,
+        };
+        if let Some((name, unique)) = changed
+            && let Some(former) = self.streams.catalogs.stream(domain, name)
+            && former.unique.is_some()
+            && former.unique != *unique
+        {
+            transaction.writes.push(digests::deletion(self.own_slot(), former.id));
+        }
         if let Change::RemoveStream(name) = &change
             && let Some(stream) = self.streams.catalogs.stream(domain, name)
         {
@@ -141,6 +157,7 @@ impl Engine {
         let mut transaction = Transaction::of_shard();
         let parts = &mut self.streams.parts;
         let records = parts.cut(&self.meter, &mut transaction, id, through, io.rows)?;
+        self.forget_births(&mut transaction, id, io);
         self.finish(transaction, io);
         Ok(records)
     }

@@ -11,6 +11,9 @@ use heronry_xmpp::jid;
 
 /// The heirs of a row of streams or of connection events. `rest` is its key after the table.
 pub fn heirs(table: Table, rest: &[u8]) -> Heirs {
+    if table == Table::StreamDigest {
+        return super::digests::place_in(rest).map_or(Heirs::None, |(_, slot)| Heirs::OfSlot(slot));
+    }
     // All need the catalog, and a new leader deletes the requests of sessions that it does not have.
     if table != Table::Connection {
         return Heirs::All;

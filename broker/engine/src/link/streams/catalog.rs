@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Era, Position};
+use super::{Era, Position, Unique};
 
 /// What a domain has, each list in the order of the names.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -52,6 +52,12 @@ pub struct Stream {
     /// When it was restored from backups, the latest last. Older programs neither set nor read it.
     #[prost(uint64, repeated, tag = "8")]
     pub restores: Vec<u64>,
+    /// It records a repeated message once.
+    #[prost(message, optional, tag = "9")]
+    pub unique: Option<Unique>,
+    /// When `unique` was last set or taken away, which moves the clients of fleets to other parts; 0: never.
+    #[prost(uint64, tag = "10")]
+    pub rerouted_at: u64,
 }
 
 impl Stream {
@@ -194,6 +200,9 @@ pub struct Sink {
     /// An administrator of the cluster has written the settings, so they may name files, variables and any address.
     #[prost(bool, tag = "5")]
     pub is_trusted: bool,
+    /// The feature level that its settings need of the cluster and of its runner; 0: none.
+    #[prost(uint32, tag = "6")]
+    pub level: u32,
 }
 
 /// A change of a domain's catalog. Each may be repeated.

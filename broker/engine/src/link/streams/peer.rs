@@ -1,6 +1,6 @@
 //! What shards tell each other about streams.
 
-use super::{Answer, Changing, Read};
+use super::{Answer, Changing, Read, Referral};
 use crate::link::{Durable, ToPeer};
 
 /// A message that is in no outbox: it is lost with the leader of either shard.
@@ -143,7 +143,7 @@ pub struct Precedence {
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct StreamsEffect {
     /// `None` if it is of a newer version.
-    #[prost(oneof = "EffectBody", tags = "1")]
+    #[prost(oneof = "EffectBody", tags = "1, 2")]
     pub body: Option<EffectBody>,
 }
 
@@ -153,6 +153,9 @@ pub enum EffectBody {
     /// A catalog changes.
     #[prost(message, tag = "1")]
     Update(Update),
+    /// A message is recorded.
+    #[prost(message, boxed, tag = "2")]
+    Referral(Box<Referral>),
 }
 
 impl From<EffectBody> for Durable {

@@ -6,6 +6,9 @@ use std::str::FromStr;
 
 use crate::link::mqtt::Message;
 
+/// What the topics of the records of things' reports begin with. No client can publish there.
+pub const REPORTS: &str = "$SYS/reports/";
+
 /// One publish in a stream.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Record {

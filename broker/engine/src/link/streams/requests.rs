@@ -1,6 +1,6 @@
 //! What operators and the runners of sinks ask a shard about streams, and its answers.
 
-use super::{Catalog, Change, Changing, ConsumerName, Record};
+use super::{Catalog, Change, Changing, ConsumerName, REPORTS, Record, Repeats, Stream};
 use crate::levels;
 use crate::link::mqtt::Message;
 
@@ -11,16 +11,24 @@ pub struct Request {
     #[prost(string, tag = "1")]
     pub domain: String,
     /// `None` if it is of a newer version.
-    #[prost(oneof = "What", tags = "2, 3, 4, 5, 6, 7, 280, 281, 282")]
+    #[prost(oneof = "What", tags = "2, 3, 4, 5, 6, 7, 280, 281, 282, 283")]
     pub what: Option<What>,
 }
 
 impl Request {
     /// The feature level that it needs.
     pub fn level(&self) -> u32 {
+        let is_newer = |it: &Stream| it.unique.is_some() || it.topics.iter().any(|filter| filter.starts_with(REPORTS));
         match &self.what {
+            Some(What::Change(it)) if matches!(&it.change, Some(Change::PutStream(it)) if is_newer(it)) => {
+                levels::UNIQUE_RECORDS
+            }
             Some(What::Change(it)) if matches!(it.change, Some(Change::ControlSink(_))) => levels::SINK_CONTROL,
             Some(What::Retained(_)) => levels::SINK_CONTROL,
+            Some(What::Change(it)) if matches!(&it.change, Some(Change::PutSink(sink)) if sink.level > 0) => {
+                levels::SINK_ROWS
+            }
+            Some(What::Lookup(_)) => levels::SINK_ROWS,
             _ => levels::STREAMS,
         }
     }
@@ -56,6 +64,9 @@ pub enum What {
     /// To each shard: [`Answer::retained`].
     #[prost(message, tag = "7")]
     Retained(RetainedPage),
+    /// To the shard of a part or of accounts: [`Answer::found`].
+    #[prost(message, tag = "283")]
+    Lookup(Box<super::Lookup>),
 }
 
 /// Some of a shard's retained values, or the question for them.
@@ -181,6 +192,12 @@ pub struct Answer {
     /// Retained values.
     #[prost(message, optional, tag = "5")]
     pub retained: Option<RetainedPage>,
+    /// What was looked up.
+    #[prost(message, optional, tag = "283")]
+    pub found: Option<super::Found>,
+    /// With a page, the version of the policy that has its topics' formats; 0 without one, and below feature level 22.
+    #[prost(uint64, tag = "284")]
+    pub policy_version: u64,
 }
 
 /// Why a request is refused.
@@ -262,6 +279,9 @@ pub struct PartFigures {
     /// One for each consumer and sink of the stream.
     #[prost(message, repeated, tag = "10")]
     pub consumers: Vec<ConsumerFigures>,
+    /// What `unique_by` has found, if anything.
+    #[prost(message, optional, tag = "11")]
+    pub repeats: Option<Repeats>,
 }
 
 /// The state of a consumer in one part.
