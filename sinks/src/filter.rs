@@ -2,10 +2,11 @@
 
 use std::{cmp::Ordering, fmt, str::FromStr};
 
+use heronry_payload::Document;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Record, Settings, Source, Type, Value, source::Reading};
+use crate::{Settings, Source, Type, Value, reading::Reading, zone::Local};
 
 /// The sign of a comparison, and the orders for which it holds.
 type Sign = (&'static str, fn(Ordering) -> bool);
@@ -27,7 +28,7 @@ const SIGNS: [Sign; 7] = [
 #[serde(try_from = "String", into = "String")]
 #[schemars(with = "String", inline)]
 pub struct Condition {
-    source: Source,
+    pub(crate) source: Source,
     /// An index of [`SIGNS`], and what is right of the sign.
     comparison: Option<(usize, Value)>,
 }
@@ -36,10 +37,11 @@ impl Condition {
     /// Whether a record meets it. A missing piece meets none. The error says why a comparison cannot be made.
     fn holds(&self, reading: &Reading<'_>) -> Result<bool, String> {
         match (reading.value(&self.source), &self.comparison) {
-            (Some(Value::Null), _) | (None, None) => Ok(false),
-            (Some(_), None) => Ok(true),
-            (None, Some(_)) => Err(format!("condition {self}: the payload is not JSON")),
-            (Some(value), Some((sign, wanted))) => compare(value, wanted)
+            (Ok(Value::Null), _) => Ok(false),
+            (Err(_), None) if reading.record.decoder.is_none() => Ok(false),
+            (Ok(_), None) => Ok(true),
+            (Err(reason), _) => Err(format!("condition {self}: {reason}")),
+            (Ok(value), Some((sign, wanted))) => compare(value, wanted, reading.local)
                 .map(|order| order.is_some_and(SIGNS[*sign].1))
                 .map_err(|reason| format!("condition {self}: a value {reason}")),
         }
@@ -47,14 +49,18 @@ impl Condition {
 }
 
 impl Settings {
-    /// A condition that a record does not meet, for which it is skipped.
+    /// A condition for which a record or an element is skipped. Each has its own conditions.
     ///
     /// # Errors
     /// The record fails none, but a comparison cannot be made. The sentence is the reason of its dead letter.
-    pub fn unmet(&self, record: &Record) -> Result<Option<&Condition>, String> {
-        let (reading, mut verdict) = (Reading::of(record), Ok(None));
-        for condition in &self.conditions {
-            match condition.holds(&reading) {
+    pub(crate) fn unmet(&self, reading: &Reading<'_>) -> Result<Option<&Condition>, String> {
+        let (is_element, mut verdict) = (reading.element.is_some(), Ok(None));
+        for condition in self
+            .conditions
+            .iter()
+            .filter(|it| it.source.is_of_element() == is_element)
+        {
+            match condition.holds(reading) {
                 Ok(true) => {}
                 Ok(false) => return Ok(Some(condition)),
                 Err(reason) => verdict = Err(reason),
@@ -64,19 +70,21 @@ impl Settings {
     }
 }
 
-fn compare(value: Value, wanted: &Value) -> Result<Option<Ordering>, String> {
+fn compare(value: Value, wanted: &Value, local: Local) -> Result<Option<Ordering>, String> {
     let kind = match wanted {
-        Value::Integer(_) if value.clone().convert(Type::Integer).is_ok() => Type::Integer,
+        Value::Integer(_) if value.clone().convert(Type::Integer, local).is_ok() => Type::Integer,
         Value::Integer(_) | Value::Float(_) => Type::Float,
         Value::Boolean(_) => Type::Boolean,
         _ if matches!(value, Value::Time(_)) => Type::Time,
         _ => Type::Text,
     };
-    Ok(match (value.convert(kind)?, wanted.clone().convert(kind)?) {
-        (Value::Integer(left), Value::Integer(right)) => Some(left.cmp(&right)),
-        (Value::Float(left), Value::Float(right)) => left.partial_cmp(&right),
-        (left, right) => Some(left.to_text().cmp(&right.to_text())),
-    })
+    Ok(
+        match (value.convert(kind, local)?, wanted.clone().convert(kind, local)?) {
+            (Value::Integer(left), Value::Integer(right)) => Some(left.cmp(&right)),
+            (Value::Float(left), Value::Float(right)) => left.partial_cmp(&right),
+            (left, right) => Some(left.to_text().cmp(&right.to_text())),
+        },
+    )
 }
 
 impl FromStr for Condition {
@@ -96,7 +104,8 @@ impl FromStr for Condition {
             .ok_or_else(wrong)?;
         let right = rest[SIGNS[sign].0.len()..].trim();
         let is_word = !right.is_empty() && right.chars().all(|c| c.is_alphanumeric() || "-_./:@+".contains(c));
-        let wanted = match crate::json::text(right.as_bytes()).map(|json| Value::of_json(json).unwrapped()) {
+        let json = Document::json(right.as_bytes()).ok();
+        let wanted = match json.map(|json| Value::of_json(json.as_json()).unwrapped()) {
             None if is_word => Value::Text(right.to_owned()),
             None | Some(Value::Null | Value::Json(_)) => return Err(wrong()),
             Some(scalar) => scalar,
@@ -155,7 +164,11 @@ mod tests {
             ("/missing != 1", false),
         ] {
             let condition: Condition = text.parse().unwrap();
-            assert_eq!(condition.holds(&Reading::of(&record)), Ok(holds), "{text}");
+            assert_eq!(
+                Settings::default().read(&record, |it| condition.holds(it)),
+                Ok(holds),
+                "{text}"
+            );
             assert_eq!(condition.to_string().parse(), Ok(condition));
         }
         for text in [
@@ -185,7 +198,7 @@ mod tests {
             ),
             ("door", "on", Ok(true)),
         ] {
-            let unmet = settings.unmet(&record(1, topic, payload));
+            let unmet = settings.read(&record(1, topic, payload), |it| settings.unmet(it));
             assert_eq!(
                 unmet.map(|it| it.is_some()),
                 is_skipped.map_err(str::to_owned),

@@ -5,7 +5,8 @@ use std::{collections::HashSet, time::Duration};
 use futures::future::BoxFuture;
 
 use crate::{
-    Access, Context, Problem, Record, Secret, Settings, Target, Value, row,
+    Access, Context, Problem, Record, Secret, Selected, Settings, Source, Target, Value,
+    reading::Reading,
     secret::HIDDEN,
     verdict::{Judged, Transport},
 };
@@ -15,10 +16,14 @@ const COLUMNS_MAX: usize = 256;
 const CONDITIONS_MAX: usize = 32;
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
+/// The rows that a [`Trial`] shows at most.
+const SHOWN_MAX: usize = 100;
+
 /// The settings that every kind has.
-const COMMON: [&str; 7] = [
+const COMMON: [&str; 8] = [
     "to",
     "where",
+    "time_zone",
     "password",
     "ca",
     "certificate",
@@ -53,8 +58,8 @@ pub(crate) struct Kind {
     pub(crate) check: fn(&Settings, &Access) -> Result<Vec<String>, String>,
     /// Connects.
     pub(crate) open: Connecting<Box<dyn Transport>>,
-    /// What it would send for a record, if that is more than the row, or why the record does not fit.
-    pub(crate) preview: fn(&Settings, &Record) -> Result<Option<String>, String>,
+    /// What it would send for a reading, if that is more than the row, or why the reading does not fit.
+    pub(crate) preview: fn(&Settings, &Reading<'_>) -> Result<Option<String>, String>,
     /// Connects and writes nothing. It returns the settings with what the target decides, such as the types of columns.
     pub(crate) probe: Connecting<Settings>,
 }
@@ -68,8 +73,10 @@ pub enum Trial {
     Rejected(String),
     /// It would write the record.
     Written {
-        /// The values, each with the name of its column.
-        row: Vec<(String, Value)>,
+        /// The values of its first rows, each with the name of its column. There are none for an empty list.
+        rows: Vec<Vec<(String, Value)>>,
+        /// The number of all its rows.
+        count: usize,
         /// What the target would be sent, if that is more than the row.
         text: Option<String>,
     },
@@ -117,18 +124,25 @@ pub fn probe(context: Context) -> BoxFuture<'static, Result<Settings, Problem>> 
 
 /// What a sink with these checked settings would do with a record.
 pub fn try_record(settings: &Settings, record: &Record) -> Trial {
-    match settings.unmet(record) {
-        Ok(None) => {}
-        Ok(Some(condition)) => return Trial::Skipped(condition.to_string()),
+    match settings.select(record) {
+        Ok(Selected::Unmet(condition)) => return Trial::Skipped(condition.to_string()),
+        Ok(_) => {}
         Err(reason) => return Trial::Rejected(reason),
     }
-    let columns = settings.columns_or_default();
-    let written = row(&columns, record).and_then(|values| {
-        let text = (kind_of(settings)?.preview)(settings, record)?;
-        let row = columns.into_iter().map(|column| column.name).zip(values).collect();
-        Ok(Trial::Written { row, text })
+    let (columns, mut rows, mut texts) = (settings.columns_or_default(), Vec::new(), Vec::new());
+    let made = settings.rows(record, |reading| {
+        let (values, text) = (reading.row(&columns)?, (kind_of(settings)?.preview)(settings, reading)?);
+        if rows.len() < SHOWN_MAX {
+            rows.push(columns.iter().map(|it| it.name.clone()).zip(values).collect());
+            texts.extend(text);
+        }
+        Ok(())
     });
-    written.unwrap_or_else(Trial::Rejected)
+    made.map_or_else(Trial::Rejected, |all| Trial::Written {
+        rows,
+        count: all.len(),
+        text: (!texts.is_empty()).then(|| texts.join("\n")),
+    })
 }
 
 fn kind_of(settings: &Settings) -> Result<&'static Kind, String> {
@@ -151,6 +165,7 @@ fn checked(settings: &Settings, access: &Access) -> Result<(&'static Kind, Vec<S
         return Err(format!("`{name}` is no setting of a {}:// target", settings.scheme()));
     }
     check_sizes(settings)?;
+    check_each(settings)?;
     check_secrets(settings, access)?;
     Ok((kind, (kind.check)(settings, access)?))
 }
@@ -176,6 +191,17 @@ fn check_sizes(settings: &Settings) -> Result<(), String> {
             "the name of the column {name:?} is empty, repeated or has a control character"
         )),
         None => Ok(()),
+    }
+}
+
+fn check_each(settings: &Settings) -> Result<(), String> {
+    match (
+        &settings.each,
+        settings.sources().into_iter().find(Source::is_of_element),
+    ) {
+        (Some(Source::Payload | Source::Pointer(_)), _) | (None, None) => Ok(()),
+        (Some(_), _) => Err("`each` is a JSON pointer such as /metrics, or `payload`".to_owned()),
+        (None, Some(source)) => Err(format!("`{source}` needs a list: name one with --each")),
     }
 }
 

@@ -8,7 +8,6 @@ mod choices;
 mod filter;
 #[cfg(feature = "http")]
 mod http;
-mod json;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod kinds;
@@ -21,6 +20,7 @@ mod mqtt;
 mod network;
 #[cfg(feature = "postgres")]
 mod postgres;
+mod reading;
 mod record;
 #[cfg(feature = "s3")]
 mod s3;
@@ -36,6 +36,7 @@ mod value;
 mod verdict;
 #[cfg(any(feature = "kafka", feature = "postgres", feature = "s3"))]
 mod writers;
+mod zone;
 
 pub use self::{
     access::Access,
@@ -43,10 +44,12 @@ pub use self::{
     filter::Condition,
     kinds::{Trial, check, open, probe, try_record},
     mapping::{Column, row},
-    record::{Position, Record, RecordId},
+    reading::Selected,
+    record::{Decoder, Position, Record, RecordId},
     secret::Secret,
     settings::{Settings, Span},
     source::Source,
     target::{Batch, Cluster, Context, Problem, Rejected, Target, Written},
     value::{Type, Value},
+    zone::TimeZone,
 };

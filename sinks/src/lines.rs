@@ -1,8 +1,8 @@
-//! JSON lines: a record as one object with its columns.
+//! JSON lines: a reading as one object with its columns.
 
 use std::fmt::Write as _;
 
-use crate::{Column, Record, Settings, Source, row};
+use crate::{Column, Settings, Source, reading::Reading};
 
 /// The members of the objects of one sink.
 pub(crate) struct JsonLines {
@@ -24,10 +24,10 @@ impl JsonLines {
         Self { columns, names }
     }
 
-    /// The object for a record, which has no line end, or the reason why the record does not fit.
-    pub(crate) fn line(&self, record: &Record) -> Result<String, String> {
+    /// The object for a reading, which has no line end, or the reason why the reading does not fit.
+    pub(crate) fn line(&self, reading: &Reading<'_>) -> Result<String, String> {
         let mut line = String::new();
-        for (name, value) in self.names.iter().zip(row(&self.columns, record)?) {
+        for (name, value) in self.names.iter().zip(reading.row(&self.columns)?) {
             let before = if line.is_empty() { '{' } else { ',' };
             let _ = write!(line, "{before}{name}:{}", value.to_json());
         }
@@ -47,7 +47,10 @@ mod tests {
         let lines = JsonLines::of(&settings(json!({"columns": [{"name": "a\"", "from": "payload"}]})));
         for (payload, value) in [("{\"t\":\n1}", r#"{"t": 1}"#), ("1}\n{", r#""1}\n{""#)] {
             let line = format!(r#"{{"id":"0000000000000007-0000","a\"":{value}}}"#);
-            assert_eq!(lines.line(&record(7, "t", payload)), Ok(line));
+            assert_eq!(
+                Settings::default().read(&record(7, "t", payload), |it| lines.line(it)),
+                Ok(line)
+            );
         }
     }
 }

@@ -1,11 +1,11 @@
-//! The mapping: columns, and the row that they make of a record.
+//! The mapping: columns, and the pieces of a record that a sink reads.
 
 use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
-use crate::{Record, Settings, Source, Type, Value, source::Reading};
+use crate::{Format, Record, Settings, Source, Type, Value};
 
 /// One value of each row. A flag writes it as `NAME[:TYPE][:optional]=FROM`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -15,7 +15,8 @@ pub struct Column {
     /// Its name in the target.
     pub name: String,
     /// The piece of the record: a JSON pointer such as `/temperature`, a level such as `topic.2`, `id`, `time`, `topic`,
-    /// `publisher`, `account`, `client`, `payload`, `qos`, `retain`, `content_type` or `property.NAME`.
+    /// `publisher`, `account`, `client`, `payload`, `qos`, `retain`, `content_type`, `property.NAME`, `attribute.NAME`,
+    /// `each`, `each/POINTER` or `each.key`.
     pub from: Source,
     /// The type [default: that of the table's column, or else of the piece].
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
@@ -25,26 +26,12 @@ pub struct Column {
     pub optional: bool,
 }
 
-/// The values of a record, one for each column. A pointer or payload without a type is [`Value::Json`].
+/// The values of a record, one for each column, as a sink without `each` and `time_zone` has them.
 ///
 /// # Errors
 /// The reason why the record does not fit, as a sentence.
 pub fn row(columns: &[Column], record: &Record) -> Result<Vec<Value>, String> {
-    let reading = Reading::of(record);
-    let value = |Column {
-                     name,
-                     from,
-                     kind,
-                     optional,
-                 }: &Column| {
-        let value = match reading.value(from) {
-            None => return Err(format!("column {name}: the payload is not JSON")),
-            Some(Value::Null) if !optional => Err("is missing".to_owned()),
-            Some(value) => value.convert(kind.unwrap_or_else(|| from.natural_type())),
-        };
-        value.map_err(|reason| format!("column {name}: {from} {reason}"))
-    };
-    columns.iter().map(value).collect()
+    Settings::default().read(record, |reading| reading.row(columns))
 }
 
 /// Reads columns, each of which is an object or the text of its flag.
@@ -60,7 +47,8 @@ pub(crate) fn columns<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Column>,
 }
 
 impl Settings {
-    /// The sink's columns, or else `id`, `time`, `topic`, `publisher` and `payload`, which every record fits.
+    /// The sink's columns, or else `id`, `time`, `topic`, `publisher` and `payload`, which every record fits. With `each`,
+    /// `payload` has the element.
     pub fn columns_or_default(&self) -> Vec<Column> {
         if !self.columns.is_empty() {
             return self.columns.clone();
@@ -72,7 +60,38 @@ impl Settings {
             Source::Publisher,
             Source::Payload,
         ];
-        sources.map(Column::of).into()
+        let mut columns = sources.map(Column::of);
+        if let (Some(_), [.., payload]) = (&self.each, &mut columns) {
+            payload.from = Source::Each(String::new());
+        }
+        columns.into()
+    }
+
+    /// Whether the sink may look into payloads, and does not only pass them on.
+    pub fn reads_payloads(&self) -> bool {
+        let passes_on = ["kafka", "mqtt"].iter().any(|it| self.scheme().starts_with(it));
+        self.each.is_some()
+            || self.format == Some(Format::Influx)
+            || (self.columns.is_empty() && !passes_on)
+            || self.sources().iter().any(Source::is_of_payload)
+    }
+
+    /// Whether it needs the attributes of accounts.
+    pub fn reads_attributes(&self) -> bool {
+        self.sources().iter().any(|it| matches!(it, Source::Attribute(_)))
+    }
+
+    /// The pieces that its columns, conditions, key and template name.
+    pub(crate) fn sources(&self) -> Vec<Source> {
+        let places = self.template.iter().flat_map(|text| text.split("{{").skip(1));
+        let names = places.filter_map(|rest| Some(rest.split_once("}}")?.0.trim()));
+        let placed = names.filter_map(|name| match self.columns.iter().find(|it| it.name == name) {
+            Some(column) => Some(column.from.clone()),
+            None => name.parse().ok(),
+        });
+        let columns = self.columns.iter().map(|it| &it.from);
+        let named = columns.chain(self.conditions.iter().map(|it| &it.source));
+        named.chain(&self.key).cloned().chain(placed).collect()
     }
 }
 

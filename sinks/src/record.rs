@@ -1,16 +1,17 @@
 //! Records as targets see them, and positions among them.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use bytes::Bytes;
 use heronry_mqtt::Properties;
+use heronry_payload::{Context, Document, Format, Reader, sparkplug::Birth};
 use serde::{Deserialize, Serialize};
 
 /// For each part of a stream, the time up to which its records are done. A part that is not listed has 0.
 pub type Position = BTreeMap<u32, u64>;
 
 /// One publish in a stream.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Record {
     /// Its id, which has its time.
     pub id: RecordId,
@@ -32,12 +33,43 @@ pub struct Record {
     pub origin_at: Option<u64>,
     /// Stands for the term in which its part has taken it; 0 if that is not known.
     pub epoch: u32,
+    /// `None` if its topic has no format, or the sink reads no payloads.
+    pub decoder: Option<Decoder>,
+    /// Those of its account, if the sink reads any.
+    pub attributes: Option<Arc<BTreeMap<String, String>>>,
+}
+
+/// How the payload of a record is read.
+#[derive(Clone, Debug)]
+pub struct Decoder {
+    /// With the format and the schema of its topic.
+    pub reader: Reader,
+    /// What names the metrics of Sparkplug.
+    pub birth: Option<Arc<Birth>>,
 }
 
 impl Record {
     /// When a broker has first taken it, in microseconds since the Unix epoch.
     pub fn time(&self) -> u64 {
         self.origin_at.unwrap_or(self.id.at)
+    }
+
+    pub(crate) fn format(&self) -> Option<Format> {
+        self.decoder.as_ref()?.reader.format()
+    }
+
+    /// Its payload, which is JSON unless its topic has a format, or why that cannot be decoded or fails its schema.
+    pub(crate) fn document(&self) -> Result<Document<'_>, String> {
+        let Some(Decoder { reader, birth }) = &self.decoder else {
+            return Document::json(&self.payload).map_err(|_| match heronry_payload::text(&self.payload) {
+                Ok(_) => "the payload is not JSON".to_owned(),
+                Err(_) => "the payload is not JSON, and the policy gives its topic no `format`".to_owned(),
+            });
+        };
+        let (birth, at) = (birth.as_deref(), Some(self.time()));
+        let document = reader.read_with(&self.payload, Context { birth, at })?;
+        reader.validate(&document)?;
+        Ok(document)
     }
 }
 

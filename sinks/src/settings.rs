@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Column, Condition, Format, PlainFields, Retained, Sasl, Secret, Size, Source,
+    Column, Condition, Format, PlainFields, Retained, Sasl, Secret, Size, Source, TimeZone,
     secret::{HIDDEN, hide_in_url},
 };
 
@@ -26,6 +26,13 @@ pub struct Settings {
     /// What is written of a record [default: id, time, topic, publisher and payload].
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "crate::mapping::columns")]
     pub columns: Vec<Column>,
+    /// A list that gives a row for each element: a pointer such as `/metrics`, or `payload`. Columns and conditions name
+    /// the element's values as `each/POINTER`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub each: Option<Source>,
+    /// The zone of times that have none, such as `Europe/Berlin`, `UTC` or `+01:00`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<TimeZone>,
     /// The password of the user that the URL names.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password: Option<Secret>,
@@ -41,9 +48,16 @@ pub struct Settings {
     /// How long the target may take to answer [default: 30s].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Span>,
-    /// PostgreSQL: the table, as `NAME` or `SCHEMA.NAME` [default: `heronry_records`].
+    /// PostgreSQL: the table, as `NAME` or `SCHEMA.NAME` [default: `heronry_records`, or with `upsert` `heronry_latest`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<String>,
+    /// PostgreSQL: the columns of a key, for which the table keeps only the newest row.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub upsert: Vec<String>,
+    /// PostgreSQL: the column with the time or number that tells the newest row [default: the first with a device's time,
+    /// or else the arrival].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub newest_by: Option<String>,
     /// HTTP: `json`, or `influx` for the line protocol [default: `json`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<Format>,

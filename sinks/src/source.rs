@@ -1,16 +1,16 @@
 //! Sources of values: the pieces of a record that columns and conditions name.
 
-use std::{cell::OnceCell, fmt, num::NonZeroUsize, str::FromStr};
+use std::{fmt, num::NonZeroUsize, str::FromStr};
 
-use chrono::DateTime;
-use heronry_mqtt::Property;
+use heronry_payload::is_pointer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Record, Type, Value, json};
+use crate::Type;
 
 /// A piece of a record: `id`, `time`, `topic`, a level of it as `topic.1`, `publisher`, `account`, `client`, `payload`, a
-/// JSON pointer into that as `/temperature`, `qos`, `retain`, `content_type`, or a user property as `property.NAME`.
+/// JSON pointer into that as `/temperature`, `qos`, `retain`, `content_type`, a user property as `property.NAME`, an
+/// attribute of its account as `attribute.NAME`, or of a list's element `each`, `each/POINTER` and `each.key`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[schemars(with = "String", inline)]
@@ -31,7 +31,7 @@ pub enum Source {
     Client,
     /// The whole payload.
     Payload,
-    /// A value in a payload of JSON.
+    /// A value in the decoded payload.
     Pointer(String),
     /// The QoS.
     Qos,
@@ -41,9 +41,15 @@ pub enum Source {
     ContentType,
     /// The first user property with this name.
     Property(String),
+    /// The attribute of the publisher's account with this name.
+    Attribute(String),
+    /// A value in the element of a row; with an empty pointer, the element.
+    Each(String),
+    /// The name of that element in its object, or its index in its array.
+    EachKey,
 }
 
-const NAMED: [(&str, Source); 10] = [
+const NAMED: [(&str, Source); 12] = [
     ("id", Source::Id),
     ("time", Source::Time),
     ("topic", Source::Topic),
@@ -54,64 +60,28 @@ const NAMED: [(&str, Source); 10] = [
     ("qos", Source::Qos),
     ("retain", Source::Retain),
     ("content_type", Source::ContentType),
+    ("each", Source::Each(String::new())),
+    ("each.key", Source::EachKey),
 ];
-
-/// A record from which several values are taken. Its payload is checked once.
-pub(crate) struct Reading<'a> {
-    record: &'a Record,
-    json: OnceCell<Option<&'a str>>,
-}
 
 impl Source {
     /// The type of a column that names none.
     pub const fn natural_type(&self) -> Type {
         match self {
             Self::Time => Type::Time,
-            Self::Payload | Self::Pointer(_) => Type::Json,
+            Self::Payload | Self::Pointer(_) | Self::Each(_) => Type::Json,
             Self::Qos => Type::Integer,
             Self::Retain => Type::Boolean,
             _ => Type::Text,
         }
     }
-}
 
-impl<'a> Reading<'a> {
-    pub(crate) const fn of(record: &'a Record) -> Self {
-        let json = OnceCell::new();
-        Self { record, json }
+    pub(crate) const fn is_of_element(&self) -> bool {
+        matches!(self, Self::Each(_) | Self::EachKey)
     }
 
-    /// A value, which is null if the record lacks it; `None` for a pointer into a payload that is no JSON.
-    pub(crate) fn value(&self, source: &Source) -> Option<Value> {
-        let record = self.record;
-        let text = |text: Option<&str>| text.map_or(Value::Null, |text| Value::Text(text.to_owned()));
-        Some(match source {
-            Source::Id => Value::Text(record.id.to_string()),
-            Source::Time => {
-                DateTime::from_timestamp_micros(record.time().cast_signed()).map_or(Value::Null, Value::Time)
-            }
-            Source::Topic => text(Some(&record.topic)),
-            Source::Level(level) => text(record.topic.split('/').nth(level.get() - 1)),
-            Source::Publisher => text(Some(&record.publisher)),
-            Source::Account => text(record.publisher.split('/').next()),
-            Source::Client => text(record.publisher.split_once('/').map(|(_, resource)| resource)),
-            Source::Payload => Value::Bytes(record.payload.clone()),
-            Source::Pointer(pointer) => {
-                let payload = (*self.json.get_or_init(|| json::text(&record.payload)))?;
-                let found = json::find(payload, pointer).filter(|found| *found != "null");
-                found.map_or(Value::Null, Value::of_json)
-            }
-            Source::Qos => Value::Integer(record.qos.into()),
-            Source::Retain => Value::Boolean(record.retain),
-            Source::ContentType | Source::Property(_) => {
-                let found = record.properties.iter().find_map(|property| match (property, source) {
-                    (Property::ContentType(value), Source::ContentType) => Some(value),
-                    (Property::User(name, value), Source::Property(wanted)) if name.as_str() == wanted => Some(value),
-                    _ => None,
-                });
-                text(found.as_ref().map(heronry_mqtt::Text::as_str))
-            }
-        })
+    pub(crate) const fn is_of_payload(&self) -> bool {
+        self.is_of_element() || matches!(self, Self::Payload | Self::Pointer(_))
     }
 }
 
@@ -120,7 +90,12 @@ impl FromStr for Source {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let source = match text.split_once('.') {
-            _ if json::is_pointer(text) => Some(Self::Pointer(text.to_owned())),
+            _ if is_pointer(text) => Some(Self::Pointer(text.to_owned())),
+            _ if text.starts_with("each/") => text
+                .strip_prefix("each")
+                .filter(|it| is_pointer(it))
+                .map(|it| Self::Each(it.to_owned())),
+            Some(("attribute", name)) if !name.is_empty() => Some(Self::Attribute(name.to_owned())),
             Some(("topic", level)) => level.parse().ok().map(Self::Level),
             Some(("property", name)) => Some(Self::Property(name.to_owned())),
             _ => NAMED
@@ -131,7 +106,7 @@ impl FromStr for Source {
         source.ok_or_else(|| {
             format!(
                 "`{text}` is no piece of a record: write a JSON pointer such as /temperature, a level from topic.1 on, \
-                 property.NAME, or one of {}",
+                 property.NAME, attribute.NAME, each/POINTER, or one of {}",
                 NAMED.map(|(name, _)| name).join(", ")
             )
         })
@@ -144,6 +119,8 @@ impl fmt::Display for Source {
             Self::Level(level) => write!(f, "topic.{level}"),
             Self::Pointer(pointer) => f.write_str(pointer),
             Self::Property(name) => write!(f, "property.{name}"),
+            Self::Attribute(name) => write!(f, "attribute.{name}"),
+            Self::Each(pointer) => write!(f, "each{pointer}"),
             named => {
                 let found = NAMED.into_iter().find(|(_, source)| source == named);
                 f.write_str(found.map_or("", |(name, _)| name))

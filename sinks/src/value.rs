@@ -5,10 +5,11 @@ use std::{borrow::Cow, fmt, str::FromStr};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use chrono::{DateTime, SecondsFormat, Utc};
+use heronry_payload::Document;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::json;
+use crate::zone::Local;
 
 /// Characters of a value that a reason quotes.
 const QUOTED_MAX: usize = 40;
@@ -27,6 +28,7 @@ pub enum Type {
     /// `true` or `false`, also written as `1` or `0`, `on` or `off`.
     Boolean,
     /// RFC 3339, or a number of seconds, milliseconds, microseconds or nanoseconds since 1970, told apart by its size.
+    /// A time without a zone needs the sink's `time_zone`.
     Time,
     /// Any JSON. Other text becomes a string, and other bytes `{"$base64": "…"}`.
     Json,
@@ -94,7 +96,7 @@ impl Value {
 
     /// A payload as JSON, whatever it is.
     pub(crate) fn of_payload(payload: &[u8]) -> Self {
-        json::text(payload).map_or_else(|| Self::wrapped(payload), Self::of_json)
+        Document::json(payload).map_or_else(|_| Self::wrapped(payload), |it| Self::of_json(it.as_json()))
     }
 
     /// A string, number or truth of JSON as a value of its own type. Any other value stays as it is.
@@ -111,7 +113,7 @@ impl Value {
     }
 
     /// The same value with another type; null stays null. The error is the end of a sentence.
-    pub(crate) fn convert(self, to: Type) -> Result<Self, String> {
+    pub(crate) fn convert(self, to: Type, local: Local) -> Result<Self, String> {
         let value = match (self, to) {
             (Self::Null, _) => return Ok(Self::Null),
             (Self::Bytes(bytes), Type::Json) => return Ok(Self::of_payload(&bytes)),
@@ -132,10 +134,14 @@ impl Value {
             Type::Boolean => boolean(text.trim()).map(Self::Boolean),
             Type::Time => time(text.trim()).map(Self::Time),
         };
-        converted.ok_or_else(|| {
-            let beginning: String = text.chars().take(QUOTED_MAX).collect();
-            format!("is {beginning:?}, which is no {to}")
-        })
+        let local = || (to == Type::Time).then(|| Some(local.instant(text.trim())?.map(Self::Time)))?;
+        let converted = converted.map(Ok).or_else(local);
+        converted
+            .unwrap_or_else(|| Err(format!("is no {to}")))
+            .map_err(|clause| {
+                let beginning: String = text.chars().take(QUOTED_MAX).collect();
+                format!("is {beginning:?}, which {clause}")
+            })
     }
 }
 
@@ -208,7 +214,7 @@ mod tests {
             (r#""2026-12-27T13:00:00+01:00""#, Type::Time, noon),
             ("[1,\n2]", Type::Json, Ok("[1, 2]")),
         ] {
-            let value = Value::of_json(json).convert(to);
+            let value = Value::of_json(json).convert(to, Local::default());
             let value = value.map(|value| value.to_json().into_owned());
             assert_eq!(value.as_deref().map_err(String::as_str), converted, "{json}");
         }

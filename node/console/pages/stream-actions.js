@@ -293,17 +293,22 @@ export function testSink({ domain, name: sink }) {
 }
 
 /** @param {Schema<"SinkTrial">} trial */
-function outcome({ topic, row, text, skipped, rejected, problem }) {
+function outcome({ topic, row, further_rows: further = [], row_count: count = 0, text, skipped, rejected, problem }) {
+  const rows = row.length > 0 ? [row, ...further] : [];
+  const isEmpty = topic !== null && !skipped && !rejected && rows.length === 0;
   return [
     problem && notice("bad", "The target cannot be used", sentence(problem)),
     topic === null && notice("info", "", "The stream has no record for a sample: write one."),
     skipped && notice("info", "The sample would be skipped", `It does not meet ${skipped}.`),
     rejected && notice("warn", "The sample would be a dead letter", sentence(rejected)),
-    row.length > 0 &&
-      table("Row", row, [
+    isEmpty && notice("info", "The sample would be skipped", "Its list gives no row."),
+    count > rows.length && notice("info", "", `These are the first ${rows.length} of ${counted(count, "row")}.`),
+    rows.map((cells, index) =>
+      table(rows.length > 1 ? `Row ${index + 1}` : "Row", cells, [
         ["Column", ({ column }) => column],
         ["Value", ({ value }) => code(value)],
       ]),
+    ),
     text && h("pre", { class: "payload", tabindex: 0 }, text),
   ];
 }

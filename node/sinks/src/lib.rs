@@ -3,6 +3,7 @@
 //! The targets are in the crate `heronry-sinks`. How each sink is doing is known to the first shard
 //! ([`What::Sinks`](heronry_broker::link::streams::What::Sinks)).
 
+mod lookups;
 pub mod metrics;
 mod parts;
 mod publishing;
@@ -19,9 +20,8 @@ use heronry_node_config::{Config, text_file};
 use heronry_sinks::{Access, Cluster, Context, Position, Problem, Record, Settings, Trial};
 
 pub use self::{
-    parts::record,
     runner::Runner,
-    shards::{Local, Shards, relay},
+    shards::{Local, Shards, relay, sample},
 };
 
 /// The result of `sink test`.

@@ -9,19 +9,20 @@ use std::{
 
 use futures::future::{join_all, try_join_all};
 use heronry_broker::link::streams::{self, Commit, Read, Request, Retry, SinkDefinition, What};
-use heronry_mqtt::{Properties, relay};
-use heronry_sinks::{Position, Problem, Record, RecordId, Rejected, Settings};
-use heronry_xmpp::xep::date_time::parse_date_time;
+use heronry_sinks::{Position, Problem, Record, Rejected, Selected, Settings};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
     time::{Instant, sleep, sleep_until},
 };
 
-use super::{Shards, metrics};
+use super::{Shards, lookups::Lookups, metrics};
 
 /// Pages that are read ahead, besides one for each part. Full: the parts are not read.
 const PAGES_AHEAD: usize = 4;
+
+/// The rows and their bytes after which a page ends. Decoding and lists make more of records than a shard has counted.
+const PAGE_MAX: (usize, usize) = (32_768, 4 << 20);
 
 /// Milliseconds for which a shard holds a read while its part has no record.
 const WAIT: u32 = 20_000;
@@ -55,6 +56,7 @@ pub(super) struct Parts {
 }
 
 /// The next records of a part that pass the filter.
+#[derive(Default)]
 pub(super) struct Page {
     pub(super) part: u32,
     pub(super) records: Vec<Record>,
@@ -62,6 +64,8 @@ pub(super) struct Page {
     pub(super) rejected: Vec<Rejected>,
     /// The time of the last record that was looked at.
     pub(super) through: u64,
+    /// The rows that its records give, and about their bytes.
+    pub(super) size: (usize, usize),
 }
 
 /// The pages of all parts, those of each in order. The reading ends when this is dropped.
@@ -75,6 +79,21 @@ pub(super) struct Pages {
 type Passed = BTreeMap<u32, watch::Sender<u64>>;
 
 impl Parts {
+    pub(super) fn settings(&self) -> Result<Settings, Problem> {
+        let settings = serde_json::from_str(&self.definition.sink.settings);
+        settings.map_err(|_| Problem("its settings are of a newer version than its runner".to_owned()))
+    }
+
+    pub(super) fn lookups(&self, part: u32, settings: &Settings) -> Lookups<'_> {
+        let stream = &self.definition.stream;
+        Lookups::new(
+            Box::new(|part, what| Box::pin(self.ask(part, what))),
+            stream,
+            part,
+            settings,
+        )
+    }
+
     /// The sink's position in the parts that can be read now, and why another cannot.
     pub(super) async fn position(&self) -> Result<(Position, Option<Problem>), Problem> {
         let stream = &self.definition.stream;
@@ -158,10 +177,8 @@ impl Parts {
 
     /// See [`Cluster::newest`](heronry_sinks::Cluster::newest). The latest of each topic come first.
     pub(super) async fn newest(&self, after: &Position) -> Vec<Record> {
-        let SinkDefinition {
-            sink, stream, consumer, ..
-        } = &*self.definition;
-        let Ok(settings) = serde_json::from_str::<Settings>(&sink.settings) else {
+        let SinkDefinition { stream, consumer, .. } = &*self.definition;
+        let Ok(settings) = self.settings() else {
             return Vec::new();
         };
         let mut found = Vec::new();
@@ -169,7 +186,8 @@ impl Parts {
             let page = self.page_before(part, u64::MAX, NEWEST.0).await;
             let after = after.max(consumer.retry.as_ref().map_or(0, |retry| retry.until.of_part(part)));
             let records = page.unwrap_or_default().into_iter();
-            found.extend(records.filter(|it| it.id.at > after && matches!(settings.unmet(it), Ok(None))));
+            found
+                .extend(records.filter(|it| it.id.at > after && matches!(settings.select(it), Ok(Selected::Rows(..)))));
             found.sort_by_key(|it| Reverse(it.id));
             let mut topics = HashSet::new();
             let (firsts, others): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| topics.insert(it.topic.clone()));
@@ -198,8 +216,15 @@ impl Parts {
             topics: self.definition.consumer.topics.clone(),
             ..Read::default()
         };
-        let page = self.ask(part, What::Read(read)).await?.page.unwrap_or_default();
-        Ok(page.records.into_iter().map(record).collect())
+        let (page, policy_version) = self.page(read).await?;
+        let mut lookups = self.lookups(part, &self.settings()?);
+        lookups.complete(page.records, policy_version).await
+    }
+
+    /// A page, with the version of its shard's policy.
+    async fn page(&self, read: Read) -> Result<(streams::Page, u64), Problem> {
+        let answer = self.ask(read.part, What::Read(read)).await?;
+        Ok((answer.page.unwrap_or_default(), answer.policy_version))
     }
 
     /// Moves the position in some parts, and makes dead letters of the rejected records that it passes. With
@@ -248,7 +273,7 @@ impl Parts {
         (pages, passed): (&mpsc::Sender<Result<Page, Problem>>, &Passed),
     ) -> Result<(), Problem> {
         let mut ancestors = Vec::from_iter(self.definition.stream.ancestors(part));
-        let (mut has_ended, mut letters_after) = (false, 0);
+        let (mut has_ended, mut letters_after, mut lookups) = (false, 0, self.lookups(part, settings));
         loop {
             let read = Read {
                 stream: self.definition.stream.name.clone(),
@@ -258,13 +283,13 @@ impl Parts {
                 topics: self.definition.consumer.topics.clone(),
                 ..Read::default()
             };
-            let page = match &self.definition.consumer.retry {
+            let (page, policy_version) = match &self.definition.consumer.retry {
                 Some(retry) if after < retry.until.of_part(part) => {
                     self.given_up(read, retry, &mut letters_after).await?
                 }
-                _ => self.ask(part, What::Read(read)).await?.page.unwrap_or_default(),
+                _ => self.page(read).await?,
             };
-            let (next, through, count) = (Instant::now() + PACE, page.through, page.records.len());
+            let (next, through) = (Instant::now() + PACE, page.through);
             if let Some(first) = page.records.first() {
                 for ancestor in std::mem::take(&mut ancestors)
                     .iter()
@@ -274,30 +299,13 @@ impl Parts {
                     let _ = ancestor.subscribe().wait_for(|passed| *passed >= first.at).await;
                 }
             }
-            if through > after {
-                let mut records: Vec<_> = page.records.into_iter().map(record).collect();
-                let mut rejected = Vec::new();
-                records.retain(|record| match settings.unmet(record) {
-                    Ok(unmet) => unmet.is_none(),
-                    Err(reason) => {
-                        rejected.push(Rejected { id: record.id, reason });
-                        false
-                    }
-                });
-                metrics::records("skipped", count - records.len() - rejected.len());
-                if pages
-                    .send(Ok(Page {
-                        part,
-                        records,
-                        rejected,
-                        through,
-                    }))
-                    .await
-                    .is_err()
-                {
+            let mut records = lookups.complete(page.records, policy_version).await?.into_iter();
+            while through > after {
+                let selected = Page::of(part, &mut records, through, settings).await;
+                after = selected.through;
+                if pages.send(Ok(selected)).await.is_err() {
                     return Ok(());
                 }
-                after = through;
             }
             has_ended |= !page.has_more;
             if let Some(own) = passed.get(&part) {
@@ -310,14 +318,19 @@ impl Parts {
     }
 
     /// The page for a read, with only the records that a retry is for. Their dead letters are in the same order.
-    async fn given_up(&self, read: Read, retry: &Retry, letters_after: &mut u64) -> Result<streams::Page, Problem> {
-        let (part, after, until) = (read.part, read.after, retry.until.of_part(read.part));
+    async fn given_up(
+        &self,
+        read: Read,
+        retry: &Retry,
+        letters_after: &mut u64,
+    ) -> Result<(streams::Page, u64), Problem> {
+        let (after, until) = (read.after, retry.until.of_part(read.part));
         let letters = Read {
             after: *letters_after,
             dead_letters: Some(self.definition.sink.name.clone()),
             ..read
         };
-        let mut page = self.ask(part, What::Read(letters)).await?.page.unwrap_or_default();
+        let (mut page, policy_version) = self.page(letters).await?;
         let mut last = after;
         page.records.retain_mut(|record| {
             let Some(letter) = record.dead_letter.take() else {
@@ -333,7 +346,7 @@ impl Parts {
         });
         *letters_after = page.through;
         (page.through, page.has_more) = (if page.has_more { last } else { until }, true);
-        Ok(page)
+        Ok((page, policy_version))
     }
 
     async fn commit_part(&self, part: u32, through: u64, rejected: BTreeMap<u64, String>) -> Result<(), Problem> {
@@ -378,30 +391,32 @@ impl Parts {
     }
 }
 
-/// A record as targets see it.
-pub fn record(record: streams::Record) -> Record {
-    let streams::Record {
-        at,
-        part,
-        publisher,
-        message,
-        is_relayed,
-        epoch,
-        ..
-    } = record;
-    let properties = Properties::new(message.properties).unwrap_or_default();
-    let origin = |name| is_relayed.then(|| relay::values(&properties, name).last())?;
-    Record {
-        id: RecordId { at, part },
-        topic: message.topic,
-        publisher: origin(relay::ORIGIN_PUBLISHER).map_or(publisher, |name| name.as_str().to_owned()),
-        origin_at: origin(relay::ORIGIN_TIME).and_then(|time| parse_date_time(time.as_str())),
-        payload: message.payload,
-        properties,
-        qos: message.qos.min(2) as u8,
-        retain: message.retain,
-        expiry: message.expiry,
-        epoch,
+impl Page {
+    /// Takes as many records as fit. `through` is the time up to which all of them were read.
+    async fn of(part: u32, records: &mut std::vec::IntoIter<Record>, through: u64, settings: &Settings) -> Self {
+        let (mut page, mut skipped) = (Self::default(), 0);
+        (page.part, page.through) = (part, through);
+        for record in records {
+            let id = record.id;
+            if record.decoder.is_some() {
+                // Unpacking may take milliseconds, and the runner's leases are renewed on the same threads.
+                tokio::task::yield_now().await;
+            }
+            match settings.select(&record) {
+                Ok(Selected::Rows(rows, bytes)) => {
+                    page.size = (page.size.0 + rows, page.size.1 + bytes);
+                    page.records.push(record);
+                }
+                Ok(Selected::Unmet(_) | Selected::Empty) => skipped += 1,
+                Err(reason) => page.rejected.push(Rejected { id, reason }),
+            }
+            if page.size.0 >= PAGE_MAX.0 || page.size.1 >= PAGE_MAX.1 {
+                page.through = id.at;
+                break;
+            }
+        }
+        metrics::records("skipped", skipped);
+        page
     }
 }
 

@@ -14,6 +14,7 @@ use heronry_broker::{
 use heronry_mqtt::{Properties, Property};
 use heronry_node_config::Config;
 use heronry_node_control::{BrokerError, DynBroker, ShardOfMap, patiently};
+use heronry_payload::sparkplug::{Kind, Topic};
 use heronry_xmpp::{jid::BareJid, xml::are_chars};
 use prost::Message as _;
 
@@ -46,6 +47,22 @@ pub(super) fn message(publish: heronry_mqtt::Publish) -> Message {
 /// Publishes the messages of a sink, those of one shard in order, and returns why each is refused: nothing for one that
 /// is not.
 pub(super) async fn publish(
+    broker: &dyn DynBroker,
+    config: &Config,
+    sink: (&str, &str),
+    messages: Vec<Message>,
+) -> Result<Vec<String>, BrokerError> {
+    // Sparkplug's data is named by the last birth before it, which has another topic, and so may have another shard.
+    let stage =
+        |it: &Message| Topic::parse(&it.topic).and_then(|it| (it.kind == Kind::Birth).then_some(it.device.is_empty()));
+    let mut refusals = Vec::new();
+    for run in Vec::from_iter(messages.chunk_by(|one, next| stage(one) == stage(next))) {
+        refusals.extend(publish_at_once(broker, config, sink, run.to_vec()).await?);
+    }
+    Ok(refusals)
+}
+
+async fn publish_at_once(
     broker: &dyn DynBroker,
     config: &Config,
     (domain, sink): (&str, &str),

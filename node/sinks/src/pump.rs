@@ -21,7 +21,7 @@ use super::{
     publishing,
 };
 
-/// The records and the bytes after which a batch takes no further page.
+/// The rows and the bytes after which a batch takes no further page.
 const BATCH_MAX: (usize, usize) = (32_768, 8 << 20);
 
 /// How long a batch waits for the pages of other parts.
@@ -172,9 +172,7 @@ impl Pump {
 
     async fn open(&self) -> Result<(Box<dyn Target>, (Position, Option<Problem>), Arc<Settings>), Problem> {
         let definition = &self.parts.definition;
-        let settings = serde_json::from_str::<Settings>(&definition.sink.settings);
-        let settings =
-            settings.map_err(|_| Problem("its settings are of a newer version than its runner".to_owned()))?;
+        let settings = self.parts.settings()?;
         let (note, position) = (self.note(None).await?, self.parts.position().await?);
         let target = heronry_sinks::open(Context {
             domain: self.parts.domain.to_string(),
@@ -299,15 +297,13 @@ impl Cluster for Pump {
 
 /// Fills a batch with a page and those that follow soon.
 async fn gather(batch: &mut Batch, mut page: Page, pages: &mut Pages) -> Result<(), Problem> {
-    let (deadline, mut bytes) = (Instant::now() + LINGER, 0);
+    let (deadline, mut rows, mut bytes) = (Instant::now() + LINGER, 0, 0);
     loop {
-        for record in &page.records {
-            bytes += record.topic.len() + record.payload.len() + record.properties.bytes().len();
-        }
+        (rows, bytes) = (rows + page.size.0, bytes + page.size.1);
         batch.through.insert(page.part, page.through);
         batch.records.append(&mut page.records);
         batch.rejected.append(&mut page.rejected);
-        if batch.records.len() + batch.rejected.len() >= BATCH_MAX.0 || bytes >= BATCH_MAX.1 {
+        if rows + batch.rejected.len() >= BATCH_MAX.0 || bytes >= BATCH_MAX.1 {
             break;
         }
         let Ok(Some(next)) = timeout_at(deadline, pages.next.recv()).await else {

@@ -1,23 +1,32 @@
 //! The way from a runner to the shards: through its own node, or through the admin port of another.
 
-use std::sync::{Arc, Weak};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 use heronry_broker::{
     link::{
+        ShardId,
         mqtt::Message,
-        streams::{Answer, Request, What, shard_of_part},
+        streams::{self, Answer, Found, Lookup, Request, Stream, What, shard_of_part},
     },
+    policy::PolicyRequest,
     shard::{Administer, Administered},
 };
 use heronry_node_config::Config;
 use heronry_node_control::{BrokerError, DynBroker};
 use heronry_proto::admin::{SinkRelayReply, SinkRelayRequest};
-use heronry_sinks::Problem;
+use heronry_sinks::{Problem, Record, Settings};
+use heronry_xmpp::jid;
 use prost::Message as _;
 use tonic::Status;
 
-use super::publishing::publish;
+use super::{
+    lookups::{Lookups, UNKNOWN_POLICY},
+    publishing::publish,
+};
 
 /// The shards, as a runner asks them.
 pub trait Shards: Send + Sync {
@@ -91,7 +100,13 @@ pub async fn relay(
     if let Some(request) = relayed.request {
         let request = Request::decode(request).map_err(|_| unknown())?;
         let Some(
-            What::Renew(_) | What::Note(_) | What::Figures(_) | What::Read(_) | What::Commit(_) | What::Retained(_),
+            What::Renew(_)
+            | What::Note(_)
+            | What::Figures(_)
+            | What::Read(_)
+            | What::Commit(_)
+            | What::Retained(_)
+            | What::Lookup(_),
         ) = request.what
         else {
             return Err(unknown());
@@ -106,10 +121,74 @@ pub async fn relay(
     Ok(reply)
 }
 
+/// The sample of a test, as the runner of a sink with these settings would get it.
+///
+/// # Errors
+/// A shard does not answer.
+pub async fn sample(
+    broker: &dyn DynBroker,
+    (domain, stream): (&str, &Stream),
+    settings: &Settings,
+    record: streams::Record,
+) -> Result<Record, Problem> {
+    let founded = broker.shard_map().map_err(|error| problem(&error))?.founded();
+    let of_part = move |part, what| -> BoxFuture<'_, _> {
+        let (domain, what, shard) = (domain.to_owned(), Some(what), stream.shard_of(part, founded));
+        Box::pin(async move {
+            let answer = ask(broker, shard.0.into(), Request { domain, what }).await;
+            answer.map_err(|error| problem(&error))
+        })
+    };
+    let mut lookups = Lookups::new(Box::new(of_part), stream, record.part, settings);
+    Ok(lookups.complete(vec![record], UNKNOWN_POLICY).await?.remove(0))
+}
+
 async fn ask(broker: &dyn DynBroker, part: u32, request: Request) -> Result<Answer, BrokerError> {
     let shard = shard_of_part(part, broker.shard_map()?.shards());
-    match broker.ask_shard(shard, Administer::Streams(Box::new(request))).await? {
+    match request.what {
+        Some(What::Lookup(lookup)) if lookup.wants_formats => {
+            let request = PolicyRequest {
+                domain: request.domain,
+                wants_payloads: true,
+                ..PolicyRequest::default()
+            };
+            ask_shard(broker, shard, Administer::Policy(request)).await
+        }
+        Some(What::Lookup(lookup)) if !lookup.accounts.is_empty() => {
+            attributes(broker, &request.domain, lookup.accounts).await
+        }
+        _ => ask_shard(broker, shard, Administer::Streams(Box::new(request))).await,
+    }
+}
+
+/// Asks the shard of each account. A runner does not know which that is.
+async fn attributes(broker: &dyn DynBroker, domain: &str, accounts: Vec<String>) -> Result<Answer, BrokerError> {
+    let (map, mut lookups) = (broker.shard_map()?, BTreeMap::<_, Box<Lookup>>::new());
+    for account in accounts {
+        let shard = map.shard_of(jid::slot(&account));
+        lookups.entry(shard).or_default().accounts.push(account);
+    }
+    let asked = Vec::from_iter(lookups.into_iter().map(|(shard, lookup)| {
+        let (domain, what) = (domain.to_owned(), Some(What::Lookup(lookup)));
+        ask_shard(broker, shard, Administer::Streams(Box::new(Request { domain, what })))
+    }));
+    let mut all = Answer::default();
+    for found in try_join_all(asked).await?.into_iter().filter_map(|it| it.found) {
+        all.found.get_or_insert_default().accounts.extend(found.accounts);
+    }
+    Ok(all)
+}
+
+async fn ask_shard(broker: &dyn DynBroker, shard: ShardId, request: Administer) -> Result<Answer, BrokerError> {
+    match broker.ask_shard(shard, request).await? {
         Administered::Streams(answer) => Ok(*answer),
+        Administered::Policy { payloads, .. } => Ok(Answer {
+            found: Some(Found {
+                formats: Some(payloads),
+                ..Found::default()
+            }),
+            ..Answer::default()
+        }),
         _ => Err(BrokerError::Failed(format!(
             "shard {} has not answered what it was asked",
             shard.0

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    process::Command,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -256,4 +257,53 @@ fn cores_of_the_first_shard_die_and_the_other_parts_go_on() {
     until("the parts with a majority are written", || written() == reachable);
     fleet.restart(doomed[0].0);
     until("all are written", || written() == 48);
+}
+
+#[test]
+fn a_process_outside_reads_sparkplug_by_its_births_and_knows_attributes() {
+    let (place, receiver) = (Place::new(), Receiver::start());
+    let (ip, folder) = (place.ip.to_string(), place.directory.path().to_owned());
+    let place = place.with(&["--set=sinks.run=false", &format!("--set=gateway.mqtt.listen={ip}:1883")]);
+    let _broker = place.start();
+    let script = "$(tools/venv.sh $1/sparkplug-requirements.txt) -B $1/sparkplug_aliases.py \"$2\"";
+    let mut python = Command::new("sh");
+    python.args(["-c", script, "sh", "node/tests/interop/gateways"]);
+    assert!(python.arg(&folder).current_dir("..").status().unwrap().success());
+    let policy = folder.join("policy.toml");
+    std::fs::write(&policy, "[[topics]]\nfilter = 'spBv1.0/#'\nformat = 'sparkplug'\n").unwrap();
+    place.run(&["policy", "apply", policy.to_str().unwrap()]).ok();
+    run(
+        &place,
+        "user add press@localhost --password wherefore --attribute site=kiel",
+    );
+    run(&place, "stream add all --topics spBv1.0/#");
+    for file in ["data", "first", "data", "second", "data"] {
+        let kind = if file == "data" { "NDATA" } else { "NBIRTH" };
+        let flags = format!("-h {ip} -u press -P wherefore -q 1 -t spBv1.0/plant/{kind}/press -f {file}");
+        let mut publish = Command::new("mosquitto_pub");
+        assert!(
+            publish
+                .args(flags.split(' '))
+                .current_dir(&folder)
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+    receiver.open();
+    let flags = "--each /metrics --column n=each/value --where each/name=flow --where attribute.site=kiel";
+    run(
+        &place,
+        &format!("sink add out --stream all --to {} {flags}", receiver.url),
+    );
+    assert!(run(&place, "sink test out").contains("\"n\":202"));
+
+    let brokers = format!("sinks.broker={ip}:5280");
+    let mut command = heronry(&["sink", "run", "--set", &brokers, "--set", "admin.listen=127.0.0.1:0"]);
+    let _runner = Broker::start(command.current_dir(&folder).env("HERONRY_ADMIN_TOKEN", place.token()));
+    state(&place, |state| state["lag"] == 0);
+    assert!(run(&place, "stream read all --dead-letters").contains("no birth that names the alias 1"));
+    run(&place, "sink seek out --to beginning");
+    state(&place, |state| state["lag"] == 0);
+    assert_eq!(receiver.numbers(), [0, 201, 0, 202].repeat(2));
 }

@@ -7,7 +7,7 @@ use super::{
     instants::{Instants, Recalled},
     template::{Escape, Template},
 };
-use crate::{Format, Record, Settings, lines::JsonLines};
+use crate::{Format, Selected, Settings, lines::JsonLines, reading::Reading};
 
 const RECORDS: u32 = 1000;
 
@@ -81,11 +81,13 @@ impl Body {
     }
 
     /// Fills that memory with the records of earlier connections.
-    pub(super) async fn recall(&mut self, recalled: Recalled) {
+    pub(super) async fn recall(&mut self, settings: &Settings, recalled: Recalled) {
         let Text::Influx(points) = &mut self.text else { return };
         points.instants = Some(Instants::after(recalled.missing_until));
         for record in &recalled.records {
-            let _ = points.line(record);
+            if settings.each.is_none() || matches!(settings.select(record), Ok(Selected::Rows(..))) {
+                let _ = settings.rows(record, |it| points.line(it));
+            }
             tokio::task::coop::consume_budget().await;
         }
         if let Some(instants) = &mut points.instants {
@@ -99,12 +101,12 @@ impl Body {
         points.instants.as_ref()?.warning()
     }
 
-    /// The text of a record, or the reason why the record does not fit.
-    pub(super) fn text(&mut self, record: &Record) -> Result<String, String> {
+    /// The text of a reading, or the reason why the reading does not fit.
+    pub(super) fn text(&mut self, reading: &Reading<'_>) -> Result<String, String> {
         match &mut self.text {
-            Text::Json(lines) => lines.line(record),
-            Text::Template(template) => template.fill(record),
-            Text::Influx(points) => points.line(record),
+            Text::Json(lines) => lines.line(reading),
+            Text::Template(template) => template.fill(reading),
+            Text::Influx(points) => points.line(reading),
         }
     }
 

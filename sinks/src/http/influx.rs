@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Write as _};
 use serde_json::Value as Json;
 
 use super::instants::Instants;
-use crate::{Column, PlainFields, Record, Settings, Source, Type, Value, json, row};
+use crate::{Column, PlainFields, Record, Settings, Source, Type, Value, reading::Reading};
 
 const MEASUREMENT: &str = "heronry_records";
 
@@ -73,17 +73,19 @@ impl Points {
             columns,
             roles,
             plain_fields: settings.plain_fields.unwrap_or(PlainFields::Short),
-            instants: (has_own_times && !has_id_tag).then(Instants::default),
+            instants: ((has_own_times || settings.each.is_some()) && !has_id_tag).then(Instants::default),
         })
     }
 
-    /// The line for a record, or the reason why the record does not fit.
-    pub(super) fn line(&mut self, record: &Record) -> Result<String, String> {
+    /// The line for a reading, or the reason why the reading does not fit.
+    pub(super) fn line(&mut self, reading: &Reading<'_>) -> Result<String, String> {
+        let record = reading.record;
         // Points with equal tags and times replace each other. The part tells two records of one microsecond apart.
         let mut time = i128::from(record.time()) * 1000 + i128::from(record.id.part % 1000);
-        let mut own_time = None;
+        // The elements of a list share their record's time, as readings may share a device's.
+        let mut own_time = reading.element.as_ref().and_then(|_| i64::try_from(time).ok());
         let (mut tags, mut fields) = (BTreeMap::new(), BTreeMap::new());
-        for ((column, role), value) in self.columns.iter().zip(&self.roles).zip(row(&self.columns, record)?) {
+        for ((column, role), value) in self.columns.iter().zip(&self.roles).zip(reading.row(&self.columns)?) {
             match (role, value) {
                 (Role::Time, Value::Time(at)) if column.from != Source::Time => {
                     let nanoseconds = at.timestamp_nanos_opt();
@@ -95,7 +97,7 @@ impl Points {
             }
         }
         if !self.roles.contains(&Role::Field) {
-            fields = self.fields_of_payload(record)?;
+            fields = self.fields_of_payload(reading)?;
         }
         if fields.is_empty() {
             return Err("the record has none of the fields".to_owned());
@@ -115,7 +117,15 @@ impl Points {
         }
         if let Some(own) = own_time {
             let names = Vec::from_iter(fields.keys().map(String::as_str).filter(|name| *name != "id"));
-            let claim = |instants: &mut Instants| instants.claim(&line, &names, own, record);
+            let of_element = reading.element.as_ref().map(|element| Record {
+                payload: names
+                    .iter()
+                    .fold(element.index.to_string(), |all, name| all + "," + &fields[*name])
+                    .into(),
+                ..record.clone()
+            });
+            let claim =
+                |instants: &mut Instants| instants.claim(&line, &names, own, of_element.as_ref().unwrap_or(record));
             time = self.instants.as_mut().map_or_else(|| own.into(), claim);
         }
         for (index, (name, value)) in fields.iter().enumerate() {
@@ -126,11 +136,15 @@ impl Points {
         Ok(line)
     }
 
-    /// The id, and all values of the payload. A field has one type, so a plain value is named after its type.
-    fn fields_of_payload(&self, record: &Record) -> Result<BTreeMap<String, String>, String> {
-        let payload = match json::text(&record.payload) {
-            Some(text) => serde_json::from_str(text).map_err(|error| format!("the payload cannot be read: {error}"))?,
-            None => Json::from(str::from_utf8(&record.payload).map_err(|_| "the payload is neither JSON nor text")?),
+    /// The id, and all values of the payload or the element. A field has one type, so a plain value is named after that.
+    fn fields_of_payload(&self, reading: &Reading<'_>) -> Result<BTreeMap<String, String>, String> {
+        let (record, element) = (reading.record, reading.element.as_ref());
+        let payload = match element.map_or_else(|| reading.root(), |it| Ok(it.node)) {
+            Ok(node) => {
+                serde_json::from_str(node.as_json()).map_err(|error| format!("the payload cannot be read: {error}"))?
+            }
+            Err(reason) if record.decoder.is_some() => return Err(reason),
+            Err(_) => Json::from(str::from_utf8(&record.payload).map_err(|_| "the payload is neither JSON nor text")?),
         };
         let (typed, short) = match payload {
             Json::Object(_) => ("", ""),
@@ -146,7 +160,7 @@ impl Points {
         };
         let mut found = Vec::new();
         flatten(name.to_owned(), payload, &mut found)?;
-        let mut fields = BTreeMap::from([("id".to_owned(), field(Value::Text(record.id.to_string()))?)]);
+        let mut fields = BTreeMap::from([("id".to_owned(), field(Value::Text(reading.id()))?)]);
         for (mut name, value) in found {
             while fields.contains_key(&name) || name == TIME || self.columns.iter().any(|column| column.name == name) {
                 name.insert_str(0, "payload_");
@@ -248,7 +262,7 @@ mod tests {
             measurement: Some("m".to_owned()),
             ..Settings::default()
         };
-        let line = Points::of(&settings)?.line(&record(7, topic, payload))?;
+        let line = settings.read(&record(7, topic, payload), |it| Points::of(&settings)?.line(it))?;
         Ok(line.replace("0000000000000007-0000", "ID"))
     }
 
@@ -289,7 +303,8 @@ mod tests {
         let columns = ["site=topic.1", "t:optional=/t", "rh:optional=/rh", "time=/at"];
         let mut points = Points::of(&crate::testing::settings(serde_json::json!({"columns": columns}))).unwrap();
         let mut shift = |topic: &str, field: &str, value: u32| {
-            let line = points.line(&record(7, topic, format!(r#"{{"{field}":{value},"at":1798372800}}"#)));
+            let record = record(7, topic, format!(r#"{{"{field}":{value},"at":1798372800}}"#));
+            let line = Settings::default().read(&record, |it| points.line(it));
             line.unwrap().rsplit(' ').next().unwrap().parse::<u64>().unwrap() - 1_798_372_800_000_000_000
         };
         // Many devices of one site, each with two readings in one second. A repeat replaces its own point.
@@ -300,6 +315,17 @@ mod tests {
         assert_eq!((shifts[0], distinct.len()), (0, 4000));
         assert!(shifts.iter().all(|shift| *shift < 1_000_000));
         assert_eq!((shift("s/0", "rh", 1), shift("other/0", "t", 1)), (0, 0));
+    }
+
+    #[test]
+    fn the_elements_of_a_list_do_not_replace_each_other() {
+        let settings = crate::testing::settings(serde_json::json!({"each": "payload", "columns": ["t=each"]}));
+        let mut points = Points::of(&settings).unwrap();
+        let mut lines = || settings.rows(&record(7, "a", "[1,1,1]"), |it| points.line(it)).unwrap();
+        let first = lines();
+        assert_eq!(first[0], "heronry_records,topic=a t=1 7000");
+        assert_eq!(std::collections::BTreeSet::from_iter(&first).len(), 3);
+        assert_eq!(lines(), first);
     }
 
     #[test]

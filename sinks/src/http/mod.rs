@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 
 use self::{body::Body, endpoint::Endpoint, instants::Recalled, slow_start::SlowStart};
 use crate::{
-    Access, Batch, Context, Format, Position, Problem, Record, RecordId, Rejected, Secret, Settings,
+    Access, Batch, Context, Format, Position, Problem, RecordId, Rejected, Secret, Settings,
     kinds::Kind,
     network,
     verdict::{Answers, SUSPECTS_MAX, Transport},
@@ -38,6 +38,7 @@ pub(crate) const KIND: Kind = Kind {
     schemes: &["http", "https"],
     settings: &[
         "columns",
+        "each",
         "format",
         "template",
         "content_type",
@@ -49,7 +50,7 @@ pub(crate) const KIND: Kind = Kind {
     ],
     check,
     open: |context| Box::pin(open(context)),
-    preview,
+    preview: |settings, reading| Body::of(settings)?.text(reading).map(Some),
     probe: |context| Box::pin(probe(context)),
 };
 
@@ -92,7 +93,7 @@ async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
     if body.has_memory() {
         let recalled = Recalled::read(&context, endpoint.began()).await?;
         endpoint.count_as_sent(recalled.records.iter().map(|record| record.id));
-        body.recall(recalled).await;
+        body.recall(&context.settings, recalled).await;
     }
     let slow_start = SlowStart::new(context.settings.timeout(), endpoint.failed_records());
     Ok(Box::new(Http {
@@ -104,10 +105,6 @@ async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
         body,
         bytes_max: REQUEST_BYTES,
     }))
-}
-
-fn preview(settings: &Settings, record: &Record) -> Result<Option<String>, String> {
-    Body::of(settings)?.text(record).map(Some)
 }
 
 /// No request is harmless at every target, so this ends with the handshake.
@@ -124,10 +121,10 @@ impl Transport for Http {
         Box::pin(async move {
             let (mut ids, mut texts) = (Vec::new(), Vec::new());
             for record in &batch.records {
-                match self.body.text(record) {
-                    Ok(text) => {
-                        ids.push(record.id);
-                        texts.push(text);
+                match self.context.settings.rows(record, |it| self.body.text(it)) {
+                    Ok(rows) => {
+                        texts.extend(rows);
+                        ids.resize(texts.len(), record.id);
                     }
                     Err(reason) => answers.rejected.push(Rejected { id: record.id, reason }),
                 }
@@ -158,7 +155,9 @@ impl Http {
         let mut halves = Vec::new();
         let (mut next, mut suspects_max) = (0, SUSPECTS_MAX);
         while next < texts.len() {
-            let count = halves.pop().unwrap_or_else(|| self.fitting(&texts[next..]));
+            let count = halves
+                .pop()
+                .unwrap_or_else(|| self.fitting(&ids[next..], &texts[next..]));
             let refusal = self.post(&texts[next..next + count]).await?;
             let are_expired = refusal.as_deref().and_then(influx::expired) == Some(count);
             if refusal.is_some() && count > 1 && !are_expired {
@@ -166,7 +165,10 @@ impl Http {
                 continue;
             }
             for &id in &ids[next..next + count] {
-                answers.reached.insert(id.part, id.at);
+                // Further rows of the last record may be left.
+                if ids.get(next + count) != Some(&id) {
+                    answers.reached.insert(id.part, id.at);
+                }
                 match refusal.as_ref().map(|answer| format!("the target answers {answer}")) {
                     None => answers.taken(),
                     // Their age needs no witness, and is none for others.
@@ -208,7 +210,8 @@ impl Http {
     /// Whether the target takes a record from the end of the stream. Its refusals may fill more than a batch.
     async fn takes_newest(&mut self, after: &Position) -> Result<bool, Problem> {
         let newest = self.context.cluster.newest(after).await;
-        let witnesses = Vec::from_iter(newest.iter().filter_map(|record| self.body.text(record).ok()));
+        let last_text = |record| self.context.settings.rows(record, |it| self.body.text(it)).ok()?.pop();
+        let witnesses = Vec::from_iter(newest.iter().filter_map(last_text));
         self.takes_one_of(witnesses).await
     }
 
@@ -222,9 +225,12 @@ impl Http {
     }
 
     /// How many of these texts the next request has.
-    fn fitting(&self, texts: &[String]) -> usize {
+    fn fitting(&self, ids: &[RecordId], texts: &[String]) -> usize {
         let mut bytes = 0;
         let allowed = self.slow_start.as_ref().map_or(usize::MAX, SlowStart::records_max);
+        // Only a whole record moves the position, and a target may take only a few requests in a row.
+        let of_first = ids.iter().take(self.body.records_max).take_while(|id| **id == ids[0]);
+        let allowed = allowed.max(of_first.count());
         let fitting = texts
             .iter()
             .take(self.body.records_max.min(allowed))

@@ -32,7 +32,7 @@ impl SlowStart {
     pub(super) fn taken(&mut self, records: usize, took: Duration) {
         self.latency = self.latency.min(took);
         let is_quick = took.saturating_sub(self.latency) < self.timeout.saturating_sub(self.latency) / 3;
-        if is_quick && records == self.records_max {
+        if is_quick && records >= self.records_max {
             self.records_max = (records * 2).min(self.threshold).max(records + 1);
         }
     }

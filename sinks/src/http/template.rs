@@ -5,7 +5,7 @@ use std::{borrow::Cow, fmt::Write as _};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::IgnoredAny;
 
-use crate::{Column, Record, Source, Value, row};
+use crate::{Column, Source, Value, reading::Reading};
 
 const TEMPLATE_BYTES_MAX: usize = 16 << 10;
 const PLACEHOLDERS_MAX: usize = 64;
@@ -63,10 +63,10 @@ impl Template {
         Ok(template)
     }
 
-    /// The text for a record, or the reason why the record does not fit.
-    pub(super) fn fill(&self, record: &Record) -> Result<String, String> {
+    /// The text for a reading, or the reason why the reading does not fit.
+    pub(super) fn fill(&self, reading: &Reading<'_>) -> Result<String, String> {
         let mut text = String::new();
-        for ((before, escape), value) in self.places.iter().zip(row(&self.columns, record)?) {
+        for ((before, escape), value) in self.places.iter().zip(reading.row(&self.columns)?) {
             text.push_str(before);
             escape.write(value, &mut text)?;
         }
@@ -151,7 +151,8 @@ mod tests {
 
     fn filled(template: &str, escape: Escape, payload: &str) -> Result<String, String> {
         let columns = ["rh:integer:optional=/rh".parse().unwrap()];
-        Template::parse(template, &columns, escape)?.fill(&record(7, "air/d1", payload))
+        let template = Template::parse(template, &columns, escape)?;
+        crate::Settings::default().read(&record(7, "air/d1", payload), |it| template.fill(it))
     }
 
     #[test]

@@ -396,3 +396,16 @@ impl Stand for Receiver {
 async fn it_passes_the_suite() {
     suite::run(Receiver::start().await).await;
 }
+
+#[tokio::test]
+async fn a_record_is_passed_with_its_last_row_and_is_one_dead_letter() {
+    let receiver = Receiver::start().await;
+    let sink = json!({"each": "payload", "template": "{{each}}", "batch_records": 3});
+    receiver.answers(|body| status(if body.contains('4') { 503 } else { 200 }));
+    let written = receiver.open(sink.clone()).await.write(&words("[1,2] [3,4]")).await;
+    assert_eq!((written.unwrap().through[&0], &*receiver.lines()), (1, "1 2 3"));
+
+    receiver.answers(|body| status(if body.contains('0') { 400 } else { 200 }));
+    let written = receiver.open(sink).await.write(&words("[0,0,5]")).await.unwrap();
+    assert_eq!((written.rejected.len(), &*receiver.lines()), (1, "1 2 3 5"));
+}

@@ -26,11 +26,11 @@ use self::{
     topic::{Produced, Refusals, Topic},
 };
 use crate::{
-    Access, Batch, Context, Position, Problem, Record, RecordId, Rejected, Settings, Source, Type, Value,
+    Access, Batch, Context, Position, Problem, RecordId, Rejected, Settings, Source, Type, Value,
     kinds::Kind,
     lines::JsonLines,
     network,
-    source::Reading,
+    reading::Reading,
     verdict::{Answers, Transport},
     writers::Writers,
 };
@@ -46,7 +46,7 @@ const AGAIN_MAX: usize = 2048;
 
 pub(crate) const KIND: Kind = Kind {
     schemes: &["kafka", "kafkas"],
-    settings: &["columns", "key", "sasl"],
+    settings: &["columns", "each", "key", "sasl"],
     check,
     open: |context| Box::pin(open(context)),
     preview,
@@ -63,7 +63,7 @@ struct Place {
 /// How the records of one sink become messages.
 struct Messages {
     key: Source,
-    /// Without it the value is the payload.
+    /// Without it the value is the payload, or the element.
     lines: Option<JsonLines>,
 }
 
@@ -123,8 +123,8 @@ async fn open(context: Context) -> Result<Box<dyn Transport>, Problem> {
     }))
 }
 
-fn preview(settings: &Settings, record: &Record) -> Result<Option<String>, String> {
-    let Message { key, value, .. } = Messages::of(settings).message(record)?;
+fn preview(settings: &Settings, reading: &Reading<'_>) -> Result<Option<String>, String> {
+    let Message { key, value, .. } = Messages::of(settings).message(reading)?;
     let [key, value] = [key, value].map(|bytes| String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned());
     Ok(Some(format!("key {key}, value {value}")))
 }
@@ -161,17 +161,18 @@ impl Messages {
         }
     }
 
-    /// The message for a record, or the reason why the record does not fit.
-    fn message(&self, record: &Record) -> Result<Message, String> {
-        let key = Reading::of(record).value(&self.key);
-        let Some(Ok(Value::Bytes(key))) = key.map(|key| key.convert(Type::Bytes)) else {
+    /// The message for a reading, or the reason why the reading does not fit.
+    fn message(&self, reading: &Reading<'_>) -> Result<Message, String> {
+        let (record, key) = (reading.record, reading.typed(&self.key, Type::Bytes));
+        let Value::Bytes(key) = key.map_err(|reason| format!("the key {} is missing: {reason}", self.key))? else {
             return Err(format!("the key {} is missing", self.key));
         };
-        let value = match &self.lines {
-            Some(lines) => lines.line(record)?.into_bytes(),
-            None => record.payload.to_vec(),
+        let value = match (&self.lines, &reading.element) {
+            (Some(lines), _) => lines.line(reading)?.into_bytes(),
+            (None, Some(element)) => element.node.as_json().into(),
+            (None, None) => record.payload.to_vec(),
         };
-        let id = record.id.to_string();
+        let id = reading.id();
         let headers = [("id", &id), ("topic", &record.topic), ("publisher", &record.publisher)];
         Ok(Message {
             key: Some(key.into()),
@@ -188,15 +189,20 @@ impl Ahead {
         self.partitions.get(&partition).is_some_and(|it| id.is_behind(it)) && !self.again.contains(&id)
     }
 
-    fn pass(&mut self, partition: usize, queue: &[(RecordId, Message)], produced: &Produced) {
+    /// `is_spread`: other partitions may have further messages of the same records.
+    fn pass(&mut self, partition: usize, queue: &[(RecordId, Message)], produced: &Produced, is_spread: bool) {
         if self.again.len() + produced.refusals.len() > AGAIN_MAX {
             return;
         }
         let position = self.partitions.entry(partition).or_default();
-        for (id, _) in queue.iter().take(produced.offsets.len() + produced.refusals.len()) {
+        let answered = produced.offsets.len() + produced.refusals.len();
+        let unfinished = queue.get(answered).map(|(id, _)| *id);
+        for (id, _) in queue.iter().take(answered).filter(|(id, _)| Some(*id) != unfinished) {
             let at = position.entry(id.part).or_default();
             *at = id.at.max(*at);
-            self.again.remove(id);
+            if !is_spread {
+                self.again.remove(id);
+            }
         }
         self.again
             .extend(produced.refusals.iter().map(|(refusal, _)| refusal.id));
@@ -222,7 +228,12 @@ impl Kafka {
             .await;
         if let Some(problem) = outcomes.values().find_map(|(_, outcome)| outcome.clone().err()) {
             for (partition, (produced, _)) in &outcomes {
-                self.ahead.pass(*partition, &queues[partition], produced);
+                self.ahead.pass(
+                    *partition,
+                    &queues[partition],
+                    produced,
+                    topic.context.settings.each.is_some(),
+                );
             }
             // Without the note, records are only repeated.
             let _ = topic
@@ -260,12 +271,14 @@ impl Transport for Kafka {
             }
             let mut queues = BTreeMap::<_, Vec<_>>::new();
             for record in &batch.records {
-                match self.messages.message(record) {
-                    Ok(message) => {
-                        let key = message.key.as_deref().unwrap_or_default();
-                        let partition = partitioner::partition(key, self.leaders.len());
-                        if !self.ahead.has(partition, record.id) {
-                            queues.entry(partition).or_default().push((record.id, message));
+                match self.topic.context.settings.rows(record, |it| self.messages.message(it)) {
+                    Ok(messages) => {
+                        for message in messages {
+                            let key = message.key.as_deref().unwrap_or_default();
+                            let partition = partitioner::partition(key, self.leaders.len());
+                            if !self.ahead.has(partition, record.id) {
+                                queues.entry(partition).or_default().push((record.id, message));
+                            }
                         }
                     }
                     Err(reason) => answers.rejected.push(Rejected { id: record.id, reason }),

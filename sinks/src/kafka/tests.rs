@@ -190,3 +190,20 @@ async fn real_mock_shows_two_writers_to_both() {
     let mock = Mock::start();
     crate::testing::two_writers_are_reported(|cluster| context(mock.sink("readings").settings, cluster)).await;
 }
+
+#[tokio::test]
+async fn real_mock_gets_all_rows_of_a_record_in_which_it_has_failed() {
+    let (mut mock, cluster) = (Mock::start(), Arc::default());
+    // Each element is a request.
+    let records = batch([record(1, "t", json!(vec!["x".repeat(300_000); 2]).to_string())]);
+    let mut settings = mock.sink("readings").settings;
+    settings.each = Some(crate::Source::Payload);
+    // None, and NOT_ENOUGH_REPLICAS
+    mock.server.ask("fail 0 19");
+    for works in [false, true] {
+        let mut target = open(context(settings.clone(), &cluster)).await.unwrap();
+        assert_eq!(target.write(&records).await.is_ok(), works);
+    }
+    let ids = Vec::from_iter(mock.read().iter().map(|it| it.3["id"].clone()));
+    assert_eq!(ids, [0, 0, 1].map(|row| format!("0000000000000001-0000-0000{row}")));
+}

@@ -62,7 +62,7 @@ pub(crate) const KIND: Kind = Kind {
     settings: &["bridge", "client_id", "state_topic", "retained", "rate"],
     check,
     open: |context| Box::pin(async { Ok(Box::new(open(context).await?) as Box<dyn Transport>) }),
-    preview,
+    preview: |settings, reading| preview(settings, reading.record),
     probe: |context| Box::pin(probe(context)),
 };
 

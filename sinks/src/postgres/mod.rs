@@ -7,8 +7,9 @@ mod position;
 mod table;
 #[cfg(test)]
 mod tests;
+mod upsert;
 
-use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -28,14 +29,17 @@ use self::{
 use crate::{
     Batch, Context, Position, Problem, Record, Rejected, Settings, Source, Type, Value, Written,
     kinds::Kind,
-    row,
     verdict::{Answers, Transport},
 };
 
 pub(crate) const KIND: Kind = Kind {
     schemes: &["postgres", "postgresql"],
-    settings: &["columns", "table"],
-    check: |settings, access| Name::of(settings).and_then(|_| Ok(Address::parse(settings, access)?.hosts())),
+    settings: &["columns", "each", "table", "upsert", "newest_by"],
+    check: |settings, access| {
+        Name::of(settings)?;
+        upsert::check(settings)?;
+        Ok(Address::parse(settings, access)?.hosts())
+    },
     open: |context| Box::pin(async move { Ok(Box::new(Postgres::open(context).await?) as Box<dyn Transport>) }),
     preview: |_, _| Ok(None),
     probe: |context| Box::pin(probe(context)),
@@ -55,9 +59,10 @@ struct Postgres {
     state: State,
     /// What the conditions have rejected since the last commit.
     unsaved: Vec<Rejected>,
-    /// The most rows in a statement. It begins at 1, and follows what the table takes in half of the time-out.
+    /// The most rows in a statement of several records. It begins at 1, and follows what the table takes in half of the
+    /// time-out.
     slice_max: usize,
-    timeout: Duration,
+    settings: Settings,
 }
 
 /// The sink's note: where it began in a table. A database that is restored to an earlier time has no row that says so.
@@ -81,6 +86,8 @@ impl Beginning {
 /// The rows of a batch, as an array for each column.
 struct Rows<'a> {
     records: Vec<&'a Record>,
+    /// Where the rows of each record begin, and where those of the last end.
+    starts: Vec<usize>,
     columns: Vec<Vec<Option<String>>>,
 }
 
@@ -159,20 +166,24 @@ impl Postgres {
             state,
             unsaved: Vec::new(),
             slice_max: 1,
-            timeout: context.settings.timeout(),
+            settings: context.settings,
         })
     }
 
     async fn write_batch(&mut self, batch: &Batch, answers: &mut Answers) -> Result<Position, Problem> {
         let (mut records, mut columns) = (Vec::new(), vec![Vec::new(); self.table.columns.len()]);
+        let mut starts = vec![0];
         for record in &batch.records {
-            match self.table.texts(record) {
-                Ok(texts) => {
+            match self.settings.rows(record, |it| self.table.texts(it)) {
+                Ok(rows) => {
+                    starts.push(starts[records.len()] + rows.len());
                     records.push(record);
-                    columns
-                        .iter_mut()
-                        .zip(texts)
-                        .for_each(|(column, text)| column.push(text));
+                    for texts in rows {
+                        columns
+                            .iter_mut()
+                            .zip(texts)
+                            .for_each(|(column, text)| column.push(text));
+                    }
                 }
                 Err(reason) if self.is_altered() => answers.suspect(Rejected { id: record.id, reason }),
                 Err(reason) => answers.rejected.push(Rejected { id: record.id, reason }),
@@ -184,7 +195,16 @@ impl Postgres {
             false => self.claim.copies(&self.connection, self.state.original).await?,
         };
         self.lineage.shares(&mut self.state, &copies);
-        let has_taken = self.insert(&Rows { records, columns }, answers).await?;
+        let has_taken = self
+            .insert(
+                &Rows {
+                    records,
+                    starts,
+                    columns,
+                },
+                answers,
+            )
+            .await?;
         // The lock of the insert keeps the table as it is now until the commit. The next opening judges a new layout.
         let table = &self.name.whole;
         if table::layout(&self.connection, &self.name).await? != self.layout {
@@ -212,6 +232,7 @@ impl Postgres {
 
     /// Inserts the rows that the database takes, and returns whether those are any. A slice is
     /// halved when it is refused and doubled when it is taken, so the work is linear however many rows are refused.
+    /// The rows of a record are taken or refused together.
     async fn insert(&mut self, rows: &Rows<'_>, answers: &mut Answers) -> Result<bool, Problem> {
         let may_be_known = rows.records.iter().any(|record| record.id.at <= self.state.known_until);
         let careful = self.table.insert_missing.as_ref().filter(|_| may_be_known);
@@ -219,9 +240,12 @@ impl Postgres {
         let (mut from, mut size, mut has_taken) = (0, rows.records.len(), false);
         let mut before = "savepoint slice";
         while from < rows.records.len() {
-            size = size.min(rows.records.len() - from).min(self.slice_max);
+            let first = rows.starts[from];
+            let fitting = rows.starts[from + 1..].partition_point(|end| end - first <= self.slice_max);
+            size = size.min(fitting).max(1);
+            let count = rows.starts[from + size] - first;
             let (mut slices, mut parameters) = (Vec::new(), Vec::<(&(dyn ToSql + Sync), Sql)>::new());
-            slices.extend(rows.columns.iter().map(|column| &column[from..from + size]));
+            slices.extend(rows.columns.iter().map(|column| &column[first..first + count]));
             for slice in &slices {
                 parameters.push((slice, Sql::TEXT_ARRAY));
             }
@@ -229,9 +253,9 @@ impl Postgres {
             let began = Instant::now();
             let Err(error) = self.connection.attempt(statement, &parameters).await? else {
                 self.slice_max = match began.elapsed() {
-                    took if took < self.timeout / 3 => self.slice_max.max(size * 2),
-                    took if took < self.timeout / 2 => size,
-                    _ => size.div_ceil(2),
+                    took if took < self.settings.timeout() / 3 => self.slice_max.max(count * 2),
+                    took if took < self.settings.timeout() / 2 => count,
+                    _ => count.div_ceil(2),
                 };
                 (from, size, before) = (from + size, size * 2, "release slice; savepoint slice");
                 has_taken = true;
@@ -256,19 +280,18 @@ impl Postgres {
         Ok(has_taken)
     }
 
-    /// Whether a record's row has times of the device, and each is far from the record's own.
+    /// Whether a row of a record has times of the device, and each is far from the record's own.
     fn has_wrong_time(&self, record: &Record) -> bool {
-        let values = self
-            .table
-            .columns
-            .iter()
-            .zip(row(&self.table.columns, record).unwrap_or_default());
-        let mut times = values
-            .filter(|(column, _)| column.kind == Some(Type::Time) && column.from != Source::Time)
-            .peekable();
         let arrived = (record.time() / 1_000_000).cast_signed();
         let is_right = |value| matches!(value, Value::Time(at) if RIGHT_AGES.contains(&(arrived - at.timestamp())));
-        times.peek().is_some() && !times.any(|(_, value)| is_right(value))
+        let are_wrong = self.settings.rows(record, |reading| {
+            let values = self.table.columns.iter().zip(reading.row(&self.table.columns)?);
+            let mut times = values
+                .filter(|(column, _)| column.kind == Some(Type::Time) && column.from != Source::Time)
+                .peekable();
+            Ok(times.peek().is_some() && !times.any(|(_, value)| is_right(value)))
+        });
+        are_wrong.is_ok_and(|rows| rows.contains(&true))
     }
 
     /// Whether an error is about the values of one of these records, and not about the table or the server.

@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use tokio_postgres::types::Type as Sql;
+use tokio_postgres::{error::SqlState, types::Type as Sql};
 
-use super::connection::Connection;
-use crate::{Column, Problem, Record, Settings, Source, Type, Value, row};
+use super::{connection::Connection, upsert::Upsert};
+use crate::{Column, Problem, Settings, Source, Type, Value, reading::Reading};
 
 const DEFAULT: &str = "heronry_records";
+const DEFAULT_OF_UPSERT: &str = "heronry_latest";
 
 /// A column of this name gets the record's id although the mapping does not name it.
 const ID: &str = "heronry_id";
@@ -50,19 +51,25 @@ pub(super) struct Table {
     pub(super) insert: String,
     /// The same, but for the rows that the table has. Only a column with the id tells that.
     pub(super) insert_missing: Option<String>,
+    upsert: Option<Upsert>,
 }
 
 /// A column as the table has it.
 #[derive(Clone)]
-struct Stored {
+pub(super) struct Stored {
     base: String,
-    sized: String,
+    pub(super) sized: String,
     short: String,
 }
 
 impl Name {
     pub(super) fn of(settings: &Settings) -> Result<Self, String> {
-        let table = settings.table.as_deref().unwrap_or(DEFAULT);
+        let default = if settings.upsert.is_empty() {
+            DEFAULT
+        } else {
+            DEFAULT_OF_UPSERT
+        };
+        let table = settings.table.as_deref().unwrap_or(default);
         let pieces: Vec<_> = table.splitn(2, '.').collect();
         let columns = settings.columns.iter().map(|column| column.name.as_str());
         let is_wrong = |name: &&str| name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control);
@@ -101,7 +108,7 @@ pub(super) async fn layout(connection: &Connection, name: &Name) -> Result<i32, 
 }
 
 /// Makes the table, with a column for the id and an index that finds a record. The index is not unique: streams that
-/// share a table may have equal ids, and Timescale would want the time in it.
+/// share a table may have equal ids, and Timescale would want the time in it. One of latest values has its key instead.
 pub(super) async fn create(connection: &Connection, name: &Name, settings: &Settings) -> Result<(), Problem> {
     let columns = with_id(settings.columns_or_default());
     let definitions = list(&columns, |_, column| {
@@ -120,7 +127,14 @@ pub(super) async fn create(connection: &Connection, name: &Name, settings: &Sett
     let of = |source: Source| columns.iter().find(|column| column.from == source);
     let indexed = of(Source::Time).or_else(|| of(Source::Id));
     let mut statements = format!("create table {} ({definitions})", name.whole);
-    if let Some(column) = indexed {
+    if !settings.upsert.is_empty() {
+        let _ = write!(
+            statements,
+            "; alter table {} add primary key ({})",
+            name.whole,
+            key(settings)
+        );
+    } else if let Some(column) = indexed {
         let _ = write!(
             statements,
             "; create index on {} ({})",
@@ -167,16 +181,30 @@ impl Table {
                 )));
             }
             column.kind = Some(kind);
-            stored.push(has);
+            stored.push(has.clone());
         }
-        let insert = format!(
-            "insert into {table} ({}) select {} from unnest({}) batch ({})",
-            list(&columns, |_, column| quoted(&column.name)),
-            // A cast with a size would cut a text that is too long; the assignment refuses it.
-            list(&columns, |index, _| format!("batch.c{index}::{}", stored[index].base)),
-            list(&columns, |index, _| format!("${}", index + 1)),
-            list(&columns, |index, _| format!("c{index}")),
+        let into = format!(
+            "insert into {table} as kept ({})",
+            list(&columns, |_, it| quoted(&it.name))
         );
+        // A cast with a size would cut a text that is too long; the assignment refuses it.
+        let values = list(&columns, |index, _| format!("batch.c{index}::{}", stored[index].base));
+        let arrays = list(&columns, |index, _| format!("${}", index + 1));
+        let names = list(&columns, |index, _| format!("c{index}"));
+        if !settings.upsert.is_empty() {
+            let upsert = Upsert::of(settings, &columns, &stored);
+            let upsert = upsert.map_err(|flaw| Problem(format!("the table {table} {flaw}")))?;
+            require_key(connection, table, &key(settings)).await?;
+            let insert = upsert.statement([&into, &values, &arrays, &names], &columns, &stored);
+            return Ok(Self {
+                insert_missing: Some(insert.clone()),
+                insert,
+                stored,
+                columns,
+                upsert: Some(upsert),
+            });
+        }
+        let insert = format!("{into} select {values} from unnest({arrays}) batch ({names})");
         let same = columns
             .iter()
             .zip(&stored)
@@ -191,15 +219,20 @@ impl Table {
             insert_missing: has_id
                 .then(|| format!("{insert} where not exists (select from {table} kept where {same})")),
             insert,
-            stored: stored.into_iter().cloned().collect(),
+            stored,
+            upsert: None,
             columns,
         })
     }
 
-    /// The values of a record as PostgreSQL reads them, or why it does not fit.
-    pub(super) fn texts(&self, record: &Record) -> Result<Vec<Option<String>>, String> {
-        let values = row(&self.columns, record)?.into_iter();
+    /// The values of a reading as PostgreSQL reads them, or why it does not fit.
+    pub(super) fn texts(&self, reading: &Reading<'_>) -> Result<Vec<Option<String>>, String> {
+        let values = reading.row(&self.columns)?;
+        if let Some(upsert) = &self.upsert {
+            upsert.admit(&self.columns, &values, reading.local.arrived)?;
+        }
         let texts = values
+            .into_iter()
             .zip(&self.stored)
             .zip(&self.columns)
             .map(|((value, stored), column)| {
@@ -217,7 +250,7 @@ impl Table {
                 if text.contains('\0') {
                     return Err(format!("column {}: PostgreSQL keeps no text with a NUL", column.name));
                 }
-                if stored.would_change(&text) {
+                if stored.would_change(&text, column.kind) {
                     return Err(format!(
                         "column {}: {} would round or cut the value",
                         column.name, stored.sized
@@ -252,8 +285,8 @@ impl Stored {
         }
     }
 
-    /// Whether PostgreSQL would round or cut a value without an error.
-    fn would_change(&self, text: &str) -> bool {
+    /// Whether PostgreSQL would round or cut a value without an error. A float is inexact anyway.
+    fn would_change(&self, text: &str, kind: Option<Type>) -> bool {
         // The scale of `numeric(5,1)`, or the length of `character varying(5)`.
         let size = || {
             self.sized
@@ -266,12 +299,17 @@ impl Stored {
         match &*self.short {
             "numeric" => size().is_some_and(|scale| decimals(text.trim()).is_some_and(|needed| needed > scale)),
             "varchar" => text.ends_with(' ') && size().is_some_and(|length| text.chars().count() as i64 > length),
-            "float4" => text.parse::<f64>().is_ok_and(|number| {
+            "float4" if kind != Some(Type::Float) => text.parse::<f64>().is_ok_and(|number| {
                 let kept = number as f32;
                 f64::from(kept).to_bits() != number.to_bits() && kept.to_string().parse::<f64>() != Ok(number)
             }),
             _ => false,
         }
+    }
+
+    /// Whether 10 is more than 9 in it.
+    pub(super) fn orders_numbers(&self) -> bool {
+        matches!(self.nearest(), Type::Integer | Type::Float) || matches!(&*self.short, "numeric" | "jsonb")
     }
 
     fn takes(&self, kind: Type) -> bool {
@@ -281,6 +319,22 @@ impl Stored {
             (Type::Integer | Type::Float, _) if self.short == "numeric" => true,
             (_, nearest) => kind == nearest || matches!(&*self.short, "text" | "varchar" | "bpchar"),
         }
+    }
+}
+
+/// The columns of `upsert`, for SQL.
+fn key(settings: &Settings) -> String {
+    Vec::from_iter(settings.upsert.iter().map(|name| quoted(name))).join(", ")
+}
+
+/// Has the planner look for the index that an upsert needs.
+async fn require_key(connection: &Connection, table: &str, key: &str) -> Result<(), Problem> {
+    let statement = format!("explain insert into {table} default values on conflict ({key}) do nothing");
+    match connection.attempt(&statement, &[]).await? {
+        Err(error) if error.code() == Some(&SqlState::INVALID_COLUMN_REFERENCE) => Err(Problem(format!(
+            "`upsert` needs a key: create unique index on {table} ({key})"
+        ))),
+        planned => Ok(planned.map(drop)?),
     }
 }
 
@@ -318,6 +372,6 @@ fn list(columns: &[Column], each: impl Fn(usize, &Column) -> String) -> String {
     pieces.collect::<Vec<_>>().join(", ")
 }
 
-fn quoted(name: &str) -> String {
+pub(super) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -1,5 +1,7 @@
 //! Tests against a real PostgreSQL. A server takes a second to start, so each test has several cases.
 
+mod rows;
+
 use std::{
     fs,
     net::TcpListener,
@@ -286,10 +288,10 @@ async fn payloads_stay_values_and_those_that_do_not_fit_are_rejected() {
     );
 
     let fitted = probe(sink.context.clone()).await.unwrap();
-    let Trial::Written { row, .. } = try_record(&fitted, &records[0]) else {
+    let Trial::Written { rows, .. } = try_record(&fitted, &records[0]) else {
         panic!()
     };
-    assert!(matches!(row[2].1, Value::Time(_)), "{row:?}");
+    assert!(matches!(rows[0][2].1, Value::Time(_)), "{rows:?}");
 
     server
         .sql("create domain tenths as numeric(5, 1); create table exact (n tenths, r real, v varchar(2))")
@@ -297,14 +299,9 @@ async fn payloads_stay_values_and_those_that_do_not_fit_are_rejected() {
     let sink = server.sink("exact", "n:optional=/n r:optional=/r v:optional=/v");
     let fitting = [
         r#"{"n": 21.70, "r": 21.7, "v": "a "}"#,
-        r#"{"n": 1.25e1, "r": 21.700000762939453}"#,
+        r#"{"n": 1.25e1, "r": 21.70000012345678}"#,
     ];
-    let others = [
-        r#"{"n": 21.75}"#,
-        r#"{"n": 1e-2}"#,
-        r#"{"r": 16777217}"#,
-        r#"{"v": "ab "}"#,
-    ];
+    let others = [r#"{"n": 21.75}"#, r#"{"n": 1e-2}"#, r#"{"r": 1e39}"#, r#"{"v": "ab "}"#];
     let rejected = sink.run(&stream(fitting.into_iter().chain(others))).await.unwrap();
     assert_eq!(rejected[0], "3: column n: numeric(5,1) would round or cut the value");
     assert_eq!(

@@ -43,6 +43,7 @@ pub(crate) const KIND: Kind = Kind {
     schemes: &["s3"],
     settings: &[
         "columns",
+        "each",
         "endpoint",
         "region",
         "access_key",
@@ -52,7 +53,7 @@ pub(crate) const KIND: Kind = Kind {
     ],
     check,
     open: |context| Box::pin(open(context)),
-    preview: |settings, record| JsonLines::of(settings).line(record).map(Some),
+    preview: |settings, reading| JsonLines::of(settings).line(reading).map(Some),
     probe: |context| Box::pin(async move { Bucket::open(context.clone()).await.map(|_| context.settings) }),
 };
 
@@ -154,20 +155,22 @@ impl Transport for S3 {
 }
 
 impl S3 {
-    /// Keeps the line of a record, unless it is in an object already or belongs into a later one.
+    /// Keeps the lines of a record, unless it is in an object already or belongs into a later one.
     fn gather(&mut self, record: &Record) -> Option<Rejected> {
         let (id, gathered) = (record.id, &mut self.gathered);
         if self.note.plan.as_ref().is_some_and(|plan| !id.is_behind(&plan.through)) {
             self.has_left_out = true;
             return None;
         }
-        match self.lines.line(record) {
+        match self.context.settings.rows(record, |it| self.lines.line(it)) {
             Ok(_) if id.is_behind(&self.note.uploaded) => None,
-            Ok(line) => {
+            Ok(rows) => {
                 let lines = gathered.hours.entry(record.time() / HOUR_MICROS).or_default();
-                lines.extend_from_slice(line.as_bytes());
-                lines.push(b'\n');
-                gathered.bytes += line.len() + 1;
+                for line in rows {
+                    lines.extend_from_slice(line.as_bytes());
+                    lines.push(b'\n');
+                    gathered.bytes += line.len() + 1;
+                }
                 let wait = self.context.settings.object_wait.map_or(OBJECT_WAIT, |wait| wait.0);
                 gathered.due.get_or_insert_with(|| Instant::now() + wait);
                 None

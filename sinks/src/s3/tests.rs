@@ -172,6 +172,18 @@ async fn each_record_is_in_one_object_whenever_the_runner_dies(store: &Store) {
     }
 }
 
+async fn a_list_has_a_line_for_each_element(store: &Store) {
+    let mut sink = store.sink("s3://bucket/list", &Arc::default());
+    (sink.settings.each, sink.settings.columns[0].from) = (Some(crate::Source::Payload), "each".parse().unwrap());
+    sink.settings.object_wait = Some(crate::Span(std::time::Duration::ZERO));
+    let records = [record(1, "t", "[1,2]"), record(2, "t", "[3,true]")];
+    assert_eq!(
+        run(sink, &records, &mut Position::new()).await.unwrap(),
+        [records[1].id]
+    );
+    assert_eq!(Vec::from_iter(store.lines("list").iter().map(|it| it.1)), [1, 2]);
+}
+
 async fn records_wait_for_their_time(store: &Store) {
     let mut target = open(store.sink("s3://bucket/waits", &Arc::default())).await.unwrap();
     assert_eq!(target.due(), None);
@@ -218,6 +230,7 @@ async fn real_s3_server_has_each_record_once() {
     let store = Store::start();
     a_wrong_bucket_or_key_is_named_at_once(&store).await;
     records_wait_for_their_time(&store).await;
+    a_list_has_a_line_for_each_element(&store).await;
     each_record_is_in_one_object_whenever_the_runner_dies(&store).await;
     suite::run(store).await;
 }

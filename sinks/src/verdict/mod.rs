@@ -7,7 +7,7 @@
 #[cfg(test)]
 pub(crate) mod suite;
 
-use std::{future::pending, mem::take, time::Duration};
+use std::{collections::HashSet, future::pending, mem::take, time::Duration};
 
 use futures::future::BoxFuture;
 use tokio::time::Instant;
@@ -168,7 +168,12 @@ impl Target for Judged {
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Written, Problem>> {
-        Box::pin(self.judge(batch))
+        Box::pin(async move {
+            let (mut written, mut seen) = (self.judge(batch).await?, HashSet::new());
+            // Several rows of one record may be refused.
+            written.rejected.retain(|it| seen.insert(it.id));
+            Ok(written)
+        })
     }
 
     fn due(&self) -> Option<Instant> {

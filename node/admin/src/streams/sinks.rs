@@ -2,8 +2,15 @@
 
 use std::time::Duration;
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::TryStreamExt as _;
-use heronry_broker::link::streams::{Consumer, Record, Sink};
+use heronry_broker::{
+    levels,
+    link::{
+        mqtt::Message,
+        streams::{Consumer, Record, Sink},
+    },
+};
 use heronry_mqtt::topic::is_name;
 use heronry_node_clock::unix_micros;
 use heronry_node_sinks as sinks;
@@ -61,6 +68,10 @@ pub struct Sample {
     /// The payload of that sample
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub payload: Option<String>,
+    /// The same in Base64, for one that is no text
+    #[arg(long, value_name = "BASE64", conflicts_with = "payload")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) payload_base64: Option<String>,
     /// Its publisher, such as `meter-7@localhost/meter-7`
     #[arg(long, value_name = "JID")]
     pub(crate) publisher: Option<String>,
@@ -73,6 +84,12 @@ pub struct SinkTrial {
     pub topic: Option<String>,
     /// The values that it would write. There are none if the sample is skipped or rejected.
     pub row: Vec<SinkCell>,
+    /// The next rows of a sink with `each`, 99 at most.
+    #[serde(default)]
+    pub further_rows: Vec<Vec<SinkCell>>,
+    /// The number of all rows.
+    #[serde(default)]
+    pub row_count: usize,
     /// What the target would be sent, if that is more than the row.
     pub text: Option<String>,
     /// The filter or condition that the sample does not meet.
@@ -155,12 +172,17 @@ impl SinkSettings {
         };
         let mut consumer = position.onto(consumer.filter(|_| !is_whole).cloned().unwrap_or_default(), "")?;
         consumer.is_sink = true;
+        let needs_level = settings.each.is_some()
+            || settings.time_zone.is_some()
+            || !settings.upsert.is_empty()
+            || settings.reads_attributes();
         let sink = Sink {
             name: self.name.clone(),
             stream: stream.to_owned(),
             version: 0,
             settings: json!(settings).to_string(),
             is_trusted,
+            level: if needs_level { levels::SINK_ROWS } else { 0 },
         };
         Ok((sink, consumer, settings))
     }
@@ -210,6 +232,14 @@ impl AdminService {
                 .unwrap_or(Ok(None))?,
             given => given,
         };
+        let stream = stream_in(&catalog, &sink.stream).cloned().unwrap_or_default();
+        let sample = match sample {
+            Some(record) => {
+                let completed = sinks::sample(self.broker(), (&domain, &stream), &settings, record).await;
+                Some(completed.map_err(|problem| Status::unavailable(problem.0))?)
+            }
+            None => None,
+        };
         let shown = SinkSettings::shown(&sink, &consumer);
         self.audit_in(&domain, "test-sink", &format!("{domain} {} {}", sink.name, shown.url()));
         let tested = sinks::test(self.config(), &settings, sink.is_trusted, sample.as_ref()).await;
@@ -225,30 +255,29 @@ impl AdminService {
                     .iter()
                     .any(|filter| heronry_mqtt::topic::matches(filter, &topic))
         };
-        let recorded = stream_in(&catalog, &sink.stream)
-            .map(|it| it.topics.clone())
-            .unwrap_or_default();
         match tested.trial {
             None => {}
-            Some(_) if misses(&recorded) => {
-                let filters = recorded.join(" or ");
+            Some(_) if misses(&stream.topics) => {
+                let filters = stream.topics.join(" or ");
                 trial.skipped = Some(format!("{filters}, so the stream {} does not record it", sink.stream));
             }
             Some(_) if misses(&consumer.topics) => trial.skipped = Some(consumer.topics.join(" or ")),
             Some(Trial::Skipped(condition)) => trial.skipped = Some(condition),
             Some(Trial::Rejected(reason)) => trial.rejected = Some(reason),
-            Some(Trial::Written { row, text }) => {
-                trial.text = text;
-                trial.row.extend(row.into_iter().map(|(column, value)| SinkCell {
+            Some(Trial::Written { rows, count, text }) => {
+                let cell = |(column, value): (String, heronry_sinks::Value)| SinkCell {
                     column,
                     value: value.to_json().into_owned(),
-                }));
+                };
+                let mut rows = rows.into_iter().map(|row| Vec::from_iter(row.into_iter().map(cell)));
+                trial.row = rows.next().unwrap_or_default();
+                (trial.further_rows, trial.row_count, trial.text) = (rows.collect(), count, text);
             }
         }
         Ok(trial)
     }
 
-    async fn latest_record(&self, domain: &str, of: &Consumer) -> Result<Option<heronry_sinks::Record>, Status> {
+    async fn latest_record(&self, domain: &str, of: &Consumer) -> Result<Option<Record>, Status> {
         let reading = Reading {
             stream: of.stream.clone(),
             selection: Selection {
@@ -262,27 +291,33 @@ impl AdminService {
         };
         let batches = self.read_stream(reading).await?;
         let mut records: Vec<Record> = batches.map_ok(|batch| batch.records).try_concat().await?;
-        Ok(records.pop().map(sinks::record))
+        Ok(records.pop())
     }
 }
 
 impl Sample {
-    fn record(self) -> Result<Option<heronry_sinks::Record>, Status> {
-        let topic = match (self.topic, &self.payload) {
+    fn record(self) -> Result<Option<Record>, Status> {
+        let wrong = || Status::invalid_argument("`payload_base64` is Base64, and stands in place of `payload`");
+        let payload = match (self.payload, self.payload_base64) {
+            (text, None) => text.map(String::into_bytes),
+            (None, Some(text)) => Some(STANDARD.decode(text.replace(['\r', '\n'], "")).map_err(|_| wrong())?),
+            (Some(_), Some(_)) => return Err(wrong()),
+        };
+        let topic = match (self.topic, &payload) {
             (None, None) => return Ok(None),
             (Some(topic), _) if is_name(&topic) => topic,
             _ => return Err(Status::invalid_argument("a sample needs a `topic`, without wildcards")),
         };
-        Ok(Some(heronry_sinks::Record {
-            id: heronry_sinks::RecordId {
-                at: unix_micros(),
-                part: 0,
-            },
-            topic,
+        Ok(Some(Record {
+            at: unix_micros(),
             publisher: self.publisher.unwrap_or_else(|| "sample@localhost/sample".to_owned()),
-            payload: self.payload.unwrap_or_default().into(),
-            qos: 1,
-            ..heronry_sinks::Record::default()
+            message: Message {
+                topic,
+                payload: payload.unwrap_or_default().into(),
+                qos: 1,
+                ..Message::default()
+            },
+            ..Record::default()
         }))
     }
 }

@@ -21,7 +21,7 @@ pub(crate) enum SinkCommand {
     /// Change a sink's settings; the others stay, and so does its position
     ///
     /// A list is one setting: --column replaces all columns, so name every one that is to stay. The same holds for
-    /// --topics, --where, --header, --tag and --bridge.
+    /// --topics, --where, --upsert, --header, --tag and --bridge.
     #[command(mut_arg("start", |start| start.hide(true)))]
     Change(SinkArgs),
     /// Move a sink back, to write records again, or forwards, to skip them
@@ -39,7 +39,7 @@ pub(crate) enum SinkCommand {
     Retry(Named),
     /// Remove a sink; what it has written stays in its target
     Remove(Named),
-    /// Connect to a sink's target, and print the row for a sample without writing it
+    /// Connect to a sink's target, and print the rows for a sample without writing them
     ///
     /// Further settings are tried in place of the sink's own. With --stream and --to, the sink need not exist.
     #[command(mut_arg("start", |start| start.hide(true)))]
@@ -129,12 +129,22 @@ fn test(sample: Sample, args: SinkArgs, config: &Config) -> Result<(), Failure> 
             "the sample would be skipped: it does not meet {filter}"
         ))),
         _ if trial.rejected.is_some() => {}
+        _ if trial.row.is_empty() => say("the sample would be skipped: its list gives no row"),
         _ => {
-            let cells = trial
-                .row
-                .iter()
-                .map(|cell| vec![printable(&cell.column), printable(&cell.value)]);
-            say(cluster::table("column value", cells));
+            let tables = Vec::from_iter(std::iter::once(&trial.row).chain(&trial.further_rows).map(|row| {
+                let cells = row
+                    .iter()
+                    .map(|cell| vec![printable(&cell.column), printable(&cell.value)]);
+                cluster::table("column value", cells)
+            }));
+            say(tables.join("\n\n"));
+            if trial.row_count > tables.len() {
+                say(format!(
+                    "\nthese are the first {} of {} rows",
+                    tables.len(),
+                    trial.row_count
+                ));
+            }
             if let Some(text) = &trial.text {
                 say("\nthe target would get:");
                 text.lines().map(printable).for_each(say);

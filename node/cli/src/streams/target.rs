@@ -41,6 +41,8 @@ enum Shape {
     Text,
     Number,
     Texts,
+    /// Texts that commas separate too.
+    Names,
     Columns,
     /// With the key of its form.
     Secret(&'static str),
@@ -84,6 +86,15 @@ impl Flag {
         vec![match key {
             _ if schema.to_string().contains("/SinkSecret\"") => return SECRETS.map(secret).into(),
             "columns" => flag(item, "NAME[:TYPE][:optional]=FROM", repeated, Shape::Columns),
+            "each" => flag(&name, "POINTER", about.clone(), Shape::Text),
+            "time_zone" => flag(&name, "ZONE", about.clone(), Shape::Text),
+            "upsert" => flag(
+                &name,
+                "COLUMNS",
+                format!("{about}, such as device,metric"),
+                Shape::Names,
+            ),
+            "newest_by" => flag(&name, "COLUMN", about.clone(), Shape::Text),
             "to" => flag(&name, "URL", about.clone(), Shape::Text),
             _ if kind.contains("array") => flag(item, "TEXT", repeated, Shape::Texts),
             _ if kind.contains("integer") => flag(&name, "NUMBER", about.clone(), Shape::Number),
@@ -92,13 +103,16 @@ impl Flag {
     }
 
     fn argument(&'static self) -> Arg {
-        let is_repeated = matches!(self.shape, Shape::Texts | Shape::Columns | Shape::Headers(_));
+        let is_repeated = matches!(
+            self.shape,
+            Shape::Texts | Shape::Names | Shape::Columns | Shape::Headers(_)
+        );
         Arg::new(self.long.as_str())
             .long(self.long.as_str())
             .value_name(self.value_name)
             .help(self.help.as_str())
             .action(if is_repeated { ArgAction::Append } else { ArgAction::Set })
-            .allow_hyphen_values(matches!(self.shape, Shape::Secret("value")))
+            .allow_hyphen_values(matches!(self.shape, Shape::Secret("value")) || self.key == "time_zone")
     }
 
     /// Adds one value of the flag to its setting.
@@ -109,6 +123,7 @@ impl Flag {
         };
         match self.shape {
             Shape::Texts => push(json!(text)),
+            Shape::Names => text.split(',').for_each(|name| push(json!(name.trim()))),
             Shape::Columns => push(json!(text.parse::<Column>()?)),
             Shape::Headers(form) => {
                 let (name, text) = text
@@ -190,11 +205,13 @@ mod tests {
     #[test]
     fn flags_of_each_shape_become_settings() {
         let line = "--to http://h --where /a --where /b --column t:float=/t --batch-records 5 --password-file /p \
-                    --ca -----X --header A=b=c --header-env Key=KEY --object-size 1MiB --unset table";
+                    --ca -----X --header A=b=c --header-env Key=KEY --object-size 1MiB --unset table \
+                    --upsert a,b --upsert c --time-zone -05:00";
         let expected = json!({
             "to": "http://h", "where": ["/a", "/b"], "columns": [{"name": "t", "from": "/t", "type": "float"}],
             "batch_records": 5, "password": {"file": "/p"}, "ca": {"value": "-----X"},
             "headers": {"A": {"value": "b=c"}, "Key": {"env": "KEY"}}, "object_size": "1MiB", "table": null,
+            "upsert": ["a", "b", "c"], "time_zone": "-05:00",
         });
         assert_eq!(read(line).unwrap(), expected);
         serde_json::from_value::<Settings>(expected).unwrap();
