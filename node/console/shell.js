@@ -19,6 +19,7 @@ import { keys } from "./pages/keys.js";
 import { overview } from "./pages/overview.js";
 import { rollouts } from "./pages/rollouts.js";
 import { rooms } from "./pages/rooms.js";
+import { schemas } from "./pages/schemas.js";
 import { streams } from "./pages/streams.js";
 import { things } from "./pages/things.js";
 import { topics } from "./pages/topics.js";
@@ -51,6 +52,7 @@ const PAGES = {
   "why-not": { open: whyNot, entry: ["Fleet", "Why not?", "question"] },
   topics: { open: topics, entry: ["Fleet", "Topics", "topic"] },
   streams: { open: streams, entry: ["Fleet", "Streams", "stream"] },
+  schemas: { open: schemas, entry: ["Fleet", "Schemas", "list"] },
   things: { open: things, entry: ["Fleet", "Things", "place"] },
   rollouts: { open: rollouts, entry: ["Fleet", "Rollouts", "upload"] },
   rooms: { open: rooms, entry: ["Fleet", "Rooms", "room"] },

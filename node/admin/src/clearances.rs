@@ -126,11 +126,11 @@ impl AdminService {
     pub(super) async fn labels_in_force(&self, domain: &str) -> Vec<String> {
         let request = PolicyRequest {
             domain: domain.to_owned(),
-            policy: None,
             wants_text: true,
+            ..PolicyRequest::default()
         };
         let held = self.ask_about_policy(FIRST_SHARD, &request, Instant::now()).await;
-        let policy = held.ok().and_then(|(_, text)| policy_file::parse(&text, u32::MAX).ok());
+        let policy = held.ok().and_then(|held| policy_file::parse(&held.text, u32::MAX).ok());
         policy.as_ref().map(labels_of).unwrap_or_default()
     }
 }

@@ -79,6 +79,7 @@ static FILES: &[File] = files![
     "pages/overview.js",
     "pages/rollouts.js",
     "pages/rooms.js",
+    "pages/schemas.js",
     "pages/stream-actions.js",
     "pages/streams.js",
     "pages/thing-actions.js",

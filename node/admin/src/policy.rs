@@ -1,4 +1,7 @@
-//! Policies in the Admin service: a file is checked and audited here, and then brought to every shard.
+//! Policies in the Admin service: a file is checked and audited here, and then brought to every shard. A domain's schemas
+//! are in the same row, so that a shard never has a policy without the schemas that it names.
+
+use std::time::Duration;
 
 use futures::{FutureExt as _, future::join_all};
 use heronry_broker::{
@@ -9,6 +12,7 @@ use heronry_node_control::{
     ShardOfMap, Target,
     patience::{PATIENCE, patiently_until},
 };
+use heronry_payload::{Definitions, SchemaSource};
 use heronry_proto::admin::{PolicyApplyReply, PolicyApplyRequest, PolicyShowReply};
 use heronry_xmpp::jid::BareJid;
 use prost::Message as _;
@@ -18,20 +22,112 @@ use tonic::{Code, Status};
 use super::{clearances::labels_of, service::AdminService};
 use crate::policy_file;
 
+/// What a shard has. The text, the formats and the schemas are empty unless they were asked for.
+#[derive(Debug, Default)]
+pub(super) struct HeldPolicy {
+    pub(super) version: u64,
+    pub(super) text: String,
+    pub(super) payloads: Definitions,
+}
+
+/// A change of a domain's policy and schemas. What it does not name stays.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PolicyChange {
+    pub(super) text: Option<String>,
+    /// The domain has that text already, so it is not audited.
+    pub(super) is_repeat: bool,
+    /// Schemas that are added or replaced.
+    pub(super) schemas: Vec<SchemaSource>,
+    /// The names of those that are removed.
+    pub(super) removed: Vec<String>,
+}
+
+impl PolicyChange {
+    /// The replacement of the policy by that of a file.
+    pub(super) fn of_text(text: String) -> Self {
+        Self {
+            text: Some(text),
+            ..Self::default()
+        }
+    }
+}
+
 impl AdminService {
     /// Replaces a domain's policy in all shards.
     pub(super) async fn apply_policy(&self, request: PolicyApplyRequest) -> Result<PolicyApplyReply, Status> {
-        self.put_policy(request, true).await
+        self.change_policy(&request.domain, &PolicyChange::of_text(request.text))
+            .await
     }
 
-    /// As [`apply_policy`](Self::apply_policy). A repeat of the policy in force need not be audited.
-    pub(super) async fn put_policy(
-        &self,
-        request: PolicyApplyRequest,
-        is_audited: bool,
-    ) -> Result<PolicyApplyReply, Status> {
-        let domain = self.served_domain(&request.domain)?;
-        let mut policy = self.checked_policy(&request.text, &domain)?;
+    /// Makes a change in all shards. If another has come between, it begins again with the result of that.
+    pub(super) async fn change_policy(&self, domain: &str, change: &PolicyChange) -> Result<PolicyApplyReply, Status> {
+        let (domain, until) = (self.served_domain(domain)?, Instant::now() + PATIENCE);
+        while Instant::now() < until {
+            match self.try_policy_change(domain.clone(), change.clone()).await {
+                Err(status) if status.code() == Code::Aborted => {}
+                result => return result,
+            }
+        }
+        Err(Status::unavailable(
+            "others keep changing the policy or the schemas; try again",
+        ))
+    }
+
+    /// The row that a change would lead to, and the version that this follows.
+    pub(super) async fn changed_policy(&self, domain: &str, change: &PolicyChange) -> Result<(PolicyRow, u64), Status> {
+        let new = change
+            .text
+            .as_ref()
+            .map(|text| self.checked_policy(text, domain))
+            .transpose()?;
+        let held = self.held_policy(domain, new.is_none(), PATIENCE).await?;
+        let mut policy = match new {
+            Some(policy) => policy,
+            None if held.text.is_empty() => PolicyRow::default(),
+            None => policy_file::parse(&held.text, u32::MAX)
+                .map_err(|error| Status::internal(format!("the policy in force cannot be read: {error}")))?,
+        };
+        let topics = policy.payloads.take().unwrap_or_default().topics;
+        if let Some(user) = topics.iter().find(|it| change.removed.contains(&it.schema)) {
+            return Err(Status::failed_precondition(format!(
+                "the schema {} cannot be removed: the policy names it for {:?}",
+                user.schema, user.filter
+            )));
+        }
+        let mut schemas = change.schemas.clone();
+        schemas.extend(
+            held.payloads
+                .schemas
+                .into_iter()
+                .filter(|it| !change.removed.contains(&it.name)),
+        );
+        schemas.sort_by(|one, other| one.name.cmp(&other.name));
+        schemas.dedup_by(|former, new| former.name == new.name);
+        let payloads = Definitions { topics, schemas };
+        payloads.check().map_err(Status::failed_precondition)?;
+        policy.payloads = Some(payloads).filter(|it| !it.is_empty());
+        Ok((self.within_an_entry(policy)?, held.version))
+    }
+
+    /// A domain's latest policy, with its formats and schemas. The shard is asked again for so long while it is unavailable.
+    pub(super) async fn held_policy(&self, domain: &str, wants_text: bool, patience: Duration) -> Held {
+        let request = PolicyRequest {
+            domain: domain.to_owned(),
+            wants_text,
+            wants_payloads: true,
+            ..PolicyRequest::default()
+        };
+        self.ask_about_policy(FIRST_SHARD, &request, Instant::now() + patience)
+            .await
+    }
+
+    /// The formats and schemas of a prepared domain.
+    pub(crate) async fn payload_definitions(&self, domain: &str) -> Result<Definitions, Status> {
+        Ok(self.held_policy(domain, false, PATIENCE).await?.payloads)
+    }
+
+    async fn try_policy_change(&self, domain: String, change: PolicyChange) -> Result<PolicyApplyReply, Status> {
+        let (mut policy, follows) = self.changed_policy(&domain, &change).await?;
         self.share_owners(&domain, &policy.rules).await?;
         // Rules open private topics, which must wait until no shard is without rules.
         policy.is_provisional = !self.config().pubsub.open_topics;
@@ -44,11 +140,12 @@ impl AdminService {
         let request = PolicyRequest {
             domain: domain.clone(),
             policy: Some(policy),
-            wants_text: false,
+            follows: Some(follows),
+            ..PolicyRequest::default()
         };
         // A task of its own goes on when the caller hangs up, which would leave the shards with different policies.
         let service = self.clone();
-        let spread = tokio::spawn(async move { service.spread_policy(request, is_audited).await }).await;
+        let spread = tokio::spawn(async move { service.spread_policy(request, &change).await }).await;
         spread.map_err(|_| Status::unavailable("the broker is stopping: apply the policy again"))??;
         let warnings = self.warn_of_labels(&domain, &former_labels, labels).await;
         Ok(PolicyApplyReply {
@@ -65,8 +162,12 @@ impl AdminService {
         let policy = policy_file::parse(text, limits.pubsub.items_per_node_max)
             .and_then(|policy| policy_file::check_domain(&policy, domain).map(|()| policy))
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        self.within_an_entry(policy)
+    }
+
+    fn within_an_entry(&self, policy: PolicyRow) -> Result<PolicyRow, Status> {
         let bytes = policy.encoded_len();
-        if bytes > limits.entry_bytes_max / 2 {
+        if bytes > self.config().limits.entry_bytes_max / 2 {
             return Err(Status::failed_precondition(format!(
                 "the policy takes {bytes} bytes, which is more than half of `limits.entry_bytes_max`"
             )));
@@ -78,39 +179,44 @@ impl AdminService {
     pub(super) async fn show_policy(&self, domain: &str) -> Result<PolicyShowReply, Status> {
         let mut request = PolicyRequest {
             domain: self.served_domain(domain)?,
-            policy: None,
             wants_text: true,
+            ..PolicyRequest::default()
         };
-        let (version, text) = self
+        let HeldPolicy { version, text, .. } = self
             .ask_about_policy(FIRST_SHARD, &request, Instant::now() + PATIENCE)
             .await?;
         request.wants_text = false;
         let others = self.ask_other_shards(&request, Instant::now()).await?;
-        let behind = others.iter().flatten().filter(|(held, _)| *held < version);
+        let behind = others.iter().flatten().filter(|held| held.version < version);
         Ok(PolicyShowReply {
             shards_behind: behind.count() as u64,
             domain: request.domain,
+            applied_micros: if text.is_empty() { 0 } else { version },
             text,
-            applied_micros: version,
         })
     }
 
-    async fn spread_policy(&self, mut request: PolicyRequest, is_audited: bool) -> Result<(), Status> {
+    async fn spread_policy(&self, mut request: PolicyRequest, change: &PolicyChange) -> Result<(), Status> {
         let until = Instant::now() + PATIENCE;
         let first = self.ask_about_policy(FIRST_SHARD, &request, until).await;
         if let Err(refusal) = &first
-            && refusal.code() == Code::FailedPrecondition
+            && matches!(refusal.code(), Code::FailedPrecondition | Code::Aborted)
         {
             return Err(refusal.clone());
         }
-        if is_audited {
+        let added = change.schemas.iter().map(|schema| ("add-schema", &schema.name));
+        for (act, name) in added.chain(change.removed.iter().map(|name| ("remove-schema", name))) {
+            self.audit_in(&request.domain, act, name);
+        }
+        if change.text.is_some() && !change.is_repeat {
             self.audit("apply-policy", &request.domain);
         }
         let unfinished = |state: &str, why: &Status| {
             let why = why.message().trim_end_matches("; try again");
             Status::unavailable(format!("{state} ({why}): apply it again"))
         };
-        let (version, _) = first.map_err(|why| unfinished("at most one shard has the new policy", &why))?;
+        let HeldPolicy { version, .. } =
+            first.map_err(|why| unfinished("at most one shard has the new policy", &why))?;
         if let Some(policy) = &mut request.policy {
             policy.version = version;
         }
@@ -118,7 +224,7 @@ impl AdminService {
         // A shard with a later version leaves the second round to the command that has brought that.
         let is_everywhere = others
             .iter()
-            .all(|answer| matches!(answer, Ok((held, _)) if *held == version));
+            .all(|answer| matches!(answer, Ok(held) if held.version == version));
         if let Some(policy) = request
             .policy
             .as_mut()
@@ -158,7 +264,16 @@ impl AdminService {
         let shard: Target = shard.into();
         let ask = || self.broker().ask_shard(shard, Administer::Policy(request.clone()));
         match patiently_until(until, ask).await? {
-            Administered::Policy { version, text } => Ok((version, text)),
+            Administered::Policy {
+                version,
+                text,
+                payloads,
+            } => Ok(HeldPolicy {
+                version,
+                text,
+                payloads,
+            }),
+            Administered::Unknown => Err(Status::aborted("the policy has changed meanwhile")),
             Administered::Exists => Err(Status::failed_precondition(
                 "the domain has security labels, and this policy has none, so everybody could read what is labelled: \
                  if that is meant, write `label = []` in its first line",
@@ -183,5 +298,5 @@ impl AdminService {
     }
 }
 
-/// The version of the policy that a shard has, and its text if that was asked for.
-pub(super) type Held = Result<(u64, String), Status>;
+/// The answer of a shard.
+pub(super) type Held = Result<HeldPolicy, Status>;

@@ -276,11 +276,11 @@ impl AdminService {
         };
         let request = PolicyRequest {
             domain: found.domain.clone(),
-            policy: None,
             wants_text: true,
+            ..PolicyRequest::default()
         };
         let shard = Target::Slot(jid::slot(account.as_str()));
-        let (_, text) = self.ask_about_policy(shard, &request, Instant::now()).await?;
+        let text = self.ask_about_policy(shard, &request, Instant::now()).await?.text;
         let mut lines = text.lines().skip(before).map(str::trim_end).take(RULE_LINES_MAX);
         let first = lines.next();
         let rest = lines.take_while(|line| !line.is_empty() && !line.trim_start().starts_with("[["));

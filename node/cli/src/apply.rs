@@ -36,7 +36,7 @@ pub(super) struct ApplyArgs {
     #[arg(long, conflicts_with_all = ["diff", "json"])]
     check: bool,
     /// Remove the added domains that the file does not name, and the settings and policies that it leaves out of the others,
-    /// with their streams, consumers and sinks
+    /// with their schemas, streams, consumers and sinks
     #[arg(long)]
     prune: bool,
     /// Let --prune delete this domain although it has accounts, connections or data, or the stream DOMAIN/NAME although it

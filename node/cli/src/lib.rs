@@ -38,6 +38,7 @@ mod restore;
 #[cfg(test)]
 mod route_tests;
 mod run;
+mod schema;
 mod self_test;
 mod sink_run;
 mod split;
@@ -106,6 +107,8 @@ enum Command {
     /// What the topics of a domain keep, and for how long
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
+    /// What the payloads of topics have to fit
+    Schema(schema::SchemaArgs),
     /// Devices of a running broker, online or not
     #[command(subcommand)]
     Device(device::DeviceCommand),
@@ -223,6 +226,7 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::Key(command) => key::run(command, &config()?)?,
         Command::Ban(command) => ban::run(command, &config()?)?,
         Command::Policy(command) => return policy::run(command, &config()?),
+        Command::Schema(args) => return schema::run(args, &config()?),
         Command::Device(command) => device::run(command, &config()?)?,
         Command::WhyNot(args) => device::why_not(args, &config()?)?,
         Command::Session(command) => operate::session(command, &config()?)?,

@@ -29,6 +29,8 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("remove_domain", &["domain remove"]),
     ("apply_policy check_policy dry_run_policy", &["policy apply"]),
     ("show_policy explain_policy", &["policy show", "policy explain"]),
+    ("put_schema remove_schema try_schema", &["schema add", "schema remove", "schema try"]),
+    ("list_schemas show_schema", &["schema list", "schema show"]),
     ("apply_file diff_file", &["apply"]),
     ("list_streams show_stream", &["stream list", "stream show"]),
     ("add_stream change_stream remove_stream", &["stream add", "stream change", "stream remove"]),

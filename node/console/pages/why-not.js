@@ -31,7 +31,7 @@ const OUTCOMES = {
 };
 
 /** @type {Record<Schema<"IncidentKind">, Tone | "plain">} */
-const KINDS = { login: "bad", refusal: "bad", loss: "bad", delay: "warn", disconnect: "plain" };
+const KINDS = { login: "bad", refusal: "bad", loss: "bad", delay: "warn", warning: "warn", disconnect: "plain" };
 
 /** The most steps of a trace that are shown; older ones are dropped. */
 const STEPS_MAX = 200;

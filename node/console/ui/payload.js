@@ -1,24 +1,37 @@
 // The content of messages: as text, as bytes, and as numbers.
 
 import { h } from "../lib/dom.js";
-import { bytes, clipped } from "../lib/format.js";
-import { muted } from "./parts.js";
+import { bytes, clipped, sentence } from "../lib/format.js";
+import { badge, muted, notice } from "./parts.js";
 
 /** @import { Schema } from "../types.js" */
 /** @typedef {Schema<"TopicMessage">} Message */
-/** @typedef {Pick<Message, "payload" | "encoding" | "bytes"> & { truncated?: boolean }} Carrier A message or a record. */
+/** @typedef {Pick<Message, "payload" | "encoding" | "bytes" | "decoded" | "invalid"> & { truncated?: boolean }} Carrier A message or a record. */
 
 /** The most characters of a payload that are laid out, and the most numbers that are taken from one. */
 const [SHOWN_MAX, NUMBERS_MAX] = [20_000, 50];
 
 /** The beginning of a payload, for one line. @param {Carrier} message */
 export function preview(message) {
-  return message.bytes === 0 ? muted("empty") : h("code", { class: "preview" }, clipped(text(message), 160));
+  const shown = message.decoded ?? text(message);
+  const beginning = shown ? h("code", { class: "preview" }, clipped(shown, 160)) : muted("empty");
+  return message.invalid ? [badge("invalid", "warn"), " ", beginning] : beginning;
 }
 
-/** A payload in a block. @param {Carrier} message */
+/** What is wrong with a payload, what its format makes of it, and itself. @param {Carrier} message */
 export function payload(message) {
-  const whole = text(message);
+  return [
+    message.invalid && notice("warn", "Invalid", sentence(message.invalid)),
+    message.decoded && block(message.decoded, message),
+    block(text(message), message),
+  ];
+}
+
+/**
+ * @param {string} whole
+ * @param {Carrier} message
+ */
+function block(whole, message) {
   const isCut = message.truncated || whole.length > SHOWN_MAX;
   return h(
     "pre",
@@ -38,10 +51,15 @@ export function numbers(message) {
   const collect = (value, path) => {
     if (typeof value === "number") return Number.isFinite(value) ? [[path.join("."), value]] : [];
     if (typeof value !== "object" || !value || path.length > 2) return [];
+    // The place of a record of SenML or a metric of Sparkplug differs between messages; its name does not.
+    const { n, v, name, alias, value: reading } = /** @type {Record<string, unknown>} */ (value);
+    const label = message.decoded && path.length > 0 && (v ?? reading) !== undefined ? (n ?? name ?? alias) : undefined;
+    if (label !== undefined) return collect(v ?? reading, [String(label)]);
     return Object.entries(value).flatMap(([name, inner]) => collect(inner, [...path, name]));
   };
   try {
-    return new Map(message.encoding === "text" ? collect(JSON.parse(message.payload), []).slice(0, NUMBERS_MAX) : []);
+    const json = message.decoded ?? (message.encoding === "text" ? message.payload : "null");
+    return new Map(collect(JSON.parse(json), []).slice(0, NUMBERS_MAX));
   } catch {
     return new Map();
   }

@@ -35,6 +35,8 @@ const ACTS: &[&str] = &[
     "edit-list",
     "apply-policy",
     "dry-run-policy",
+    "add-schema",
+    "remove-schema",
     "add-domain",
     "change-domain",
     "remove-domain",
@@ -109,7 +111,7 @@ pub const METRICS: &[Metric] = &[Metric::counter(
     "act",
     "`report-spam`, `report-abuse` (XEP-0377); `refuse-label` (XEP-0258); `add-account`, `delete-account`, `disable-account`, `enable-account`, `set-password`, \
      `set-identity`, `revoke-tokens`, `end-sessions`, `drop-messages`, `log-filter`, `stop`, `read-roster`, `read-account`, `list-accounts`, `announce`, `import-accounts`, `export-accounts`, `ban-address`, `unban-address`, \
-     `apply-policy`, `dry-run-policy`, `add-domain`, `change-domain`, `remove-domain`, `import-retained`, `publish`, `clear-topic`, `delete-topic`, `watch-topics`, `destroy-room`, `backup`, `restore`, `cluster`, \
+     `apply-policy`, `dry-run-policy`, `add-schema`, `remove-schema`, `add-domain`, `change-domain`, `remove-domain`, `import-retained`, `publish`, `clear-topic`, `delete-topic`, `watch-topics`, `destroy-room`, `backup`, `restore`, `cluster`, \
      `add-thing`, `import-things`, `tag-thing`, `try-claim`, `claim-thing`, `read-thing`, `set-thing`, `desire-state`, `set-thing-rule`, `clear-thing-rules`, `hide-thing`, `disown-thing`, `remove-thing`, \
      `add-rollout`, `pause-rollout`, `resume-rollout`, `cancel-rollout`, `remove-rollout`, \
      `rotate-trust-key`, `apply-for-identity`, `approve-identity`, `reject-identity`, `obsolete-identity`, `declare-compromised`, \

@@ -70,7 +70,7 @@ fn console_pages_show_a_fleet_and_pass_axe() {
 
 #[test]
 fn console_actions_take_effect() {
-    checks_of("console.py", "actions", 13);
+    checks_of("console.py", "actions", 14);
 }
 
 #[test]

@@ -26,6 +26,7 @@ mod records;
 mod registration_keys;
 mod rollouts;
 mod rooms;
+mod schemas;
 mod session;
 mod sessions;
 mod stored_messages;
@@ -43,7 +44,7 @@ pub use self::{
 
 /// A function for each operation that commands can call, by its id.
 pub mod calls {
-    pub use super::{devices::*, owners::*, rollouts::*, sessions::*, stored_messages::*, things::*};
+    pub use super::{devices::*, owners::*, rollouts::*, schemas::*, sessions::*, stored_messages::*, things::*};
 }
 
 /// All operations by subject, each with its name and sentence in the description.
@@ -67,6 +68,7 @@ pub(crate) fn operations() -> Vec<Subject> {
         Subject::new("pubsub", "Pubsub nodes, which MQTT clients know as topics.", pubsub::operations()),
         Subject::new("domains", "Domains, with their administrators and quotas.", domains::operations()),
         Subject::new("policies", "Access rules, and what topics keep.", policies::operations()),
+        Subject::new("schemas", "What the payloads of topics have to fit.", schemas::operations()),
         Subject::new("registration", "Keys with which clients make their own accounts.", registration_keys::operations()),
         Subject::new("node", "The process that answers.", node::operations()),
         Subject::new("cluster", "Members, shards and settings of the cluster.", cluster::operations()),

@@ -6,6 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use futures::TryStreamExt as _;
 use heronry_broker::link::streams::{Record, RecordId};
 use heronry_mqtt::{Properties, Property};
+use heronry_proto::admin::stream_read_reply::Decoded;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -73,6 +74,12 @@ pub struct StreamRecord {
     pub payload: String,
     /// How `payload` is written.
     pub encoding: Encoding,
+    /// The content as the text of JSON, if its topic has the format `cbor`, `senml`, `protobuf` or `sparkplug`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub decoded: Option<String>,
+    /// Why it does not have the present format of its topic, or does not fit the schema.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub invalid: Option<String>,
     /// The length of the content.
     bytes: usize,
     qos: u32,
@@ -125,11 +132,15 @@ async fn read(
         limit: Some(limit.into()),
         follows: false,
     };
-    let mut batches = admin.read_stream(reading).await?;
+    let mut batches = admin.read_decoded(reading).await?;
     let (mut answer, mut bytes, began) = (StreamRecords::default(), 0, Instant::now());
     while let Some(batch) = batches.try_next().await? {
         let more = StreamRecords::from(batch);
-        bytes += more.records.iter().map(|record| record.bytes).sum::<usize>();
+        bytes += more
+            .records
+            .iter()
+            .map(|it| it.bytes + it.decoded.as_ref().map_or(0, String::len))
+            .sum::<usize>();
         answer.records.extend(more.records);
         (answer.position, answer.has_more) = (more.position, more.has_more);
         if bytes >= ANSWER_BYTES || began.elapsed() >= ANSWER_TIME {
@@ -151,22 +162,25 @@ async fn tail(
         follows: true,
     };
     Ok(Events::new(
-        admin.read_stream(reading).await?.map_ok(StreamRecords::from),
+        admin.read_decoded(reading).await?.map_ok(StreamRecords::from),
     ))
 }
 
-impl From<Batch> for StreamRecords {
-    fn from(batch: Batch) -> Self {
+impl From<(Batch, Vec<Decoded>)> for StreamRecords {
+    fn from((batch, decoded): (Batch, Vec<Decoded>)) -> Self {
+        let mut decoded = decoded.into_iter();
+        let shown = |record| StreamRecord::new(record, decoded.next().unwrap_or_default());
         Self {
-            records: batch.records.into_iter().map(StreamRecord::from).collect(),
+            records: batch.records.into_iter().map(shown).collect(),
             position: batch.position.to_string(),
             has_more: batch.has_more,
         }
     }
 }
 
-impl From<Record> for StreamRecord {
-    fn from(record: Record) -> Self {
+impl StreamRecord {
+    /// A record, with what the format of its topic makes of it.
+    pub fn new(record: Record, decoded: Decoded) -> Self {
         let (id, message) = (record.id(), record.message);
         let (payload, encoding) = written(&message.payload, false);
         let mut shown = Self {
@@ -176,6 +190,8 @@ impl From<Record> for StreamRecord {
             publisher: record.publisher,
             payload,
             encoding,
+            decoded: decoded.json,
+            invalid: decoded.invalid,
             bytes: message.payload.len(),
             qos: message.qos,
             retain: message.retain,

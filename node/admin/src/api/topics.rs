@@ -1,9 +1,10 @@
 //! Routes for topics.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use futures::{TryStreamExt as _, future};
+use futures::{TryStreamExt as _, stream};
 use heronry_broker::{browse::Publication, link::mqtt::Message};
 use heronry_mqtt::{Properties, Property};
+use heronry_payload::Context;
 use heronry_xmpp::xml::are_chars;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,7 @@ use super::{Events, Json, Operation, Page, Paging, Problem, Query, Time};
 use crate::{
     Role::{Operator, Reader},
     browsing::Position,
+    decoding::Decoder,
     service::AdminService,
     topics::{self, Subscriber},
 };
@@ -165,6 +167,12 @@ struct TopicMessage {
     payload: String,
     /// How `payload` is written.
     encoding: Encoding,
+    /// The content as the text of JSON, if its topic has the format `cbor`, `senml`, `protobuf` or `sparkplug`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decoded: Option<String>,
+    /// Why it does not have the present format of its topic, or does not fit the schema.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    invalid: Option<String>,
     /// The length of the whole content.
     bytes: u64,
     /// Whether `payload` is only the beginning.
@@ -210,12 +218,14 @@ struct LiveMessages {
 async fn list(admin: AdminService, Query(query): Query<LevelQuery>, paging: Paging) -> Result<Page<Topic>, Problem> {
     let (service, after) = (admin.topics_of(&query.domain, Reader)?, paging.position()?);
     let (topics, next) = admin.topic_level(&service, query.prefix, after, paging.limit).await?;
-    Ok(Page::new(topics, next).map(Topic::from))
+    let mut decoder = decoder(&admin, &query.domain).await?;
+    Ok(Page::new(topics, next).map(|topic| Topic::new(topic, &mut decoder)))
 }
 
 async fn show(admin: AdminService, Query(query): Query<TopicQuery>) -> Result<Json<Topic>, Problem> {
     let service = admin.topics_of(&query.domain, Reader)?;
-    Ok(Json(admin.topic(&service, &query.topic).await?.into()))
+    let topic = admin.topic(&service, &query.topic).await?;
+    Ok(Json(Topic::new(topic, &mut decoder(&admin, &query.domain).await?)))
 }
 
 async fn subscribers(
@@ -238,20 +248,38 @@ async fn messages(
 ) -> Result<Page<TopicMessage>, Problem> {
     let (service, from) = (admin.topics_of(&query.domain, Reader)?, paging.position()?);
     let (items, next) = admin.topic_items(&service, &query.topic, from, paging.limit).await?;
-    Ok(Page::new(items, next).map(TopicMessage::from))
+    let mut decoder = decoder(&admin, &query.domain).await?;
+    Ok(Page::new(items, next).map(|item| TopicMessage::new(item, &mut decoder)))
 }
 
 async fn watch(admin: AdminService, Query(query): Query<FilterQuery>) -> Result<Events<LiveMessages>, Problem> {
     let service = admin.topics_of(&query.domain, Reader)?;
     let polls = admin.watch_topics(&service, &query.filter).await?;
-    Ok(Events::new(polls.try_filter_map(|watched| {
-        let has_news = !watched.publications.is_empty() || !watched.interrupted_shards.is_empty();
-        future::ok(has_news.then(|| LiveMessages {
-            messages: watched.publications.into_iter().map(TopicMessage::from).collect(),
-            skipped: watched.skipped,
-            interrupted_shards: watched.interrupted_shards,
-        }))
-    })))
+    let decoder = decoder(&admin, &query.domain).await?;
+    let events = stream::try_unfold((polls, decoder), |(mut polls, mut decoder)| async move {
+        while let Some(watched) = polls.try_next().await? {
+            if watched.publications.is_empty() && watched.interrupted_shards.is_empty() {
+                continue;
+            }
+            decoder.begin_answer().await;
+            let news = LiveMessages {
+                messages: watched
+                    .publications
+                    .into_iter()
+                    .map(|it| TopicMessage::new(it, &mut decoder))
+                    .collect(),
+                skipped: watched.skipped,
+                interrupted_shards: watched.interrupted_shards,
+            };
+            return Ok(Some((news, (polls, decoder))));
+        }
+        Ok::<_, tonic::Status>(None)
+    });
+    Ok(Events::new(events))
+}
+
+async fn decoder(admin: &AdminService, domain: &str) -> Result<Decoder, Problem> {
+    Ok(Decoder::new(admin, admin.domain_for(domain, Reader)?).await)
 }
 
 async fn publish(admin: AdminService, Json(new): Json<NewMessage>) -> Result<(), Problem> {
@@ -291,14 +319,14 @@ async fn delete(admin: AdminService, Query(query): Query<TopicQuery>) -> Result<
     Ok(admin.delete_topic(&service, &query.topic).await?)
 }
 
-impl From<topics::Topic> for Topic {
-    fn from(topic: topics::Topic) -> Self {
+impl Topic {
+    fn new(topic: topics::Topic, decoder: &mut Decoder) -> Self {
         Self {
             children: topic.has_children.then(|| format!("{}/", topic.name)),
             name: topic.name,
             exists: topic.exists,
-            last: topic.last.map(TopicMessage::from),
-            retained: topic.retained.map(TopicMessage::from),
+            last: topic.last.map(|it| TopicMessage::new(it, decoder)),
+            retained: topic.retained.map(|it| TopicMessage::new(it, decoder)),
             subscribers: topic.subscribers,
             has_more_subscribers: topic.has_more_subscribers,
             messages_per_second: topic.rates.map(|(own, _)| own),
@@ -313,14 +341,22 @@ impl From<topics::Topic> for Topic {
     }
 }
 
-impl From<Publication> for TopicMessage {
-    fn from(value: Publication) -> Self {
+impl TopicMessage {
+    fn new(value: Publication, decoder: &mut Decoder) -> Self {
         let truncated = value.bytes > value.payload.len() as u64;
         let (payload, encoding) = written(&value.payload, truncated);
+        let context = Context {
+            birth: None,
+            at: Some(value.at),
+        };
+        let decoded = (!truncated).then(|| decoder.decode(&value.topic, (&value.payload, value.retain), context));
+        let decoded = decoded.unwrap_or_default();
         Self {
             topic: value.topic,
             payload,
             encoding,
+            decoded: decoded.json,
+            invalid: decoded.invalid,
             bytes: value.bytes,
             truncated,
             media_type: value.media_type,

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use heronry_broker::domains::{ADMINS_MAX, DOMAINS_MAX, Quotas};
 use heronry_node_config::Config;
 use heronry_node_runtime::quotas::written;
+use heronry_payload::SchemaSource;
 use toml::de::{DeTable, DeValue};
 
 use super::streams::{self, DeclaredStreams};
@@ -17,8 +18,8 @@ use crate::{
 
 const FILE_KEYS: [&str; 1] = ["domain"];
 
-const DOMAIN_KEYS: [&str; 8] = [
-    "name", "admins", "isolated", "quotas", "policy", "stream", "consumer", "sink",
+const DOMAIN_KEYS: [&str; 9] = [
+    "name", "admins", "isolated", "quotas", "policy", "schema", "stream", "consumer", "sink",
 ];
 
 /// The keys of `quotas`, which are the names in JSON too.
@@ -49,6 +50,7 @@ pub(super) struct DeclaredDomain {
     pub(super) quotas: Quotas,
     /// The text of a valid policy.
     pub(super) policy: Option<String>,
+    pub(super) schemas: Vec<SchemaSource>,
 }
 
 /// What a text declares to a broker with this configuration.
@@ -106,6 +108,7 @@ fn settings(table: &DeTable<'_>, start: usize, config: &Config) -> Result<Declar
         isolated: table.get("isolated").map(isolated).transpose()?,
         quotas: table.get("quotas").map(quotas).transpose()?.unwrap_or_default(),
         policy: None,
+        schemas: super::schemas::read(table)?,
         name,
     })
 }
@@ -201,7 +204,9 @@ fn only_keys(table: &DeTable<'_>, known: &[&str]) -> Result<(), Problem> {
     let is_list = table.get(name.as_str()).is_some_and(|value| value.get_ref().is_array());
     let advice = match (name.as_str(), nearest(&name, known)) {
         ("rule" | "topics", _) if is_list => POLICY_ADVICE.to_owned(),
-        (name, _) if streams::KEYS.contains(&name) => format!("write `[[domain.{name}]]` below its `[[domain]]`"),
+        (name, _) if name == "schema" || streams::KEYS.contains(&name) => {
+            format!("write `[[domain.{name}]]` below its `[[domain]]`")
+        }
         (name, _) if DOMAIN_KEYS.contains(&name) => "it belongs directly below `[[domain]]`".to_owned(),
         (name, _) if QUOTA_KEYS.contains(&name) => "it belongs into a domain's `quotas`".to_owned(),
         (_, Some(nearest)) => format!("did you mean `{nearest}`?"),
@@ -236,6 +241,7 @@ keep = 0
             name: "acme.example".to_owned(),
             admins: Some(["ann@acme.example".to_owned()].into()),
             isolated: Some(true),
+            schemas: Vec::new(),
             quotas: Quotas {
                 connections: Some(1000),
                 messages_per_second: None,

@@ -6,21 +6,21 @@
 mod file;
 mod lines;
 mod plan;
+mod schemas;
 mod streams;
 
 use futures::TryStreamExt as _;
 use heronry_broker::{
     domains::{DomainChange, DomainRow, DomainState, DomainStep, Quotas},
     link::streams::Catalog,
-    policy::{FIRST_SHARD, PolicyRequest},
+    policy::FIRST_SHARD,
     shard::Administer,
 };
 use heronry_node_config::Config;
 use heronry_node_control::{patience::PATIENCE, patiently};
-use heronry_proto::admin::{ApplyChange, ApplyReply, ApplyRequest, PolicyApplyRequest, UserListRequest};
+use heronry_proto::admin::{ApplyChange, ApplyReply, ApplyRequest, UserListRequest};
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use self::{
@@ -47,7 +47,7 @@ pub struct Outcome {
     warnings: Vec<String>,
 }
 
-/// A change of one domain, policy, stream, consumer or sink.
+/// A change of one domain, policy, schema, stream, consumer or sink.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "ApplyChange")]
 struct Change {
@@ -55,7 +55,7 @@ struct Change {
     kind: Kind,
     /// The domain that is changed, or to which that belongs.
     domain: String,
-    /// The name of a stream or sink; of a consumer `STREAM/NAME`.
+    /// The name of a schema, stream or sink; of a consumer `STREAM/NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
     /// The lines that differ and those around them. Each begins with `+`, `-` or a space.
@@ -82,6 +82,7 @@ enum Kind {
     Stream,
     Consumer,
     Sink,
+    Schema,
 }
 
 impl Outcome {
@@ -141,7 +142,7 @@ impl AdminService {
         let held = self.held(&declared, request.prune).await?;
         let mut plan = Plan::new(&declared, held, self.config(), request.prune).map_err(Status::failed_precondition)?;
         for step in &plan.policies {
-            self.checked_policy(&step.text, &step.domain)?;
+            self.changed_policy(&step.domain, &step.change).await?;
         }
         for row in &plan.removals {
             self.check_removal(row, &request.allow_removal).await?;
@@ -198,17 +199,13 @@ impl AdminService {
             ..Held::default()
         };
         for domain in &declared.domains {
-            if domain.policy.is_none() && !prune {
+            if domain.policy.is_none() && domain.schemas.is_empty() && !prune {
                 continue;
             }
-            let request = PolicyRequest {
-                domain: domain.name.clone(),
-                policy: None,
-                wants_text: true,
-            };
-            let until = Instant::now() + PATIENCE;
-            if let (1.., text) = self.ask_about_policy(FIRST_SHARD, &request, until).await? {
-                held.policies.insert(request.domain, text);
+            let policy = self.held_policy(&domain.name, true, PATIENCE).await?;
+            held.schemas.insert(domain.name.clone(), policy.payloads.schemas);
+            if !policy.text.is_empty() {
+                held.policies.insert(domain.name.clone(), policy.text);
             }
         }
         Ok(held)
@@ -259,8 +256,8 @@ impl AdminService {
             let act = change.state.map_or("change-domain", |_| "add-domain");
             self.make_change(change, act).await?;
         }
-        for PolicyStep { domain, text, is_same } in plan.policies {
-            let applied = self.put_policy(PolicyApplyRequest { domain, text }, !is_same).await?;
+        for PolicyStep { domain, change } in plan.policies {
+            let applied = self.change_policy(&domain, &change).await?;
             warnings.extend(applied.warnings);
         }
         for StreamPlan { domain, steps, .. } in streams {

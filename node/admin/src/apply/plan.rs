@@ -9,13 +9,14 @@ use heronry_broker::{
     upload::SigningKey,
 };
 use heronry_node_config::Config;
+use heronry_payload::SchemaSource;
 
 use super::{
     Action, Change, Kind,
     file::{Declared, DeclaredDomain, QUOTA_KEYS},
-    lines,
+    lines, schemas,
 };
-use crate::policy_file;
+use crate::{policy::PolicyChange, policy_file};
 
 /// The policy that takes the place of a removed one.
 const NO_POLICY: &str = "# removed by `heronry apply --prune`\n";
@@ -27,6 +28,8 @@ pub(super) struct Held {
     pub(super) domains: Vec<DomainRow>,
     /// The texts of the policies that the file concerns, by domain.
     pub(super) policies: HashMap<String, String>,
+    /// The schemas of these domains.
+    pub(super) schemas: HashMap<String, Vec<SchemaSource>>,
 }
 
 /// The steps, in the order of their fields.
@@ -42,13 +45,11 @@ pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
 }
 
-/// A policy that all shards are to have.
+/// The policy and schemas that all shards are to have.
 #[derive(Debug)]
 pub(super) struct PolicyStep {
     pub(super) domain: String,
-    pub(super) text: String,
-    /// Whether the domain has it already.
-    pub(super) is_same: bool,
+    pub(super) change: PolicyChange,
 }
 
 impl Plan {
@@ -65,7 +66,21 @@ impl Plan {
             plan.add_settings(domain, &mut shard, config.domains.contains(&domain.name), prune)?;
         }
         for domain in &declared.domains {
-            plan.add_policy(domain, held.policies.get(&domain.name).map(String::as_str), prune);
+            let (mut change, notes) =
+                schemas::plan(domain, held.schemas.get(&domain.name).map_or(&[], Vec::as_slice), prune);
+            plan.changes.extend(notes);
+            plan.add_policy(
+                &mut change,
+                domain,
+                held.policies.get(&domain.name).map(String::as_str),
+                prune,
+            );
+            if change.text.is_some() || !domain.schemas.is_empty() || !change.removed.is_empty() {
+                plan.policies.push(PolicyStep {
+                    domain: domain.name.clone(),
+                    change,
+                });
+            }
         }
         let named = declared.domains.iter().map(|domain| &domain.name);
         let kept: BTreeSet<_> = named.chain(&config.domains).collect();
@@ -111,7 +126,7 @@ impl Plan {
         Ok(())
     }
 
-    fn add_policy(&mut self, domain: &DeclaredDomain, held: Option<&str>, prune: bool) {
+    fn add_policy(&mut self, change: &mut PolicyChange, domain: &DeclaredDomain, held: Option<&str>, prune: bool) {
         let in_force = held.filter(|text| has_entries(text));
         let (action, text) = match (domain.policy.as_deref(), held) {
             (Some(text), Some(held)) if text.lines().eq(held.lines()) => (None, held),
@@ -124,11 +139,7 @@ impl Plan {
             let diff = lines::diff(held.unwrap_or_default(), domain.policy.as_deref().unwrap_or_default());
             self.note(action, Kind::Policy, &domain.name, diff);
         }
-        self.policies.push(PolicyStep {
-            domain: domain.name.clone(),
-            text: text.to_owned(),
-            is_same: action.is_none(),
-        });
+        (change.text, change.is_repeat) = (Some(text.to_owned()), action.is_none());
     }
 
     fn note(&mut self, action: Action, kind: Kind, domain: &str, diff: Vec<String>) {
@@ -231,6 +242,7 @@ mod tests {
             },
         };
         let held = Held {
+            schemas: HashMap::new(),
             domains: vec![
                 row("acme.example", DomainState::Added),
                 row("localhost", DomainState::NotAdded),

@@ -180,7 +180,7 @@ impl StreamPlan {
 }
 
 /// The entries of `[[domain.KEY]]`. `tried` gives the name of one, or its mistake.
-fn entries<T: DeserializeOwned>(
+pub(super) fn entries<T: DeserializeOwned>(
     domain: &DeTable<'_>,
     key: &str,
     tried: impl Fn(&T) -> Result<String, String>,

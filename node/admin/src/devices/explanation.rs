@@ -132,6 +132,8 @@ enum IncidentKind {
     Delay,
     /// A connection or a session has ended.
     Disconnect,
+    /// A message has been taken, although something is wrong with it.
+    Warning,
 }
 
 impl From<proto::WhyNotReply> for WhyNot {
@@ -185,6 +187,7 @@ impl From<proto::Incident> for Incident {
                 Kind::Login => IncidentKind::Login,
                 Kind::Refusal => IncidentKind::Refusal,
                 Kind::Loss => IncidentKind::Loss,
+                Kind::Warning => IncidentKind::Warning,
                 Kind::Delay => IncidentKind::Delay,
                 Kind::Disconnect => IncidentKind::Disconnect,
             },

@@ -26,12 +26,18 @@ pub(super) fn verdict(found: &WhyNotReply, now: u64) -> (Outcome, String) {
     }
     if device.sessions.iter().all(|session| session.detached_since.is_some()) {
         let offline = offline(found, device);
-        return match denial(found, device).or_else(|| refusal(found, now)) {
+        return match invalid_payload(found, now)
+            .or_else(|| denial(found, device))
+            .or_else(|| refusal(found, now))
+        {
             Some((outcome, sentence)) => (outcome, format!("{sentence} Besides, {offline}")),
             None => (Outcome::Offline, offline),
         };
     }
-    if let Some(obstacle) = denial(found, device).or_else(|| no_subscription(found, device)) {
+    if let Some(obstacle) = invalid_payload(found, now)
+        .or_else(|| denial(found, device))
+        .or_else(|| no_subscription(found, device))
+    {
         return obstacle;
     }
     if let Some(incident) = found.incidents.iter().find(|it| is_trouble(it, found, now)) {
@@ -74,6 +80,7 @@ pub(super) fn sentence(incident: &Incident) -> String {
         Kind::Refusal => format!("a request{about} was refused{times}"),
         Kind::Loss if count > 1 => format!("{count} messages{about} did not reach it"),
         Kind::Loss => format!("a message{about} did not reach it"),
+        Kind::Warning => format!("a message{about} was taken with a warning{times}"),
         Kind::Delay => format!("it was slowed down{times}"),
         Kind::Disconnect => format!("its connection ended{times}"),
     };
@@ -147,6 +154,16 @@ fn denial(found: &WhyNotReply, device: &Device) -> Option<(Outcome, String)> {
     }
 }
 
+/// A recent payload that did not fit its topic. A device that only publishes needs no subscription, so this comes first.
+fn invalid_payload(found: &WhyNotReply, now: u64) -> Option<(Outcome, String)> {
+    let is_invalid = |it: &&Incident| it.cause == Cause::InvalidPayload.name() && !it.topic.is_empty();
+    // Without a topic, a warning must not hide why the device is offline.
+    let matters =
+        |it: &&Incident| (it.kind() == Kind::Refusal || !found.topic.is_empty()) && is_trouble(it, found, now);
+    let incident = found.incidents.iter().filter(is_invalid).find(matters)?;
+    Some((Outcome::Troubled, format!("Lately {}.", sentence(incident))))
+}
+
 /// A recent refusal for the topic. The rules alone cannot tell it once the login, with its roles and claims, is gone.
 fn refusal(found: &WhyNotReply, now: u64) -> Option<(Outcome, String)> {
     let incident = found.incidents.iter().find(|it| {
@@ -181,7 +198,7 @@ fn is_trouble(incident: &Incident, found: &WhyNotReply, now: u64) -> bool {
     let counts = match incident.kind() {
         Kind::Login => false,
         Kind::Disconnect => incident.count > 1 && incident.cause != Cause::Closed.name(),
-        Kind::Refusal | Kind::Loss | Kind::Delay => true,
+        Kind::Refusal | Kind::Loss | Kind::Delay | Kind::Warning => true,
     };
     counts && is_about_topic && now < incident.last.saturating_add(LATELY)
 }

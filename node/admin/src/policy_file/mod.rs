@@ -1,5 +1,6 @@
 //! The policy file: TOML, checked and turned into a row.
 
+mod formats;
 mod labels;
 mod rules;
 mod warnings;
@@ -27,7 +28,16 @@ const RULES_SIZE_MAX: usize = 2_000_000;
 
 const FILE_KEYS: [&str; 4] = ["rule", "topics", "denied_publish", "label"];
 
-const TOPICS_KEYS: [&str; 5] = ["filter", "keep", "expire_after", "default_label", "clearance"];
+const TOPICS_KEYS: [&str; 8] = [
+    "filter",
+    "keep",
+    "expire_after",
+    "default_label",
+    "clearance",
+    "format",
+    "schema",
+    "invalid",
+];
 
 /// The reason why a text is no policy. It is displayed as a sentence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -89,7 +99,12 @@ fn policy(text: &str, keep_max: u32) -> Result<PolicyRow, Problem> {
         ..PolicyRow::new(text, all_topics(text, file, keep_max)?)
     };
     let catalogue = labels::catalogue(file)?;
-    Ok(PolicyRow { catalogue, ..policy })
+    let payloads = formats::definitions(file)?;
+    Ok(PolicyRow {
+        catalogue,
+        payloads,
+        ..policy
+    })
 }
 
 /// The top table of a TOML text.
@@ -174,10 +189,10 @@ fn entry(table: &DeTable<'_>, start: usize, keep_max: u32) -> Result<TopicsRow, 
         keep: kept.map(|value| keep(value, keep_max)).transpose()?,
         expire_after_seconds: expiry.map(expire_after).transpose()?,
     };
-    if kept.is_none() && expiry.is_none() && !labels::OF_TOPICS.iter().any(|key| table.contains_key(*key)) {
+    if table.len() == 1 {
         return Err((
             start,
-            "this entry sets neither `keep` nor `expire_after`, nor a label".to_owned(),
+            "this entry sets neither `keep` nor `expire_after`, nor a label or a `format`".to_owned(),
         ));
     }
     Ok(entry)
@@ -358,6 +373,23 @@ mod tests {
                 &"a".repeat(1024),
                 "line 3: a filter has at most 1023 bytes",
             ),
+            ("keep = 0", "format = 'xml'", "line 4: a format is one of json, cbor"),
+            (
+                "keep = 0",
+                "schema = 'a'",
+                "line 4: `schema` and `invalid` need a `format`",
+            ),
+            (
+                "keep = 0",
+                "format = 'protobuf'",
+                "line 4: the format protobuf needs a `schema`",
+            ),
+            (
+                "keep = 0",
+                "format = 'json'\ninvalid = 'drop'",
+                "line 5: `invalid` must be",
+            ),
+            ("keep = 0", "format = 'json'\nschema = ''", "line 5: `schema` must be"),
             ("= 0", "= -1", "line 4: `keep` must be a number from 0 to 1000"),
             ("= 0", "= 1001", "line 4: `keep` must be"),
             ("= 0", "= 4294967296", "line 4: `keep` must be"),

@@ -4,6 +4,7 @@
 //! command travels as a [`Call`] in JSON, and each route calls the function that its call does.
 
 pub(super) mod changes;
+mod decoded;
 mod metrics;
 mod reading;
 mod settings;
@@ -72,8 +73,9 @@ impl AdminService {
 
     /// The replies to a [`Reading`].
     pub(super) async fn record_replies(&self, reading: StreamJson) -> Result<Replies<StreamReadReply>, Status> {
-        let batches = self.read_stream(parsed(&reading)?).await?;
-        let replies = batches.map_ok(|batch| StreamReadReply {
+        let batches = self.read_decoded(parsed(&reading)?).await?;
+        let replies = batches.map_ok(|(batch, decoded)| StreamReadReply {
+            decoded,
             records: batch.records.iter().map(|it| it.encode_to_vec().into()).collect(),
             position: batch.position.to_string(),
         });

@@ -23,7 +23,7 @@ use crate::{
 const PAGE_RECORDS: u32 = 1024;
 
 /// The bytes at which a batch ends.
-const BATCH_BYTES: usize = 1 << 20;
+pub(super) const BATCH_BYTES: usize = 1 << 20;
 
 /// The milliseconds for which a part without further records keeps a request. A cut link is noticed so much later.
 const WAIT: u32 = 3000;
@@ -86,6 +86,7 @@ struct Merge<Ask> {
     asked: FuturesUnordered<Asked>,
     parts: Vec<Part>,
     left: usize,
+    batch_bytes: usize,
     follows: bool,
     /// Some parts have their publishers' earlier records in others.
     is_split: bool,
@@ -103,6 +104,11 @@ struct Part {
 impl AdminService {
     /// The batches of a reading. The first has no records, and tells where it begins.
     pub(crate) async fn read_stream(&self, reading: Reading) -> Result<Replies<Batch>, Status> {
+        self.read_batches(reading, BATCH_BYTES).await
+    }
+
+    /// The same in batches that end at so many bytes.
+    pub(super) async fn read_batches(&self, reading: Reading, batch_bytes: usize) -> Result<Replies<Batch>, Status> {
         let (domain, stream, read) = self.readable(&reading.stream, &reading.selection).await?;
         let (parts, is_split, stream) = (stream.parts, stream.added_parts() > 0, Arc::new(stream));
         let default = if reading.follows { "end" } else { "beginning" };
@@ -144,7 +150,12 @@ impl AdminService {
         };
         let limit = reading.limit.and_then(|limit| usize::try_from(limit).ok());
         let merge = Merge::new(ask, times, limit.unwrap_or(usize::MAX), reading.follows);
-        Ok(Merge { is_split, ..merge }.batches())
+        Ok(Merge {
+            batch_bytes,
+            is_split,
+            ..merge
+        }
+        .batches())
     }
 
     /// The domain and the definition of a stream that the caller may read, and what each part is asked.
@@ -227,6 +238,7 @@ impl<Ask: Fn(u32, u64, u32) -> Asked + Send + 'static> Merge<Ask> {
             asked: FuturesUnordered::new(),
             parts: times.into_iter().map(Part::after).collect(),
             left: limit,
+            batch_bytes: BATCH_BYTES,
             follows,
             is_split: false,
         }
@@ -310,7 +322,7 @@ impl<Ask: Fn(u32, u64, u32) -> Asked + Send + 'static> Merge<Ask> {
         let unread = self.parts.iter().filter(|part| part.has_more);
         let horizon = unread.map(|part| part.through).min().unwrap_or(u64::MAX);
         let (mut records, mut bytes) = (Vec::new(), 0);
-        while self.left > 0 && bytes < BATCH_BYTES {
+        while self.left > 0 && bytes < self.batch_bytes {
             let ready = self
                 .parts
                 .iter_mut()

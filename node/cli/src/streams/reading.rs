@@ -40,12 +40,16 @@ pub(crate) struct ReadArgs {
     /// Print a JSON object a line, as the API has a record
     #[arg(long)]
     json: bool,
+    /// Print payloads as they were published, whatever the format of their topic
+    #[arg(long)]
+    raw: bool,
 }
 
 /// A reading that is under way: what remains of it, in case that it has to be asked for again.
 struct Printer {
     rest: Reading,
     is_json: bool,
+    is_raw: bool,
     has_begun: bool,
     is_connected: bool,
 }
@@ -59,6 +63,7 @@ pub(super) fn run(args: ReadArgs, follows: bool, config: &Config) -> Result<(), 
             follows,
         },
         is_json: args.json,
+        is_raw: args.raw,
         has_begun: false,
         is_connected: false,
     };
@@ -109,8 +114,9 @@ impl Printer {
     /// Writes all records of a reply at once.
     fn print(&self, reply: &StreamReadReply) -> io::Result<()> {
         let mut lines = Vec::new();
+        let mut decoded = reply.decoded.iter().filter(|_| !self.is_raw).cloned();
         for record in &reply.records {
-            let record = StreamRecord::from(Record::decode(record.clone())?);
+            let record = StreamRecord::new(Record::decode(record.clone())?, decoded.next().unwrap_or_default());
             match self.is_json {
                 true => serde_json::to_writer(&mut lines, &record)?,
                 false => lines.extend(line(&record).into_bytes()),
@@ -130,12 +136,16 @@ fn line(record: &StreamRecord) -> String {
         ..
     } = record;
     let at = humantime::format_rfc3339_micros(time(record.time.0));
-    let mark = if record.encoding == Encoding::Text {
-        ""
-    } else {
-        "base64:"
+    let (mark, payload) = match (&record.decoded, &record.encoding) {
+        (Some(json), _) => ("", json),
+        (None, Encoding::Text) => ("", payload),
+        (None, Encoding::Base64) => ("base64:", payload),
     };
+    let invalid = record
+        .invalid
+        .as_ref()
+        .map_or_else(String::new, |reason| format!("[invalid: {reason}]  "));
     let cause = record.dead_letter.as_ref();
     let cause = cause.map_or_else(String::new, |dead| format!("[{}: {}]  ", dead.consumer, dead.reason));
-    printable(&format!("{at}  {publisher}  {topic}  {cause}{mark}{payload}"))
+    printable(&format!("{at}  {publisher}  {topic}  {cause}{invalid}{mark}{payload}"))
 }

@@ -55,6 +55,11 @@ fn access_rules_hold_in_all_gateways() {
 }
 
 #[test]
+fn payloads_of_cbor2_protoc_and_pysparkplug_are_checked_and_decoded() {
+    checks("formats.py", 4);
+}
+
+#[test]
 fn security_labels_hold_for_slixmpp_mosquitto_and_curl() {
     checks("labels.py", 3);
 }

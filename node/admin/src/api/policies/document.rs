@@ -63,6 +63,15 @@ struct TopicSettings {
     /// The highest security label that may be published.
     #[serde(skip_serializing_if = "Option::is_none")]
     clearance: Option<String>,
+    /// How payloads are read: `json`, `cbor`, `senml`, `protobuf`, `sparkplug`, `text`, or `bytes` for not at all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    format: Option<String>,
+    /// The name of the schema that they have to fit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema: Option<String>,
+    /// What happens to an invalid one: `count` or `refuse`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    invalid: Option<String>,
 }
 
 /// A security label.

@@ -14,6 +14,7 @@ use self::document::{PolicyDocument, about_entry};
 use super::{Events, Json, Operation, Path, Problem, Query, TextOr, Time, domains::Named, non_empty};
 use crate::{
     Role::{Administrator, Operator, Reader},
+    policy::PolicyChange,
     policy_file::{self, FILE_BYTES_MAX},
     service::AdminService,
 };
@@ -231,7 +232,11 @@ async fn check(
     Path(named): Path<Named>,
     body: TextOr<PolicyDocument>,
 ) -> Result<Json<CheckedPolicy>, Problem> {
-    checked(&admin, &named, body).map(|(_, checked)| Json(checked))
+    let (text, checked) = checked(&admin, &named, body)?;
+    admin
+        .changed_policy(&checked.domain, &PolicyChange::of_text(text))
+        .await?;
+    Ok(Json(checked))
 }
 
 async fn apply(

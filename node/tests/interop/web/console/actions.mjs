@@ -172,6 +172,27 @@ await run({
     assert.match(await user.takesSecret(), /^xmpp:/);
   },
 
+  async a_schema_is_added_tried_and_decodes_a_topic() {
+    const file = { "JSON Schema or .proto file": '{"required": ["rpm"]}' };
+    const { policy } = await api("GET", "/domains/localhost/policy");
+    await user.open("schemas");
+    await user.does("Add schema", { Name: "state", ...file }, "Save");
+    const topics = [{ filter: "cbor", format: "cbor", schema: "state" }];
+    await api("PUT", "/domains/localhost/policy", { ...policy, topics });
+    await api("POST", "/streams", { name: "cbor", topics: ["cbor"] });
+    await api("POST", "/topics/messages", { topic: "cbor", payload: "oWF0FQ==", encoding: "base64", qos: 1 });
+    await user.fill({ Stream: "cbor", ...file });
+    await user.press("Try");
+    await user.sees("1 record checked, 1 invalid.");
+    await user.open("topics", { topic: "cbor" });
+    await user.sees('{"t":21}');
+    await user.sees("is missing");
+    await api("PUT", "/domains/localhost/policy", policy);
+    await user.open("schemas");
+    await user.does("Remove state", {}, "Remove");
+    await user.sees("No schemas");
+  },
+
   async networks_are_banned_and_the_audit_has_it() {
     await user.open("bans");
     await user.does("Ban networks", { "Addresses or networks": "192.0.2.0/24\n2001:db8::/32" }, "Ban");

@@ -30,6 +30,7 @@ const PAGES = [
   ["topics", { view: "live" }, "Waiting for a publish"],
   ["things", {}, "1 with a position.", MARKUP],
   ["things", { address: "juliet@localhost" }, "44.50000, 11.25000"],
+  ["schemas", {}, "No schemas", "Try a schema"],
   ["rooms", {}, "hall@conference.localhost"],
   ["rooms", { address: "hall@conference.localhost" }, "<script>", "Moderator"],
   ["accounts", {}, "<script>@localhost", MARKUP],
