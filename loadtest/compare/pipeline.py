@@ -124,7 +124,7 @@ def main(options: argparse.Namespace) -> bool:
         grows(postgres.records)
         core.start()
         edge.start()
-        until(PATIENCE_SECONDS, lambda: core.serves() and edge.serves())
+        until(PATIENCE_SECONDS, lambda: edge.serves() and core.ask("status", "--json"))
         grows(postgres.records)
 
         # The leader of the first shard also has the sink's lease.
