@@ -98,6 +98,22 @@ pub(super) fn mosquitto(place: &Place, line: &str) -> String {
 }
 
 #[test]
+fn a_reading_that_comes_again_under_another_identifier_is_one_record() {
+    let (place, _broker) = start(place());
+    place
+        .run(&["stream", "add", "s", "--topics", "t", "--unique-by", "property.seq"])
+        .ok();
+    for seq in [1, 1, 2, 1] {
+        mosquitto(
+            &place,
+            &format!("pub -V 5 -q 1 -t t -m on -D publish user-property seq {seq}"),
+        );
+    }
+    let records = place.run(&["stream", "read", "s"]).ok().stdout;
+    assert_eq!(records.lines().count(), 2, "{records}");
+}
+
+#[test]
 fn mqtt_3_1_keeps_a_session_and_uses_every_qos() {
     let (place, _broker) = start(place());
     mosquitto(&place, "sub -V 31 -c -i old -q 2 -t t -E");
