@@ -37,11 +37,17 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long it may take for anything else, such as a read that waits.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Requests on one connection. An admin port takes 32 at a time, and each part of each sink has a read that waits.
+const REQUESTS_MAX: usize = 30;
+
+/// Connections to the port. Full: requests wait for each other.
+const CONNECTIONS_MAX: usize = 16;
+
 /// The admin ports of nodes, of which one is used until it fails.
 struct Ports {
     addresses: Vec<String>,
-    /// How often the port has been changed, and its client.
-    current: Mutex<(usize, Client)>,
+    /// How often the port has been changed, and a client for each connection. A request holds a reference to its own.
+    current: Mutex<(usize, Vec<Arc<Client>>)>,
     config: Config,
 }
 
@@ -130,14 +136,15 @@ impl Ports {
             .map(|address| client::lasting(config, address))
             .collect();
         Ok(Self {
-            current: Mutex::new((0, clients?.swap_remove(0))),
+            current: Mutex::new((0, vec![Arc::new(clients?.swap_remove(0))])),
             addresses,
             config: config.clone(),
         })
     }
 
     async fn relay(&self, request: SinkRelayRequest, limit: Duration) -> Result<SinkRelayReply, Problem> {
-        let (turn, mut client) = self.current().clone();
+        let (turn, held) = self.least_busy();
+        let mut client = Client::clone(&held);
         let why = match timeout(limit, client.sink_relay(request)).await {
             Ok(Ok(reply)) => return Ok(reply.into_inner()),
             Ok(Err(status)) if status.code() == Code::Unauthenticated => "set HERONRY_ADMIN_TOKEN as there".to_owned(),
@@ -150,7 +157,7 @@ impl Ports {
         if current.0 == turn
             && let Ok(next) = client::lasting(&self.config, self.address(turn + 1))
         {
-            *current = (turn + 1, next);
+            *current = (turn + 1, vec![Arc::new(next)]);
         }
         Err(Problem(format!(
             "the broker at {} cannot be used: {why}",
@@ -158,11 +165,24 @@ impl Ports {
         )))
     }
 
+    /// The turn of the port, and a client whose connection has room for a request.
+    fn least_busy(&self) -> (usize, Arc<Client>) {
+        let (turn, clients) = &mut *self.current();
+        if clients.len() < CONNECTIONS_MAX
+            && clients.iter().all(|it| Arc::strong_count(it) > REQUESTS_MAX)
+            && let Ok(further) = client::lasting(&self.config, self.address(*turn))
+        {
+            clients.push(Arc::new(further));
+        }
+        let client = clients.iter().min_by_key(|it| Arc::strong_count(it));
+        (*turn, Arc::clone(client.expect("a port begins with a client")))
+    }
+
     fn address(&self, turn: usize) -> &str {
         &self.addresses[turn % self.addresses.len()]
     }
 
-    fn current(&self) -> MutexGuard<'_, (usize, Client)> {
+    fn current(&self) -> MutexGuard<'_, (usize, Vec<Arc<Client>>)> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
