@@ -186,7 +186,10 @@ function thing(lifetime, address, { node, source, partition }) {
           ? muted("It has reported no value.")
           : table("Twin", thing.twin, [
               ["Field", ({ name, writable }) => [name, " ", writable && badge("writable")]],
-              ["Value", ({ value, unit, unknown }) => [unknown ? badge("unknown") : value, " ", muted(unknown ?? unit)]],
+              [
+                "Value",
+                ({ value, unit, unknown }) => [unknown ? badge("unknown") : value, " ", muted(unknown ?? unit)],
+              ],
               ["Reported", ({ at }) => ago(at)],
             ]),
       ),

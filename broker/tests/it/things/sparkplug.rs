@@ -66,6 +66,8 @@ fn a_death_counts_for_its_own_birth_and_for_all_devices() {
     has(&read(&mut node.0, PUMP)[0], "`a` of `pump` is unknown");
     send(&mut node, "g/DBIRTH/ann/pump", 2, &metric("Online", 3, &[]));
     assert_eq!(read(&mut node.0, PUMP), ["pump/Metrics/Online 3", "pump/Online true"]);
+    send(&mut node, "g/NDEATH/ann", 0, &metric("bdSeq", 7, &[]));
+    assert_eq!(read(&mut node.0, PUMP)[1], "pump/Online false", "as pysparkplug leaves");
 }
 
 #[test]

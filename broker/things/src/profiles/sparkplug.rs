@@ -145,8 +145,14 @@ fn follow(
             heard.unreadable(format!("the edge node was born in the group `{}`", session.group));
             return false;
         }
-        // §5.5: the will of a former connection.
-        (Kind::Death, "") if bd_seq.zip(session.bd_seq).is_some_and(|(died, born)| died != born) => return false,
+        // §5.5: the will of a former connection. When pysparkplug leaves, it already has the number of its next one.
+        (Kind::Death, "")
+            if bd_seq
+                .zip(session.bd_seq)
+                .is_some_and(|(died, born)| died.wrapping_sub(born) % 256 > 1) =>
+        {
+            return false;
+        }
         (Kind::Death, "") => (session.is_offline, session.at) = (true, now),
         // §5.9. A publisher's messages keep their order here, so there is nothing to wait for.
         _ => {
