@@ -36,3 +36,12 @@ fn the_device_sdk_of_aws_uses_a_shadow() {
         6
     );
 }
+
+#[test]
+fn models_of_zigbee2mqtt_are_read_as_jinja2_reads_them() {
+    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/test-zigbee2mqtt.sh"));
+    let said = ended(script.args([env!("CARGO_BIN_EXE_heronry"), "sample"]).output().unwrap())
+        .ok()
+        .stdout;
+    assert!(said.contains(" 0 wrong in silence"), "{said}");
+}
