@@ -138,14 +138,7 @@ impl Reader {
             (Format::Senml, _) => senml::read(payload, context.at),
             (Format::Protobuf, Some(schema)) => protobuf::read(schema.message()?, payload),
             (Format::Protobuf, None) => Err(Invalid::new("cannot be read without a schema")),
-            (Format::Sparkplug, _) => match sparkplug::Payload::decode(payload) {
-                Ok(payload) => Ok(Document::of_value(&payload.to_json(context.birth))),
-                Err(clause) => Err(Invalid::new(
-                    clause
-                        .split_once("payload ")
-                        .map_or(&*clause, |(_, predicate)| predicate),
-                )),
-            },
+            (Format::Sparkplug, _) => Ok(Document::of_value(&metrics(payload)?.to_json(context.birth))),
             (Format::Text, _) => Ok(Document::of_value(&text(payload)?.into())),
         }
     }
@@ -168,6 +161,7 @@ impl Reader {
     pub fn check(&self, payload: &[u8]) -> Result<(), Invalid> {
         match (self.format, &self.schema) {
             (Some(Format::Json), Some(schema)) => schema.json()?.check(payload),
+            (Some(Format::Sparkplug), None) => metrics(payload).map(drop),
             _ => self.validate(&self.read(payload)?),
         }
     }
@@ -182,4 +176,15 @@ impl Reader {
     pub fn find<'p>(&self, payload: &'p [u8], pointer: &str) -> Option<Cow<'p, str>> {
         Some(self.read(payload).ok()?.pointer(pointer)?.as_json().to_owned().into())
     }
+}
+
+fn metrics(payload: &[u8]) -> Result<sparkplug::Payload, Invalid> {
+    let invalid = |clause: String| {
+        Invalid::new(
+            clause
+                .split_once("payload ")
+                .map_or(&*clause, |(_, predicate)| predicate),
+        )
+    };
+    sparkplug::Payload::decode(payload).map_err(invalid)
 }

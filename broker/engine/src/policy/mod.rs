@@ -71,7 +71,7 @@ pub struct TopicSettings {
 #[derive(Debug, Default)]
 pub struct Policy {
     version: u64,
-    /// The entries of `[[topics]]`, by their filter with an empty qualifier.
+    /// The entries of `[[topics]]` that have settings, by their filter with an empty qualifier.
     topics: Index<Entry>,
     shortest_expiry: Option<Duration>,
     rules: Option<Arc<Rules>>,
@@ -102,6 +102,7 @@ pub struct Policies {
     pub granted_levels: u32,
     has_labels: bool,
     has_formats: bool,
+    has_settings: bool,
     changes: u64,
     interned: Interned,
 }
@@ -112,7 +113,8 @@ const NEVER: Duration = Duration::ZERO;
 impl Policy {
     fn of(domain: &str, row: &PolicyRow, interned: &Interned) -> Self {
         let mut topics = Index::default();
-        for (rank, entry) in row.topics.iter().enumerate() {
+        let is_setting = |entry: &&TopicsRow| entry.keep.is_some() || entry.expire_after_seconds.is_some();
+        for (rank, entry) in row.topics.iter().filter(is_setting).enumerate() {
             let settings = TopicSettings {
                 keep: entry.keep,
                 expire_after: entry.expire_after_seconds.map(Duration::from_secs),
@@ -286,6 +288,7 @@ impl Policies {
         self.name_things = all.any(|rules| rules.names_things);
         self.has_labels = self.by_domain.values().any(|policy| policy.catalogue.is_some());
         self.has_formats = self.by_domain.values().any(|policy| policy.readers.is_some());
+        self.has_settings = self.by_domain.values().any(|policy| !policy.topics.is_empty());
         self.changes += 1;
     }
 }
@@ -293,7 +296,7 @@ impl Policies {
 impl Config {
     /// What its domain's policy says about a qualified topic, such as `pubsub.example.org/plant/7`.
     pub fn topic_settings(&self, qualified_topic: &str) -> TopicSettings {
-        if self.policies.is_empty() {
+        if !self.policies.has_settings {
             return TopicSettings::default();
         }
         let found = self.split_topic(qualified_topic);
