@@ -13,7 +13,7 @@ FILES = {
     protobuf: "protobuf.txt.gz",
 }
 # Losses as a check prints them, which are intended and which docs/upgrading.md announces.
-ANNOUNCED: set[str] = set()
+ANNOUNCED = {"limits.things.twin_fields_max is 2500, and was 128"}
 
 
 def compare(bench: Bench, interface: ModuleType) -> None:
