@@ -66,14 +66,19 @@ impl<'a> Input<'a> {
         Ok(())
     }
 
-    /// Passes the tags that leave their content as it is (§6.1), and returns the next byte.
+    /// Passes the tags that leave their content as it is (§6.1), and returns the next byte. Any other, such as a
+    /// reference to a string, would give a wrong value.
     fn skip_tags(&mut self) -> Result<u8, Invalid> {
         loop {
             let first = self.peek()?;
             if dec::if_major(first) != major::TAG || (BIGNUM..=DECIMAL_FRACTION).contains(&first) {
                 return Ok(first);
             }
-            Tag::tag(&mut self.0).map_err(described)?;
+            match Tag::tag(&mut self.0).map_err(described)? {
+                // Times, hints at an encoding, kinds of text, a UUID, sets and maps, a date, and the mark of CBOR.
+                0 | 1 | 21..=23 | 32..=37 | 258 | 259 | 1004 | 55799 => {}
+                tag => return Err(Invalid::new(format!("has the CBOR tag {tag}, which is not read"))),
+            }
         }
     }
 

@@ -141,8 +141,10 @@ fn write(
 /// A value, to which a base is added if there is one. The sum has no more decimals than the two have.
 fn sum<'a>(base: Option<&str>, value: &'a str) -> Result<Cow<'a, str>, Invalid> {
     let Some(base) = base else { return Ok(value.into()) };
-    if let (Ok(base), Ok(value)) = (base.parse::<i64>(), value.parse::<i64>()) {
-        return Ok((i128::from(base) + i128::from(value)).to_string().into());
+    if let (Ok(base), Ok(value)) = (base.parse::<i128>(), value.parse())
+        && let Some(sum) = base.checked_add(value)
+    {
+        return Ok(sum.to_string().into());
     }
     let [base, value] = [base, value].map(|number| number.parse().unwrap_or(f64::NAN));
     let decimals = |number: f64| number.to_string().split_once('.').map_or(0, |(_, digits)| digits.len());

@@ -62,6 +62,8 @@ fn cbor_keeps_its_numbers() {
             "d9d9f7 bf 20 42ff00 7f61616122ff 9f c101 a0 ff ff",
             r#"{"-1":"/wA=","a\"":[1,{}]}"#,
         ),
+        ("81 d819 00", "the payload has the CBOR tag 25, which is not read"),
+        ("c5 82 20 03", "the payload has the CBOR tag 5, which is not read"),
         ("01 02", "the payload is no CBOR: bytes follow its value"),
         ("61ff", "the payload is no CBOR: a text is not UTF-8"),
         ("9b00000000ffffffff 01", "the payload is no CBOR: it is cut off"),
@@ -93,6 +95,10 @@ fn senml_is_resolved() {
         ),
         (r#"[{"n":"a","v":"1"}]"#, "the field `/0/v` is no number"),
         (r#"[{"n":"a","v":1},{"v":1}]"#, "the field `/1` has no name"),
+        (
+            r#"[{"n":"a","t":1700000000,"bv":18446744073709551610,"v":1}]"#,
+            r#"[{"n":"a","t":1700000000,"v":18446744073709551611}]"#,
+        ),
         (r#"[{"n":"a"}]"#, "the field `/0` has no value"),
         (r#"[{"n":"a","v":1,"vs":""}]"#, "the field `/0` has several values"),
         (
