@@ -89,6 +89,26 @@ fn a_profile_reports_what_it_has_read() {
     let (mut world, thing) = with_thing(r#"{"tags": {"KEY": "secret"}, "profile": "tasmota", "name": "Lamp"}"#);
     world.publish(thing, message("tele/Lamp/LWT", "Online", 1));
     assert_eq!(reports(&mut world), json!([["bob", {"Online": true}]]));
+    for payload in [r#"{"ENERGY": {"Power": 100}}"#, r#"{"ENE"#] {
+        world.publish(thing, message("tele/Lamp/SENSOR", payload, 1));
+    }
+    let all = reports(&mut world);
+    assert_eq!(all[1][1], json!({"Power": {"value": 100, "unit": "W"}}));
+    assert_eq!(all[2][1], json!({"Power": null}));
+    assert_eq!(all[3][1]["Unreadable"], 1);
+}
+
+#[test]
+fn the_value_of_one_channel_is_not_recorded_as_that_of_another() {
+    let (mut world, thing) = with_thing(r#"{"tags": {"KEY": "secret"}, "profile": "tasmota", "name": "Lamp"}"#);
+    for (endpoint, power) in [(1, 1), (2, 0)] {
+        let payload = json!({"ZbReceived": {"plug": {"Power": power, "Endpoint": endpoint}}});
+        world.publish(thing, message("tele/Lamp/SENSOR", &payload.to_string(), 1));
+    }
+    assert_eq!(
+        reports(&mut world),
+        json!([["bob/plug", {"On": true}], ["bob/plug", {"On2": false}]])
+    );
 }
 
 #[test]

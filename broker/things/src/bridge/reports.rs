@@ -15,7 +15,7 @@ use heronry_broker_engine::profiles::{Said, Update};
 use heronry_mqtt::{Properties, Property};
 use heronry_rows::Write;
 use heronry_xmpp::jid::BareJid;
-use heronry_xmpp::xep::iot::{NodeRef, json as forms};
+use heronry_xmpp::xep::iot::{NodeRef, ValueType, json as forms};
 
 /// The user property with the time of a report's values.
 const TIME: &str = "time";
@@ -86,7 +86,13 @@ pub(crate) fn append(
 
 /// As a thing writes it in `$things/report`.
 fn value_of(Update { field, said, .. }: &Update) -> Json {
-    match forms::of_value(&field.value) {
+    let whole = field
+        .value
+        .text
+        .parse::<i64>()
+        .ok()
+        .filter(|_| field.value.type_ == ValueType::Number);
+    match whole.map_or_else(|| forms::of_value(&field.value), Json::from) {
         _ if *said != Said::Value => Json::Null,
         value if field.unit.is_empty() => value,
         value => json!({"value": value, "unit": field.unit}),

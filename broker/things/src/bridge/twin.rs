@@ -103,8 +103,8 @@ impl TwinRow {
             .collect()
     }
 
-    /// Returns whether a value has changed.
-    fn sweep(&mut self, sweep: Sweep, now: u64) -> bool {
+    /// Returns whether a value has changed. `lost` gets the names of those that become unknown.
+    fn sweep(&mut self, sweep: Sweep, now: u64, lost: &mut BTreeSet<String>) -> bool {
         let mut has_changed = false;
         self.has_overflowed &= sweep != Sweep::Gone;
         self.fields.retain_mut(|field| {
@@ -124,6 +124,7 @@ impl TwinRow {
             if field.content().is_some() {
                 (field.received, has_changed) = (now, true);
                 field.forget(reason);
+                lost.insert(field.name.clone());
             }
             true
         });
@@ -211,16 +212,18 @@ pub(crate) fn update(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
 }
 
 /// As [`update`], for all that a profile can say. Returns how many fields were dropped for lack of room.
-pub(crate) fn report(cx: &mut Evaluation<'_>, sweeps: &[(String, Sweep)], updates: Vec<Update>) -> Result<usize> {
+pub(crate) fn report(cx: &mut Evaluation<'_>, sweeps: &[(String, Sweep)], mut updates: Vec<Update>) -> Result<usize> {
     let is_current = |Update { field, .. }: &Update| {
         field.types.is_empty() || field.types.and(FieldTypes::HISTORICAL) != field.types
     };
-    let dropped = change(cx, sweeps, updates.iter().filter(|update| is_current(update)))?;
+    let changed = change(cx, sweeps, updates.iter().filter(|update| is_current(update)))?;
+    updates.retain(|update| !changed.has_ignored(update));
+    updates.extend(changed.lost);
     reports::note(cx, &updates);
     let values = updates
         .into_iter()
         .filter(|update| update.said == Said::Value && is_current(update));
-    sox::notify(cx, values.map(|update| update.field).collect()).map(|()| dropped)
+    sox::notify(cx, values.map(|update| update.field).collect()).map(|()| changed.dropped)
 }
 
 /// As [`update`]; a read does not fail because the twin is full.
@@ -236,27 +239,68 @@ pub(super) fn store(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
     change(cx, &[], Vec::from_iter(fields.iter().cloned().map(Update::from)).iter()).map(drop)
 }
 
+/// How twins differ from what their updates say.
+#[derive(Default)]
+struct Changed {
+    /// The number of fields that had no room.
+    dropped: usize,
+    /// The fields that a sweep has made unknown.
+    lost: Vec<Update>,
+    /// The channels of the fields that have one, by node and name.
+    channels: BTreeMap<NodeRef, BTreeMap<String, u32>>,
+}
+
+impl Changed {
+    fn note(&mut self, node: &NodeRef, twin: &TwinRow, lost: &BTreeSet<String>, now: u64) {
+        for stored in &twin.fields {
+            if let Some(validity) = stored.validity.as_ref().filter(|it| it.channel > 0) {
+                self.channels
+                    .entry(node.clone())
+                    .or_default()
+                    .insert(stored.name.clone(), validity.channel);
+            }
+            if lost.contains(&stored.name) && stored.content().is_none() {
+                let field = Field {
+                    node: node.clone(),
+                    ..Field::momentary(&*stored.name, "", date_time(now))
+                };
+                self.lost.push(Update {
+                    said: Said::Nothing,
+                    ..field.into()
+                });
+            }
+        }
+    }
+
+    /// Whether the field of an update has kept the value of a lower channel.
+    fn has_ignored(&self, Update { field, validity, .. }: &Update) -> bool {
+        let kept = self.channels.get(&field.node).and_then(|all| all.get(&field.name));
+        kept.zip(validity.as_ref())
+            .is_some_and(|(kept, own)| *kept < own.channel)
+    }
+}
+
 fn change<'u>(
     cx: &mut Evaluation<'_>,
     sweeps: &[(String, Sweep)],
     updates: impl Iterator<Item = &'u Update>,
-) -> Result<usize> {
+) -> Result<Changed> {
     let sweeps = BTreeSet::from_iter(sweeps.iter().map(|(node, sweep)| (NodeRef::new(&**node), *sweep)));
     let mut nodes = BTreeMap::from_iter(sweeps.iter().map(|(node, _)| (node, Vec::new())));
     for update in updates {
         nodes.entry(&update.field.node).or_default().push(update);
     }
     at_most(cx.limits.nodes_per_request_max, "nodes", nodes.len())?;
-    let mut all_dropped = 0;
+    let mut changed = Changed::default();
     for (node, updates) in nodes {
         let Some(mut twin) = TwinRow::of(cx, node)? else {
             continue;
         };
         let announces = twin.is_shadow && twin.fields.len().max(updates.len()) <= ANNOUNCED_FIELDS_MAX;
         let before = announces.then(|| state::of(cx, &twin)).transpose()?;
-        let mut has_changed = false;
+        let (mut has_changed, mut lost) = (false, BTreeSet::new());
         for (_, sweep) in sweeps.iter().filter(|(swept, _)| swept == node) {
-            has_changed |= twin.sweep(*sweep, cx.now);
+            has_changed |= twin.sweep(*sweep, cx.now, &mut lost);
         }
         has_changed |= twin.merge(&updates, cx.now);
         if !has_changed && twin.fields.is_empty() {
@@ -264,7 +308,8 @@ fn change<'u>(
         }
         let dropped = twin.trim(cx.limits);
         twin.has_overflowed |= dropped > 0 && updates.iter().any(|update| update.validity.is_some());
-        all_dropped += dropped;
+        changed.dropped += dropped;
+        changed.note(node, &twin, &lost, cx.now);
         twin.version += u64::from(has_changed && cx.engine.feature_level() >= levels::EVERY_THING);
         twin.store(cx)?;
         if let Some(before) = before.filter(|_| has_changed) {
@@ -282,7 +327,7 @@ fn change<'u>(
             shadow::announce(cx, node, [&before, &changes, &after], None)?;
         }
     }
-    Ok(all_dropped)
+    Ok(changed)
 }
 
 /// The fields of some nodes, or of all when none is named, each with the time when it was received.
