@@ -43,7 +43,7 @@ pub(crate) struct Element<'a> {
 pub enum Selected<'s> {
     /// It does not meet this condition.
     Unmet(&'s crate::Condition),
-    /// Its list has no element that is written.
+    /// Its list has no element that is written, or it only deletes the retained value of a topic with a format.
     Empty,
     /// It gives so many rows, of about so many bytes together.
     Rows(usize, usize),
@@ -55,6 +55,9 @@ impl Settings {
     /// # Errors
     /// The reason of its dead letter.
     pub fn select(&self, record: &Record) -> Result<Selected<'_>, String> {
+        if record.is_deletion() {
+            return Ok(Selected::Empty);
+        }
         self.read(record, |whole| {
             if let Some(condition) = self.unmet(whole)? {
                 return Ok(Selected::Unmet(condition));
@@ -82,6 +85,9 @@ impl Settings {
         record: &Record,
         make: impl FnMut(&Reading<'_>) -> Result<T, String>,
     ) -> Result<Vec<T>, String> {
+        if record.is_deletion() {
+            return Ok(Vec::new());
+        }
         self.read(record, |whole| self.rows_of(whole, make))
     }
 

@@ -54,6 +54,11 @@ impl Record {
         self.origin_at.unwrap_or(self.id.at)
     }
 
+    /// Whether it deletes the retained value of a topic with a format. Protobuf would read that as zeros.
+    pub(crate) const fn is_deletion(&self) -> bool {
+        self.retain && self.payload.is_empty() && self.decoder.is_some()
+    }
+
     pub(crate) fn format(&self) -> Option<Format> {
         self.decoder.as_ref()?.reader.format()
     }

@@ -86,6 +86,10 @@ fn all_that_looks_into_a_payload_uses_its_format_and_schema() {
     ] {
         assert!(settings(sink.clone()).reads_payloads());
         assert_eq!(rows(sink.clone(), &good), expected);
+        let mut empty = read_by(readers.of("t").clone(), None, "t", b"");
+        assert!(rows(sink.clone(), &empty).starts_with("dead"));
+        empty.retain = true;
+        assert_eq!(rows(sink.clone(), &empty), "");
         for (record, words) in [(&high, "`/rpm`"), (&cut, "CBOR")] {
             let said = rows(sink.clone(), record);
             assert!(said.starts_with("dead") && said.contains(words), "{sink}: {said}");
