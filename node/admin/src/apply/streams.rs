@@ -231,7 +231,10 @@ fn shown(settings: &impl Serialize) -> String {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use heronry_broker::link::streams::Change as Stored;
+    use heronry_broker::{
+        levels,
+        link::streams::{Change as Stored, Request, What},
+    };
 
     use super::*;
     use crate::apply::file;
@@ -308,6 +311,39 @@ password = { value = "hunter2" }
             Change readings: - max_bytes = "1KiB" | + max_bytes = "unlimited".
         "#]]
         .assert_eq(&changes(less, true, true));
+    }
+
+    #[test]
+    fn the_keys_of_repeats_and_rows_are_changes_that_need_their_level() {
+        let level = |text: &str| {
+            let of_step = |step: Step| {
+                let what = Some(What::Change(Box::new(step.changing)));
+                Request {
+                    what,
+                    ..Request::default()
+                }
+                .level()
+            };
+            plan(text, None, false, true)
+                .unwrap()
+                .steps
+                .into_iter()
+                .map(of_step)
+                .max()
+        };
+        let file = FILE.replace("https://", "postgres://iot@");
+        assert_eq!(level(&file), Some(levels::STREAMS));
+        for (before, line, needed) in [
+            ("max_bytes", r#"unique_by = "/seq""#, levels::UNIQUE_RECORDS),
+            ("password", r#"each = "/list""#, levels::SINK_ROWS),
+            ("password", r#"time_zone = "UTC""#, levels::SINK_ROWS),
+            ("password", r#"upsert = ["topic"]"#, levels::SINK_ROWS),
+            ("password", r#"where = ["attribute.site"]"#, levels::SINK_ROWS),
+        ] {
+            let text = file.replace(before, &format!("{line}\n{before}"));
+            assert!(changes(&text, false, true).contains(&format!("+ {line}")), "{line}");
+            assert_eq!(level(&text), Some(needed), "{line}");
+        }
     }
 
     #[test]
