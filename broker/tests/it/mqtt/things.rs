@@ -284,6 +284,20 @@ fn a_bad_publish_changes_nothing_and_is_told_why() {
 }
 
 #[test]
+fn the_values_of_a_report_that_fails_its_schema_are_unknown() {
+    let (mut world, pump) = World::with_lamp();
+    crate::things::readings::limit_rpm(&mut world, "$things/report");
+    for (rpm, expected) in [(1500, json!(1500)), (9999, Json::Null), (3000, json!(3000))] {
+        let report = json!({"rpm": rpm}).to_string();
+        assert_eq!(world.tell(pump, "$things/report", &report), Reason::SUCCESS);
+        assert_eq!(
+            world.state_of_bob("ann")["state"],
+            json!({"reported": {"rpm": expected}})
+        );
+    }
+}
+
+#[test]
 fn a_will_is_a_report() {
     let (mut world, _) = World::with_lamp();
     let mut connect = with_will(Connect::default(), 0);

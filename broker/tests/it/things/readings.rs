@@ -10,7 +10,7 @@ use crate::world::World;
 use heronry_broker::policy::PolicyRow;
 use heronry_broker::tables::Table;
 use heronry_mqtt::Publish;
-use heronry_payload::{Definitions, TopicFormat};
+use heronry_payload::{Definitions, SchemaSource, TopicFormat};
 
 /// A thing and its client.
 struct Device(World, usize);
@@ -58,6 +58,36 @@ pub(crate) fn in_cbor(world: &mut World, filter: &str) {
             ..PolicyRow::new("formats", Vec::new())
         },
     );
+}
+
+/// A payload whose `rpm` is above 3000 is invalid, and only counted.
+pub(crate) fn limit_rpm(world: &mut World, filter: &str) {
+    let payloads = Some(Definitions {
+        topics: vec![TopicFormat {
+            filter: filter.into(),
+            format: "json".into(),
+            schema: "state".into(),
+            refuses: false,
+        }],
+        schemas: vec![SchemaSource::new("state", r#"{"properties": {"rpm": {"maximum": 3000}}}"#, "").unwrap()],
+    });
+    apply_row(
+        world,
+        PolicyRow {
+            payloads,
+            ..PolicyRow::new("formats", Vec::new())
+        },
+    );
+}
+
+#[test]
+fn the_values_of_a_payload_that_fails_its_schema_are_unknown() {
+    let mut pump = Device::described(&[("sensor/rpm", json!({"stat_t": "s", "val_tpl": "{{ value_json.rpm }}"}))]);
+    limit_rpm(&mut pump.0, "s");
+    let unknown = "`rpm` is unknown: its message is invalid, as the field `/rpm` is greater than the maximum of 3000";
+    for (rpm, expected) in [(9999, unknown), (1500, "rpm 1500"), (9999, unknown)] {
+        has(&pump.says("s", &json!({"rpm": rpm}).to_string()).concat(), expected);
+    }
 }
 
 #[test]

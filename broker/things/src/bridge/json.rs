@@ -24,9 +24,10 @@ use heronry_broker_engine::engine::rights::Accounts;
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::peer::Deliver;
 use heronry_broker_engine::link::mqtt::things::EVENTS;
+use heronry_broker_engine::profiles::Update;
 use heronry_broker_engine::rows::at_most;
 use heronry_broker_pubsub::topic::things::{CLAIM, COMMAND, PUBLISHED, THINGS, TOLD};
-use heronry_payload::{Document, Format};
+use heronry_payload::{Document, Format, Invalid};
 use heronry_xmpp::stanza::{Condition, IqType, Stanza, StanzaError};
 use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::iot::control::SetRequest;
@@ -92,14 +93,12 @@ pub(crate) fn published(cx: &mut Evaluation<'_>, request: &Request) -> Result<Re
     let Some(action) = topic.strip_prefix(THINGS) else {
         return shadow::published(cx, &request.sender, topic, &payload);
     };
-    let payload = if action == "report" {
-        decoded(cx, topic, &payload)
+    let outcome = if action == "report" && request.member().is_ok_and(|member| member == cx.home) {
+        report_at(cx, topic, &payload)
     } else {
-        Ok(payload.as_slice().into())
+        act(cx, request, action, &payload)
     };
-    payload
-        .and_then(|payload| act(cx, request, action, &payload))
-        .map_or_else(|error| refuse(cx, action, error), |()| Ok(Reply::Done))
+    outcome.map_or_else(|error| refuse(cx, action, error), |()| Ok(Reply::Done))
 }
 
 /// Whether a request is the publish of a claim, which one home cannot answer.
@@ -322,7 +321,7 @@ pub(super) fn act(cx: &mut Evaluation<'_>, request: &Request, action: &str, payl
         return Err(StanzaError::forbidden());
     }
     match action {
-        "report" => report(cx, &document(cx, payload)?),
+        "report" => report(cx, &document(cx, payload)?, None),
         "answer" => answer(cx, &document(cx, payload)?),
         "register" => register(cx, request, &document(cx, payload)?),
         "update" => {
@@ -379,13 +378,25 @@ pub(super) fn record(cx: &Evaluation<'_>) -> Result<RecordRow> {
     RecordRow::of(cx, &NodeRef::default())?.ok_or_else(unknown)
 }
 
-fn report(cx: &mut Evaluation<'_>, document: &Map<String, Json>) -> Result<()> {
+/// A report in the format of its topic.
+fn report_at(cx: &mut Evaluation<'_>, topic: &str, payload: &[u8]) -> Result<()> {
+    let document = document(cx, &decoded(cx, topic, payload)?)?;
+    let reader = cx.engine.config().reader_at(cx.home.domain(), topic);
+    let invalid = reader.fault_of_publish(payload, false);
+    report(cx, &document, invalid.as_ref())
+}
+
+fn report(cx: &mut Evaluation<'_>, document: &Map<String, Json>, invalid: Option<&Invalid>) -> Result<()> {
     record(cx)?;
     adopt(cx)?;
     let fields = forms::fields(document, &date_time(cx.now))?;
     at_most(cx.limits.twin_fields_max, "fields", fields.len())?;
     cx.count(Activity::Bridge("reported"));
-    twin::update(cx, &fields)
+    let mut updates = Vec::from_iter(fields.into_iter().map(Update::from));
+    if let Some(invalid) = invalid {
+        profiles::distrust(&mut updates, invalid);
+    }
+    twin::report(cx, &[], updates).map(drop)
 }
 
 /// An answer that comes too late, or twice, changes nothing.

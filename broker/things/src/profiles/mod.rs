@@ -23,9 +23,10 @@ use heronry_broker_engine::engine::account::management::AccountRow;
 use heronry_broker_engine::engine::rights::{Content, Denial, Facts, Party, may_read};
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::fleet::FleetRow;
-use heronry_broker_engine::profiles::{Heard, Sent, sparkplug_command};
+use heronry_broker_engine::profiles::{Heard, Said, Sent, Update, sparkplug_command};
 use heronry_broker_pubsub::topic::rows::fleet_key;
 use heronry_mqtt::topic;
+use heronry_payload::Invalid;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::date_time::date_time;
@@ -122,6 +123,12 @@ pub(super) fn published(cx: &mut Evaluation<'_>, message: &Message, failure: Opt
     if let Some(prefix) = &profile.discovery {
         descriptions::read(cx, (prefix, &name), &sent, &mut heard)?;
     }
+    if heard.updates.iter().any(is_from_payload)
+        && let Some(invalid) = reader.fault_of_publish(&message.payload, message.retain)
+    {
+        distrust(&mut heard.updates, &invalid);
+        heard.unreadable(invalid.to_string());
+    }
     if !heard.updates.is_empty() || !heard.sweeps.is_empty() {
         if !heard.updates.is_empty() {
             cx.count(Activity::Profile("read"));
@@ -135,6 +142,18 @@ pub(super) fn published(cx: &mut Evaluation<'_>, message: &Message, failure: Opt
         commands::confirm(cx)?;
     }
     note_unreadable(cx, &message.topic, &heard.problems)
+}
+
+/// Makes the values of a payload unknown that does not have the format of its topic, or does not fit its schema.
+pub(super) fn distrust(updates: &mut [Update], invalid: &Invalid) {
+    for update in updates.iter_mut().filter(|update| is_from_payload(update)) {
+        update.said = Said::Unknown(format!("its message is invalid, as {invalid}"));
+    }
+}
+
+/// A birth or a death says by its topic whether a device is online.
+fn is_from_payload(update: &Update) -> bool {
+    update.said == Said::Value && update.validity.as_ref().is_none_or(|it| !it.is_presence)
 }
 
 /// Whether the field of this name is the service's own.
