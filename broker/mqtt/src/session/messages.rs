@@ -164,7 +164,12 @@ impl MqttService<'_> {
         publish: &Publish,
         io: &mut Io<'_>,
     ) -> Result<(), Reason> {
-        let (shard, mut forward) = self.message_to_jid(&frame_ref.client, to, &publish.message, io)?;
+        let (shard, mut forward) = match self.message_to_jid(&frame_ref.client, to, &publish.message, io) {
+            Err(Reason::PAYLOAD_FORMAT_INVALID) if publish.message.topic.starts_with(THINGS) => {
+                return Err(self.refused_payload(&frame_ref.client, &publish.message, publish.is_strict));
+            }
+            other => other?,
+        };
         if frame_ref.frame == 0 {
             self.engine.defer(Effect::Forward(shard, forward));
             return Ok(());

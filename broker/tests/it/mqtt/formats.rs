@@ -111,14 +111,14 @@ fn a_retained_value_outlasts_an_invalid_one_and_can_be_deleted() {
 
 #[test]
 fn a_client_of_3_1_1_is_disconnected_unless_the_policy_ignores_what_it_refuses() {
-    for ignores_denied_publish in [false, true] {
+    for (topic, ignores_denied_publish) in [("t", false), ("t", true), ("$things/report", true)] {
         let (mut world, backend) = checking(true);
         apply_row(
             &mut world,
             PolicyRow {
                 ignores_denied_publish,
                 text: "# other".into(),
-                ..policy("#", "json", true)
+                ..policy(topic, "json", true)
             },
         );
         let device = world.client_with(
@@ -128,7 +128,8 @@ fn a_client_of_3_1_1_is_disconnected_unless_the_policy_ignores_what_it_refuses()
                 ..Connect::default()
             },
         );
-        world.publish(device, message("t", BAD, 1));
+        world.publish(device, message(topic, BAD, 1));
+        assert_eq!(incidents(&mut world).len(), 1);
         assert_eq!(world.clients[device].edge.is_some(), ignores_denied_publish);
         assert_eq!(world.got(backend), NOTHING);
     }
