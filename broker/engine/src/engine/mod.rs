@@ -78,6 +78,7 @@ mod negotiation;
 mod operator;
 mod overload;
 pub mod owners;
+mod payloads;
 mod peers;
 mod performing;
 mod pipeline;

@@ -6,9 +6,11 @@
 //! `rules` decides about a `subject` by a `trie` of the rules' `template`s, and `overlap` about a filter. `asking` finds
 //! the rules that govern a topic or a message, and `trial` has operators' questions and the counts of a dry run.
 //! `things` has the rules that follow the `owners` of things, and `grants` the topics that contracts pass on.
-//! `labels` has the catalogue of security labels. By `interning`, all shards of a process share the index of the rules.
+//! `labels` has the catalogue of security labels, and `formats` the readers of payloads.
+//! By `interning`, all shards of a process share the index of the rules.
 
 mod asking;
+mod formats;
 mod grants;
 mod interning;
 mod labels;
@@ -28,7 +30,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use heronry_payload::Readers;
+
 pub use self::asking::Attempt;
+pub use self::formats::InvalidPayload;
 pub(crate) use self::grants::GrantedLevels;
 pub use self::grants::stem_of;
 use self::interning::Interned;
@@ -66,11 +71,12 @@ pub struct TopicSettings {
 #[derive(Debug, Default)]
 pub struct Policy {
     version: u64,
-    /// The entries of `[[topics]]`, by their filter with an empty qualifier.
+    /// The entries of `[[topics]]` that have settings, by their filter with an empty qualifier.
     topics: Index<Entry>,
     shortest_expiry: Option<Duration>,
     rules: Option<Arc<Rules>>,
     catalogue: Option<Arc<Catalogue>>,
+    readers: Option<Arc<Readers>>,
     ignores_denied_publish: bool,
     is_provisional: bool,
 }
@@ -95,6 +101,8 @@ pub struct Policies {
     /// The [`GrantedLevels`] of the shard's rows; 0 while the trust provider is off.
     pub granted_levels: u32,
     has_labels: bool,
+    has_formats: bool,
+    has_settings: bool,
     changes: u64,
     interned: Interned,
 }
@@ -105,7 +113,8 @@ const NEVER: Duration = Duration::ZERO;
 impl Policy {
     fn of(domain: &str, row: &PolicyRow, interned: &Interned) -> Self {
         let mut topics = Index::default();
-        for (rank, entry) in row.topics.iter().enumerate() {
+        let is_setting = |entry: &&TopicsRow| entry.keep.is_some() || entry.expire_after_seconds.is_some();
+        for (rank, entry) in row.topics.iter().filter(is_setting).enumerate() {
             let settings = TopicSettings {
                 keep: entry.keep,
                 expire_after: entry.expire_after_seconds.map(Duration::from_secs),
@@ -119,6 +128,7 @@ impl Policy {
             shortest_expiry: expiries.map(Duration::from_secs).filter(|after| *after != NEVER).min(),
             rules: interned.rules(domain, &row.rules),
             catalogue: row.catalogue.as_ref().and_then(|row| Catalogue::new(domain, row)),
+            readers: row.payloads.as_ref().and_then(|it| interned.readers(it)),
             ignores_denied_publish: row.ignores_denied_publish,
             is_provisional: row.is_provisional,
         }
@@ -277,6 +287,8 @@ impl Policies {
         let mut all = in_force.chain(self.on_trial.values().map(|rules| &**rules));
         self.name_things = all.any(|rules| rules.names_things);
         self.has_labels = self.by_domain.values().any(|policy| policy.catalogue.is_some());
+        self.has_formats = self.by_domain.values().any(|policy| policy.readers.is_some());
+        self.has_settings = self.by_domain.values().any(|policy| !policy.topics.is_empty());
         self.changes += 1;
     }
 }
@@ -284,7 +296,7 @@ impl Policies {
 impl Config {
     /// What its domain's policy says about a qualified topic, such as `pubsub.example.org/plant/7`.
     pub fn topic_settings(&self, qualified_topic: &str) -> TopicSettings {
-        if self.policies.is_empty() {
+        if !self.policies.has_settings {
             return TopicSettings::default();
         }
         let found = self.split_topic(qualified_topic);

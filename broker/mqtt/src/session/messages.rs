@@ -104,6 +104,12 @@ impl MqttService<'_> {
         let permit = self.engine.may_write(&sender, message, leaving, io);
         let message = permit.map_err(|denial| reason_for(&denial))?.into_object();
         if message.topic.starts_with(THINGS) {
+            if self.engine.config().policies.have_formats()
+                && let Some(topic) = super::qualified(self.engine.config(), client, &message.topic)
+                && self.engine.refuses_payload(client, &topic, message, io)
+            {
+                return Err(Reason::PAYLOAD_FORMAT_INVALID);
+            }
             return Ok(things::for_twin(
                 self.engine,
                 (from, account_of(client)),
@@ -158,7 +164,12 @@ impl MqttService<'_> {
         publish: &Publish,
         io: &mut Io<'_>,
     ) -> Result<(), Reason> {
-        let (shard, mut forward) = self.message_to_jid(&frame_ref.client, to, &publish.message, io)?;
+        let (shard, mut forward) = match self.message_to_jid(&frame_ref.client, to, &publish.message, io) {
+            Err(Reason::PAYLOAD_FORMAT_INVALID) if publish.message.topic.starts_with(THINGS) => {
+                return Err(self.refused_payload(&frame_ref.client, &publish.message, publish.is_strict));
+            }
+            other => other?,
+        };
         if frame_ref.frame == 0 {
             self.engine.defer(Effect::Forward(shard, forward));
             return Ok(());
