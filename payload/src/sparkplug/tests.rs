@@ -58,6 +58,8 @@ fn values_are_read_by_their_types() {
         (3, Value::Int(u64::MAX), Some(json!(-1))),
         (7, Value::Int(u64::MAX), Some(json!(u32::MAX))),
         (8, Value::Long(u64::MAX), Some(json!(u64::MAX))),
+        (1, Value::Int(u32::MAX.into()), Some(json!(-1))),
+        (5, Value::Int(300), None),
         (0, Value::Int(233), None),
         (9, Value::Float(21.3), Some(json!(21.3))),
         (10, Value::Double(f64::NAN), Some(json!(null))),

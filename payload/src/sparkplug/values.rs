@@ -38,6 +38,7 @@ pub(super) fn read(value: Option<&Value>, datatype: u32, elements: &mut usize) -
     Ok(match value {
         None | Some(Value::Template(_)) => Json::Null,
         Some(&(Value::Int(whole) | Value::Long(whole))) => match type_name(datatype) {
+            Some(name) if !fits(whole, name) => return Err(format!("is too large for the type {name}")),
             Some("Int8") => (whole as i8).into(),
             Some("Int16") => (whole as i16).into(),
             Some("Int32") => (whole as i32).into(),
@@ -65,6 +66,18 @@ pub(super) fn read(value: Option<&Value>, datatype: u32, elements: &mut usize) -
         },
         Some(Value::DataSet(bytes)) => data_set(bytes, elements)?,
     })
+}
+
+/// Whether the bits beyond a type are zeros, or a sign that is extended to 32 or 64 bits.
+fn fits(whole: u64, name: &str) -> bool {
+    let bits: u32 = match name {
+        "Int8" | "UInt8" => 8,
+        "Int16" | "UInt16" => 16,
+        "Int32" | "UInt32" => 32,
+        _ => return true,
+    };
+    let has_sign = |ones: u64| whole >> (bits - 1) == ones >> (bits - 1);
+    whole >> bits == 0 || has_sign(u32::MAX.into()) || has_sign(u64::MAX)
 }
 
 /// A text as a value of a simple type.

@@ -18,29 +18,47 @@ const DEPTH_MAX: usize = 24;
 /// Filters that no template can spell.
 const WEIGH: &str = "$weigh";
 const COPY: &str = "$copy";
+const ORDERED: &str = "$ordered";
+
+/// A variable that is 1. See [`prepare`].
+const ONE: &str = "__one";
 
 pub(super) fn add(environment: &mut Environment<'_>) {
     environment.set_recursion_limit(DEPTH_MAX);
     environment.remove_global("debug");
-    environment.add_filter(WEIGH, |state: &State, value: Value| {
-        weigh(state, &value, 0).map(|()| value)
+    environment.add_global(ONE, 1);
+    // What is lazy can have any number of empty parts, which weigh nothing. Jinja has no `chain`.
+    environment.remove_filter("chain");
+    environment.add_filter(WEIGH, |state: &State, value: Value| -> Result<Value, Error> {
+        weigh(state, &value, 0)?;
+        Ok(match value.kind() {
+            ValueKind::Iterable => Vec::from_iter(value.try_iter()?).into(),
+            _ => value,
+        })
     });
     environment.add_filter(COPY, |state: &State, value: Value| {
         weigh(state, &value, 0).and_then(|()| copy(value))
     });
-    environment.add_filter("<", |one: Value, other: Value| order(&one, &other).map(Ordering::is_lt));
-    environment.add_filter("<=", |one: Value, other: Value| {
-        order(&one, &other).map(Ordering::is_le)
+    environment.add_filter(ORDERED, |pair: Value| -> Result<Value, Error> {
+        order(&pair.get_item_by_index(0)?, &pair.get_item_by_index(1)?)?;
+        Ok(pair)
     });
-    environment.add_filter(">", |one: Value, other: Value| order(&one, &other).map(Ordering::is_gt));
-    environment.add_filter(">=", |one: Value, other: Value| {
-        order(&one, &other).map(Ordering::is_ge)
-    });
+    let mut compare = |names: &[&'static str], holds: fn(Ordering) -> bool| {
+        let test = move |one: Value, other: Value| order(&one, &other).map(holds);
+        environment.add_filter(names[0], test);
+        for name in names {
+            environment.add_test(*name, test);
+        }
+    };
+    compare(&["<", "lt", "lessthan"], Ordering::is_lt);
+    compare(&["<=", "le"], Ordering::is_le);
+    compare(&[">", "gt", "greaterthan"], Ordering::is_gt);
+    compare(&[">=", "ge"], Ordering::is_ge);
 }
 
+/// Takes what [`prepare`] has made.
 pub(super) fn compile(template: &str) -> Result<Instructions<'_>, Error> {
     use Instruction::*;
-    check_size(template)?;
     let mut generator = CodeGenerator::new("", template);
     generator.compile_stmt(&machinery::parse(template, "", Default::default())?);
     let (mut program, _) = generator.finish();
@@ -57,6 +75,14 @@ pub(super) fn compile(template: &str) -> Result<Instructions<'_>, Error> {
             Lte => vec![filter("<=", 2)],
             Gt => vec![filter(">", 2)],
             Gte => vec![filter(">=", 2)],
+            // The first of `a < b < c`. The type of the operator is private; these are the four above.
+            CompareAndPreserve(operator) if (2..=5).contains(&(operator as u8)) => vec![
+                BuildList(Some(2)),
+                filter(ORDERED, 1),
+                UnpackList(2),
+                Swap,
+                CompareAndPreserve(operator),
+            ],
             sets @ SetAttr(_) => vec![Swap, filter(COPY, 1), Swap, sets],
             LoadConst(value) if value.as_object().is_none() || value.is_kwargs() => continue,
             makes @ (LoadConst(_) | BuildList(_) | BuildTuple(_) | BuildMap(_) | Add | Mul | Slice | Iterate(_)
@@ -84,12 +110,20 @@ pub(super) fn weigh(state: &State, value: &Value, depth: usize) -> Result<(), Er
     match value.kind() {
         _ if depth > DEPTH_MAX => Err(refusal(format!("a value has more than {DEPTH_MAX} levels"))),
         ValueKind::Seq | ValueKind::Iterable => value.try_iter()?.try_for_each(|item| weigh(state, &item, depth + 1)),
+        // It could grow after all that refers to it has been weighed.
+        ValueKind::Map if depth > 0 && is_namespace(value) => Err(refusal("a namespace is inside another value")),
         ValueKind::Map => value.try_iter()?.try_for_each(|key| {
             weigh(state, &key, depth + 1)?;
             weigh(state, &value.get_item(&key)?, depth + 1)
         }),
         _ => Ok(()),
     }
+}
+
+fn is_namespace(value: &Value) -> bool {
+    value
+        .as_object()
+        .is_some_and(|it| it.type_name().ends_with("::Namespace"))
 }
 
 /// A value that has been weighed, as data that refers to nothing else.
@@ -119,13 +153,21 @@ fn order(one: &Value, other: &Value) -> Result<Ordering, Error> {
     }
 }
 
-fn check_size(template: &str) -> Result<(), Error> {
+/// Checks the size, and puts a variable into each product: the compiler works out `2 in [1] * 99999999` without fuel.
+pub(super) fn prepare(template: &str) -> Result<String, Error> {
     if template.len() > BYTES_MAX {
         return Err(refusal(format!("it has more than {BYTES_MAX} bytes")));
     }
     let (mut tokens, mut blocks, mut depth) = (0, 0, 0_usize);
+    let (mut source, mut copied, mut begins_argument) = (String::new(), 0, false);
     for token in machinery::tokenize(template, false, Default::default()) {
-        match token?.0 {
+        let (token, span) = token?;
+        match token {
+            Token::Mul if !begins_argument => {
+                let end = span.end_offset as usize;
+                source.extend([&template[copied..end], ONE, "*"]);
+                (tokens, copied) = (tokens + 2, end);
+            }
             Token::BlockStart => (tokens, blocks) = (0, blocks + 1),
             Token::VariableStart => tokens = 0,
             Token::ParenOpen | Token::BracketOpen | Token::BraceOpen => (tokens, depth) = (tokens + 1, depth + 1),
@@ -133,9 +175,10 @@ fn check_size(template: &str) -> Result<(), Error> {
             Token::Str(_) | Token::String(_) | Token::Int(_) | Token::Float(_) | Token::Comma | Token::Colon => {}
             _ => tokens += 1,
         }
+        begins_argument = matches!(token, Token::ParenOpen | Token::Comma);
         if tokens.max(blocks) > TOKENS_MAX || depth > DEPTH_MAX {
             return Err(refusal("it has too many statements, or too long an expression"));
         }
     }
-    Ok(())
+    Ok(source + &template[copied..])
 }

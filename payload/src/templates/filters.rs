@@ -17,6 +17,8 @@ const SEARCH_BYTES_MAX: usize = 1024;
 const REGEX_BYTES_MAX: usize = 32 << 10;
 /// Fuel for compiling it.
 const REGEX_FUEL: usize = 1000;
+/// Blanks for a level of JSON.
+const INDENT_MAX: usize = 8;
 
 pub(super) fn add(environment: &mut Environment<'_>) {
     environment.set_unknown_method_callback(method);
@@ -65,6 +67,7 @@ pub(super) fn add(environment: &mut Environment<'_>) {
         environment.add_function(name, |state: &State| time(number(&state.lookup(NOW)?)? / 1e6));
     }
     add_searches(environment);
+    add_guards(environment);
     for name in [
         "as_datetime",
         "as_timestamp",
@@ -98,6 +101,45 @@ pub(super) fn add(environment: &mut Environment<'_>) {
             select.call(state, &all)
         });
     }
+}
+
+/// MiniJinja's own filters that pay too late, or too little.
+fn add_guards(environment: &mut Environment<'_>) {
+    for (name, filter) in [
+        ("format", Value::from_function(filters::format)),
+        ("map", Value::from_function(filters::map)),
+        ("tojson", Value::from_function(filters::tojson)),
+        ("trim", Value::from_function(filters::trim)),
+    ] {
+        environment.add_filter(name, move |state: &mut State, all: Arguments| -> Outcome {
+            let indent = argument(&all, 1, "indent").and_then(|it| it.as_usize());
+            let all = all.into_values();
+            match (name, &all[..]) {
+                ("format", [text, arguments @ ..]) => {
+                    for _ in text.as_str().unwrap_or_default().matches('%') {
+                        arguments.iter().try_for_each(|argument| weigh(state, argument, 0))?;
+                    }
+                }
+                // It would recurse once for each argument.
+                ("map", [_, inner, ..]) if inner.as_str() == Some("map") => {
+                    return Err(refusal("`map` of `map` is not offered"));
+                }
+                ("tojson", _) if indent > Some(INDENT_MAX) => return Err(refusal("the indent is too large")),
+                ("tojson", [value, ..]) => weigh(state, value, 0)?,
+                ("trim", [text, chars]) => pay_for_strip(state, text, chars)?,
+                _ => {}
+            }
+            filter.call(state, &all)
+        });
+    }
+}
+
+/// Each character of the text may be compared with each of `chars`.
+fn pay_for_strip(state: &State, text: &Value, chars: &Value) -> Result<(), Error> {
+    spend(
+        state,
+        text.to_string().len().saturating_mul(chars.to_string().len()) / 64,
+    )
 }
 
 fn add_searches(environment: &mut Environment<'_>) {
@@ -144,13 +186,14 @@ fn method(state: &mut State, value: &Value, name: &str, arguments: &[Value]) -> 
                 .map(|pair| Ok((pair.get_item_by_index(0)?, pair.get_item_by_index(1)?)));
             return Ok(Value::from_pairs(pairs.collect::<Result<Vec<_>, Error>>()?));
         }
+        ("strip" | "lstrip" | "rstrip", Some(_), [chars]) => pay_for_strip(state, value, chars)?,
         // It pays only afterwards for its widths, and for an argument that it repeats.
         ("format", Some(text), _) => {
-            for field in text.split('{').skip(1).filter_map(|rest| rest.split('}').next()) {
-                let widths = field
-                    .split(|c: char| !c.is_ascii_digit())
-                    .filter_map(|digits| digits.parse().ok());
-                spend(state, widths.max().unwrap_or_default())?;
+            // Any number may be a width: a `}` can be a key or the fill, and need not end a field.
+            for digits in text.split(|c: char| !c.is_ascii_digit()) {
+                spend(state, digits.parse::<usize>().unwrap_or_default() / 64)?;
+            }
+            for _ in text.matches('{') {
                 arguments.iter().try_for_each(|argument| weigh(state, argument, 0))?;
             }
         }

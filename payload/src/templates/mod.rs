@@ -119,7 +119,8 @@ impl Runner {
     }
 
     fn render(&self, template: &str, variables: &Variables) -> Result<Option<Output>, Error> {
-        let (program, blocks, mut text) = (bounds::compile(template)?, BTreeMap::new(), String::new());
+        let source = bounds::prepare(template)?;
+        let (program, blocks, mut text) = (bounds::compile(&source)?, BTreeMap::new(), String::new());
         let root = Value::from_pairs([
             ("value", variables.value.clone()),
             ("value_json", variables.value_json.clone()),
@@ -154,7 +155,9 @@ impl Runner {
 /// # Errors
 /// A clause.
 pub fn check(template: &str) -> Result<(), String> {
-    bounds::compile(template).map(drop).map_err(|error| clause(&error))
+    bounds::prepare(template)
+        .and_then(|source| bounds::compile(&source).map(drop))
+        .map_err(|error| clause(&error))
 }
 
 fn refusal(detail: impl Into<String>) -> Error {

@@ -22,6 +22,12 @@ fn a_template_gives_what_it_gives_in_home_assistant() {
         ("{{ value_json.none }}", json!(null)),
         ("{{ value_json.empty }}", json!("")),
         ("{{ value_json.on }} {{ value_json.none }}", json!("True None")),
+        (
+            "{{ 40 < value_json.n <= 41 }} {{ 42 < value_json.n < 50 }}",
+            json!("True False"),
+        ),
+        ("ü{{ max(*[2*3, 1]) * 2 ** 2 }}", json!("ü24")),
+        ("{{ '%02d ' | format(7) | trim | tojson }}", json!(r#""07""#)),
         ("{{ value_json.list.0.id }}", json!(2)),
         ("{{ value_json.n | float | multiply(2.55) | round }}", json!(105)),
         ("{{ value_json.text | round(1, 'floor') }}", json!(21.5)),
@@ -62,6 +68,9 @@ fn nothing_is_made_of_a_value_that_is_missing() {
         " | int",
         " * 10",
         " > 0",
+        " < 5 < 9",
+        " >= 5 > 1",
+        " is lt 5",
         " | is_defined",
         " | round(1)",
     ] {
@@ -88,6 +97,15 @@ fn a_template_is_bounded_in_time_memory_depth_and_output() {
         ("{{ '{:999999999}'.format(1) }}", "fuel"),
         ("{{ '%999999999d' | format(1) }}", "fuel"),
         ("{{ ('a' * 30000).replace('a', 'a' * 30000) }}", "fuel"),
+        ("{{ 'a' | map(*(['map'] * 900 + ['upper'])) }}", "not offered"),
+        ("{{ 2 in [1] * 99999999 }}", "fuel"),
+        ("{{ [[1]] | tojson(indent=999999999) }}", "indent"),
+        ("{{ '{:}>99999999999999}'.format(1) }}", "fuel"),
+        ("{{ ('%(a).1s' * 300) | format(a='a' * 10000) }}", "fuel"),
+        ("{{ ('a' * 9000).strip('b' * 9000 ~ 'a') }}", "fuel"),
+        ("{{ ('a' * 9000) | trim('b' * 9000 ~ 'a') }}", "fuel"),
+        ("{{ [namespace()] }}", "inside another"),
+        ("{{ [] | chain([]) }}", "unknown"),
         ("{{ 'a' * 5000 }}", "writes more"),
         ("{{ 'a' is match('(a{999}){999}') }}", "too large"),
         (&repeated("s.a ~ s.a"), "fuel"),
@@ -112,6 +130,12 @@ fn the_templates_of_a_message_share_their_fuel_also_when_they_fail() {
     let (runner, template) = (Runner::new(0), "{% for a in range(999) %}{% endfor %}{{ a.b.c }}");
     assert_eq!(run_by(&runner, template), Ok(None));
     assert!((0..100).any(|_| run_by(&runner, template).is_err_and(|it| it.contains("used up"))));
+}
+
+#[test]
+fn sums_of_empty_lists_do_not_pile_up() {
+    let template = ["{% set a = [] %}", &"{% set a = a + a %}".repeat(60), "{{ a }}"].concat();
+    assert_eq!(run(&template), Ok(Some(json!([]))));
 }
 
 #[test]

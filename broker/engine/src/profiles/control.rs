@@ -124,17 +124,22 @@ impl Control {
     fn check_text(&self, text: &str, runner: &Runner) -> Result<(), String> {
         let length = text.chars().count() as f64;
         // A pattern that only Python can read is left to the device.
-        let fails = |pattern: &str| {
+        let matches = |text: &str, pattern: &str| {
             let found = runner.run(
                 "{{ value is match(value_json) }}",
                 &Variables::new(&text.into(), Some(&pattern.into())),
             );
-            found.ok().flatten().is_some_and(|found| found.value == false)
+            found.ok().flatten().map(|found| found.value == true)
         };
+        let found = self.pattern.as_ref().and_then(|pattern| matches(text, pattern));
         match (self.min, self.max, &self.pattern) {
             (Some(min), ..) if length < min => Err(format!("has fewer than {min} characters")),
             (_, Some(max), _) if length > max => Err(format!("has more than {max} characters")),
-            (.., Some(pattern)) if fails(pattern) => Err(format!("does not match `{pattern}`")),
+            (.., Some(pattern)) if found == Some(false) => Err(format!("does not match `{pattern}`")),
+            // A caller's text must not be what makes it unreadable.
+            (.., Some(pattern)) if found.is_none() && matches("", pattern).is_some() => {
+                Err(format!("cannot be checked against `{pattern}`"))
+            }
             _ if self.choices.is_empty() || self.choices.iter().any(|choice| choice == text) => Ok(()),
             _ => Err(format!("is not one of `{}`", self.choices.join("`, `"))),
         }
@@ -199,5 +204,20 @@ fn replace_strings(json: &mut Json, replace: &dyn Fn(&str) -> Json) {
         Json::Array(items) => items.iter_mut().for_each(|item| replace_strings(item, replace)),
         Json::Object(members) => members.values_mut().for_each(|item| replace_strings(item, replace)),
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_beyond_ascii_does_not_get_around_a_pattern() {
+        let control = Control {
+            pattern: Some(r"\w+$".to_owned()),
+            ..Control::default()
+        };
+        assert!(control.check_text("word", &Runner::new(0)).is_ok());
+        assert!(control.check_text("é; !", &Runner::new(0)).is_err());
     }
 }
