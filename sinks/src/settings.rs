@@ -48,7 +48,7 @@ pub struct Settings {
     /// How long the target may take to answer [default: 30s].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Span>,
-    /// PostgreSQL: the table, as `NAME` or `SCHEMA.NAME` [default: `heronry_records`, or with `upsert` `heronry_latest`].
+    /// PostgreSQL: the table, as `NAME` or `SCHEMA.NAME` [default: `heronry_records`]. With `upsert` that is `heronry_latest`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<String>,
     /// PostgreSQL: the columns of a key, for which the table keeps only the newest row.

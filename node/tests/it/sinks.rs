@@ -277,8 +277,8 @@ fn a_process_outside_reads_sparkplug_by_its_births_and_knows_attributes() {
         "user add press@localhost --password wherefore --attribute site=kiel",
     );
     run(&place, "stream add all --topics spBv1.0/#");
-    for file in ["data", "first", "data", "second", "data"] {
-        let kind = if file == "data" { "NDATA" } else { "NBIRTH" };
+    for file in ["values", "first", "values", "second", "values"] {
+        let kind = if file == "values" { "NDATA" } else { "NBIRTH" };
         let flags = format!("-h {ip} -u press -P wherefore -q 1 -t spBv1.0/plant/{kind}/press -f {file}");
         let mut publish = Command::new("mosquitto_pub");
         assert!(

@@ -147,10 +147,11 @@ async fn the_position_moves_only_as_far_as_the_acknowledgements() {
 async fn a_missing_right_is_a_records_fault_only_if_another_is_taken() {
     let (listener, sink) = played("# out").await;
     let (target, mut peer) = join!(open(sink), Peer::greeting(&listener, [Property::ReceiveMaximum(1)]));
-    let (mut target, records) = (target.unwrap(), batch((1..=2).map(|at| record(at, "t", "x"))));
+    let (mut target, mut times) = (target.unwrap(), 1..);
     let (taken, refused) = (Reason::SUCCESS, Reason::NOT_AUTHORIZED);
     // A batch that is refused as a whole is settled by the next.
     for (second, rejected) in [(taken, 1), (refused, 0), (taken, 3), (refused, 0)] {
+        let records = batch(times.by_ref().take(2).map(|at| record(at, "t", "x")));
         let (written, ()) = join!(target.write(&records), async {
             peer.acknowledge(refused).await;
             peer.acknowledge(second).await;

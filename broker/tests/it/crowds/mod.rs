@@ -93,7 +93,7 @@ impl Crowd {
         for output in out {
             match output {
                 Output::Propose { .. } | Output::Actor(_) | Output::Scan(_) | Output::Load => {
-                    self.pending.push_back(output)
+                    self.pending.push_back(output);
                 }
                 Output::Administered { result, .. } => self.administered.push(result),
                 Output::Edge { message, .. } => match message {

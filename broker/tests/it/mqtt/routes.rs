@@ -191,13 +191,12 @@ fn the_many_wildcards_of_a_session_are_withdrawn_in_slices_also_by_a_next_leader
         }
         world.get_over_split();
         clients.into_iter().for_each(|client| world.leave_silently(client));
-        assert_eq!(world.rows_in(Table::MqttSubscription), 0);
         let next = world.subscriber("bob/c", "plant/999/#", 1);
         if fails {
             world.replace_all_leaders();
         }
         world.get_over_split();
-        assert_eq!(world.routes(), 3);
+        assert_eq!((world.rows_in(Table::MqttSubscription), world.routes()), (1, 3));
         world.publish(publisher, message("plant/999/t", "x", 1));
         assert_eq!(world.got(next), ["plant/999/t x"]);
     }
