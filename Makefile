@@ -186,6 +186,7 @@ test-clients:
 	@tools/venv.sh >/dev/null
 	@tools/venv.sh node/tests/interop/gateways/acme-requirements.txt >/dev/null
 	@tools/venv.sh node/tests/interop/gateways/sparkplug-requirements.txt >/dev/null
+	@tools/venv.sh node/tests/interop/gateways/formats-requirements.txt >/dev/null
 	@tools/venv.sh node/tests/interop/gateways/shadows-requirements.txt >/dev/null
 	@tools/venv.sh node/tests/interop/web/s3-requirements.txt >/dev/null
 	@tools/venv.sh sinks/src/kafka/requirements.txt >/dev/null

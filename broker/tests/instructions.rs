@@ -72,9 +72,6 @@ const RULES: [Shape; 3] = [
 const FEATURE_ADDS_MAX: f64 = 15.0;
 const FEATURE_COUNTS: usize = 8;
 
-/// A schema misses that target with `keep = 0` (`docs/benchmarks.md`). This keeps it from getting worse.
-const SCHEMA_ADDS_TO_KEEP_0_MAX: f64 = 17.0;
-
 /// 200 bytes, and a schema that says something about each of their fields.
 const STATE: &str = concat!(
     r#"{"device":"pump-0007-north-basin","time":"2027-01-01T12:00:00.000Z","seq":NNNN,"mode":"automatic","rpm":1450,"#,
@@ -143,6 +140,7 @@ fn instructions_per_operation_do_not_grow() {
 /// Compares the pairs of counts at the end, which are in the order of [`workload`].
 fn check_features(plain: &[f64], counts: &[f64]) {
     let [recorded, unique, unchecked, checked] = [0, 2, 4, 6].map(|at| &counts[at..]);
+    let mut most = 0.0_f64;
     for (feature, without, with) in [
         ("a stream", plain, recorded),
         ("unique_by", recorded, unique),
@@ -150,14 +148,14 @@ fn check_features(plain: &[f64], counts: &[f64]) {
     ] {
         for (at, operation) in OPERATIONS[OPERATIONS.len() - 2..].iter().enumerate() {
             let added = 100.0 * (with[at] / without[at] - 1.0);
-            println!("{feature} adds {added:.1} % to {operation}");
-            let max = match (feature, at) {
-                ("a schema", 1) => SCHEMA_ADDS_TO_KEEP_0_MAX,
-                _ => FEATURE_ADDS_MAX,
-            };
-            assert!(added <= max, "{feature} adds more than {max} %");
+            println!("{feature} adds {added:.2} % to {operation}");
+            most = most.max(added);
         }
     }
+    assert!(
+        most <= FEATURE_ADDS_MAX,
+        "a feature adds more than {FEATURE_ADDS_MAX} %"
+    );
 }
 
 /// Names what the counts depend on, besides the code.
