@@ -102,7 +102,7 @@ def check_records_of_sparkplug_have_the_names_of_their_birth(bench: Bench) -> No
     node, _ = recording(bench)
     node.command("policy", "apply", saved(bench, "policy.toml", "[[topics]]\nfilter = 'spBv1.0/#'\nformat = 'sparkplug'"))
     stranger("sparkplug", str(HERE / "sparkplug_aliases.py"), str(bench.directory))
-    for kind, name in (("NBIRTH", "first"), ("NDATA", "data"), ("NBIRTH", "second"), ("NDATA", "data")):
+    for kind, name in (("NBIRTH", "first"), ("NDATA", "values"), ("NBIRTH", "second"), ("NDATA", "values")):
         publish(bench, f"spBv1.0/plant/{kind}/juliet", (bench.directory / name).read_bytes())
     data = [{metric["name"]: metric["value"] for metric in record["metrics"]} for record in decoded(node)[1::2]]
     assert data == [{"flow": 201, "level": 202}, {"flow": 202, "level": 201}], data
