@@ -9,14 +9,12 @@
 //!
 //! The sessions of an account that has many are in all shards (`session::fleet`).
 //!
-//! - `service`: the handler; `calls`: queries that wait for another shard; `rows`, `recovery`: what is stored, and how
-//!   it is loaded;
+//! - `service`: the handler; `rows`, `recovery`: what is stored, and how it is loaded;
 //! - `session`: connections, subscriptions, queues and wills of clients;
 //! - `pubsub::topic`: rights, routes and retained values of pubsub nodes, the index of filters, and the bound on QoS 0;
 //! - [`link`]: messages between edges and shards, and their conversion to XML payloads; [`peer`]: messages between
 //!   shards.
 
-mod calls;
 mod recovery;
 mod rows;
 mod service;
@@ -44,7 +42,7 @@ use session::{FrameRef, Page, Queued};
 pub struct Mqtt {
     /// The sessions of its clients.
     pub sessions: session::Sessions,
-    calls: calls::Calls,
+    sequencer: session::Sequencer,
 }
 
 /// A step of MQTT. Steps run as effects, one after the other, so none is interrupted by what it causes.

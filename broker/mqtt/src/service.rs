@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::calls::Call;
 use super::recovery::is_session_row;
-use super::session::{Sent, Whom};
+use super::session::{Call, Sent, Whom};
 use super::{Mqtt, Task};
 use heronry_broker_engine::actors::{Answer, Entity};
 use heronry_broker_engine::browse::Browse;

@@ -69,7 +69,7 @@ impl Clients for MqttService<'_> {
     }
 
     fn effects_done(&mut self) {
-        if self.mqtt.calls.holds_any() || !self.mqtt.sessions.strained.is_empty() {
+        if self.mqtt.sequencer.awaits_effects() {
             self.engine.defer(Task::EffectsDone);
         }
     }

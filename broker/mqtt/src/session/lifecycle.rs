@@ -322,9 +322,7 @@ impl MqttService<'_> {
         let Some(client) = client.filter(|client| client.has_connection()) else {
             return;
         };
-        // Its DISCONNECT may be waiting behind other frames.
-        let waiting = client.frames.take().and_then(|frames| frames.disconnect());
-        let wish = waiting.unwrap_or(ending.wish);
+        let wish = self.mqtt.sequencer.close(name).unwrap_or(ending.wish);
         let sent = if client.state == State::Inherited {
             now
         } else {

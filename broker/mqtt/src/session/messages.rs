@@ -14,7 +14,7 @@ use heronry_broker_engine::engine::rights::{Party, Target};
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{Collector, Effect, Engine, Gathering, Io, Transaction};
 use heronry_broker_engine::link::mqtt::peer::{account_of, session_id};
-use heronry_broker_engine::link::mqtt::{FRAMES_MAX, Message, Publish, reason_of};
+use heronry_broker_engine::link::mqtt::{FRAMES_MAX, Message, peer, reason_of};
 use heronry_broker_engine::link::{Forward, FrameId, ShardId};
 use heronry_broker_engine::policy::Label;
 use heronry_broker_pubsub::topic::things::{THINGS, TOLD};
@@ -158,15 +158,15 @@ impl MqttService<'_> {
     /// A client publishes to a JID. A numbered frame waits until the recipient's shard has accepted the message.
     pub(super) fn client_sends(
         &mut self,
-        frame_ref: FrameRef,
-        repeat: bool,
         to: Jid,
-        publish: &Publish,
+        publish: &peer::Publish,
+        (id, is_strict): (u32, bool),
         io: &mut Io<'_>,
     ) -> Result<(), Reason> {
+        let (frame_ref, repeat) = (FrameRef::of(publish), publish.repeat);
         let (shard, mut forward) = match self.message_to_jid(&frame_ref.client, to, &publish.message, io) {
             Err(Reason::PAYLOAD_FORMAT_INVALID) if publish.message.topic.starts_with(THINGS) => {
-                return Err(self.refused_payload(&frame_ref.client, &publish.message, publish.is_strict));
+                return Err(self.refused_payload(&frame_ref.client, &publish.message, is_strict));
             }
             other => other?,
         };
@@ -175,12 +175,8 @@ impl MqttService<'_> {
             return Ok(());
         }
         self.number_message(&mut forward, &frame_ref, repeat);
-        let id = (publish.message.qos == 2).then_some(publish.id);
-        await_answer(
-            self.engine,
-            (shard, forward),
-            Sent::Frame(frame_ref, id, publish.is_strict),
-        );
+        let id = (publish.message.qos == 2).then_some(id);
+        await_answer(self.engine, (shard, forward), Sent::Frame(frame_ref, id, is_strict));
         Ok(())
     }
 

@@ -2,12 +2,12 @@
 //! `account/client identifier`. It is in the shard of its account, unless that is a `fleet`.
 //!
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
-//! publishes wills. `frames` keeps a connection's requests in order, `publishing` and `subscribing` carry them out, and
-//! `sequencing` sends its messages on in that order. `delivering` finds a message's subscribers,
+//! publishes wills. The `sequencer` keeps a connection's `requests` in order and publishes its messages, with QoS 2
+//! `exactly_once`; `subscribing` is for filters. `delivering` finds a message's subscribers,
 //! and `queue` has their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`.
 //! Actors help with a `fanout` to many, for which later work waits in `lines`, and with a long queue, a `backlog`.
-//! `sharing` hands deliveries on within a group, and `retained` fetches retained values, for which `flushing` keeps the
-//! order. `rights` states the facts for every decision. `profiles` is for things that cannot be changed.
+//! `sharing` hands deliveries on within a group, and `retained` fetches retained values.
+//! `rights` states the facts for every decision. `profiles` is for things that cannot be changed.
 //! `resources` and `messages` are how XMPP sees clients, `things` how twins do, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 //! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
@@ -19,10 +19,9 @@ mod backlog;
 mod consuming;
 mod counters;
 mod delivering;
+mod exactly_once;
 mod fanout;
 mod fleet;
-mod flushing;
-mod frames;
 mod hooks;
 mod identities;
 mod in_turn;
@@ -32,9 +31,9 @@ mod lines;
 mod messages;
 mod payloads;
 mod profiles;
-mod publishing;
 mod queue;
 mod relayed;
+mod requests;
 mod resent;
 mod resources;
 mod retained;
@@ -42,7 +41,7 @@ mod rights;
 mod routine;
 mod routing;
 mod rowless;
-mod sequencing;
+mod sequencer;
 mod sharing;
 mod split;
 mod subscribing;
@@ -50,12 +49,12 @@ mod takeover;
 pub(super) mod things;
 mod wills;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use heronry_broker_engine::engine::{Config, Effect, Transaction};
 use heronry_broker_engine::identity::SessionIdentity;
-use heronry_broker_engine::link::mqtt::peer::account_of;
+use heronry_broker_engine::link::mqtt::peer::{Publish, account_of};
 use heronry_broker_engine::link::mqtt::{Notice, Options};
 use heronry_broker_engine::link::{Conn, EdgeId, NodeId, ShardId, ToEdge};
 use heronry_broker_engine::tables::mqtt::SessionRow;
@@ -68,6 +67,7 @@ pub(crate) use messages::Sent;
 pub(crate) use queue::Queued;
 pub(crate) use retained::Page;
 pub use routine::{is_routine_message, is_routine_request};
+pub(crate) use sequencer::{Call, Sequencer};
 pub(super) use split::note_cut;
 
 /// Deadlines of one kind that are acted on in one tick.
@@ -95,10 +95,6 @@ pub struct Sessions {
     wills: wills::Wills,
     resending: resent::Resending,
     fleets: fleet::Fleets,
-    /// The clients whose first publish waits for room in the outbox for a shard.
-    strained: BTreeMap<ShardId, VecDeque<String>>,
-    /// By the client whose publishes they wait for. The pages that other shards have open bound them.
-    flushes: BTreeMap<String, Vec<flushing::Flush>>,
     /// The shards that may still send messages again which clients have had from a former leader.
     unflushed: BTreeSet<ShardId>,
     /// New subscriptions before their SUBACK, as keys of `subscriptions`, and since when. They get only messages with
@@ -142,15 +138,12 @@ pub(super) struct Client {
     has_sequenced: bool,
     /// Whether its account has a profile, once that is read.
     has_profile: std::cell::Cell<Option<bool>>,
-    /// The refusal that ends its connection. No later publish is taken.
-    refusal: Option<heronry_mqtt::Reason>,
     /// Whether its edge has not answered a check in time.
     is_silent: bool,
     /// Its restored session was announced as new, and nothing shows yet that the CONNACK has arrived.
     may_miss_restore: bool,
     /// The identity of its account, with the grant of its last login.
     identity: SessionIdentity,
-    frames: Option<Box<frames::Frames>>,
     queue: Option<Box<queue::Queue>>,
     retrieval: Option<Box<retained::Retrieval>>,
 }
@@ -175,6 +168,14 @@ pub struct FrameRef {
 }
 
 impl FrameRef {
+    fn of(publish: &Publish) -> Self {
+        Self {
+            client: publish.publisher.clone(),
+            connection: publish.connection,
+            frame: publish.frame,
+        }
+    }
+
     pub(super) fn client(&self) -> &str {
         &self.client
     }
@@ -267,7 +268,7 @@ impl Sessions {
         (client.conn, client.connection, client.left_at) = (Conn(row.conn), row.connection, row.left_at);
         client.window = u16::try_from(row.window).unwrap_or(u16::MAX);
         client.is_persistent = row.expiry > 0;
-        (client.state, client.is_silent, client.refusal) = (state, false, None);
+        (client.state, client.is_silent) = (state, false);
         client
     }
 

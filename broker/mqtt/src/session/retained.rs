@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::delivering::Recipient;
 use super::lines::Work;
+use super::sequencer::Call;
 use super::subscribing::{BATCH_WRITES, Scope};
 use super::{FrameRef, Sessions, transaction_of};
-use crate::calls::Call;
 use crate::rows::{SubscriptionRow, subscription_key};
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::{Io, Transaction};

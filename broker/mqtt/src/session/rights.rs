@@ -4,7 +4,7 @@
 use super::messages::sender_in;
 use super::payloads::Batch;
 use super::profiles::{former_commander, unwanted_command};
-use super::publishing::{Target, target_of};
+use super::sequencer::{Target, target_of};
 use super::{Client, Sessions, qualified};
 use crate::MqttService;
 use crate::rows::{Position, slot_of_client};

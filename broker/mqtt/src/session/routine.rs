@@ -1,8 +1,6 @@
 //! Routine steps of MQTT (see `engine::routine`): a message with QoS 0 to a topic whose rights are cached.
 
-use super::publishing::{Target, target_of};
-use super::sequencing::births::is_birth;
-use super::sequencing::shadows::asks_twin;
+use super::sequencer::{Target, asks_twin, is_birth, target_of};
 use super::{Client, profiles};
 use crate::Mqtt;
 use heronry_broker_engine::engine::Engine;
@@ -26,7 +24,7 @@ pub fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request
             || recording::matches(engine, &topic)
             || (profiles::are_offered(engine) && request_meets_profile(mqtt, &request.client, &topic))
     };
-    only_publishes(mqtt, &request.client)
+    mqtt.sequencer.needs_no_row(&request.client)
         && !needs_rows()
         && (engine.config().shard_of(&topic) != engine.id()
             || pubsub
@@ -43,10 +41,9 @@ pub fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message
             .topics
             .cached_access(engine, &publish.topic, &publish.publisher, &publish.message)
             .is_some(),
-        Some(PeerBody::Reply(_)) => mqtt
-            .calls
-            .publisher(message.call)
-            .is_some_and(|client| only_publishes(mqtt, client) && !asks_birth(engine, mqtt, client, message.call)),
+        Some(PeerBody::Reply(_)) => mqtt.sequencer.publisher(message.call).is_some_and(|client| {
+            mqtt.sequencer.needs_no_row(client) && !mqtt.sequencer.asks_birth(engine.config(), client, message.call)
+        }),
         Some(PeerBody::Deliver(_) | PeerBody::Probe(_) | PeerBody::Echo(_)) => true,
         Some(PeerBody::Renew(_) | PeerBody::Renewed(_) | PeerBody::Recall(_)) => true,
         _ => false,
@@ -66,36 +63,12 @@ fn message_meets_profile(engine: &Engine, mqtt: &Mqtt, message: &PeerMessage) ->
         Some(PeerBody::Deliver(deliver)) => meets(&deliver.publication.topic),
         Some(PeerBody::Reply(reply)) => {
             let client = mqtt
-                .calls
+                .sequencer
                 .publisher(message.call)
                 .and_then(|name| mqtt.sessions.client(name));
-            let frames = client.and_then(|client| client.frames.as_deref());
             let may_report = engine.config().policies.have_labels() && client.is_some_and(|it| !it.has_no_profile());
-            may_report
-                || frames.is_some_and(|frames| frames.turns.delivered_in(engine.id(), message.call, reply).any(meets))
+            may_report || mqtt.sequencer.delivered_in(engine.id(), message.call, reply).any(meets)
         }
         _ => false,
     }
-}
-
-/// Whether a client's call is about a Sparkplug birth, whose copy needs rows.
-fn asks_birth(engine: &Engine, mqtt: &Mqtt, client: &str, call: u64) -> bool {
-    let (config, clients) = (engine.config(), &mqtt.sessions.clients);
-    let birth = || clients.get(client)?.frames.as_ref()?.turns.birth_of(config, call);
-    config.retains_births && birth().is_some()
-}
-
-/// Whether all open frames of a client are publishes that need no row.
-fn only_publishes(mqtt: &Mqtt, client: &str) -> bool {
-    let client = mqtt
-        .sessions
-        .clients
-        .get(client)
-        .filter(|_| !mqtt.sessions.flushes.contains_key(client));
-    client.is_some_and(|client| {
-        client
-            .frames
-            .as_ref()
-            .is_none_or(|frames| frames.are_direct() && frames.turns.are_volatile())
-    })
 }

@@ -107,6 +107,6 @@ impl MqttService<'_> {
     /// The work that the shard finishes before it is sealed. Edges would repeat most of it, but not QoS 0.
     pub(crate) fn unfinished(&self) -> usize {
         let sessions = &self.mqtt.sessions;
-        self.mqtt.calls.under_way() + sessions.lines.unfinished() + sessions.delayed
+        self.mqtt.sequencer.calls_under_way() + sessions.lines.unfinished() + sessions.delayed
     }
 }

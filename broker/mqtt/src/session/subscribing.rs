@@ -4,11 +4,10 @@
 
 use prost::Message;
 
-use super::frames::Running;
 use super::retained::Retrieval;
 use super::routing::Withdrawal;
+use super::sequencer::{Call, Running};
 use super::{FrameRef, State, qualified, things, transaction_of};
-use crate::calls::Call;
 use crate::rows::{SubscriptionRow, split_key, subscription_key};
 use crate::{MqttService, Task};
 use heronry_broker_engine::devices::Incident;
@@ -229,17 +228,12 @@ impl MqttService<'_> {
         };
         let may_wait = client.state == State::Connected
             && !client.retrieval.as_deref().is_some_and(Retrieval::has_begun)
-            && client
-                .frames
-                .as_ref()
-                .is_some_and(|frames| frames.running() < POSTPONED_MAX);
+            && self.mqtt.sequencer.running(name) < POSTPONED_MAX;
         let awaiting = done.granted.iter().filter(|it| it.row.awaits_retained && !may_wait);
         let batches = self.note_awaiting(name, awaiting.map(|it| &*it.filter), true, io);
         if !batches.is_empty() {
             let frame_ref = client.frame_ref(name, frame);
-            if let Some(frames) = self.mqtt.sessions.frames_of(&frame_ref) {
-                frames.postpone(frame, done);
-            }
+            self.mqtt.sequencer.postpone(name, frame, done);
             return self.finish_batches(batches, Some(Task::Step(frame_ref, Reason::SUCCESS)), io);
         }
         for Granted { part, filter, row, .. } in &done.granted {
@@ -256,8 +250,7 @@ impl MqttService<'_> {
         let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
             return;
         };
-        let Some(frames) = &mut client.frames else { return };
-        frames.postpone(frame, done);
+        self.mqtt.sequencer.postpone(name, frame, done);
         match client
             .retrieval
             .as_mut()

@@ -43,10 +43,7 @@ impl MqttService<'_> {
             return false;
         }
         // Messages with QoS 0 before a DISCONNECT would end with their connection.
-        let is_leaving = client
-            .frames
-            .as_ref()
-            .is_some_and(|frames| frames.disconnect().is_some());
+        let is_leaving = self.mqtt.sequencer.is_leaving(name);
         if !(client.has_connection()
             && (has_will || is_leaving)
             && self.engine.feature_level() >= heronry_broker_engine::levels::MQTT_CHECK)

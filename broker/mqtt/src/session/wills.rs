@@ -8,8 +8,7 @@ use prost::Message as _;
 
 use super::TICK_MAX;
 use super::profiles::copy_to_twin;
-use super::publishing::{Target, target_of};
-use crate::calls::Call;
+use super::sequencer::{Call, Target, target_of};
 use crate::rows::WillRow;
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::{Effect, Io, RefusalReason, Transaction};
@@ -202,8 +201,8 @@ impl MqttService<'_> {
         if let Some((_, calls)) = self.mqtt.sessions.wills.returning.get_mut(name) {
             calls.push(
                 self.mqtt
-                    .calls
-                    .hold(Call::new(self.engine.id(), None, frame_ref, 0), io),
+                    .sequencer
+                    .hold_call(Call::new(self.engine.id(), None, frame_ref, 0), io),
             );
             // Those of earlier connections only time out.
             calls.drain(..calls.len().saturating_sub(WAITS_MAX));

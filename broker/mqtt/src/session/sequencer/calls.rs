@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::MqttService;
-use super::session::FrameRef;
+use super::Sequencer;
+use crate::MqttService;
+use crate::session::FrameRef;
 use heronry_broker_engine::devices::Incident;
 use heronry_broker_engine::engine::{Engine, Io, RefusalReason};
 use heronry_broker_engine::link::ShardId;
@@ -35,8 +36,9 @@ struct Pending {
     is_held: bool,
 }
 
+/// A query that a frame waits for.
 #[derive(Debug)]
-pub(super) struct Call {
+pub(crate) struct Call {
     to: ShardId,
     query: Query,
     frame_ref: FrameRef,
@@ -55,7 +57,7 @@ enum Query {
 
 impl Call {
     /// A call without a query only waits for durable effects, such as routes.
-    pub(super) fn new(to: ShardId, query: Option<PeerBody>, frame_ref: FrameRef, part: u32) -> Self {
+    pub(crate) fn new(to: ShardId, query: Option<PeerBody>, frame_ref: FrameRef, part: u32) -> Self {
         let query = query.map_or(Query::Nothing, |query| Query::Other(Box::new(query)));
         Self {
             to,
@@ -72,11 +74,6 @@ impl Calls {
         !self.held.is_empty()
     }
 
-    /// How many are sent and not answered.
-    pub(super) fn under_way(&self) -> usize {
-        self.open.values().filter(|pending| !pending.is_held).count()
-    }
-
     /// No call so far has a higher number.
     pub(super) fn last(&self) -> u64 {
         self.last.unwrap_or_default()
@@ -84,17 +81,6 @@ impl Calls {
 
     pub(super) fn is_silent(&self, shard: ShardId) -> bool {
         self.silent.contains(&shard)
-    }
-
-    /// The client whose message this call publishes.
-    pub(super) fn publisher(&self, number: u64) -> Option<&str> {
-        let Call { query, frame_ref, .. } = &self.open.get(&number)?.call;
-        matches!(query, Query::Publish).then(|| frame_ref.client())
-    }
-
-    /// Adds a call that is not sent, and returns its number. It ends by [`MqttService::call_answered`] or in time.
-    pub(super) fn hold(&mut self, call: Call, io: &mut Io<'_>) -> u64 {
-        self.add(call, true, io)
     }
 
     /// Asks a topic's shard about a message, and returns the number of the call.
@@ -161,38 +147,62 @@ impl Calls {
     }
 }
 
+impl Sequencer {
+    /// How many calls are sent and not answered.
+    pub(in crate::session) fn calls_under_way(&self) -> usize {
+        self.calls.open.values().filter(|pending| !pending.is_held).count()
+    }
+
+    /// The client whose message this call publishes.
+    pub(in crate::session) fn publisher(&self, number: u64) -> Option<&str> {
+        let Call { query, frame_ref, .. } = &self.calls.open.get(&number)?.call;
+        matches!(query, Query::Publish).then(|| frame_ref.client())
+    }
+
+    /// Adds a call that is not sent, and returns its number. It ends by [`MqttService::call_answered`] or in time.
+    pub(in crate::session) fn hold_call(&mut self, call: Call, io: &mut Io<'_>) -> u64 {
+        self.calls.add(call, true, io)
+    }
+}
+
 impl MqttService<'_> {
-    pub(super) fn call_topic(&mut self, call: Call, io: &mut Io<'_>) {
-        let number = self.mqtt.calls.add(call, false, io);
+    pub(crate) fn call_topic(&mut self, call: Call, io: &mut Io<'_>) {
+        let number = self.mqtt.sequencer.calls.add(call, false, io);
         self.send_call(number);
     }
 
     /// Sends a call once its shard has installed all routes that it has been sent so far.
-    pub(super) fn call_topic_after_routes(&mut self, call: Call, io: &mut Io<'_>) {
+    pub(crate) fn call_topic_after_routes(&mut self, call: Call, io: &mut Io<'_>) {
         let (to, after) = (call.to, self.engine.last_durable(call.to, io));
         if self.engine.has_done(to, after) {
             return self.call_topic(call, io);
         }
-        let number = self.mqtt.calls.add(call, true, io);
-        self.mqtt.calls.held.entry(to).or_default().push_back((after, number));
+        let number = self.mqtt.sequencer.calls.add(call, true, io);
+        self.mqtt
+            .sequencer
+            .calls
+            .held
+            .entry(to)
+            .or_default()
+            .push_back((after, number));
     }
 
     /// Sends a call that was held, or sends one again.
     fn send_call(&mut self, number: u64) {
-        let Some(Pending { call, is_held, .. }) = self.mqtt.calls.open.get_mut(&number) else {
+        let Some(Pending { call, is_held, .. }) = self.mqtt.sequencer.calls.open.get_mut(&number) else {
             return;
         };
         *is_held = false;
+        let to = call.to;
         let query = match &call.query {
             Query::Nothing => None,
-            Query::Publish => self
-                .mqtt
-                .sessions
-                .to_repeat(&call.frame_ref, number)
-                .map(PeerBody::Publish),
+            Query::Publish => {
+                let frame_ref = call.frame_ref.clone();
+                self.mqtt.sequencer.repeat_of(&frame_ref, number).map(PeerBody::Publish)
+            }
             Query::Other(query) => Some(PeerBody::clone(query)),
         };
-        match (call.to, query) {
+        match (to, query) {
             (to, Some(query)) => send_query(self.engine, to, number, query),
             (_, None) => self
                 .engine
@@ -201,31 +211,31 @@ impl MqttService<'_> {
     }
 
     /// Sends the calls whose routes are installed, and forgets those that have timed out.
-    pub(super) fn release_calls(&mut self) {
-        let mut held = std::mem::take(&mut self.mqtt.calls.held);
+    pub(crate) fn release_calls(&mut self) {
+        let mut held = std::mem::take(&mut self.mqtt.sequencer.calls.held);
         held.retain(|to, calls| {
             while let Some((_, number)) = calls.pop_front_if(|(after, number)| {
-                self.engine.has_done(*to, *after) || !self.mqtt.calls.open.contains_key(number)
+                self.engine.has_done(*to, *after) || !self.mqtt.sequencer.calls.open.contains_key(number)
             }) {
                 self.send_call(number);
             }
             !calls.is_empty()
         });
-        self.mqtt.calls.held = held;
+        self.mqtt.sequencer.calls.held = held;
     }
 
     /// A shard has a new leader: unanswered calls are sent again.
     pub(crate) fn repeat_mqtt_calls(&mut self, to: ShardId) {
         self.pubsub.topics.credits.remove(&to);
-        let open = self.mqtt.calls.open.iter();
+        let open = self.mqtt.sequencer.calls.open.iter();
         let repeated = open.filter(|(_, pending)| pending.call.to == to && !pending.is_held);
         for number in Vec::from_iter(repeated.map(|(number, _)| *number)) {
             self.send_call(number);
         }
     }
 
-    pub(super) fn call_answered(&mut self, number: u64, reply: Reply, io: &mut Io<'_>) {
-        let Some(Pending { call, .. }) = self.mqtt.calls.open.remove(&number) else {
+    pub(crate) fn call_answered(&mut self, number: u64, reply: Reply, io: &mut Io<'_>) {
+        let Some(Pending { call, .. }) = self.mqtt.sequencer.calls.open.remove(&number) else {
             return;
         };
         let Call {
@@ -236,7 +246,7 @@ impl MqttService<'_> {
         } = call;
         match query {
             Query::Publish => {
-                self.mqtt.calls.silent.remove(&to);
+                self.mqtt.sequencer.calls.silent.remove(&to);
                 self.topic_answered(&frame_ref, number, reply, io);
             }
             Query::Nothing => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
@@ -249,9 +259,9 @@ impl MqttService<'_> {
         }
     }
 
-    pub(super) fn expire_calls(&mut self, io: &mut Io<'_>) {
+    pub(crate) fn expire_calls(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
-        while let Some((&number, Pending { call, since, .. })) = self.mqtt.calls.open.first_key_value()
+        while let Some((&number, Pending { call, since, .. })) = self.mqtt.sequencer.calls.open.first_key_value()
             && *since < oldest
         {
             io.count_refusal(RefusalReason::ForwardTimeout);
@@ -266,7 +276,7 @@ impl MqttService<'_> {
                 io.report(Incident::of_mqtt_refusal(call.frame_ref.client(), "", reason));
             }
             self.call_answered(number, Reply::of(reason), io);
-            self.mqtt.calls.silent.extend(silent);
+            self.mqtt.sequencer.calls.silent.extend(silent);
         }
         self.release_calls();
     }

@@ -3,7 +3,7 @@
 //! The copy is a further turn of the publisher, right behind the birth. It begins when the birth's topic has accepted
 //! that, so a refused birth leaves none. The number of its call is reserved with the birth's, which keeps turns sorted.
 
-use super::{Turn, Turns};
+use super::turns::{Turn, Turns};
 use crate::MqttService;
 use crate::session::FrameRef;
 use heronry_broker_engine::engine::{Config, Event, Io, Output};
@@ -29,7 +29,7 @@ pub(in crate::session) fn is_birth(config: &Config, topic: &str) -> bool {
 
 impl Turns {
     /// The position of a call's turn, if that is a birth.
-    pub(in crate::session) fn birth_of(&self, config: &Config, call: u64) -> Option<usize> {
+    pub(super) fn birth_of(&self, config: &Config, call: u64) -> Option<usize> {
         let at = self.open.partition_point(|turn| turn.call < call);
         let turn = self.open.get(at)?;
         (turn.call == call && is_birth(config, &turn.publish.message.topic)).then_some(at)
@@ -39,7 +39,7 @@ impl Turns {
 impl MqttService<'_> {
     /// Adds the turn of the copy, if this call was about a birth and its topic has accepted it.
     pub(super) fn copy_birth(&mut self, frame_ref: &FrameRef, call: u64, io: &mut Io<'_>) {
-        let Some(turns) = self.mqtt.sessions.frames_of(frame_ref).map(|frames| &mut frames.turns) else {
+        let Some(turns) = self.mqtt.sequencer.frames_of(frame_ref).map(|frames| &mut frames.turns) else {
             return;
         };
         let accepted = turns.birth_of(self.engine.config(), call);
@@ -50,19 +50,14 @@ impl MqttService<'_> {
             return io.count_refusal(Quota::StoredBytes.refusal());
         }
         let (publish, since) = (copy_of(&turns.open[at].publish), turns.open[at].since);
-        let calls = &mut self.mqtt.calls;
+        let calls = &mut self.mqtt.sequencer.calls;
         calls.ask_reserved(self.engine, (call + 1, since), &publish, frame_ref.clone());
         let copy = Turn {
             call: call + 1,
             publish,
-            id: 0,
-            is_strict: false,
             is_recorded: true,
-            recorder: None,
-            is_for_twin: false,
-            is_dispensable: false,
             since,
-            answer: None,
+            ..Turn::default()
         };
         turns.insert(at + 1, copy);
         io.out.push(Output::Count(Event::SparkplugBirth));

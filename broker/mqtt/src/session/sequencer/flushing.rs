@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Client, FrameRef, Sessions, State};
+use super::Sequencer;
+use super::calls::{Call, NO_PAGE};
 use crate::MqttService;
-use crate::calls::{Call, NO_PAGE};
+use crate::session::{Client, FrameRef, Sessions, State};
 use heronry_broker_engine::engine::{Effect, Io, Transaction};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::{PeerBody, Reply};
@@ -26,7 +27,7 @@ pub(super) struct Flush {
 
 impl MqttService<'_> {
     /// A term begins with a subscription, for which a former leader may have delivered messages without rows.
-    pub(super) fn expect_repeats(&mut self) {
+    pub(in crate::session) fn expect_repeats(&mut self) {
         if self.mqtt.sessions.unflushed.is_empty()
             && self.engine.feature_level() >= heronry_broker_engine::levels::SEQUENCER
         {
@@ -62,8 +63,8 @@ impl MqttService<'_> {
     }
 
     /// Takes a [`PeerBody::Flush`].
-    pub(super) fn flush_asked(&mut self, from: ShardId, call: u64, name: &str, io: &mut Io<'_>) {
-        let flushes = self.mqtt.sessions.flushes.entry(name.to_owned()).or_default();
+    pub(in crate::session) fn flush_asked(&mut self, from: ShardId, call: u64, name: &str, io: &mut Io<'_>) {
+        let flushes = self.mqtt.sequencer.flushes.entry(name.to_owned()).or_default();
         flushes.push(Flush {
             from,
             call,
@@ -76,11 +77,16 @@ impl MqttService<'_> {
     pub(super) fn answer_flushes(&mut self, name: &str, io: &mut Io<'_>) {
         let Sessions {
             clients,
-            flushes: all,
             wills,
             unheard_at,
             ..
-        } = &mut self.mqtt.sessions;
+        } = &self.mqtt.sessions;
+        let Sequencer {
+            frames,
+            calls,
+            flushes: all,
+            ..
+        } = &mut self.mqtt.sequencer;
         let client = clients.get(name).filter(|client| client.has_connection());
         let is_early = io.now.0 < wills.term_began.max(*unheard_at) + REPEAT_TIME;
         let may_repeat =
@@ -89,9 +95,9 @@ impl MqttService<'_> {
         let Some(flushes) = flushes.filter(|_| !client.is_some_and(|client| may_repeat(client))) else {
             return;
         };
-        let first = client.and_then(|client| client.frames.as_ref()?.turns.first_call());
+        let first = frames.get(name).and_then(|frames| frames.turns.first_call());
         let is_due = |flush: &mut Flush| {
-            let through = *flush.through.get_or_insert_with(|| self.mqtt.calls.last());
+            let through = *flush.through.get_or_insert_with(|| calls.last());
             first.is_none_or(|first| first > through)
         };
         for Flush { from, call, .. } in flushes.extract_if(.., is_due) {
@@ -111,7 +117,7 @@ impl MqttService<'_> {
         if self.engine.has_unheard() {
             self.mqtt.sessions.unheard_at = io.now.0;
         }
-        for name in Vec::from_iter(self.mqtt.sessions.flushes.keys().cloned()) {
+        for name in Vec::from_iter(self.mqtt.sequencer.flushes.keys().cloned()) {
             self.answer_flushes(&name, io);
         }
     }

@@ -1,0 +1,54 @@
+//! The requests of edges. Those that have to keep their order go to the [sequencer](super::sequencer).
+
+use super::{Client, notice_to, transaction_of};
+use crate::MqttService;
+use heronry_broker_engine::engine::Io;
+use heronry_broker_engine::link::mqtt::{Action, Notice, Request};
+use heronry_broker_engine::link::{Conn, EdgeId};
+use heronry_mqtt::Reason;
+
+impl MqttService<'_> {
+    pub(crate) fn client_requests(&mut self, edge: EdgeId, conn: Conn, request: Request, io: &mut Io<'_>) {
+        let Request {
+            client: name,
+            frame,
+            repeat,
+            action,
+        } = request;
+        let Some(action) = action else { return };
+        let client = self.mqtt.sessions.clients.get_mut(&*name);
+        match (action, client.filter(|client| client.is_at(edge, conn))) {
+            (Action::Connect(connect), _) => self.connect_client(edge, conn, &name, *connect, io),
+            (Action::Resume(_) | Action::Disconnect(_), None) => {
+                // A former leader has ended the connection, and the edge has missed the notice.
+                let reason = if self.mqtt.sessions.is(&name, Client::has_connection) {
+                    Reason::SESSION_TAKEN_OVER
+                } else {
+                    Reason::SERVER_BUSY
+                };
+                let mut transaction = transaction_of(&name);
+                transaction.cause(notice_to(edge, conn, Notice::Closed(reason.0.into())));
+                self.engine.finish(transaction, io);
+            }
+            (Action::Echo(probe), _) => self.mqtt.sessions.credits.entry(edge).or_default().echo(probe),
+            (_, None) => {}
+            (Action::Resume(received), _) => self.resume_client(&name, received, io),
+            (Action::Received(seq), Some(client)) => {
+                client.may_miss_restore = false;
+                self.delivery_received(&name, seq, io);
+            }
+            (Action::Acknowledged(complete), _) => self.deliveries_complete(&name, &complete, io),
+            (Action::Settled(receipts), _) => self.records_answered(&name, &receipts, false, io),
+            (Action::Holding(receipts), _) => self.records_answered(&name, &receipts, true, io),
+            (Action::Checked(()), _) => self.end_check(&name, false),
+            (Action::Flushed(()), _) => self.retained_flushed(&name, io),
+            (action, Some(client)) => {
+                // A client may send these before it has read its CONNACK.
+                client.may_miss_restore &=
+                    matches!((&action, frame), (Action::Disconnect(_), _) | (Action::Publish(_), 0));
+                let frame_ref = client.frame_ref(name, frame);
+                self.sequence(frame_ref, repeat, action, io);
+            }
+        }
+    }
+}
