@@ -84,6 +84,32 @@ fn values_are_read_by_their_types() {
 }
 
 #[test]
+fn an_array_that_ends_inside_an_element_is_cut_off() {
+    let widths = [
+        (23, 2),
+        (24, 4),
+        (25, 8),
+        (27, 2),
+        (28, 4),
+        (29, 8),
+        (30, 4),
+        (31, 8),
+        (34, 8),
+    ];
+    let numbers = widths.map(|(datatype, width)| (datatype, vec![0; width]));
+    for (datatype, whole) in numbers
+        .into_iter()
+        .chain([(32, vec![9, 0, 0, 0, 0, 0]), (33, "süd\0".into())])
+    {
+        let read = |end: usize| values::read(Some(&Value::Bytes(whole[..end].to_vec().into())), datatype, &mut 9);
+        assert!(read(whole.len()).is_ok(), "{datatype}");
+        for end in 1..whole.len() {
+            assert!(read(end).is_err_and(|it| it.contains("cut off")), "{datatype} {end}");
+        }
+    }
+}
+
+#[test]
 fn a_birth_names_aliases_and_members_but_no_alias_that_it_has_twice() {
     let speed = |datatype, value| metric("Speed", None, datatype, Value::Int(value));
     let birth = message(&[

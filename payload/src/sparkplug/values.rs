@@ -120,6 +120,7 @@ fn array(bytes: &[u8], datatype: u32, elements: &mut usize) -> Result<Json, Stri
             spend(elements, count)?;
             return Ok((0..count).map(|at| bits[at / 8] & (0x80 >> (at % 8)) != 0).collect());
         }
+        "String" if bytes.last().is_some_and(|last| *last != 0) => return Err(CUT.to_owned()),
         "String" => {
             let texts = std::str::from_utf8(bytes)
                 .map_err(|_| "is no UTF-8")?
