@@ -3,6 +3,7 @@
 
 use std::cmp::Ordering;
 
+use minijinja::machinery::ast::Stmt;
 use minijinja::machinery::{self, CodeGenerator, Instruction, Instructions, Token};
 use minijinja::value::{Tuple, ValueKind};
 use minijinja::{Environment, Error, ErrorKind, State, Value};
@@ -13,12 +14,23 @@ use super::{BYTES_MAX, USED, refusal};
 const TOKENS_MAX: usize = 128;
 
 /// Levels of a value, of brackets, and of scopes.
-const DEPTH_MAX: usize = 24;
+pub(super) const DEPTH_MAX: usize = 24;
 
 /// Filters that no template can spell.
 const WEIGH: &str = "$weigh";
 const COPY: &str = "$copy";
 const ORDERED: &str = "$ordered";
+const OPERANDS: &str = "$operands";
+const SEARCHED: &str = "$searched";
+
+/// Filters that use their arguments once for each item.
+#[rustfmt::skip]
+pub(super) const FOR_EACH: [&str; 12] = [
+    "groupby", "join", "map", "max", "min", "reject", "rejectattr", "select", "selectattr", "sort", "sum", "unique",
+];
+
+/// Such uses of a small argument for a unit of fuel.
+const USES_PER_FUEL: usize = 16;
 
 /// A variable that is 1. See [`prepare`].
 const ONE: &str = "__one";
@@ -38,6 +50,11 @@ pub(super) fn add(environment: &mut Environment<'_>) {
     });
     environment.add_filter(COPY, |state: &State, value: Value| {
         weigh(state, &value, 0).and_then(|()| copy(value))
+    });
+    environment.add_filter(OPERANDS, weigh_operands);
+    environment.add_filter(SEARCHED, |state: &State, value: Value| match value.kind() {
+        ValueKind::Map => Ok(value),
+        _ => weigh(state, &value, 0).map(|()| value),
     });
     environment.add_filter(ORDERED, |pair: Value| -> Result<Value, Error> {
         order(&pair.get_item_by_index(0)?, &pair.get_item_by_index(1)?)?;
@@ -60,14 +77,16 @@ pub(super) fn add(environment: &mut Environment<'_>) {
 pub(super) fn compile(template: &str) -> Result<Instructions<'_>, Error> {
     use Instruction::*;
     let mut generator = CodeGenerator::new("", template);
-    generator.compile_stmt(&machinery::parse(template, "", Default::default())?);
+    let tree = machinery::parse(template, "", Default::default())?;
+    check_exits(&tree, false)?;
+    generator.compile_stmt(&tree);
     let (mut program, _) = generator.finish();
-    let filter = |name, arguments| ApplyFilter(name, Some(arguments), !0);
     // An instruction with a check becomes a jump behind the end and back, so that all others keep their places.
     let end = program.add(Jump(u32::MAX));
     let mut last = end;
     for at in 0..end {
         let Some(instruction) = program.get_mut(at) else { break };
+        let before = operand_checks(instruction)?;
         let detour = match instruction.clone() {
             // `loop.changed(loop)` would never be freed.
             CallMethod("changed", _) => return Err(refusal("`changed` is not offered")),
@@ -87,14 +106,88 @@ pub(super) fn compile(template: &str) -> Result<Instructions<'_>, Error> {
             LoadConst(value) if value.as_object().is_none() || value.is_kwargs() => continue,
             makes @ (LoadConst(_) | BuildList(_) | BuildTuple(_) | BuildMap(_) | Add | Mul | Slice | Iterate(_)
             | ApplyFilter(..) | CallFunction(..) | CallMethod(..) | CallObject(_)) => vec![makes, filter(WEIGH, 1)],
-            _ => continue,
+            _ if before.is_empty() => continue,
+            other => vec![other],
         };
         *instruction = Jump(last + 1);
-        for instruction in detour.into_iter().chain([Jump(at + 1)]) {
+        for instruction in before.into_iter().chain(detour).chain([Jump(at + 1)]) {
             last = program.add(instruction);
         }
     }
     Ok(program)
+}
+
+/// MiniJinja's `break` and `continue` do not close the blocks that they leave, and it panics at the end of the loop.
+fn check_exits(statement: &Stmt<'_>, may_exit: bool) -> Result<(), Error> {
+    let all = |body: &[Stmt<'_>], may_exit| body.iter().try_for_each(|inner| check_exits(inner, may_exit));
+    match statement {
+        Stmt::Break(_) | Stmt::Continue(_) if !may_exit => {
+            Err(refusal("`break` and `continue` leave no block but `if`"))
+        }
+        Stmt::ForLoop(it) => all(&it.body, true).and_then(|()| all(&it.else_body, may_exit)),
+        Stmt::IfCond(it) => all(&it.true_body, may_exit).and_then(|()| all(&it.false_body, may_exit)),
+        Stmt::Template(it) => all(&it.children, false),
+        Stmt::WithBlock(it) => all(&it.body, false),
+        Stmt::SetBlock(it) => all(&it.body, false),
+        Stmt::AutoEscape(it) => all(&it.body, false),
+        Stmt::FilterBlock(it) => all(&it.body, false),
+        Stmt::Macro(it) => all(&it.body, false),
+        Stmt::CallBlock(it) => all(&it.macro_decl.body, false),
+        _ => Ok(()),
+    }
+}
+
+fn filter(name: &str, arguments: u16) -> Instruction<'_> {
+    Instruction::ApplyFilter(name, Some(arguments), !0)
+}
+
+/// What pays for the values that an instruction may compare, hash or write. A large value is made once, and used often.
+fn operand_checks<'s>(instruction: &Instruction<'s>) -> Result<Vec<Instruction<'s>>, Error> {
+    use Instruction::*;
+    let is_for_each = matches!(instruction, ApplyFilter(name, ..) if FOR_EACH.contains(name));
+    let count = match *instruction {
+        ApplyFilter(_, None, _) if is_for_each => return Err(refusal("`*` is not offered in this filter")),
+        // To look for one member of a message costs the same however many it has.
+        PerformTest("defined" | "undefined" | "none" | "mapping", ..) => 0,
+        CallMethod("get", Some(count)) => usize::from(count).saturating_sub(1),
+        In => return Ok(vec![filter(SEARCHED, 1), Swap, filter(WEIGH, 1), Swap]),
+        Emit | GetItem => 1,
+        Eq | Ne | Lt | Lte | Gt | Gte | CompareAndPreserve(_) | StringConcat => 2,
+        Slice => 4,
+        BuildMap(pairs) => 2 * pairs,
+        UnpackLists(count) | MergeKwargs(count) => count,
+        ApplyFilter(_, Some(count), _)
+        | PerformTest(_, Some(count), _)
+        | CallFunction(_, Some(count))
+        | CallMethod(_, Some(count))
+        | CallObject(Some(count)) => count.into(),
+        _ => 0,
+    };
+    Ok(match count {
+        0 => Vec::new(),
+        _ => vec![
+            BuildList(Some(count)),
+            LoadConst(is_for_each.into()),
+            filter(OPERANDS, 2),
+            UnpackList(count),
+        ],
+    })
+}
+
+/// Returns them reversed, as `UnpackList` leaves the first on top.
+fn weigh_operands(state: &State, all: Value, is_for_each: bool) -> Result<Vec<Value>, Error> {
+    let (mut operands, mut items) = (Vec::from_iter(all.try_iter()?), 0);
+    for (at, operand) in operands.iter().enumerate() {
+        let before = spend(state, 0).map(|()| USED.get())?;
+        weigh(state, operand, 0)?;
+        let weight = (USED.get() - before) as usize;
+        spend(state, weight.saturating_mul(items) / USES_PER_FUEL)?;
+        if is_for_each && at == 0 {
+            items = weight.max(operand.len().unwrap_or_default());
+        }
+    }
+    operands.reverse();
+    Ok(operands)
 }
 
 /// Uses fuel, and notes how much the run has used.

@@ -5,7 +5,7 @@ use minijinja::value::{Kwargs, Rest, Serde, Tuple, ValueKind, ValueOrKwargs};
 use minijinja::{Environment, Error, ErrorKind, State, Value, filters};
 use regex::bytes::{Captures, RegexBuilder};
 
-use super::bounds::{spend, weigh};
+use super::bounds::{FOR_EACH, spend, weigh};
 use super::{NOW, refusal};
 
 type Arguments = Rest<ValueOrKwargs>;
@@ -120,9 +120,11 @@ fn add_guards(environment: &mut Environment<'_>) {
                         arguments.iter().try_for_each(|argument| weigh(state, argument, 0))?;
                     }
                 }
-                // It would recurse once for each argument.
-                ("map", [_, inner, ..]) if inner.as_str() == Some("map") => {
-                    return Err(refusal("`map` of `map` is not offered"));
+                // Nothing has paid for the inner uses of the arguments, and `map` would recurse once for each.
+                ("map", [_, inner, _, ..])
+                    if inner.as_str().is_some_and(|it| it != "join" && FOR_EACH.contains(&it)) =>
+                {
+                    return Err(refusal(format!("`map` of `{inner}` with arguments is not offered")));
                 }
                 ("tojson", _) if indent > Some(INDENT_MAX) => return Err(refusal("the indent is too large")),
                 ("tojson", [value, ..]) => weigh(state, value, 0)?,

@@ -4,10 +4,13 @@
 mod bounds;
 mod filters;
 #[cfg(test)]
+mod fuzz;
+#[cfg(test)]
 mod tests;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::LazyLock;
 
 use minijinja::value::Serde;
@@ -95,7 +98,7 @@ impl Runner {
             return Err("the templates for this message have used up their fuel".to_owned());
         }
         USED.set(0);
-        let outcome = self.render(template, variables);
+        let outcome = contained(|| self.render(template, variables));
         let used = match &outcome {
             Err(error) if error.kind() == ErrorKind::OutOfFuel => FUEL,
             _ => USED.get(),
@@ -156,8 +159,19 @@ impl Runner {
 /// A clause.
 pub fn check(template: &str) -> Result<(), String> {
     bounds::prepare(template)
-        .and_then(|source| bounds::compile(&source).map(drop))
+        .and_then(|source| contained(|| bounds::compile(&source).map(drop)))
         .map_err(|error| clause(&error))
+}
+
+/// A panic in MiniJinja, as at the step -2^63 of a slice, fails one template and not its shard. Runs share nothing that changes.
+fn contained<T>(run: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
+        USED.set(FUEL);
+        Err(refusal(format!(
+            "it cannot be run: {}",
+            panic.downcast_ref::<&str>().unwrap_or(&"a defect")
+        )))
+    })
 }
 
 fn refusal(detail: impl Into<String>) -> Error {

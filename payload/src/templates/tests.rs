@@ -28,6 +28,10 @@ fn a_template_gives_what_it_gives_in_home_assistant() {
         ),
         ("ü{{ max(*[2*3, 1]) * 2 ** 2 }}", json!("ü24")),
         ("{{ '%02d ' | format(7) | trim | tojson }}", json!(r#""07""#)),
+        (
+            "{% for a in [1, 2] %}{% if a > 1 %}{% break %}{% endif %}{{ a }}{% endfor %}",
+            json!(1),
+        ),
         ("{{ value_json.list.0.id }}", json!(2)),
         ("{{ value_json.n | float | multiply(2.55) | round }}", json!(105)),
         ("{{ value_json.text | round(1, 'floor') }}", json!(21.5)),
@@ -98,6 +102,11 @@ fn a_template_is_bounded_in_time_memory_depth_and_output() {
         ("{{ '%999999999d' | format(1) }}", "fuel"),
         ("{{ ('a' * 30000).replace('a', 'a' * 30000) }}", "fuel"),
         ("{{ 'a' | map(*(['map'] * 900 + ['upper'])) }}", "not offered"),
+        ("{{ ['a'] | map('select', 'in', 'a') }}", "not offered"),
+        (
+            "{% for a in [1] %}{% with %}{% break %}{% endwith %}{% endfor %}",
+            "leave no block",
+        ),
         ("{{ 2 in [1] * 99999999 }}", "fuel"),
         ("{{ [[1]] | tojson(indent=999999999) }}", "indent"),
         ("{{ '{:}>99999999999999}'.format(1) }}", "fuel"),
@@ -139,10 +148,38 @@ fn sums_of_empty_lists_do_not_pile_up() {
 }
 
 #[test]
-fn fuzz_templates() {
-    bolero::check!().with_type::<String>().for_each(|text| {
-        for template in [text.clone(), format!("{{{{ {text} }}}}")] {
-            assert!(run(&template).is_err() || check(&template).is_ok());
-        }
-    });
+fn each_use_of_a_large_value_costs_fuel_but_not_the_search_for_a_member() {
+    let members = Json::from_iter((0..1000).map(|at| (at.to_string(), at)));
+    let variables = Variables::new(&Json::Null, Some(&json!({"a": [members], "b": [members]})));
+    let run = |template: String| Runner::new(0).run(&template.replace('@', "value_json"), &variables);
+    let often = |part| {
+        run(format!(
+            "{{% for _ in range(99) %}}{{% set x = {part} %}}{{% endfor %}}"
+        ))
+    };
+    for part in [
+        "@.a == @.b",
+        "@.a[0] in @.b",
+        "@ | int(0)",
+        "bool(@, 0)",
+        "@ is startingwith('a')",
+        "@[@]",
+        "@.a.count(@.b[0])",
+    ] {
+        assert!(often(part).is_err_and(|it| it.contains("fuel")), "{part}");
+    }
+    let selected = run("{{ ('a' * 999) | select('startingwith', @) }}".to_owned());
+    assert!(selected.is_err_and(|it| it.contains("fuel")));
+    for part in ["@['a']", "@.get('c', 0)", "'a' in @", "@ is defined"] {
+        assert_eq!(often(part), Ok(None), "{part}");
+    }
+}
+
+#[test]
+fn an_overflow_in_the_library_fails_only_its_template() {
+    let runner = Runner::new(0);
+    // Without checks for overflow it is right.
+    let last = run_by(&runner, "{{ [1, 2][::-9223372036854775807 - 1] }}");
+    assert!(last.is_err() || last == Ok(Some(json!([2]))));
+    assert_eq!(run_by(&runner, "{{ 1 }}"), Ok(Some(json!(1))));
 }
