@@ -5,7 +5,7 @@ use serde_json::Value as Json;
 
 use super::mapping::{check_form, check_topic};
 use super::template::{self, Bindings};
-use super::values::Form;
+use super::values::{Form, whole};
 use heronry_payload::templates::{self, Runner, Variables};
 use heronry_xmpp::xep::iot::{Value, ValueType};
 
@@ -111,13 +111,29 @@ impl Control {
         let value = form
             .read_text(&value.text)?
             .ok_or_else(|| format!("is no {}", self.type_))?;
-        match (value.number().filter(|_| self.type_ == "number"), self.min, self.max) {
-            (Some(number), Some(min), _) if number < min => Err(format!("is below {min}")),
-            (Some(number), _, Some(max)) if number > max => Err(format!("is above {max}")),
-            // Not every device reads `+5` or `1e2`.
-            (Some(number), ..) => Ok(number.into()),
+        match value.number().filter(|_| self.type_ == "number") {
+            Some(number) => self.accept_number(&value.text, number),
             _ if self.type_ == "string" => self.check_text(&value.text, runner).map(|()| value),
             _ => Ok(value),
+        }
+    }
+
+    /// Writes it anew, as not every device reads `+5` or `1e2`. `number` is the double that is nearest to `text`.
+    fn accept_number(&self, text: &str, number: f64) -> Result<Value, String> {
+        let is_large = number.abs() >= (1_u64 << f64::MANTISSA_DIGITS) as f64;
+        let exact = whole(text).filter(|_| is_large);
+        let digits = |text: &str| {
+            let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
+            mantissa.replace(['+', '-', '.'], "").trim_matches('0').to_owned()
+        };
+        match (exact, self.min, self.max) {
+            (_, Some(min), _) if exact.map_or(number < min, |it| it < min as i128) => Err(format!("is below {min}")),
+            (.., Some(max)) if exact.map_or(number > max, |it| it > max as i128) => Err(format!("is above {max}")),
+            (Some(exact), ..) => Ok(Value::new(ValueType::Number, exact)),
+            _ if is_large && digits(text) != digits(&number.to_string()) => {
+                Err(format!("would be rounded to {number}"))
+            }
+            _ => Ok(number.into()),
         }
     }
 

@@ -41,11 +41,8 @@ impl Command {
     /// Whether its field confirms it with this value, however numbers are written.
     pub fn is_confirmed_by(&self, value: &Value) -> bool {
         self.awaited.as_ref().is_none_or(|awaited| {
-            let numbers = awaited
-                .number()
-                .zip(value.number())
-                .filter(|_| awaited.type_ != ValueType::String);
-            awaited.text == value.text || numbers.is_some_and(|(one, other)| (one - other).abs() <= self.tolerance)
+            let distance = values::distance(awaited, value).filter(|_| awaited.type_ != ValueType::String);
+            awaited.text == value.text || distance.is_some_and(|distance| distance <= self.tolerance)
         })
     }
 }

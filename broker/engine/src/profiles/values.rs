@@ -67,6 +67,24 @@ impl Form<'_> {
     }
 }
 
+/// A number that is written without an exponent or a fraction other than zeros, and fits 64 bits with or without a sign.
+pub(crate) fn whole(text: &str) -> Option<i128> {
+    let (digits, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let fits = |whole: &i128| (i128::from(i64::MIN)..=i128::from(u64::MAX)).contains(whole);
+    digits
+        .parse()
+        .ok()
+        .filter(|whole| fits(whole) && fraction.bytes().all(|digit| digit == b'0'))
+}
+
+/// How far apart two numbers are. Whole ones are not rounded first.
+pub fn distance(one: &Value, other: &Value) -> Option<f64> {
+    match whole(&one.text).zip(whole(&other.text)) {
+        Some((one, other)) => Some(one.abs_diff(other) as f64),
+        None => Some((one.number()? - other.number()?).abs()),
+    }
+}
+
 /// Whether digits would lose something as a number, as `0041`, `04E2` and those of a SIM card do.
 fn is_identifier(text: &str) -> bool {
     let whole = text.trim_start_matches('-').split('.').next().unwrap_or_default();

@@ -9,6 +9,7 @@ use crate::evaluation::{Evaluation, Reply};
 use crate::provisioning::CommandPermit;
 use crate::route::Request;
 use heronry_broker_engine::engine::session::Session;
+use heronry_broker_engine::profiles::values::distance;
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::iot::control::SetRequest;
@@ -165,9 +166,7 @@ pub(super) fn confirm(cx: &mut Evaluation<'_>, fields: &[Field]) -> Result<()> {
     for mut call in calls.filter(|call| !call.session.is_empty()) {
         let (request, node) = (call.request()?, call.nodes.first().cloned().unwrap_or_default());
         for (name, wanted) in control::set_request(cx, &request)?.parameters {
-            let is_wanted = |value: &Value| {
-                value.text == wanted.text || value.number().is_some_and(|number| Some(number) == wanted.number())
-            };
+            let is_wanted = |value: &Value| value.text == wanted.text || distance(value, &wanted) == Some(0.0);
             let is_open = call.names.contains(&name) && !call.confirmed.contains(&name);
             let confirms = |field: &Field| field.node == node && field.name == name && is_wanted(&field.value);
             if is_open && fields.iter().any(confirms) {

@@ -47,7 +47,18 @@ pub fn of_value(value: &Value) -> Json {
     let typed = match value.type_ {
         ValueType::Boolean => value.boolean().map(Json::from),
         ValueType::Int | ValueType::Long => value.text.parse::<i64>().ok().map(Json::from),
-        ValueType::Number => value.number().map(Json::from),
+        ValueType::Number => {
+            // A double would round it.
+            let whole = value
+                .text
+                .parse::<i128>()
+                .ok()
+                .filter(|whole| whole.unsigned_abs() > 1 << f64::MANTISSA_DIGITS);
+            whole
+                .and_then(serde_json::Number::from_i128)
+                .map(Json::Number)
+                .or_else(|| value.number().map(Json::from))
+        }
         _ => None,
     };
     typed.unwrap_or_else(|| value.text.as_str().into())
@@ -145,6 +156,7 @@ pub fn value(json: &Json) -> Option<Value> {
         Json::String(text) => Some(text.as_str().into()),
         Json::Number(number) => match number.as_i64() {
             Some(whole) => Some(i32::try_from(whole).map_or_else(|_| whole.into(), Value::from)),
+            None if number.is_u64() => Some(Value::new(ValueType::Number, number)),
             None => number.as_f64().map(Value::from),
         },
         Json::Object(_) => {
