@@ -33,7 +33,7 @@ pub(super) fn parts<'a>(component: &str, options: Options<'a>) -> Vec<Part<'a>> 
         "binary_sensor" => vec![state("boolean", REPORTED).words(on_off(options))],
         "switch" => vec![switch(options)],
         "number" => vec![state("number", STATE).unit(&unit).range(range).reset("payload_reset")],
-        "select" => vec![state("string", STATE).choices("options")],
+        "select" => vec![state("string", STATE).needs_choices("options")],
         "text" => vec![
             state("string", STATE)
                 .range(range)
@@ -316,7 +316,7 @@ fn fan(options: Options<'_>) -> Vec<Part<'_>> {
             .reset("payload_reset_percentage")
             .with(|part| part.end = "speed"),
         part("preset_mode", "string")
-            .choices("preset_modes")
+            .needs_choices("preset_modes")
             .reset("payload_reset_preset_mode"),
         part("direction", "string").with(|part| part.control.choices = ["forward", "reverse"].map(String::from).into()),
         part("oscillation", "boolean").words([

@@ -16,6 +16,8 @@ pub(super) struct Part<'a> {
     pub(super) reading: Reading,
     command_topic: Option<String>,
     pub(super) control: Control,
+    /// An option without which it has no control, if that is missing.
+    lacks: Option<&'static str>,
 }
 
 impl<'a> Part<'a> {
@@ -29,6 +31,7 @@ impl<'a> Part<'a> {
             end,
             state_topic,
             command_topic,
+            lacks: None,
             reading: Reading {
                 type_: type_.to_owned(),
                 template: state_template.unwrap_or_default(),
@@ -75,6 +78,12 @@ impl<'a> Part<'a> {
             part.control.choices = part.options.texts(name);
             part.reading.none.retain(|word| !part.control.choices.contains(word));
         })
+    }
+
+    /// As [`Self::choices`], for a control that takes nothing without them.
+    pub(super) fn needs_choices(self, name: &'static str) -> Self {
+        self.choices(name)
+            .with(|part| part.lacks = part.control.choices.is_empty().then_some(name))
     }
 
     /// The option with a word for no value.
@@ -153,6 +162,9 @@ impl<'a> Part<'a> {
             }
         }
         if let Some(topic) = self.command_topic {
+            if let Some(option) = self.lacks {
+                return heard.unreadable(format!("the control `{name}` has no `{option}`"));
+            }
             let controls = vec![Control {
                 name,
                 topic: topic.clone(),
