@@ -4,6 +4,7 @@ mod bridge;
 mod errands;
 mod faults;
 mod lifecycle;
+mod older;
 mod pages;
 mod profiles;
 pub(crate) mod readings;

@@ -32,7 +32,7 @@ type = "string"
 json = '{"label": "${value}", "note": "${node}: ${text}"}'
 "#;
 
-fn with_profiles(mut world: World) -> World {
+pub(super) fn with_profiles(mut world: World) -> World {
     world.configure(|config| {
         let shipped = ["tasmota", "home-assistant", "sparkplug"].map(Profile::shipped);
         let all = shipped.into_iter().chain([Profile::parse(VALVES)]);

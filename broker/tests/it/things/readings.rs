@@ -11,13 +11,14 @@ use heronry_broker::policy::PolicyRow;
 use heronry_broker::tables::Table;
 use heronry_mqtt::Publish;
 use heronry_payload::{Definitions, SchemaSource, TopicFormat};
+use heronry_xmpp::xep::iot::json as forms;
 
 /// A thing and its client.
-struct Device(World, usize);
+pub(super) struct Device(pub(super) World, pub(super) usize);
 
 impl Device {
     /// It has described entities, by `COMPONENT/OBJECT`, and takes commands in the topic `c`.
-    fn described(entities: &[(&str, Json)]) -> Self {
+    pub(super) fn described(entities: &[(&str, Json)]) -> Self {
         let (world, client) = claimed("profile='home-assistant'", "c");
         let mut device = Self(world, client);
         for (name, options) in entities {
@@ -27,13 +28,13 @@ impl Device {
     }
 
     /// What its owner reads afterwards.
-    fn says(&mut self, topic: &str, payload: &str) -> Vec<String> {
+    pub(super) fn says(&mut self, topic: &str, payload: &str) -> Vec<String> {
         self.0.publish(self.1, message(topic, payload, 1));
         read(&mut self.0, "")
     }
 
     /// The commands that it gets for a parameter, or else the answer.
-    fn is_set(&mut self, name: &str, value: &str) -> String {
+    pub(super) fn is_set(&mut self, name: &str, value: &str) -> String {
         let answer = set(&mut self.0, &format!("<string name='{name}' value='{value}'/>"));
         Some(self.0.got(self.1).concat())
             .filter(|commands| !commands.is_empty())
@@ -62,6 +63,8 @@ pub(crate) fn in_cbor(world: &mut World, filter: &str) {
 
 /// A payload whose `rpm` is above 3000 is invalid, and only counted.
 pub(crate) fn limit_rpm(world: &mut World, filter: &str) {
+    let values = json!({"properties": {"rpm": {"maximum": 3000}}});
+    let schema = json!({"properties": {"rpm": {"maximum": 3000}, "state": {"additionalProperties": values}}});
     let payloads = Some(Definitions {
         topics: vec![TopicFormat {
             filter: filter.into(),
@@ -69,7 +72,7 @@ pub(crate) fn limit_rpm(world: &mut World, filter: &str) {
             schema: "state".into(),
             refuses: false,
         }],
-        schemas: vec![SchemaSource::new("state", r#"{"properties": {"rpm": {"maximum": 3000}}}"#, "").unwrap()],
+        schemas: vec![SchemaSource::new("state", &schema.to_string(), "").unwrap()],
     });
     apply_row(
         world,
@@ -261,6 +264,22 @@ fn tasmota_has_channels_shutters_endpoints_and_any_sensor() {
             r#"{"StatusSNS":{"DS":{"Id":"0305","Temperature":20}}}"#,
             &["DS.Id 0305", "DS.Temperature 20"],
         ),
+        (
+            "tele/Lamp/SENSOR",
+            r#"{"ZbInfo":{"z":{"Power":1,"Reachable":false}}}"#,
+            &["z/ZbInfo.Power 1", "z/ZbInfo.Reachable false"],
+        ),
+        (
+            "tele/Lamp/SENSOR",
+            r#"{"ZbResponse":{"Device":"z","Status":134}}"#,
+            &[r#"ZbResponse {"Device":"z","Status":134}"#],
+        ),
+        (
+            "tele/Lamp/RESULT",
+            r#"{"ZbState":{"Status":21}}"#,
+            &[r#"ZbState {"Status":21}"#],
+        ),
+        ("tele/Lamp/SENSOR", r#"{"ZbOther":{"a":1}}"#, &["ZbOther.a 1"]),
         ("stat/Lamp/POWER7", r#"{"POWER7":"ON"}"#, &["On7 true"]),
         ("stat/Lamp/POWERRETAIN", "ON", &[]),
         (
@@ -314,4 +333,63 @@ fn a_profile_reads_the_format_of_its_topic() {
         );
         has(&read(&mut world, "").concat(), expected);
     }
+}
+
+#[test]
+fn an_availability_or_a_description_that_fails_its_schema_is_not_believed() {
+    let mut pump = Device::described(&[(
+        "sensor/a",
+        json!({"stat_t": "s", "avty_t": "up", "avty_tpl": "{{ value_json.is }}"}),
+    )]);
+    limit_rpm(&mut pump.0, "#");
+    assert_eq!(pump.says("s", "1"), ["a 1"]);
+    for invalid in [r#"{"is": "online", "rpm": 9999}"#, "{"] {
+        assert_eq!(
+            pump.says("up", invalid),
+            ["`a` is unknown: the message about its availability is invalid"]
+        );
+        assert_eq!(pump.says("up", r#"{"is": "online"}"#), ["a 1"]);
+    }
+    has(
+        &pump.says("homeassistant/sensor/b/config", r#"{"stat_t": "s", "rpm": 9999}"#)[0],
+        "`/rpm`",
+    );
+    assert_eq!(pump.says("s", "2")[2..], ["a 2"]);
+}
+
+#[test]
+fn a_control_neither_rounds_a_whole_number_nor_is_confirmed_by_its_neighbour() {
+    let mut meter = Device::described(&[
+        ("number/n", json!({"cmd_t": "c", "cmd_tpl": "{{ value }}"})),
+        ("number/bounded", json!({"cmd_t": "c", "max": 1_u64 << 53})),
+        ("number/reported", json!({"cmd_t": "c", "stat_t": "s"})),
+    ]);
+    for sent in [json!((1_u64 << 53) + 1), json!(i64::MIN + 1), json!(u64::MAX)] {
+        let value = forms::value(&sent).unwrap();
+        assert_eq!(forms::of_value(&value), sent);
+        assert_eq!(meter.is_set("n", &value.text), format!("c {sent}"));
+    }
+    for (name, value, expected) in [
+        ("n", "+9007199254740993.0", "c 9007199254740993"),
+        ("n", "1e17", "c 100000000000000000"),
+        ("n", "9.007199254740993e15", "would be rounded"),
+        ("n", "18446744073709551617", "would be rounded"),
+        ("bounded", "9007199254740993", "is above"),
+        ("reported", "9007199254740993", "c 9007199254740993"),
+    ] {
+        has(&meter.is_set(name, value), expected);
+    }
+    for (report, confirms) in [("9007199254740992", false), ("9007199254740993", true)] {
+        meter.0.publish(meter.1, message("s", report, 1));
+        assert_eq!(meter.0.stanzas_of("bob").contains("<setResponse "), confirms);
+    }
+}
+
+#[test]
+fn a_select_without_options_is_read_and_takes_nothing() {
+    let mut device = Device::described(&[("select/mode", json!({"stat_t": "s", "cmd_t": "c"}))]);
+    let fields = device.says("s", "eco");
+    has(&fields[0], "the control `mode` has no `options`");
+    assert_eq!(fields[2], "mode eco");
+    has(&device.is_set("mode", "any"), "no control `mode`");
 }

@@ -46,6 +46,9 @@ pub(super) struct Availability {
     /// It is not asked for a rebirth again before this.
     #[prost(uint64, tag = "10")]
     pub(super) asked_until: u64,
+    /// Its last message did not fit the format or the schema of its topic.
+    #[prost(bool, tag = "11")]
+    pub(super) is_invalid: bool,
 }
 
 impl Availability {
@@ -93,13 +96,11 @@ impl Availability {
     }
 
     fn store(self, cx: &mut Evaluation<'_>, id: u64) -> Result<()> {
-        cx.put(
-            &key(cx, id),
-            &DescriptionRow {
-                availability: Some(self),
-                ..DescriptionRow::default()
-            },
-        )
+        let row = DescriptionRow {
+            availability: Some(self),
+            ..DescriptionRow::default()
+        };
+        row.put(cx, &key(cx, id))
     }
 }
 
@@ -131,6 +132,7 @@ impl<'c> Judge<'c> {
             }
         }
         let doubt = |it: &Availability| match it.is_offline || received < it.born {
+            _ if it.is_invalid => Some(("the message about its availability is invalid", it.at)),
             true => Some((OFFLINE, it.at)),
             false => (received < it.missed && !validity.is_presence).then_some(("a later message is lost", it.missed)),
         };

@@ -6,18 +6,20 @@ use prost::Message as _;
 
 use super::availability::Availability;
 use super::discovery::Subject;
+use super::former;
 use crate::evaluation::Evaluation;
 use crate::index::{By, IndexTerm};
 use crate::row::Row;
 use crate::{Limits, Result};
 use heronry_broker_engine::levels;
-use heronry_broker_engine::profiles::mapping::Mapping;
+use heronry_broker_engine::profiles::mapping::{Mapping, Report};
 use heronry_broker_engine::profiles::template::Bindings;
 use heronry_broker_engine::profiles::{Command, Heard, Said, Sent, Validity};
 use heronry_broker_engine::rows::Quota;
 use heronry_broker_engine::tables::Table;
 use heronry_payload::sparkplug::Birth;
 use heronry_payload::templates::Runner;
+use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::iot::Value;
 
@@ -27,12 +29,11 @@ const READERS_MAX: usize = 1024;
 /// A discovery message by its topic, a birth, or an availability.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct DescriptionRow {
-    /// What a program without templates has made of a discovery message. It counts while there are no `entities`.
+    /// All that programs below feature level 22 know of a discovery message. Here it counts while there are no `entities`.
     #[prost(message, required, tag = "1")]
     pub(super) former: Mapping,
     #[prost(message, required, tag = "2")]
     pub(super) birth: Birth,
-    /// Programs below feature level 22 do not see them.
     #[prost(message, repeated, tag = "3")]
     pub(super) entities: Vec<Entity>,
     /// When the birth came, in the shard's microseconds.
@@ -62,19 +63,27 @@ impl Row for DescriptionRow {
     const TABLE: Table = Table::ThingDescription;
 
     fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
-        let mappings = self.entities.iter().map(|entity| &entity.mapping).chain([&self.former]);
-        let mappings = mappings.chain(self.availability.iter().flat_map(|it| &it.mapping));
-        let topics = mappings
-            .flat_map(|mapping| &mapping.reports)
-            .flat_map(|report| &report.topics);
-        let topics = topics.map(|topic| report_term(home, topic, topic.contains("${any}")));
-        let former = self
-            .former
-            .controls
+        // An older program that replaces or deletes the row removes only these entries, and fails at any that is left.
+        if self.former != Mapping::default() {
+            let Mapping {
+                node,
+                reports,
+                controls,
+            } = &self.former;
+            let topics = reports.iter().flat_map(|report| &report.topics);
+            let names = controls.iter().map(|control| name_term(home, (node, &control.name)));
+            return topics.map(|topic| report_term(home, topic)).chain(names).collect();
+        }
+        let names = self
+            .entities
             .iter()
-            .map(|control| (&*self.former.node, &*control.name));
-        let names = self.entities.iter().flat_map(Entity::names).chain(former);
-        topics.chain(names.map(|name| name_term(home, name))).collect()
+            .flat_map(Entity::names)
+            .map(|name| name_term(home, name));
+        self.indexed_topics()
+            .iter()
+            .map(|topic| report_term(home, topic))
+            .chain(names)
+            .collect()
     }
 
     fn quota(&self, limits: &Limits) -> Option<Quota> {
@@ -87,6 +96,30 @@ impl Row for DescriptionRow {
 }
 
 impl DescriptionRow {
+    /// Writes it, and while an older program may lead the shard, also what that can use of it.
+    pub(super) fn put(mut self, cx: &mut Evaluation<'_>, key: &Key) -> Result<()> {
+        if cx.engine.feature_level() < levels::RUN_TEMPLATES {
+            self.former = former::mapping(&self.entities);
+            // It indexes the topics. No older program makes such a report, so each takes the next description for a
+            // change, and leaves no outdated `entities`.
+            let topics = self.indexed_topics().into_iter().collect();
+            self.former.reports.push(Report {
+                topics,
+                ..Report::default()
+            });
+        }
+        cx.put(key, &self)
+    }
+
+    fn indexed_topics(&self) -> BTreeSet<String> {
+        let mappings = self.entities.iter().map(|entity| &entity.mapping);
+        let mappings = mappings.chain(self.availability.iter().flat_map(|it| &it.mapping));
+        let topics = mappings
+            .flat_map(|mapping| &mapping.reports)
+            .flat_map(|report| &report.topics);
+        topics.map(|topic| indexed(topic, topic.contains("${any}"))).collect()
+    }
+
     fn into_entities(mut self) -> Vec<Entity> {
         if self.entities.is_empty() {
             let readings = self.former.reports.iter_mut().flat_map(|report| &mut report.fields);
@@ -121,19 +154,29 @@ impl Entity {
     }
 }
 
-/// Keeps a message below `prefix` that describes the thing, and reads one that it has described.
+/// Keeps a message below `prefix` that describes the thing, and reads one that it has described. `fault` tells why
+/// it does not fit the format or the schema of its topic.
 pub(super) fn read(
     cx: &mut Evaluation<'_>,
     (prefix, name): (&str, &str),
     sent: &Sent<'_>,
+    fault: &dyn Fn() -> Option<String>,
     heard: &mut Heard,
 ) -> Result<()> {
     if let Some(subject) = Subject::of(prefix, name, sent.topic) {
-        return describe(cx, &subject, sent, heard);
+        match fault() {
+            Some(problem) => heard.unreadable(problem),
+            None => describe(cx, &subject, sent, heard)?,
+        }
+        return Ok(());
     }
     let mut keys = BTreeSet::new();
     for has_wildcard in [false, true] {
-        let found = cx.find(&report_term(&cx.home, sent.topic, has_wildcard), &[], READERS_MAX + 1)?;
+        let found = cx.find(
+            &report_term(&cx.home, &indexed(sent.topic, has_wildcard)),
+            &[],
+            READERS_MAX + 1,
+        )?;
         keys.extend(found.into_iter().map(|(_, key)| key));
     }
     let mut bytes = 0;
@@ -145,7 +188,7 @@ pub(super) fn read(
         let mut row: DescriptionRow = cx.get(key)?.unwrap_or_default();
         bytes += row.encoded_len();
         if let Some(availability) = row.availability.take() {
-            read_availability(cx, availability, sent)?;
+            read_availability(cx, availability, sent, fault)?;
         }
         for Entity { mapping, validity, .. } in row.into_entities() {
             heard.validity = Validity {
@@ -194,12 +237,7 @@ fn describe(cx: &mut Evaluation<'_>, subject: &Subject<'_>, sent: &Sent<'_>, hea
             return Ok(());
         }
     };
-    let old: DescriptionRow = cx.get(&key)?.unwrap_or_default();
-    let former = match cx.engine.feature_level() < levels::RUN_TEMPLATES {
-        true => old.former.clone(),
-        false => Mapping::default(),
-    };
-    let old = old.into_entities();
+    let old = cx.get::<DescriptionRow>(&key)?.unwrap_or_default().into_entities();
     let [had, has] = [&old, &entities].map(|all| BTreeSet::from_iter(all.iter().flat_map(Entity::names)));
     had.difference(&has)
         .for_each(|name| heard.mark(*name, Said::Gone, false));
@@ -213,38 +251,45 @@ fn describe(cx: &mut Evaluation<'_>, subject: &Subject<'_>, sent: &Sent<'_>, hea
     }
     match has.is_empty() {
         true => cx.delete::<DescriptionRow>(&key),
-        false => cx.put(
-            &key,
-            &DescriptionRow {
-                former,
-                entities,
-                ..DescriptionRow::default()
-            },
-        ),
+        false => DescriptionRow {
+            entities,
+            ..DescriptionRow::default()
+        }
+        .put(cx, &key),
     }
 }
 
-/// As in Home Assistant, a payload that is neither of the two words says nothing.
-fn read_availability(cx: &mut Evaluation<'_>, mut availability: Availability, sent: &Sent<'_>) -> Result<()> {
+/// As in Home Assistant, a valid payload that is neither of the two words says nothing.
+fn read_availability(
+    cx: &mut Evaluation<'_>,
+    mut availability: Availability,
+    sent: &Sent<'_>,
+    fault: &dyn Fn() -> Option<String>,
+) -> Result<()> {
     let (Some(mapping), mut heard) = (&availability.mapping, Heard::default()) else {
         return Ok(());
     };
     mapping.read("", sent, &mut heard);
-    let Some(is_online) = heard.updates.pop().and_then(|update| update.field.value.boolean()) else {
+    let is_invalid = !(heard.updates.is_empty() && heard.sweeps.is_empty()) && fault().is_some();
+    let is_online = heard.updates.pop().and_then(|update| update.field.value.boolean());
+    if is_online.is_none() && !is_invalid {
         return Ok(());
-    };
+    }
     let id = Availability::id_of(mapping);
-    (availability.is_offline, availability.at) = (!is_online, cx.now);
+    (availability.is_offline, availability.is_invalid, availability.at) = (is_online != Some(true), is_invalid, cx.now);
     availability.note(cx, id)
 }
 
 /// A filter with wildcards is found by its last level.
-fn report_term(home: &BareJid, topic: &str, has_wildcard: bool) -> IndexTerm {
-    let term = IndexTerm::new(By::Report).text(home.as_str());
+fn indexed(topic: &str, has_wildcard: bool) -> String {
     match has_wildcard {
-        true => term.text("+").text(topic.rsplit('/').next().unwrap_or_default()),
-        false => term.text(topic),
+        true => format!("+\0{}", topic.rsplit('/').next().unwrap_or_default()),
+        false => topic.to_owned(),
     }
+}
+
+fn report_term(home: &BareJid, indexed: &str) -> IndexTerm {
+    IndexTerm::new(By::Report).text(home.as_str()).text(indexed)
 }
 
 fn name_term(home: &BareJid, (node, name): (&str, &str)) -> IndexTerm {

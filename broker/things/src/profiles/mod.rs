@@ -3,11 +3,13 @@
 //!
 //! [`Profile`] has the mapping. A device that describes itself, by `discovery` or in `sparkplug`, has `descriptions` as rows. `commands`
 //! go to the device, `availability` says whether its values still hold, and `nodes` lists the devices behind it.
+//! `former` writes descriptions for older programs.
 
 pub(super) mod availability;
 pub(super) mod commands;
 pub(super) mod descriptions;
 mod discovery;
+mod former;
 pub(super) mod nodes;
 mod sparkplug;
 
@@ -116,17 +118,24 @@ pub(super) fn published(cx: &mut Evaluation<'_>, message: &Message, failure: Opt
     if let Some(failure) = failure {
         sent.payload = Err(failure.to_owned());
     }
+    let fault = std::cell::LazyCell::new(|| reader.fault_of_publish(&message.payload, message.retain));
     profile.mapping.read(&name, &sent, &mut heard);
     if profile.is_sparkplug {
         sparkplug::read(cx, &name, &sent, &mut heard)?;
     }
     if let Some(prefix) = &profile.discovery {
-        descriptions::read(cx, (prefix, &name), &sent, &mut heard)?;
+        descriptions::read(
+            cx,
+            (prefix, &name),
+            &sent,
+            &|| fault.as_ref().map(Invalid::to_string),
+            &mut heard,
+        )?;
     }
     if heard.updates.iter().any(is_from_payload)
-        && let Some(invalid) = reader.fault_of_publish(&message.payload, message.retain)
+        && let Some(invalid) = &*fault
     {
-        distrust(&mut heard.updates, &invalid);
+        distrust(&mut heard.updates, invalid);
         heard.unreadable(invalid.to_string());
     }
     if !heard.updates.is_empty() || !heard.sweeps.is_empty() {
