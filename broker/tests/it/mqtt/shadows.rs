@@ -553,3 +553,31 @@ fn an_update_has_the_format_of_its_topic() {
         json!({"reported": {"On": true}})
     );
 }
+
+#[test]
+fn an_update_that_fails_its_schema_is_rejected_and_leaves_no_outdated_report() {
+    let (mut world, _) = World::with_lamp();
+    let [lamp, owner] = ["bob/c", "ann/c"].map(|name| world.follower(name));
+    crate::things::readings::limit_rpm(&mut world, "$aws/things/+/shadow/update");
+    let first = json!({"rpm": 1, "a.b": 1, "c": 1});
+    for (client, update, is_valid, expected) in [
+        (lamp, reported(first.clone()), true, &first),
+        (owner, desired(json!({"rpm": 9999})), false, &first),
+        (owner, reported(json!({"rpm": 9999})), false, &first),
+        (
+            lamp,
+            reported(json!({"rpm": 9999, "a.b": 2})),
+            false,
+            &json!({"rpm": null, "a.b": null, "c": 1}),
+        ),
+        (lamp, reported(first.clone()), true, &first),
+    ] {
+        let got = world.request(client, "update", &update);
+        assert_eq!(got["update/rejected"].to_string().contains("/rpm`"), !is_valid, "{got}");
+        world.by_topic(owner);
+        assert_eq!(
+            world.request(lamp, "get", &json!({}))["get/accepted"]["state"],
+            json!({"reported": expected})
+        );
+    }
+}

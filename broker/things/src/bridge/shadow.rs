@@ -13,16 +13,19 @@ use crate::provisioning::rules::RulesRow;
 use crate::registry;
 use crate::registry::RecordRow;
 use crate::route::Request;
-use crate::{Result, provisioning};
+use crate::{Result, profiles, provisioning};
 use heronry_broker_engine::engine::Activity;
 use heronry_broker_engine::engine::rights::Accounts;
 use heronry_broker_engine::link::mqtt::peer::Deliver;
+use heronry_broker_engine::profiles::Update;
 use heronry_broker_pubsub::topic::things::{ShadowTopic, below_prefix};
 use heronry_mqtt::topic;
+use heronry_payload::Invalid;
 use heronry_xmpp::jid::{BareJid, local_account};
 use heronry_xmpp::stanza::{Condition, StanzaError};
+use heronry_xmpp::xep::date_time::date_time;
 use heronry_xmpp::xep::iot::provisioning::Action;
-use heronry_xmpp::xep::iot::{NodeRef, Selection, Value, json as forms};
+use heronry_xmpp::xep::iot::{self, Field, NodeRef, Selection, Value, json as forms};
 
 const DELTA: &str = "update/delta";
 
@@ -69,9 +72,14 @@ pub(super) fn published(cx: &mut Evaluation<'_>, sender: &BareJid, name: &str, p
     };
     let token = document.as_ref().map_err(Clone::clone).and_then(document::token);
     let asker = Asker::new(sender, Some(topic.thing), token.clone().unwrap_or_default());
-    let outcome = match (&document, token) {
-        (Ok(document), Ok(_)) => answer(cx, topic, &asker, document),
-        (_, token) => token.map(|_| false),
+    let reader = cx.engine.config().reader_at(cx.home.domain(), name);
+    let invalid = (topic.action == "update")
+        .then(|| reader.fault_of_publish(payload, false))
+        .flatten();
+    let outcome = match (&document, token, &invalid) {
+        (Ok(_), Ok(_), Some(invalid)) => Err(iot::malformed(profiles::clipped(&invalid.to_string()))),
+        (Ok(document), Ok(_), None) => answer(cx, topic, &asker, document),
+        (_, token, _) => token.map(|_| false),
     };
     let error = match outcome {
         Ok(true) => return Ok(Reply::Done),
@@ -82,6 +90,11 @@ pub(super) fn published(cx: &mut Evaluation<'_>, sender: &BareJid, name: &str, p
             error
         }
     };
+    if let (Ok(document), Some(invalid)) = (&document, &invalid)
+        && *sender == cx.home
+    {
+        distrust(cx, &NodeRef::new(topic.name), document, invalid)?;
+    }
     // What is rejected is no use of a contract.
     cx.proofs.contract = None;
     let code = match error.condition {
@@ -94,6 +107,21 @@ pub(super) fn published(cx: &mut Evaluation<'_>, sender: &BareJid, name: &str, p
     cx.count(Activity::Refused(error.condition.name()));
     let rejected = json!({"code": code, "message": json::sentence(&error)});
     respond(cx, topic, "rejected", &asker, rejected).map(|()| Reply::Done)
+}
+
+/// Makes the reported values unknown that an invalid update of the thing would have replaced.
+fn distrust(cx: &mut Evaluation<'_>, node: &NodeRef, update: &Map<String, Json>, invalid: &Invalid) -> Result<()> {
+    let (Ok(changes), Some(twin)) = (State::of_update(update, cx.now), TwinRow::of(cx, node)?) else {
+        return Ok(());
+    };
+    let replaces = document::replacing(&changes.reported);
+    let outdated = twin.fields.iter().filter(|old| replaces(&old.keys())).map(|old| Field {
+        node: node.clone(),
+        ..Field::momentary(&*old.name, "", date_time(cx.now))
+    });
+    let mut updates = Vec::from_iter(outdated.map(Update::from));
+    profiles::distrust(&mut updates, invalid);
+    twin::report(cx, &[], updates).map(drop)
 }
 
 /// Tells the readers of a shadow of an update: it had the state `before`, and has the state `after`.

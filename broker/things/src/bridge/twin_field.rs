@@ -76,6 +76,10 @@ impl StoredField {
             Said::Unknown(reason) => new.forget(reason),
             Said::Nothing | Said::Gone => return None,
         }
+        // It stays at its place in a state document.
+        if let (Some(old), Some(_)) = (old, &new.unknown) {
+            new.keys.clone_from(&old.keys);
+        }
         Some(new)
     }
 
