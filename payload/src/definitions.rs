@@ -129,6 +129,11 @@ impl SchemaSource {
         })
     }
 
+    /// Clauses about the keywords of a JSON Schema that check nothing, such as misspelt ones; 20 at most.
+    pub fn warnings(&self) -> Vec<String> {
+        schema::keywords::warnings(&self.text)
+    }
+
     /// Whether it is a message of a `.proto` file.
     pub const fn is_protobuf(&self) -> bool {
         !self.message.is_empty()

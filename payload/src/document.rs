@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use jsonschema::json::{JsonText, JsonTextDocument};
 use serde_json::Value;
 
 use crate::Invalid;
@@ -33,7 +32,7 @@ impl<'a> Document<'a> {
     /// # Errors
     /// They are not one value, have more than 127 levels, or have a number beyond the range of a float.
     pub fn json(bytes: &'a [u8]) -> Result<Self, Invalid> {
-        parsed(bytes)?;
+        crate::tokens::of(bytes)?;
         Ok(Self(text(bytes)?.trim_ascii().into()))
     }
 
@@ -218,11 +217,6 @@ pub fn is_pointer(text: &str) -> bool {
 /// They are not UTF-8.
 pub fn text(bytes: &[u8]) -> Result<&str, Invalid> {
     str::from_utf8(unmarked(bytes)).map_err(|_| Invalid::new("is not UTF-8"))
-}
-
-/// JSON in the form that a schema checks.
-pub(crate) fn parsed(bytes: &[u8]) -> Result<JsonTextDocument<'_>, Invalid> {
-    JsonText::parse(unmarked(bytes)).map_err(|error| Invalid::new(format!("is no JSON: {error}")))
 }
 
 pub(crate) const fn unmarked(bytes: &[u8]) -> &[u8] {

@@ -37,7 +37,7 @@ pub(crate) fn step(name: &str) -> String {
 }
 
 /// A text without control characters, and cut to so many characters.
-struct Clipped<'a>(&'a str, usize);
+pub(crate) struct Clipped<'a>(pub(crate) &'a str, pub(crate) usize);
 
 impl fmt::Display for Clipped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

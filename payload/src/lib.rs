@@ -16,6 +16,7 @@ pub mod sparkplug;
 pub mod templates;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod writer;
 
 pub use self::definitions::{Definitions, NO_FORMAT, SCHEMA_BYTES_MAX, SchemaSource, TopicFormat};

@@ -32,7 +32,7 @@ pub enum Format {
 }
 
 /// Decodes and checks the payloads of a topic. Clones share the compiled schema.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reader {
     pub(crate) format: Option<Format>,
     pub(crate) schema: Option<Arc<Schema>>,

@@ -57,13 +57,24 @@ impl Readers {
     /// level in which two filters differ, a name is more specific than `+`, and that more than `#`.
     pub fn of(&self, topic: &str) -> &Reader {
         static JSON: Reader = Reader::of(Format::Json);
+        static ONLY_JSON: Reader = Reader {
+            format: Some(Format::Json),
+            schema: None,
+            refuses: true,
+        };
         let found = match topic.as_bytes() {
             // MQTT 5 §4.7.2.
             levels @ [b'$', ..] => self.root.find_named(first_level(levels)),
             levels => self.root.find(Some(levels)),
         };
         match found {
-            Some(reader) if reader.format == Some(Format::Sparkplug) && topic.starts_with(SPARKPLUG_STATES) => &JSON,
+            Some(reader) if reader.format == Some(Format::Sparkplug) && topic.starts_with(SPARKPLUG_STATES) => {
+                if reader.refuses {
+                    &ONLY_JSON
+                } else {
+                    &JSON
+                }
+            }
             Some(reader) => reader,
             None => Reader::plain(),
         }

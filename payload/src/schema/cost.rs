@@ -5,22 +5,17 @@
 use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
-use regex_syntax::hir::{Class, Hir, HirKind};
 use serde_json::Value;
 
+use super::patterns::Patterns;
 use crate::{Document, Node};
 
 /// Keywords and subschemas, and the levels of those, when each reference is replaced by its target.
 const PARTS_MAX: usize = 30_000;
 const LEVELS_MAX: usize = 32;
 
-/// Bytes of one pattern.
-const PATTERN_BYTES_MAX: usize = 1024;
-
-/// The size of all patterns, which are compiled in one step of a shard: about their characters and ranges of characters,
-/// as often as they are repeated. Each pattern adds [`PATTERN_SIZE`].
-const PATTERNS_SIZE_MAX: usize = 64_000;
-const PATTERN_SIZE: usize = 250;
+/// The steps of applying a subschema to a value, however short that is.
+const SUBSCHEMA_STEPS: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Cost {
@@ -49,9 +44,7 @@ struct Unfolding<'a> {
     /// The subschemas around the present one.
     path: Vec<&'a Value>,
     parts: usize,
-    /// The steps for a byte, by pattern.
-    patterns: BTreeMap<&'a str, usize>,
-    patterns_size: usize,
+    patterns: Patterns<'a>,
     has_alternatives: bool,
     has_references: bool,
 }
@@ -63,8 +56,7 @@ impl Cost {
             root: schema,
             path: Vec::new(),
             parts: 0,
-            patterns: BTreeMap::new(),
-            patterns_size: 0,
+            patterns: Patterns::default(),
             has_alternatives: false,
             has_references: false,
         };
@@ -138,6 +130,7 @@ impl<'a> Unfolding<'a> {
             .filter(|(keyword, _)| keyword.starts_with("unevaluated"))
             .count();
         place.per_byte += times;
+        place.per_value += times * SUBSCHEMA_STEPS;
         self.path.push(schema);
         keywords().try_for_each(|(keyword, value)| self.add_keyword(keyword, value, place, times))?;
         self.path.pop();
@@ -181,7 +174,7 @@ impl<'a> Unfolding<'a> {
             }
             ("patternProperties", Value::Object(all)) => {
                 for (pattern, schema) in all {
-                    place.names.get_or_insert_default().per_byte += times * self.pattern(pattern)?;
+                    place.names.get_or_insert_default().per_byte += times * self.patterns.steps(pattern)?;
                     self.add(schema, place.each.get_or_insert_default(), times)?;
                 }
             }
@@ -190,8 +183,10 @@ impl<'a> Unfolding<'a> {
                 self.add(value, place.each.get_or_insert_default(), times)?;
             }
             ("propertyNames", _) => self.add(value, place.names.get_or_insert_default(), times)?,
-            ("pattern", Value::String(pattern)) => place.per_byte += times * self.pattern(pattern)?,
+            ("pattern", Value::String(pattern)) => place.per_byte += times * self.patterns.steps(pattern)?,
             ("uniqueItems" | "contentMediaType", _) => place.per_byte += times * 8,
+            ("minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum", _) => place.per_value += times * 8,
+            ("required", Value::Array(names)) => place.per_value += times * 8 * names.len(),
             ("multipleOf", _) => place.per_value += times * 64,
             _ => {}
         }
@@ -216,44 +211,6 @@ impl<'a> Unfolding<'a> {
             format!("{reference:?} is no pointer into this schema, such as \"#/$defs/name\", and nothing is fetched")
         })
     }
-
-    /// The steps that a pattern takes for a byte at worst: one for each state of its automaton.
-    fn pattern(&mut self, pattern: &'a str) -> Result<usize, String> {
-        if let Some(steps) = self.patterns.get(pattern) {
-            return Ok(*steps);
-        }
-        if pattern.len() > PATTERN_BYTES_MAX {
-            return Err(format!("a pattern has more than {PATTERN_BYTES_MAX} bytes"));
-        }
-        let parsed = jsonschema_regex::to_standard_regex(pattern)
-            .ok()
-            .and_then(|it| regex_syntax::parse(&it).ok());
-        let parsed =
-            parsed.ok_or_else(|| format!("the pattern {pattern:?} is malformed, looks around or refers back"))?;
-        let of_class = |class: &Class| match class {
-            Class::Unicode(class) if !class.is_ascii() => 16 + class.ranges().len(),
-            _ => 2,
-        };
-        self.patterns_size += PATTERN_SIZE + size(&parsed, of_class);
-        if self.patterns_size > PATTERNS_SIZE_MAX {
-            return Err(format!(
-                "with {pattern:?} its patterns are too large: bound a length by `maxLength`"
-            ));
-        }
-        Ok(*self.patterns.entry(pattern).or_insert_with(|| size(&parsed, |_| 1)))
-    }
-}
-
-/// The size of a pattern with its repetitions written out, up to [`PATTERNS_SIZE_MAX`].
-fn size(pattern: &Hir, of_class: fn(&Class) -> usize) -> usize {
-    let size = match pattern.kind() {
-        HirKind::Empty | HirKind::Look(_) => 1,
-        HirKind::Literal(literal) => literal.0.len(),
-        HirKind::Class(class) => of_class(class),
-        HirKind::Repetition(it) => size(&it.sub, of_class).saturating_mul(it.max.unwrap_or(it.min).max(1) as usize),
-        other => other.subs().iter().map(|part| size(part, of_class)).sum(),
-    };
-    size.min(PATTERNS_SIZE_MAX)
 }
 
 /// Refuses what would make the library apply other subschemas than the unfolded ones: a dialect of the schema's own, and

@@ -1,14 +1,13 @@
 //! JSON Schema, from draft 4 to 2020-12.
 
 use jsonschema::error::ValidationErrorKind as Fault;
-use jsonschema::json::JsonText;
 use jsonschema::{PatternOptions, ValidationError, Validator};
 use serde_json::Value;
 
 use super::cost::Cost;
-use crate::Invalid;
-use crate::document::parsed;
+use super::instance::{Instance, Tokens};
 use crate::invalid::step;
+use crate::{Invalid, tokens};
 
 /// The [steps](Cost) of one check, and those that each byte of the payload adds to them. Beyond: the payload is invalid.
 const STEPS_MAX: usize = 4 << 20;
@@ -22,7 +21,7 @@ const IT: &str = "it";
 
 #[derive(Debug)]
 pub(crate) struct JsonSchema {
-    validator: Validator<JsonText>,
+    validator: Validator<Tokens>,
     cost: Cost,
 }
 
@@ -35,7 +34,7 @@ impl JsonSchema {
             keywords.retain(|keyword, _| keyword != "$id" && keyword != "id");
         }
         let cost = Cost::of(&schema)?;
-        let options = jsonschema::options_for::<JsonText>()
+        let options = jsonschema::options_for::<Tokens>()
             .offline()
             .should_validate_formats(false)
             .with_pattern_options(PatternOptions::regex());
@@ -51,20 +50,20 @@ impl JsonSchema {
 
     /// Checks bytes that should be JSON.
     pub(crate) fn check(&self, json: &[u8]) -> Result<(), Invalid> {
-        let document = parsed(json)?;
+        let tokens = tokens::of(json)?;
         if !self.cost.is_within(json, STEPS_MAX + STEPS_PER_BYTE * json.len()) {
             return Err(Invalid::new(
                 "is too large for the patterns and alternatives of its schema",
             ));
         }
-        if self.validator.is_valid(document.root()) {
+        if self.validator.is_valid(Instance(&tokens)) {
             return Ok(());
         }
         if self.cost.has_alternatives && !self.cost.is_within(json, EXPLAINED_STEPS_MAX) {
             return Err(Invalid::new("does not fit its schema"));
         }
         self.validator
-            .validate(document.root())
+            .validate(Instance(&tokens))
             .map_err(|error| described(&error))
     }
 }

@@ -1,7 +1,10 @@
 //! Schemas: a JSON Schema, or a message of a `.proto` file.
 
 mod cost;
+mod instance;
 mod json;
+pub(crate) mod keywords;
+mod patterns;
 pub(crate) mod proto;
 
 use std::sync::OnceLock;
@@ -18,6 +21,14 @@ pub(crate) struct Schema {
     json: OnceLock<Result<JsonSchema, String>>,
     message: OnceLock<Result<MessageDescriptor, String>>,
 }
+
+impl PartialEq for Schema {
+    fn eq(&self, other: &Self) -> bool {
+        self.source == other.source
+    }
+}
+
+impl Eq for Schema {}
 
 impl Schema {
     pub(crate) const fn new(source: SchemaSource) -> Self {

@@ -180,6 +180,7 @@ fn the_most_specific_filter_names_the_format() {
     let topics = entries.map(|(filter, format)| TopicFormat {
         filter: filter.into(),
         format: format.into(),
+        refuses: format == "sparkplug",
         ..TopicFormat::default()
     });
     let readers = Readers::new(&Definitions {
@@ -199,5 +200,6 @@ fn the_most_specific_filter_names_the_format() {
         ("spBv1.0/STATE/host", "json"),
     ] {
         assert_eq!(readers.of(topic).format().map_or("", Format::name), format, "{topic}");
+        assert_eq!(readers.of(topic).refuses(), topic.starts_with("spBv1.0/"), "{topic}");
     }
 }

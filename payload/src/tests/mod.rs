@@ -3,6 +3,7 @@
 mod formats;
 mod fuzz;
 mod schemas;
+mod tokens;
 
 use crate::{Format, Reader, SchemaSource};
 

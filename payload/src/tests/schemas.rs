@@ -124,6 +124,86 @@ fn the_work_of_a_check_has_a_bound_that_large_ordinary_payloads_do_not_reach() {
 }
 
 #[test]
+fn a_pattern_with_countless_states_gets_little_text_and_an_ordinary_one_a_whole_payload() {
+    for (hostile, bytes) in [
+        ("a[ab]{200}c", 1000),
+        ("^[ab]*a[ab]{20}c", 10_000),
+        ("c[ab]{200}a[ab]*$", 1000),
+    ] {
+        let said = |bytes| checked(&json!({"pattern": hostile}), &json!("a".repeat(bytes))).unwrap_err();
+        assert!(
+            said(100).contains("does not match") && said(bytes).contains("too large"),
+            "{hostile}"
+        );
+    }
+    for (ordinary, text) in [
+        ("^.{1,255}$", "north basin"),
+        (r"^[\p{L} ]{1,64}$", "Süd"),
+        (r"^\w{1,32}/\w{1,32}$", "inlet/pressure"),
+        (r"^[^@\s]+@[^@\s]+\.[a-z]{2,}$", "ann@example.org"),
+        (
+            r"^((25[0-5]|2[0-4]\d|[01]?\d\d?)\.){3}(25[0-5]|2[0-4]\d|[01]?\d\d?)$",
+            "192.0.2.1",
+        ),
+        (
+            r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$",
+            "2026-12-31T23:59:59Z",
+        ),
+        (
+            "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}",
+            "01234567-89ab-cdef-0123-456789abcdef",
+        ),
+        (
+            "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$",
+            &"AAAA".repeat(60_000),
+        ),
+    ] {
+        let texts = vec![text; (256 << 10) / (text.len() + 3)];
+        assert_eq!(
+            checked(&json!({"items": {"pattern": ordinary}}), &json!(texts)),
+            Ok(()),
+            "{ordinary}"
+        );
+    }
+}
+
+#[test]
+fn a_keyword_that_checks_nothing_is_a_warning() {
+    let warnings = |text: &str| SchemaSource::new("s", text, "").unwrap().warnings();
+    let seven = "http://json-schema.org/draft-07/schema#";
+    for (schema, said) in [
+        (
+            json!({"requird": ["a"]}),
+            "`requird` at `#` is no keyword, and is ignored: did you mean `required`?",
+        ),
+        (
+            json!({"properties": {"a/b": {"anyOf": [{"tpye": 1}]}}}),
+            "`#/properties/a~1b/anyOf/0`",
+        ),
+        (json!({"$defs": {"a": {"max": 1}}}), "`maximum`?"),
+        (json!({"items": {"max_length": 1}}), "`maxLength`?"),
+        (json!({"rpm": {"type": "integer"}}), "belongs into `properties`"),
+        (json!({"format": "date", "items": {"format": "uuid"}}), "is not checked"),
+        (json!({"$schema": seven, "prefixItems": [{}]}), "lacks it"),
+        (
+            json!({"$schema": seven, "$ref": "#/$defs/a", "maximum": 1, "$defs": {"a": {}}}),
+            "beside `$ref`",
+        ),
+    ] {
+        let found = warnings(&schema.to_string());
+        assert!(matches!(&found[..], [only] if only.contains(said)), "{found:?}");
+    }
+    let annotated = json!({"x-ui": {"max": 1}, "unit": "bar", "const": {"tpye": 1}, "properties": {"format": true}});
+    for text in [STATE, PROTO, &annotated.to_string()] {
+        assert_eq!(warnings(text), [""; 0]);
+    }
+    assert_eq!(
+        warnings(&Value::from_iter((0..99).map(|it| (it.to_string(), it))).to_string()).len(),
+        20
+    );
+}
+
+#[test]
 fn a_proto_file_names_its_message_or_its_mistake() {
     let two = "package p; message A {} message B { message C {} }";
     let deep_option = format!(
