@@ -31,30 +31,10 @@ impl Config {
     /// The reader of a qualified topic, such as `pubsub.example.org/plant/7`.
     #[inline]
     pub fn reader(&self, qualified_topic: &str) -> &Reader {
-        let split = || {
-            self.split_configured(qualified_topic)
-                .or_else(|| self.split_topic(qualified_topic))
-        };
-        match self.policies.has_formats.then(split) {
+        match self.policies.has_formats.then(|| self.split_topic(qualified_topic)) {
             Some(Some((domain, topic))) => self.reader_at(domain, &topic[1..]),
             _ => Reader::plain(),
         }
-    }
-
-    /// As [`Self::split_topic`] for a domain of the configuration, whose name needs no search.
-    fn split_configured<'t>(&self, qualified_topic: &'t str) -> Option<(&str, &'t str)> {
-        let (bytes, start) = (qualified_topic.as_bytes(), self.pubsub_label.len() + 1);
-        for domain in self.domains.iter() {
-            let end = start + domain.len();
-            if bytes.get(end) == Some(&b'/')
-                && bytes[start - 1] == b'.'
-                && bytes[start..end] == *domain.as_bytes()
-                && bytes.starts_with(self.pubsub_label.as_bytes())
-            {
-                return Some((domain, &qualified_topic[end..]));
-            }
-        }
-        None
     }
 
     /// The reader of a domain's topic, such as `plant/7`.
