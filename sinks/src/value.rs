@@ -132,10 +132,13 @@ impl Value {
             Type::Integer => integer(text.trim()).map(Self::Integer),
             Type::Float => float(text.trim()).map(Self::Float),
             Type::Boolean => boolean(text.trim()).map(Self::Boolean),
-            Type::Time => time(text.trim()).map(Self::Time),
+            Type::Time => None,
         };
-        let local = || (to == Type::Time).then(|| Some(local.instant(text.trim())?.map(Self::Time)))?;
-        let converted = converted.map(Ok).or_else(local);
+        let time = || local.instant(text.trim()).or_else(|| time(text.trim()).map(Ok));
+        let converted = match to {
+            Type::Time => time().map(|time| time.map(Self::Time)),
+            _ => converted.map(Ok),
+        };
         converted
             .unwrap_or_else(|| Err(format!("is no {to}")))
             .map_err(|clause| {
@@ -217,6 +220,40 @@ mod tests {
             let value = Value::of_json(json).convert(to, Local::default());
             let value = value.map(|value| value.to_json().into_owned());
             assert_eq!(value.as_deref().map_err(String::as_str), converted, "{json}");
+        }
+    }
+
+    #[test]
+    fn the_digits_of_a_date_are_no_time_since_1970() {
+        for (digits, zone, expected) in [
+            ("20261231235959", "+01:00", "2026-12-31T22:59:59.000000Z"),
+            ("20261231235959.25", "UTC", "2026-12-31T23:59:59.250000Z"),
+            ("19991231235959123", "UTC", "1999-12-31T23:59:59.123000Z"),
+            ("20261231235959", "", "--time-zone"),
+            ("20260231235959", "UTC", "no date"),
+            ("20261231", "UTC", "may be a date"),
+            ("2026123123", "UTC", "may be a date"),
+            ("202612312359", "UTC", "may be a date"),
+            ("261231235959", "UTC", "may be a date"),
+            ("31122026235959", "UTC", "may be a date"),
+            ("86400", "UTC", "1970-01-02T"),
+            ("20000101", "UTC", "1970-08-20T"),
+            ("1801010101", "UTC", "2027-01-27T"),
+            ("2026060112", "UTC", "2034-03-15T"),
+            ("946684800000", "UTC", "2000-01-01T"),
+            ("2026123123595", "UTC", "2034-03-16T"),
+            ("32503680000000", "UTC", "3000-01-01T"),
+        ] {
+            let local = Local {
+                zone: zone.to_owned().try_into().ok(),
+                arrived: "2027-01-01T00:00:00Z".parse().unwrap(),
+            };
+            for json in [digits.to_owned(), string(digits)] {
+                let said = Value::Json(json)
+                    .convert(Type::Time, local)
+                    .map_or_else(|why| why, |it| it.to_text().into());
+                assert!(said.contains(expected), "{digits}: {said}");
+            }
         }
     }
 
