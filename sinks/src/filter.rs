@@ -6,7 +6,7 @@ use heronry_payload::Document;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Settings, Source, Type, Value, reading::Reading, zone::Local};
+use crate::{Record, Settings, Source, Type, Value, reading::Reading, zone::Local};
 
 /// The sign of a comparison, and the orders for which it holds.
 type Sign = (&'static str, fn(Ordering) -> bool);
@@ -49,11 +49,16 @@ impl Condition {
 }
 
 impl Settings {
-    /// A condition for which a record or an element is skipped. Each has its own conditions.
+    /// A condition that a record does not meet, for which it is skipped. Those about `each` are not asked.
     ///
     /// # Errors
     /// The record fails none, but a comparison cannot be made. The sentence is the reason of its dead letter.
-    pub(crate) fn unmet(&self, reading: &Reading<'_>) -> Result<Option<&Condition>, String> {
+    pub fn unmet(&self, record: &Record) -> Result<Option<&Condition>, String> {
+        self.read(record, |whole| self.unmet_by(whole))
+    }
+
+    /// The same for a record or an element. Each has its own conditions.
+    pub(crate) fn unmet_by(&self, reading: &Reading<'_>) -> Result<Option<&Condition>, String> {
         let (is_element, mut verdict) = (reading.element.is_some(), Ok(None));
         for condition in self
             .conditions
@@ -198,7 +203,7 @@ mod tests {
             ),
             ("door", "on", Ok(true)),
         ] {
-            let unmet = settings.read(&record(1, topic, payload), |it| settings.unmet(it));
+            let unmet = settings.unmet(&record(1, topic, payload));
             assert_eq!(
                 unmet.map(|it| it.is_some()),
                 is_skipped.map_err(str::to_owned),

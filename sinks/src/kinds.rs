@@ -16,7 +16,7 @@ const COLUMNS_MAX: usize = 256;
 const CONDITIONS_MAX: usize = 32;
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
-/// The rows that a [`Trial`] shows at most.
+/// The rows that [`try_rows`] shows at most.
 const SHOWN_MAX: usize = 100;
 
 /// The settings that every kind has.
@@ -73,13 +73,20 @@ pub enum Trial {
     Rejected(String),
     /// It would write the record.
     Written {
-        /// The values of its first rows, each with the name of its column. There are none for an empty list.
-        rows: Vec<Vec<(String, Value)>>,
-        /// The number of all its rows.
-        count: usize,
+        /// The values of its first row, each with the name of its column. There are none for an empty list.
+        row: Vec<(String, Value)>,
         /// What the target would be sent, if that is more than the row.
         text: Option<String>,
     },
+}
+
+/// The rows of a record in a [`Trial`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TrialRows {
+    /// The first hundred.
+    pub shown: Vec<Vec<(String, Value)>>,
+    /// The number of all.
+    pub count: usize,
 }
 
 /// Checks settings before they are stored. It resolves the hosts of a sink that is not trusted, and connects to none.
@@ -124,10 +131,15 @@ pub fn probe(context: Context) -> BoxFuture<'static, Result<Settings, Problem>> 
 
 /// What a sink with these checked settings would do with a record.
 pub fn try_record(settings: &Settings, record: &Record) -> Trial {
+    try_rows(settings, record).0
+}
+
+/// As [`try_record`], with the rows that `each` gives.
+pub fn try_rows(settings: &Settings, record: &Record) -> (Trial, TrialRows) {
     match settings.select(record) {
-        Ok(Selected::Unmet(condition)) => return Trial::Skipped(condition.to_string()),
+        Ok(Selected::Unmet(condition)) => return (Trial::Skipped(condition.to_string()), TrialRows::default()),
         Ok(_) => {}
-        Err(reason) => return Trial::Rejected(reason),
+        Err(reason) => return (Trial::Rejected(reason), TrialRows::default()),
     }
     let (columns, mut rows, mut texts) = (settings.columns_or_default(), Vec::new(), Vec::new());
     let made = settings.rows(record, |reading| {
@@ -138,11 +150,14 @@ pub fn try_record(settings: &Settings, record: &Record) -> Trial {
         }
         Ok(())
     });
-    made.map_or_else(Trial::Rejected, |all| Trial::Written {
-        rows,
-        count: all.len(),
-        text: (!texts.is_empty()).then(|| texts.join("\n")),
-    })
+    let (row, text) = (
+        rows.first().cloned().unwrap_or_default(),
+        (!texts.is_empty()).then(|| texts.join("\n")),
+    );
+    match made.map(|all| all.len()) {
+        Ok(count) => (Trial::Written { row, text }, TrialRows { shown: rows, count }),
+        Err(reason) => (Trial::Rejected(reason), TrialRows::default()),
+    }
 }
 
 fn kind_of(settings: &Settings) -> Result<&'static Kind, String> {

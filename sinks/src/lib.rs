@@ -42,7 +42,7 @@ pub use self::{
     access::Access,
     choices::{Format, PlainFields, Retained, Sasl, Size},
     filter::Condition,
-    kinds::{Trial, check, open, probe, try_record},
+    kinds::{Trial, TrialRows, check, open, probe, try_record, try_rows},
     mapping::{Column, row},
     reading::Selected,
     record::{Decoder, Position, Record, RecordId},

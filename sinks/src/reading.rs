@@ -59,7 +59,7 @@ impl Settings {
             return Ok(Selected::Empty);
         }
         self.read(record, |whole| {
-            if let Some(condition) = self.unmet(whole)? {
+            if let Some(condition) = self.unmet_by(whole)? {
                 return Ok(Selected::Unmet(condition));
             }
             let fixed = record.topic.len() + record.properties.bytes().len();
@@ -140,7 +140,7 @@ impl Settings {
                 element: Some(element),
                 ..*whole
             };
-            let made = match (self.unmet(&reading), of_metric("problem")) {
+            let made = match (self.unmet_by(&reading), of_metric("problem")) {
                 (Ok(Some(_)), None) => continue,
                 (Ok(Some(unmet)), _) if unmet.source.to_string() == "each/name" => continue,
                 (_, Some(problem)) => Err(problem.into_owned()),

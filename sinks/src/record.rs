@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub type Position = BTreeMap<u32, u64>;
 
 /// One publish in a stream.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     /// Its id, which has its time.
     pub id: RecordId,
@@ -47,6 +47,16 @@ pub struct Decoder {
     /// What names the metrics of Sparkplug.
     pub birth: Option<Arc<Birth>>,
 }
+
+impl PartialEq for Decoder {
+    fn eq(&self, other: &Self) -> bool {
+        // A birth whose range has a NaN is still itself.
+        let [own, others] = [self, other].map(|it| it.birth.as_ref().map(Arc::as_ptr));
+        self.reader == other.reader && (own == others || self.birth == other.birth)
+    }
+}
+
+impl Eq for Decoder {}
 
 impl Record {
     /// When a broker has first taken it, in microseconds since the Unix epoch.

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use heronry_mqtt::Publish;
 use heronry_node_config::{Config, text_file};
-use heronry_sinks::{Access, Cluster, Context, Position, Problem, Record, Settings, Trial};
+use heronry_sinks::{Access, Cluster, Context, Position, Problem, Record, Settings, Trial, TrialRows};
 
 pub use self::{
     runner::Runner,
@@ -27,7 +27,7 @@ pub use self::{
 /// The result of `sink test`.
 pub struct Tested {
     /// What the sink would do with the sample, if there is one.
-    pub trial: Option<Trial>,
+    pub trial: Option<(Trial, TrialRows)>,
     /// Why this node cannot use the target at present, as a sentence.
     pub problem: Option<String>,
 }
@@ -57,7 +57,7 @@ pub async fn test(config: &Config, settings: &Settings, is_trusted: bool, sample
     });
     let probed = probed.await;
     Tested {
-        trial: sample.map(|sample| heronry_sinks::try_record(probed.as_ref().unwrap_or(settings), sample)),
+        trial: sample.map(|sample| heronry_sinks::try_rows(probed.as_ref().unwrap_or(settings), sample)),
         problem: probed.err().map(|problem| problem.0),
     }
 }

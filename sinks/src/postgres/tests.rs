@@ -288,10 +288,10 @@ async fn payloads_stay_values_and_those_that_do_not_fit_are_rejected() {
     );
 
     let fitted = probe(sink.context.clone()).await.unwrap();
-    let Trial::Written { rows, .. } = try_record(&fitted, &records[0]) else {
+    let Trial::Written { row, .. } = try_record(&fitted, &records[0]) else {
         panic!()
     };
-    assert!(matches!(rows[0][2].1, Value::Time(_)), "{rows:?}");
+    assert!(matches!(row[2].1, Value::Time(_)), "{row:?}");
 
     server
         .sql("create domain tenths as numeric(5, 1); create table exact (n tenths, r real, v varchar(2))")

@@ -11,15 +11,18 @@ use serde_json::{Value as Json, json};
 use crate::{
     Decoder, Record, Trial, check,
     testing::{access, record, settings},
-    try_record,
+    try_rows,
 };
 
 /// The rows as `a|b c|d`, or why there are none.
 fn rows(mut more: Json, record: &Record) -> String {
     more["to"] = "http://localhost".into();
-    match try_record(&settings(more), record) {
-        Trial::Written { rows, .. } => {
+    let (trial, rows) = try_rows(&settings(more), record);
+    match trial {
+        Trial::Written { row, text: _ } => {
+            assert_eq!(row, rows.shown.first().cloned().unwrap_or_default());
             let texts = rows
+                .shown
                 .iter()
                 .map(|row| Vec::from_iter(row.iter().map(|it| it.1.to_text())).join("|"));
             Vec::from_iter(texts).join(" ").replace("0000000000000007-0000", "ID")
@@ -145,4 +148,18 @@ async fn wrong_settings_are_refused_in_a_sentence() {
         let sentence = check(&settings(sink), &access(true)).await.unwrap_err();
         assert!(sentence.contains(words), "{sentence}");
     }
+}
+
+#[test]
+fn records_are_equal_if_they_are_also_read_alike() {
+    fn with(schema: &str) -> impl Eq + use<> {
+        let schema = SchemaSource::new("s", schema, "").unwrap();
+        read_by(
+            Reader::with_schema(Format::Json, schema),
+            Some(Arc::default()),
+            "t",
+            b"1",
+        )
+    }
+    assert!(with("{}") == with("{}") && with("{}") != with(r#"{"maximum": 0}"#));
 }

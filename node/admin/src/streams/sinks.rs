@@ -14,7 +14,7 @@ use heronry_broker::{
 use heronry_mqtt::topic::is_name;
 use heronry_node_clock::unix_micros;
 use heronry_node_sinks as sinks;
-use heronry_sinks::{Settings, Trial};
+use heronry_sinks::{Settings, Trial, TrialRows};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -262,14 +262,14 @@ impl AdminService {
                 trial.skipped = Some(format!("{filters}, so the stream {} does not record it", sink.stream));
             }
             Some(_) if misses(&consumer.topics) => trial.skipped = Some(consumer.topics.join(" or ")),
-            Some(Trial::Skipped(condition)) => trial.skipped = Some(condition),
-            Some(Trial::Rejected(reason)) => trial.rejected = Some(reason),
-            Some(Trial::Written { rows, count, text }) => {
+            Some((Trial::Skipped(condition), _)) => trial.skipped = Some(condition),
+            Some((Trial::Rejected(reason), _)) => trial.rejected = Some(reason),
+            Some((Trial::Written { text, .. }, TrialRows { shown, count })) => {
                 let cell = |(column, value): (String, heronry_sinks::Value)| SinkCell {
                     column,
                     value: value.to_json().into_owned(),
                 };
-                let mut rows = rows.into_iter().map(|row| Vec::from_iter(row.into_iter().map(cell)));
+                let mut rows = shown.into_iter().map(|row| Vec::from_iter(row.into_iter().map(cell)));
                 trial.row = rows.next().unwrap_or_default();
                 (trial.further_rows, trial.row_count, trial.text) = (rows.collect(), count, text);
             }
