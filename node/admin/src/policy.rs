@@ -196,6 +196,22 @@ impl AdminService {
         })
     }
 
+    /// Whether some shard lacks a prepared domain's latest policy and schemas, or does not say.
+    pub(super) async fn may_be_behind(&self, domain: &str) -> Result<bool, Status> {
+        let request = PolicyRequest {
+            domain: domain.to_owned(),
+            ..PolicyRequest::default()
+        };
+        let latest = self
+            .ask_about_policy(FIRST_SHARD, &request, Instant::now() + PATIENCE)
+            .await?
+            .version;
+        let others = self.ask_other_shards(&request, Instant::now()).await?;
+        Ok(others
+            .iter()
+            .any(|held| held.as_ref().map_or(0, |held| held.version) < latest))
+    }
+
     async fn spread_policy(&self, mut request: PolicyRequest, change: &PolicyChange) -> Result<(), Status> {
         let until = Instant::now() + PATIENCE;
         let first = self.ask_about_policy(FIRST_SHARD, &request, until).await;
@@ -213,7 +229,12 @@ impl AdminService {
         }
         let unfinished = |state: &str, why: &Status| {
             let why = why.message().trim_end_matches("; try again");
-            Status::unavailable(format!("{state} ({why}): apply it again"))
+            let advice = if change.text.is_some() {
+                "apply it again"
+            } else {
+                "repeat the command"
+            };
+            Status::unavailable(format!("{state} ({why}): {advice}"))
         };
         let HeldPolicy { version, .. } =
             first.map_err(|why| unfinished("at most one shard has the new policy", &why))?;

@@ -8,7 +8,7 @@ use heronry_payload::{Definitions, Format, Reader, Readers, SchemaSource};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::{
     Page, Paging, Role,
@@ -61,6 +61,8 @@ pub struct PayloadSchema {
     pub message: Option<String>,
     /// The filters for which the policy names it.
     pub topics: Vec<String>,
+    /// Clauses about keywords that check nothing, such as misspelt ones.
+    pub warnings: Vec<String>,
 }
 
 /// A schema, and the records on which it is tried.
@@ -94,6 +96,8 @@ pub struct SchemaTrial {
     pub findings: Vec<SchemaFinding>,
     /// The `from` with which to go on, if the trial has run out of time.
     pub rest: Option<String>,
+    /// Clauses about keywords that check nothing, such as misspelt ones.
+    pub warnings: Vec<String>,
 }
 
 /// The records that are invalid for one reason.
@@ -149,7 +153,11 @@ impl AdminService {
 
     pub(crate) async fn remove_schema(&self, which: SchemaName) -> Result<(), Status> {
         let domain = self.domain_for(&which.domain, Role::Administrator)?;
-        let removed = vec![self.show_schema(which).await?.name];
+        let removed = match self.show_schema(which).await {
+            // An earlier removal may have reached the first shard, and not all others.
+            Err(missing) if missing.code() == Code::NotFound && self.may_be_behind(&domain).await? => Vec::new(),
+            found => vec![found?.name],
+        };
         self.change_policy(
             &domain,
             &PolicyChange {
@@ -203,6 +211,7 @@ impl AdminService {
             trial.rest = (batch.has_more && began.elapsed() >= TRIAL_TIME).then(|| batch.position.to_string());
         }
         trial.findings.sort_by_key(|finding| Reverse(finding.records));
+        trial.warnings = schema.warnings();
         Ok(trial)
     }
 }
@@ -242,6 +251,7 @@ fn shown(schema: &SchemaSource, all: &Definitions) -> PayloadSchema {
         name: schema.name.clone(),
         text: schema.text.clone(),
         message: schema.is_protobuf().then(|| schema.message.clone()),
+        warnings: schema.warnings(),
         topics: users.map(|entry| entry.filter.clone()).collect(),
     }
 }

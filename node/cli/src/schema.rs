@@ -92,6 +92,7 @@ pub(super) fn run(args: SchemaArgs, config: &Config) -> Result<ExitCode, Failure
     match args.command {
         SchemaCommand::Add { name, file } => {
             let schema = client::operate_for_long(config, calls::put_schema(&named(&name), &file.read()?))?;
+            warn(&schema.warnings);
             let usage = match &schema.topics[..] {
                 [] => format!("a policy uses it with `schema = \"{name}\"`"),
                 filters => format!("it holds for {}", filters.join(", ")),
@@ -128,6 +129,7 @@ pub(super) fn run(args: SchemaArgs, config: &Config) -> Result<ExitCode, Failure
                 topics,
             };
             let trial = client::operate_for_long(config, calls::try_schema(&of, &new))?;
+            warn(&trial.warnings);
             print(json!(trial), report(&trial));
             if let Some(rest) = &trial.rest {
                 note(format_args!("the stream has more: go on with --from {rest}"));
@@ -151,6 +153,12 @@ impl FileArgs {
             text,
             message: self.message,
         })
+    }
+}
+
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        note(format_args!("warning: {}", printable(warning)));
     }
 }
 

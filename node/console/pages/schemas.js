@@ -36,6 +36,7 @@ export function schemas({ query: { domain }, signal }) {
       ["Schema", ({ name }) => name],
       ["Kind", ({ message }) => (message ? ["Protobuf ", code(message)] : "JSON Schema")],
       ["Topics", ({ topics }) => (topics.length > 0 ? code(topics.join(" ")) : muted("The policy does not name it"))],
+      ["Warnings", ({ warnings }) => warnings.map((it) => h("p", {}, sentence(it)))],
       ["Actions", actions, "actions"],
     ],
     empty: () => empty("list", "No schemas", "Add a JSON Schema or a .proto file, and name it in the policy."),
@@ -112,8 +113,9 @@ function trial(domain, signal) {
 }
 
 /** @param {Schema<"SchemaTrial">} trial */
-function findings({ records, invalid, findings }) {
+function findings({ records, invalid, findings, warnings }) {
   return [
+    ...warnings.map((it) => notice("warn", "", sentence(it))),
     notice(invalid > 0 ? "warn" : "good", "", `${counted(records, "record")} checked, ${count(invalid)} invalid.`),
     invalid > 0 &&
       table("Reasons", findings, [

@@ -9,10 +9,10 @@ use heronry_node::{
     telemetry::metrics::Recorded,
 };
 use heronry_proto::admin::{
-    ExistingUsers, Health, ImportedUser, ScramHash as WireHash, ScramKeySet, ScramKeys as WireKeys, StatusRequest,
-    UserAddRequest, UserDeleteRequest, UserImportReply, UserImportRequest, UserListRequest, UserPasswdRequest,
-    UserRevokeRequest, UserTokensRequest, admin_client::AdminClient, imported_user, user_add_request,
-    user_passwd_request,
+    ExistingUsers, Health, ImportedUser, OperateRequest, ScramHash as WireHash, ScramKeySet, ScramKeys as WireKeys,
+    StatusRequest, UserAddRequest, UserDeleteRequest, UserImportReply, UserImportRequest, UserListRequest,
+    UserPasswdRequest, UserRevokeRequest, UserTokensRequest, admin_client::AdminClient, imported_user,
+    user_add_request, user_passwd_request,
 };
 use heronry_xmpp::sasl::{Password, ScramHash, ScramKeys};
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -599,4 +599,34 @@ async fn after_stop_the_port_is_closed() {
     assert_eq!(port.get("/healthz", "host: localhost\r\n").await, "HTTP/1.1 200 OK");
     port.admin.stop().await;
     assert!(TcpStream::connect(address).await.is_err());
+}
+
+#[tokio::test]
+async fn the_removal_of_a_schema_can_be_repeated_until_all_shards_have_it() {
+    let port = Port::open().await;
+    let shards = || port.broker.policies.lock().unwrap();
+    shards().resize_with(3, Default::default);
+    let mut client = port.client().await;
+    let mut operate = async |operation: &str, body: &'static str| {
+        let request = OperateRequest {
+            operation: operation.to_owned(),
+            parameters: r#"{"name":"s"}"#.to_owned(),
+            body: body.into(),
+            ..OperateRequest::default()
+        };
+        client
+            .operate(port.request(request))
+            .await?
+            .into_inner()
+            .message()
+            .await
+    };
+    operate("put_schema", r#"{"text":"{}"}"#).await.unwrap();
+    let former = shards()[2].clone();
+    assert!(former.payloads.is_some());
+    operate("remove_schema", "").await.unwrap();
+    shards()[2] = former;
+    operate("remove_schema", "").await.unwrap();
+    assert!(shards().iter().all(|policy| policy.payloads.is_none()));
+    assert_eq!(operate("remove_schema", "").await.unwrap_err().code(), Code::NotFound);
 }

@@ -8,10 +8,14 @@ use std::{
     },
 };
 
-use heronry_broker::shard::{Existing, HeldToken, Imported, ImportedAccount, Listed};
+use heronry_broker::policy::PolicyRow;
+use heronry_broker::shard::{
+    Administer, Administered, Existing, HeldToken, Imported, ImportedAccount, Listed, ShardMap,
+};
 use heronry_node::admin::{
     BackupRows, BanChange, Broker, BrokerError, BrokerStatus, Cursor, Network, UserFilter, UserPage,
 };
+use heronry_node_control::Target;
 use heronry_proto::admin::{
     BackupReply, ClusterDrainReply, ClusterEvictReply, ClusterInitReply, ClusterStatusReply, ClusterUpgradeReply,
     RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase, RestoreRowsRequest,
@@ -28,6 +32,8 @@ pub(crate) struct FakeBroker {
     pub(crate) unavailable: AtomicU32,
     /// Batches of imports that it took.
     pub(crate) batches: AtomicU32,
+    /// The policy in each shard, if it has shards.
+    pub(crate) policies: Mutex<Vec<PolicyRow>>,
 }
 
 impl Broker for FakeBroker {
@@ -39,6 +45,38 @@ impl Broker for FakeBroker {
     }
 
     fn measure(&self) {}
+
+    fn shard_map(&self) -> Result<ShardMap, BrokerError> {
+        match self.policies.lock().unwrap().len() {
+            0 => Err(BrokerError::Refused("this broker cannot do that".to_owned())),
+            shards => Ok(ShardMap::even(shards as u16)),
+        }
+    }
+
+    async fn ask_shard(
+        &self,
+        shard: impl Into<Target> + Send,
+        request: Administer,
+    ) -> Result<Administered, BrokerError> {
+        let shard = shard.into().shard(&self.shard_map()?)?;
+        let Administer::Policy(request) = request else {
+            return Err(BrokerError::Refused("its shards have only policies".to_owned()));
+        };
+        let held = &mut self.policies.lock().unwrap()[usize::from(shard.0)];
+        if let Some(new) = request.policy {
+            let version = if new.version == 0 {
+                held.version + 1
+            } else {
+                new.version
+            };
+            *held = PolicyRow { version, ..new };
+        }
+        Ok(Administered::Policy {
+            version: held.version,
+            text: held.text.clone(),
+            payloads: held.payloads.clone().unwrap_or_default(),
+        })
+    }
 
     async fn status(&self) -> BrokerStatus {
         BrokerStatus {

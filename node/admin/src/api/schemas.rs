@@ -19,7 +19,7 @@ declare! {
         .body_bytes_max(BODY_BYTES_MAX);
     "DELETE /schemas/{name}" remove_schema(which: Parameters<SchemaName>),
         Administrator in domain, "Remove a schema"
-        .details("409 while the policy names it.");
+        .details("409 while the policy names it. After status 503 the request is to be repeated.");
     "POST /schema-trials" try_schema(of: Parameters<OfDomain>, new: Json<NewSchemaTrial>) -> Json<SchemaTrial>,
         Operator in domain, "Try a schema on the records of a stream"
         .details("Nothing is changed. A trial ends after 20 seconds.")

@@ -89,6 +89,10 @@ fn declared(text: &str, config: &Config) -> Result<Declared, Problem> {
         if let Some(value) = table.get("policy") {
             domain.policy = Some(policy(text, value, &domain.name, config, &mut declared.warnings)?);
         }
+        for schema in &domain.schemas {
+            let named = |doubt| format!("schema {} of {}, {doubt}", schema.name, domain.name);
+            declared.warnings.extend(schema.warnings().into_iter().map(named));
+        }
         declared.streams.push(DeclaredStreams::read(table, &domain.name)?);
         declared.domains.push(domain);
     }

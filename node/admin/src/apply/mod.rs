@@ -206,6 +206,8 @@ impl AdminService {
             held.schemas.insert(domain.name.clone(), policy.payloads.schemas);
             if !policy.text.is_empty() {
                 held.policies.insert(domain.name.clone(), policy.text);
+            } else if prune && policy.version > 0 && self.may_be_behind(&domain.name).await? {
+                held.unfinished.insert(domain.name.clone());
             }
         }
         Ok(held)

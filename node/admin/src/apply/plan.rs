@@ -28,6 +28,8 @@ pub(super) struct Held {
     pub(super) domains: Vec<DomainRow>,
     /// The texts of the policies that the file concerns, by domain.
     pub(super) policies: HashMap<String, String>,
+    /// The domains without such a text in which a shard may still have a removed schema.
+    pub(super) unfinished: BTreeSet<String>,
     /// The schemas of these domains.
     pub(super) schemas: HashMap<String, Vec<SchemaSource>>,
 }
@@ -75,7 +77,11 @@ impl Plan {
                 held.policies.get(&domain.name).map(String::as_str),
                 prune,
             );
-            if change.text.is_some() || !domain.schemas.is_empty() || !change.removed.is_empty() {
+            if change.text.is_some()
+                || !domain.schemas.is_empty()
+                || !change.removed.is_empty()
+                || held.unfinished.contains(&domain.name)
+            {
                 plan.policies.push(PolicyStep {
                     domain: domain.name.clone(),
                     change,
@@ -243,6 +249,7 @@ mod tests {
         };
         let held = Held {
             schemas: HashMap::new(),
+            unfinished: BTreeSet::new(),
             domains: vec![
                 row("acme.example", DomainState::Added),
                 row("localhost", DomainState::NotAdded),

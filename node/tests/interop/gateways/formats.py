@@ -81,6 +81,16 @@ def check_a_schema_is_tried_and_then_refuses_in_every_protocol(bench: Bench) -> 
     assert node.metric('heronry_pubsub_payloads_invalid_total{outcome="refused"}') == 5
 
 
+def check_a_misspelt_keyword_is_named(bench: Bench) -> None:
+    node, _ = recording(bench)
+    text = '{"maximun": 3, "unit": "bar"}'
+    schema = saved(bench, "state.json", text)
+    file = saved(bench, "all.toml", f"[[domain]]\nname = 'localhost'\n[[domain.schema]]\nname = 'b'\ntext = '{text}'")
+    for command in (["schema", "add", "a", schema], ["schema", "try", schema, "--stream", "all"], ["apply", file]):
+        ended = node.attempt(*command)
+        assert ended.returncode == 0 and "did you mean `maximum`?" in ended.stderr and "`unit`" not in ended.stderr, ended
+
+
 def check_a_file_declares_a_message_of_protobuf(bench: Bench) -> None:
     node, _ = recording(bench)
     file = saved(bench, "all.toml", DECLARED)
