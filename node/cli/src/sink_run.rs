@@ -223,3 +223,34 @@ impl Shards for Ports {
         Box::pin(async move { Ok(self.relay(relayed, TIMEOUT).await?.refusals) })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use heronry_node_admin::Token;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn reads_that_wait_fill_no_connection() {
+        let (data, silent) = (
+            tempfile::tempdir().unwrap(),
+            std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
+        );
+        Token::of_broker(data.path()).unwrap();
+        let mut config = Config::default();
+        config.storage.data = data.path().into();
+        config.sinks.broker = vec![silent.local_addr().unwrap().to_string()];
+        let ports = Ports::new(&config).unwrap();
+        let under_way = |requests| {
+            let mut reads =
+                Vec::from_iter((0..requests).map(|_| Box::pin(ports.relay(SinkRelayRequest::default(), TIMEOUT))));
+            assert!(reads.iter_mut().all(|read| read.now_or_never().is_none()));
+            Vec::from_iter(ports.current().1.iter().map(|client| Arc::strong_count(client) - 1))
+        };
+        assert_eq!(under_way(16), [16]);
+        assert_eq!(under_way(4 * 16), [30, 30, 4]);
+        assert_eq!(under_way(3), [1, 1, 1]);
+        assert_eq!(under_way(1000).len(), CONNECTIONS_MAX);
+    }
+}

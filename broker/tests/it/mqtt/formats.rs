@@ -1,11 +1,14 @@
 //! Formats and schemas of topics: every way of publishing is checked once, also after a failover, a split and a restore.
 
 use super::rules::{answer, apply_row, insist};
+use super::rules_in_xmpp::element;
 use super::*;
+use heronry_broker::browse::{self, Bridged, Browse, Browsing};
 use heronry_broker::devices::{Cause, IncidentKind};
 use heronry_broker::levels;
+use heronry_broker::link::mqtt::Message;
 use heronry_broker::policy::{PolicyRequest, PolicyRow, TopicsRow};
-use heronry_broker::shard::{Administer, Administered};
+use heronry_broker::shard::{Administer, Administered, Inspect};
 use heronry_broker::testkit::Fault;
 use heronry_mqtt::Version;
 use heronry_payload::{Definitions, SchemaSource, TopicFormat};
@@ -168,6 +171,77 @@ fn an_xmpp_client_is_told_the_field_and_a_batch_is_refused_as_a_whole() {
     world.pubsub("bob", "set", &format!("<publish node='t'>{good}</publish>"));
     assert_eq!(world.got(backend), [format!("t {GOOD}")]);
     assert_eq!(incidents(&mut world).len(), 2);
+}
+
+#[test]
+fn a_bridge_is_told_of_a_refused_payload_and_goes_on() {
+    for refuses in [true, false] {
+        let ((mut world, backend), topic) = (checking(refuses), "pubsub.example.org/t");
+        let publishes = [BAD, GOOD].map(|payload| browse::Publish {
+            topic: topic.into(),
+            message: Message {
+                topic: "t".into(),
+                payload: payload.into(),
+                qos: 1,
+                ..Message::default()
+            },
+        });
+        let what = Some(Browse::Bridged(Bridged {
+            sink: "site".into(),
+            publishes: publishes.into(),
+        }));
+        let shard = world.shard_config().shard_of(topic).0.into();
+        let answer = insist(
+            &mut world,
+            shard,
+            &Administer::Inspect(Inspect::Browse(Browsing { what })),
+        );
+        let Administered::Findings(found) = answer else {
+            panic!("{answer:?}")
+        };
+        let outcomes = found.browsed.unwrap().outcomes;
+        assert_eq!(
+            (outcomes[0].contains(REASON), &*outcomes[1]),
+            (refuses, ""),
+            "{outcomes:?}"
+        );
+        assert_eq!(
+            world.got(backend),
+            [BAD, GOOD].map(|it| format!("t {it}"))[usize::from(refuses)..]
+        );
+    }
+}
+
+#[test]
+fn a_chained_node_checks_what_it_repeats() {
+    for refuses in [true, false] {
+        let conversation = Conversation::read("ann/desk connects\npubsub.example.net/1 connects\n").unwrap();
+        let mut world = World::stage(Topology::Apart, 1, &conversation);
+        conversation::play(&conversation, &mut world).unwrap();
+        apply_row(&mut world, policy("t", "json", refuses));
+        world.pubsub("ann", "set", "<create node='t'/>");
+        let backend = world.subscriber("ann/c", "t", 1);
+        let chain = "<iq type='set' id='x' to='pubsub.example.org'>\
+            <command xmlns='http://jabber.org/protocol/commands' node='http://jabber.org/protocol/pubsub#chaining'>\
+            <x xmlns='jabber:x:data' type='submit'><field var='local-node'><value>t</value></field>\
+            <field var='remote-service'><value>pubsub.example.net</value></field>\
+            <field var='remote-node'><value>r</value></field></x></command></iq>";
+        world.say(&FullJid::parse("ann@example.org/desk").unwrap(), &element(chain));
+        world.calm();
+        for (id, json) in [BAD, GOOD].iter().enumerate() {
+            let event = format!(
+                "<message to='pubsub.example.org/t'><event xmlns='http://jabber.org/protocol/pubsub#event'>\
+                 <items node='r'><item id='{id}'><json xmlns='urn:xmpp:json:0'>{json}</json></item></items>\
+                 </event></message>"
+            );
+            world.say(&FullJid::parse("pubsub.example.net/1").unwrap(), &element(&event));
+            world.calm();
+        }
+        assert_eq!(
+            world.got(backend),
+            [BAD, GOOD].map(|it| format!("t {it}"))[usize::from(refuses)..]
+        );
+    }
 }
 
 #[test]

@@ -17,6 +17,7 @@ use heronry_loadtest::history::What;
 use heronry_mqtt::{
     Ack, Connect, Outcome, Packet, Property, Publish, QoS, Subscribe, SubscriptionOptions, Will, relay,
 };
+use heronry_payload::Definitions;
 use heronry_xmpp::jid::BareJid;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -67,10 +68,10 @@ struct BackEnd {
 }
 
 impl BackEnds {
-    /// Makes the stream and the accounts, and waits until all have subscribed.
-    pub(super) fn start(world: &mut World) -> Self {
+    /// Makes the stream, the accounts and a policy with these formats, and waits until all have subscribed.
+    pub(super) fn start(world: &mut World, payloads: Option<Definitions>) -> Self {
         let is_unique = world.has("a stream without repeats", 2);
-        prepare(world, is_unique);
+        prepare(world, is_unique, payloads);
         let names = Vec::from_iter((0..4).map(|number| format!("worker{number}")));
         let address = |name: &String| BareJid::new(Some(name), "localhost").expect("an address");
         world.add_accounts(names.iter().map(address).collect());
@@ -137,7 +138,7 @@ impl BackEnds {
 }
 
 /// The stream with its consumer, and the settings of its topics.
-fn prepare(world: &mut World, is_unique: bool) {
+fn prepare(world: &mut World, is_unique: bool, payloads: Option<Definitions>) {
     let stream = Stream {
         name: "plant".to_owned(),
         topics: vec!["plant/#".to_owned()],
@@ -163,14 +164,16 @@ fn prepare(world: &mut World, is_unique: bool) {
         );
         world.administer(0, Administer::Streams(Box::new(streams::Request { domain, what })));
     }
-    if world.has("keep = 0", 2) {
-        let topics = Vec::from(["plant/#", "event/#"].map(|filter| TopicsRow {
+    let keep = world.has("keep = 0", 2).then_some(0);
+    if keep.is_some() || payloads.is_some() {
+        let topics = Vec::from(["plant/#", "event/#", "spBv1.0/#"].map(|filter| TopicsRow {
             filter: filter.to_owned(),
-            keep: Some(0),
+            keep,
             expire_after_seconds: None,
         }));
         let policy = Some(PolicyRow {
             version: 1,
+            payloads,
             topics,
             ..PolicyRow::default()
         });
@@ -179,7 +182,7 @@ fn prepare(world: &mut World, is_unique: bool) {
             policy,
             ..PolicyRequest::default()
         };
-        (0..SHARDS).for_each(|shard| world.administer(shard, Administer::Policy(request.clone())));
+        (0..SHARDS).for_each(|shard| _ = world.administer(shard, Administer::Policy(request.clone())));
     }
 }
 

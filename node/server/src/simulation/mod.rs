@@ -21,6 +21,7 @@
 //! | `roamer.rs` | an MQTT client that comes back, and writes down what it sees |
 //! | `back_end.rs` | members of a shared subscription and of a queue, with wills |
 //! | `shadow.rs` | a thing that reports to its shadow |
+//! | `sparkplug.rs` | an edge node of Sparkplug, whose topics have a format and a schema |
 //! | `plant.rs` | a world for stories, with clients that keep their connections |
 //! | `splits.rs` | stories of splits |
 //! | `cuts.rs` | stories of single links that are cut for long |
@@ -38,6 +39,7 @@ mod net;
 mod plant;
 mod roamer;
 mod shadow;
+mod sparkplug;
 mod splits;
 mod weather;
 mod world;

@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use heronry_broker::{link::ShardId, shard::Administer};
+use heronry_broker::{
+    link::ShardId,
+    shard::{Administer, Administered},
+};
 use heronry_cluster::{
     Leadership, Store as _,
     map::{Command, METADATA, SplitCommand},
@@ -28,6 +31,7 @@ use super::{
     net::{HostId, Network, Plug, address},
     roamer,
     shadow::Shadow,
+    sparkplug::{self, EdgeNode},
     weather::{Trouble, Weather},
 };
 
@@ -150,7 +154,9 @@ impl World {
         self.found();
         self.until("every shard has three replicas", |world| world.is_replicated());
         self.people();
-        let back_ends = BackEnds::start(self);
+        let has_formats = self.has("formats and births", 2);
+        let back_ends = BackEnds::start(self, has_formats.then(sparkplug::formats));
+        let edge_node = has_formats.then(|| EdgeNode::start(self));
         let shadow = Shadow::start(self);
         roamer::start(self);
         let mut weather = Weather::new(self.now, &mut self.random);
@@ -171,6 +177,9 @@ impl World {
         let known = shadow.seen().known;
         self.until("the shadow takes an update", |_| shadow.seen().known > known);
         assert_eq!(shadow.seen().faults, [""; 0]);
+        if let Some(edge_node) = edge_node {
+            edge_node.judge(self);
+        }
         self.end()
     }
 
@@ -188,8 +197,14 @@ impl World {
     }
 
     /// Has a shard carry out an operator's request.
-    pub(super) fn administer(&mut self, shard: u16, request: Administer) {
-        let (node, runtime) = self.hosts[&1].node().zip(self.hosts[&1].runtime()).expect("a process");
+    pub(super) fn administer(&mut self, shard: u16, request: Administer) -> Administered {
+        let mut open = self
+            .hosts
+            .values()
+            .filter(|host| host.stopped.is_none() && host.is_open());
+        let (node, runtime) = open
+            .find_map(|host| host.node().zip(host.runtime()))
+            .expect("a process");
         let asking = runtime.spawn(async move {
             let broker = node.broker();
             patiently(|| broker.ask_shard(ShardId(shard), request.clone())).await
@@ -198,7 +213,7 @@ impl World {
         futures::FutureExt::now_or_never(asking)
             .expect("it has ended")
             .expect("a task")
-            .expect("an answer");
+            .expect("an answer")
     }
 
     /// Switches all machines on, and waits until devices can log in at each.
