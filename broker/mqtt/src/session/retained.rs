@@ -22,7 +22,7 @@ use heronry_broker_engine::link::mqtt::peer::{
 };
 use heronry_broker_engine::link::mqtt::{Message, Notice, Options, RETAINED_PAGES as PAGES};
 use heronry_broker_engine::tables::mqtt::QueueRow;
-use heronry_broker_engine::topic_index::unqualified;
+use heronry_broker_engine::topic_index::{is_wild, unqualified};
 
 /// A page with a large value counts once more for so many bytes.
 const LARGE_PAGE_BYTES: usize = 160 << 10;
@@ -145,6 +145,35 @@ impl Retrieval {
 }
 
 impl MqttService<'_> {
+    /// The filter whose leases cover a client's qualified one, if that has a wildcard: its pattern, or itself.
+    pub(super) fn leased_filter(&self, name: &str, filter: &str) -> Option<String> {
+        let pattern = self.pattern_of(filter, name);
+        let leased = pattern.as_deref().and_then(|it| it.split('\0').next());
+        is_wild(filter).then(|| leased.unwrap_or(filter).to_owned())
+    }
+
+    /// The shards whose leases say that they have no value for a client's qualified filter.
+    fn shards_without_values(&mut self, name: &str, filter: &str, io: &Io<'_>) -> BTreeSet<ShardId> {
+        let leased = self.leased_filter(name, filter);
+        leased.map(|it| self.topics().vacant_in(&it, io)).unwrap_or_default()
+    }
+
+    /// Whether all shards do.
+    pub(super) fn has_no_values(&mut self, name: &str, filter: &str, io: &Io<'_>) -> bool {
+        self.shards_without_values(name, filter, io).len() == usize::from(self.engine.config().map.shards())
+    }
+
+    /// Leaves out the pages of a filter that would be empty. Its routes are in place.
+    pub(super) fn skip_empty_pages(&mut self, name: &str, filter: &str, io: &Io<'_>) {
+        let vacant = self.shards_without_values(name, filter, io);
+        let client = self.mqtt.sessions.clients.get_mut(name).filter(|_| !vacant.is_empty());
+        if let Some(retrieval) = client.and_then(|client| client.retrieval.as_mut()) {
+            retrieval
+                .pages
+                .retain(|(shard, read)| !(read.filter == filter && vacant.contains(shard)));
+        }
+    }
+
     pub(super) fn request_retained(&mut self, name: &str, filter: &str, options: Options) {
         if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
             && let Ok(scope) = Scope::of(self.engine.config(), name, filter)

@@ -45,7 +45,8 @@ pub fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message
             mqtt.sequencer.needs_no_row(client) && !mqtt.sequencer.asks_birth(engine.config(), client, message.call)
         }),
         Some(PeerBody::Deliver(_) | PeerBody::Probe(_) | PeerBody::Echo(_)) => true,
-        Some(PeerBody::Renew(_) | PeerBody::Renewed(_) | PeerBody::Recall(_)) => true,
+        Some(PeerBody::Renew(renewal)) => renewal.vacant_filter.is_none(),
+        Some(PeerBody::Renewed(_) | PeerBody::Recall(_)) => true,
         _ => false,
     }
 }

@@ -334,7 +334,7 @@ impl MqttService<'_> {
         }
     }
 
-    fn pattern_of(&self, filter: &str, name: &str) -> Option<String> {
+    pub(super) fn pattern_of(&self, filter: &str, name: &str) -> Option<String> {
         pattern_of(filter, name, self.engine.id(), &self.engine.config().map)
     }
 

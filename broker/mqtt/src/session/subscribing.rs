@@ -49,6 +49,10 @@ pub(super) struct Granted {
 }
 
 impl Granted {
+    fn qualified(&self) -> &str {
+        self.key.split('\0').next().unwrap_or_default()
+    }
+
     /// Whether it is to get the current counters below `$SYS`.
     pub(super) fn awaits_counters(&self) -> bool {
         self.row.awaits_retained && is_system(&self.filter)
@@ -183,9 +187,21 @@ impl MqttService<'_> {
                 .opening
                 .insert(index_key(&scope.filter, name).into(), io.elapsed);
         }
+        if awaits_retained && let Some(leased) = self.leased_filter(name, &scope.filter) {
+            self.topics().want_vacancies(&leased, io);
+        }
         // A client that returns has often no retained value to get, so its row says so only when one is found.
         let unchanged = former.filter(|former| former.options == options && awaits_retained);
-        self.set_subscription(name, filter, unchanged.or(Some(row)), io);
+        // So does a row for which no shard has one, if a repeat of the request would fetch them too.
+        let is_vacant = unchanged.is_none()
+            && awaits_retained
+            && options.retain_handling == 0
+            && self.has_no_values(name, &scope.filter, io);
+        let changed = SubscriptionRow {
+            awaits_retained: awaits_retained && !is_vacant,
+            ..row
+        };
+        self.set_subscription(name, filter, unchanged.or(Some(changed)), io);
         Ok((scope, row))
     }
 
@@ -210,14 +226,15 @@ impl MqttService<'_> {
         query: Option<&PeerBody>,
         io: &mut Io<'_>,
     ) -> usize {
-        for to in scope.shards() {
-            self.call_topic_after_routes(Call::new(to, query.cloned(), frame_ref.clone(), part as u32), io);
-        }
         let relay = self.relay_for(&frame_ref.client, unqualified(&scope.filter));
-        if let Some(to) = relay {
-            self.call_topic_after_routes(Call::new(to, None, frame_ref.clone(), part as u32), io);
+        let mut steps = 0;
+        for (to, query) in scope.shards().map(|to| (to, query)).chain(relay.map(|to| (to, None))) {
+            if query.is_some() || !self.engine.has_done(to, self.engine.last_durable(to, io)) {
+                self.call_topic_after_routes(Call::new(to, query.cloned(), frame_ref.clone(), part as u32), io);
+                steps += 1;
+            }
         }
-        scope.shards.len() + usize::from(relay.is_some())
+        steps
     }
 
     /// The routes of a SUBSCRIBE are in place. Subscriptions that topics have refused are removed, and the others get
@@ -229,14 +246,15 @@ impl MqttService<'_> {
         let may_wait = client.state == State::Connected
             && !client.retrieval.as_deref().is_some_and(Retrieval::has_begun)
             && self.mqtt.sequencer.running(name) < POSTPONED_MAX;
+        let frame_ref = client.frame_ref(name, frame);
         let awaiting = done.granted.iter().filter(|it| it.row.awaits_retained && !may_wait);
-        let batches = self.note_awaiting(name, awaiting.map(|it| &*it.filter), true, io);
+        let awaiting = Vec::from_iter(awaiting.filter(|it| !self.has_no_values(name, it.qualified(), io)));
+        let batches = self.note_awaiting(name, awaiting.iter().map(|it| &*it.filter), true, io);
         if !batches.is_empty() {
-            let frame_ref = client.frame_ref(name, frame);
             self.mqtt.sequencer.postpone(name, frame, done);
             return self.finish_batches(batches, Some(Task::Step(frame_ref, Reason::SUCCESS)), io);
         }
-        for Granted { part, filter, row, .. } in &done.granted {
+        for granted @ Granted { part, filter, row, .. } in &done.granted {
             if let Some(reason) = done.reasons.get(*part).filter(|reason| Reason(**reason).is_error()) {
                 io.count_refusal(RefusalReason::MqttSubscribe);
                 if self.queue_in(name, filter).is_none() {
@@ -245,6 +263,7 @@ impl MqttService<'_> {
                 self.set_subscription(name, filter, None, io);
             } else if row.awaits_retained {
                 self.request_retained(name, filter, row.options);
+                self.skip_empty_pages(name, granted.qualified(), io);
             }
         }
         let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {

@@ -151,7 +151,7 @@ impl Service for PubsubService<'_> {
                 _ if is_pubsub(key) => self.restore_pubsub(transaction, &mut nodes, key, value, io)?,
                 Some(Table::MqttRetained) => {
                     self.end_restored_state(transaction, key, value, io);
-                    self.restore_retained(transaction, key, value)
+                    self.restore_retained(transaction, key, value, io)
                 }
                 Some(Table::PubsubRooted) => self.restore_rooted(transaction, key, value),
                 Some(Table::PubsubLeftover) => {

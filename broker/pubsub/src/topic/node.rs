@@ -418,9 +418,7 @@ impl PubsubService<'_> {
             watches.published(address.entity(), || publication.clone());
         }
         if outcome.has_retained {
-            self.pubsub.topics.retained_indexes.add(address.entity());
-            // Later messages need a later stamp.
-            self.recall_lease(address.entity(), io);
+            self.note_retained(address.entity(), io);
         }
         if outcome.changes_access && !address.is_of_account() {
             self.forget_rights(address.entity(), io);

@@ -109,7 +109,7 @@ impl PubsubService<'_> {
     }
 
     /// Fills a page by `add`, which returns the bytes of a value. Returns where the next page begins.
-    fn search_retained(
+    pub(super) fn search_retained(
         &self,
         read: &Read,
         io: &Io<'_>,
@@ -207,9 +207,15 @@ impl PubsubService<'_> {
     }
 
     /// Restores a retained value to the shard that has its topic now.
-    pub(crate) fn restore_retained(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
+    pub(crate) fn restore_retained(
+        &mut self,
+        transaction: &mut Transaction,
+        key: &Key,
+        value: &Value,
+        io: &mut Io<'_>,
+    ) -> Option<()> {
         let topic = topic_of_retained(key)?;
-        self.pubsub.topics.retained_indexes.add(topic);
+        self.note_retained(topic, io);
         transaction.put_bytes(retained_key(self.engine.own_slot(), topic), value.clone());
         Some(())
     }

@@ -298,3 +298,86 @@ fn a_topic_is_asked_below_the_feature_level_and_beyond_the_memory_for_leases() {
         assert_eq!(lent.world.got(reader), lent.line("x"));
     }
 }
+
+impl Lent {
+    /// Ann's clients subscribe below her name until her shard has the leases of that pattern. The topic is one below it.
+    fn borrow_pattern(&mut self, subscriptions: usize) {
+        self.topic = self.command_topic();
+        for number in 0..subscriptions {
+            self.world.subscriber(&format!("ann/{number}"), "cmd/ann/in/#", 0);
+            self.pass_quarters(1);
+        }
+    }
+
+    fn command_topic(&self) -> String {
+        let shard_of = |topic: &str| self.world.shard_config().shard_of(&format!("pubsub.example.org/{topic}"));
+        let mut topics = (0..99).map(|number| format!("cmd/ann/in/{number}"));
+        topics.find(|it| usize::from(shard_of(it).0) == self.lender).unwrap()
+    }
+
+    fn value(&self, payload: &str) -> Publish {
+        Publish { retain: true, ..message(&self.topic, payload, 1) }
+    }
+
+    fn ann_subscribes(&mut self, id: &str) -> usize {
+        let client = self.world.client(&format!("ann/{id}"));
+        self.world.clients[client].answers.clear();
+        self.world.send_subscribe(client, "cmd/ann/in/#", options(1), &[]);
+        client
+    }
+}
+
+#[test]
+fn a_subscription_does_not_ask_a_shard_without_values_until_the_lease_runs_out() {
+    let mut lent = Lent::new(1, false);
+    lent.borrow_pattern(3);
+    lent.world.stall(Stall::Shard(lent.lender));
+    let early = lent.ann_subscribes("early");
+    lent.world.drain();
+    assert!(lent.is_answered(early));
+    lent.pass_quarters(12);
+    let late = lent.ann_subscribes("late");
+    lent.world.drain();
+    assert!(!lent.is_answered(late));
+}
+
+#[test]
+fn a_value_behind_many_others_is_found_before_a_lease_is_granted() {
+    let mut lent = Lent::new(1, false);
+    let others = (0..600).map(|number| format!("cmd/{number}/status"));
+    for topic in others.chain([lent.command_topic()]) {
+        lent.topic = topic;
+        lent.world.publish(lent.publisher, lent.value("old"));
+    }
+    lent.borrow_pattern(1);
+    for number in 0..4 {
+        let client = lent.ann_subscribes(&format!("late{number}"));
+        lent.pass_quarters(1);
+        assert_eq!(lent.world.got(client).len(), 1);
+    }
+}
+
+#[test]
+fn a_subscription_under_the_lease_of_its_pattern_misses_no_value_in_any_order_of_events() {
+    for seed in 0..120 {
+        let (mut lent, mut draw) = (Lent::new(seed, seed % 2 == 0), Seed::new(seed));
+        lent.borrow_pattern(3);
+        let (publisher, during) = (lent.world.client(&format!("{}/p", lent.reader)), lent.world.client("ann/during"));
+        let replaced_at = draw.below(6);
+        for round in 0..3 {
+            if round == replaced_at {
+                lent.replace_lender();
+            }
+            match (round + seed as usize) % 3 {
+                0 => lent.world.send_publish(publisher, lent.value("new")),
+                1 => lent.world.send_subscribe(during, "cmd/ann/in/#", options(1), &[]),
+                _ => {}
+            }
+            take_steps(&mut lent.world, &mut draw, 12);
+        }
+        let after = lent.ann_subscribes("after");
+        lent.pass_quarters(1);
+        assert_ne!(lent.world.got(during), NOTHING, "seed {seed}");
+        assert_eq!(lent.world.got(after).len(), 1, "seed {seed}");
+    }
+}

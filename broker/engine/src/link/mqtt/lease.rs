@@ -51,7 +51,7 @@ pub struct Terms {
 }
 
 /// A request to renew all leases between two shards, or its answer.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Renewal {
     /// When their holder has asked, in microseconds of its monotonic clock; 0 in an answer that it has not asked for.
     #[prost(uint64, tag = "1")]
@@ -59,12 +59,16 @@ pub struct Renewal {
     /// An operator watches topics of the lending shard, so that wants a copy of each message.
     #[prost(bool, tag = "2")]
     pub is_watched: bool,
+    /// A qualified filter with a wildcard. A request wants the lease that no retained value of the lending shard matches it, and an
+    /// answer grants that. Older programs leave it out of their answer.
+    #[prost(string, optional, tag = "3")]
+    pub vacant_filter: Option<String>,
 }
 
 /// Ends leases. It is answered unless its call is 0.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Recall {
-    /// A qualified topic; `None` for all of the sending shard.
+    /// A qualified topic or filter; `None` for all of the sending shard.
     #[prost(string, optional, tag = "1")]
     pub topic: Option<String>,
 }

@@ -103,8 +103,11 @@ impl MqttService<'_> {
         let has_relayed = |it: &Client| it.has_relayed(self.engine, publish, io);
         let is_relayed =
             !publish.message.properties.is_empty() && self.mqtt.sessions.is(&publish.publisher, has_relayed);
-        let needs_room = publish.message.needs_room() && !(publish.repeat || is_relayed);
+        let needs_room = publish.message.needs_room() && !publish.repeat;
         if needs_room && self.engine.meter().is_full(self.engine.config(), &publish.publisher) {
+            if is_relayed {
+                return Ok(Admitted::Before);
+            }
             return Err(refuse(
                 publish,
                 Quota::StoredBytes.refusal(),

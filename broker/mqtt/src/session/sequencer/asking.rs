@@ -59,7 +59,7 @@ impl MqttService<'_> {
 
     /// Takes the answer of a topic.
     pub(super) fn topic_answered(&mut self, frame_ref: &FrameRef, call: u64, mut reply: Reply, io: &mut Io<'_>) {
-        let Some(turns) = self.mqtt.sequencer.frames_of(frame_ref).map(|frames| &mut frames.turns) else {
+        let Some((turns, _)) = self.mqtt.sequencer.turns_of(frame_ref) else {
             return;
         };
         if let Some(turn) = turns.of_call(call) {

@@ -39,7 +39,7 @@ impl Turns {
 impl MqttService<'_> {
     /// Adds the turn of the copy, if this call was about a birth and its topic has accepted it.
     pub(super) fn copy_birth(&mut self, frame_ref: &FrameRef, call: u64, io: &mut Io<'_>) {
-        let Some(turns) = self.mqtt.sequencer.frames_of(frame_ref).map(|frames| &mut frames.turns) else {
+        let Some((turns, calls)) = self.mqtt.sequencer.turns_of(frame_ref) else {
             return;
         };
         let accepted = turns.birth_of(self.engine.config(), call);
@@ -50,7 +50,6 @@ impl MqttService<'_> {
             return io.count_refusal(Quota::StoredBytes.refusal());
         }
         let (publish, since) = (copy_of(&turns.open[at].publish), turns.open[at].since);
-        let calls = &mut self.mqtt.sequencer.calls;
         calls.ask_reserved(self.engine, (call + 1, since), &publish, frame_ref.clone());
         let copy = Turn {
             call: call + 1,

@@ -33,7 +33,7 @@ use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::Disconnect;
 use heronry_broker_engine::link::mqtt::peer::{Publish, Reply};
 use heronry_mqtt::Reason;
-use turns::Turn;
+use turns::{Turn, Turns};
 
 pub(super) use admission::{Target, target_of};
 pub(super) use births::is_birth;
@@ -66,6 +66,12 @@ impl Sequencer {
     fn frames_of(&mut self, frame_ref: &FrameRef) -> Option<&mut Frames> {
         let frames = self.frames.get_mut(&*frame_ref.client);
         frames.filter(|frames| frames.connection == frame_ref.connection)
+    }
+
+    /// The turns of such a connection, and the calls by which they ask.
+    fn turns_of(&mut self, frame_ref: &FrameRef) -> Option<(&mut Turns, &mut calls::Calls)> {
+        let frames = self.frames.get_mut(&*frame_ref.client)?;
+        (frames.connection == frame_ref.connection).then_some((&mut frames.turns, &mut self.calls))
     }
 
     fn add_turn(&mut self, turn: Turn) {

@@ -63,12 +63,7 @@ impl MqttService<'_> {
         replies: &[Arc<Stanza>],
         io: &mut Io<'_>,
     ) {
-        let Some(turns) = self
-            .mqtt
-            .sequencer
-            .frames_of(&frame_ref)
-            .map(|frames| &mut frames.turns)
-        else {
+        let Some((turns, calls)) = self.mqtt.sequencer.turns_of(&frame_ref) else {
             return;
         };
         let Some(turn) = turns.of_call(call) else { return };
@@ -79,7 +74,6 @@ impl MqttService<'_> {
             .filter(|_| ShadowTopic::of(self.engine, written).is_none());
         // Without an answer about a command, the thing's shard still withholds what the thing may not get.
         if condition == Some(Condition::Redirect) || (commanded.is_some() && condition != Some(Condition::Forbidden)) {
-            let calls = &mut self.mqtt.sequencer.calls;
             return calls.ask_reserved(self.engine, (call, turn.since), &turn.publish, frame_ref);
         }
         // No stream records it, and its routing leads nowhere.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use prost::Message as _;
 
+use super::vacancies::Wanted;
 use super::{ENTRY_BYTES, LEASE_TIME, Memory, Room};
 use crate::PubsubService;
 use crate::topic::access::Access;
@@ -18,7 +19,7 @@ use heronry_broker_engine::link::mqtt::peer::{PeerBody, Publish, Routing, accoun
 use heronry_broker_engine::link::{ShardId, Term};
 
 /// Leases that are in use are renewed when so much of their time is left.
-const RENEWAL_AHEAD: Duration = Duration::from_secs(1);
+pub(super) const RENEWAL_AHEAD: Duration = Duration::from_secs(1);
 
 /// So many different terms are remembered, for the next leases to share their memory.
 const RECENT_MAX: usize = 32;
@@ -29,6 +30,7 @@ pub(in crate::topic) struct Borrowing {
     lenders: BTreeMap<ShardId, Lender>,
     memory: Memory,
     recent: VecDeque<(Terms, Arc<Access>)>,
+    pub(super) filters: Wanted,
 }
 
 /// The leases of one leader of a shard.
@@ -65,7 +67,13 @@ impl Borrowing {
         })
     }
 
+    /// Whether the leases of a shard count at that time.
+    pub(super) fn counts(&self, shard: ShardId, at: Duration) -> bool {
+        self.lenders.get(&shard).is_some_and(|lender| at < lender.until)
+    }
+
     fn give_up(&mut self, shard: ShardId) {
+        self.filters.end(shard, None);
         let topics = self.lenders.remove(&shard).map(|lender| lender.topics);
         self.memory.bytes -= topics
             .iter()
@@ -169,9 +177,7 @@ impl PubsubService<'_> {
     pub(crate) fn tick_leases(&mut self, io: &Io<'_>) {
         for (shard, lender) in &mut self.pubsub.topics.borrowing.lenders {
             if lender.until <= io.elapsed + RENEWAL_AHEAD && std::mem::take(&mut lender.is_used) {
-                let (asked_at, is_watched) = (io.elapsed.as_micros() as u64, false);
-                let renew = PeerBody::Renew(Renewal { asked_at, is_watched });
-                self.engine.defer(renew.to(*shard, 0));
+                self.engine.defer(renewal(None, io).to(*shard, 0));
             }
         }
     }
@@ -183,6 +189,9 @@ impl PubsubService<'_> {
             lender.until = lender.until.max(Duration::from_micros(renewal.asked_at) + LEASE_TIME);
         }
         lender.is_watched = renewal.is_watched;
+        if let Some(filter) = renewal.vacant_filter {
+            self.pubsub.topics.borrowing.filters.take(by, &filter);
+        }
     }
 
     /// Takes a [`PeerBody::Recall`].
@@ -192,6 +201,7 @@ impl PubsubService<'_> {
             Some(topic) => {
                 let ended = borrowing.lender(by, self.engine).topics.remove(&**topic);
                 borrowing.memory.bytes -= ended.map_or(0, |it| it.bytes);
+                borrowing.filters.end(by, Some(topic));
             }
             None => borrowing.give_up(by),
         }
@@ -204,4 +214,13 @@ impl PubsubService<'_> {
     pub fn give_up_leases(&mut self, of: ShardId) {
         self.pubsub.topics.borrowing.give_up(of);
     }
+}
+
+/// The request to renew a shard's leases, and to grant that of a filter.
+pub(super) fn renewal(vacant_filter: Option<&str>, io: &Io<'_>) -> PeerBody {
+    PeerBody::Renew(Renewal {
+        asked_at: io.elapsed.as_micros() as u64,
+        is_watched: false,
+        vacant_filter: vacant_filter.map(str::to_owned),
+    })
 }

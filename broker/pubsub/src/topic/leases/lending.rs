@@ -6,6 +6,7 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use prost::Message as _;
 
+use super::vacancies::Searches;
 use super::{ENTRY_BYTES, LEASE_TIME, Memory, Room};
 use crate::PubsubService;
 use crate::topic::access::Access;
@@ -24,13 +25,26 @@ const TERMS_BYTES_MAX: usize = 2 << 10;
 /// The leases that this leader has granted.
 #[derive(Debug, Default)]
 pub(in crate::topic) struct Lending {
-    /// The holders of each topic. They keep a lease that has run out, since a renewal revives it.
+    /// The holders of each topic and filter. They keep a lease that has run out, since a renewal revives it.
     topics: HashMap<Box<str>, Vec<ShardId>>,
     memory: Memory,
     /// When the leases of each holder run out.
     holders: BTreeMap<ShardId, Duration>,
     /// When those of the former leader do; `None` before the term has begun.
     inherited_until: Option<Duration>,
+    pub(super) filters: Searches,
+}
+
+impl Lending {
+    fn add_holder(&mut self, topic: &str, holder: ShardId, io: &mut Io<'_>) {
+        let holders = self.topics.entry(topic.into()).or_default();
+        if !holders.contains(&holder) {
+            self.memory.bytes -= size_of_entry(topic, holders);
+            holders.push(holder);
+            self.memory.bytes += size_of_entry(topic, holders);
+            io.out.push(Output::Count(Event::Lease("granted")));
+        }
+    }
 }
 
 impl PubsubService<'_> {
@@ -63,11 +77,7 @@ impl PubsubService<'_> {
                     return None;
                 }
             }
-            let holders = lending.topics.entry(topic.into()).or_default();
-            lending.memory.bytes -= size_of_entry(topic, holders);
-            holders.push(to);
-            lending.memory.bytes += size_of_entry(topic, holders);
-            io.out.push(Output::Count(Event::Lease("granted")));
+            lending.add_holder(topic, to, io);
         }
         lending.holders.insert(to, io.elapsed + WAIT);
         let is_watched = topics.watches.is_active();
@@ -75,7 +85,11 @@ impl PubsubService<'_> {
     }
 
     /// Takes a [`PeerBody::Renew`].
-    pub fn renew_leases(&mut self, holder: ShardId, renewal: Renewal, io: &Io<'_>) {
+    pub fn renew_leases(&mut self, holder: ShardId, mut renewal: Renewal, io: &mut Io<'_>) {
+        renewal.vacant_filter.take_if(|filter| !self.is_vacant(filter, io));
+        if let Some(filter) = &renewal.vacant_filter {
+            self.pubsub.topics.lending.add_holder(filter, holder, io);
+        }
         let topics = &mut self.pubsub.topics;
         topics.lending.holders.insert(holder, io.elapsed + WAIT);
         let is_watched = topics.watches.is_active();
@@ -85,8 +99,11 @@ impl PubsubService<'_> {
 
     /// Tells all holders that an operator has begun to watch.
     pub(in crate::topic) fn announce_watch(&mut self) {
-        let (asked_at, is_watched) = (0, true);
-        let notice = |holder: &ShardId| PeerBody::Renewed(Renewal { asked_at, is_watched }).to(*holder, 0);
+        let watched = Renewal {
+            is_watched: true,
+            ..Renewal::default()
+        };
+        let notice = |holder: &ShardId| PeerBody::Renewed(watched.clone()).to(*holder, 0);
         let holders = self.pubsub.topics.lending.holders.keys();
         self.engine.defer_all(holders.map(notice));
     }
