@@ -81,6 +81,7 @@ impl Archives for AccountArchives {
         Some(Arc::new(identified(stanza.clone(), account, &id)))
     }
 
+    #[inline]
     fn archives(engine: &Engine, domain: &str, uses: Uses, stanza: &Stanza) -> bool {
         let has_archive = match engine.config().archive_policy(domain).accounts {
             Accounts::OnUse => uses.archive,

@@ -50,9 +50,16 @@ pub fn is_wild(key: &str) -> bool {
         .is_some_and(|(_, levels)| levels.contains(WILDCARDS))
 }
 
+/// As [`str::split_once`] for an ASCII byte, with fewer instructions. A message takes a dozen of these.
+#[inline]
+pub fn split_at_byte(text: &str, byte: u8) -> Option<(&str, &str)> {
+    let at = memchr::memchr(byte, text.as_bytes())?;
+    text.get(..at).zip(text.get(at + 1..))
+}
+
 /// A topic or filter as clients write it.
 pub fn unqualified(name: &str) -> &str {
-    name.split_once('/').unwrap_or_default().1
+    split_at_byte(name, b'/').unwrap_or_default().1
 }
 
 /// Whether a client's topic or filter is of its own account, and names no pubsub node.
@@ -232,8 +239,10 @@ impl<V> Index<V> {
 
     /// Visits the filters that match a topic and may have entries, each with the map that would have them.
     pub(crate) fn visit_filters<'i>(&'i self, topic: &str, mut visit: impl FnMut(&'i BTreeMap<Box<str>, V>, &str)) {
-        visit(&self.exact, topic);
-        let Some((scope, levels)) = topic.split_once('/').filter(|_| !self.wild.is_empty()) else {
+        if !self.exact.is_empty() {
+            visit(&self.exact, topic);
+        }
+        let Some((scope, levels)) = (!self.wild.is_empty()).then(|| split_at_byte(topic, b'/')).flatten() else {
             return;
         };
         let mut path = String::with_capacity(topic.len() + 4);
@@ -255,9 +264,7 @@ impl<V> Index<V> {
                 if is_checked && with_prefix(&self.wild, &path).next().is_none() {
                     continue;
                 }
-                let (next, rest) = rest
-                    .split_once('/')
-                    .map_or((rest, None), |(next, rest)| (next, Some(rest)));
+                let (next, rest) = split_at_byte(rest, b'/').map_or((rest, None), |(next, rest)| (next, Some(rest)));
                 open.push((path.len(), next, depth + 1, rest));
                 open.extend(forks.then_some((path.len(), "+", depth + 1, rest)));
             }

@@ -85,6 +85,7 @@ impl Subdomain {
 
 impl Config {
     /// Whether an address is a service's.
+    #[inline]
     pub fn is_service(&self, to: &Jid) -> bool {
         let domain = to.domain();
         Subdomain::Pubsub.has_at(self, to, domain)

@@ -36,6 +36,7 @@ impl Io<'_> {
     }
 
     /// Puts out a message to an edge, which waits for no commit.
+    #[inline]
     pub(super) fn send_to_edge(&mut self, to: EdgeId, term: Term, message: ToEdge) {
         self.out.push(Output::Edge { to, term, message });
     }

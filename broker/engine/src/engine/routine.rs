@@ -103,6 +103,7 @@ impl Engine {
     }
 
     /// The sessions of an account, each of which may get a carbon copy.
+    #[inline]
     pub(crate) fn sessions_of_account(&self, bare: &str) -> impl Iterator<Item = &Session> {
         self.sessions
             .of_account(bare)

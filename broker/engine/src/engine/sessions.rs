@@ -95,6 +95,7 @@ impl Sessions {
         (number as usize) < self.slab.len()
     }
 
+    #[inline]
     pub fn get(&self, index: SessionIndex) -> Option<&Session> {
         #[cfg(feature = "testkit")]
         if let Some(touched) = &self.touched {

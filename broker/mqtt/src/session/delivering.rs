@@ -18,6 +18,7 @@ use heronry_broker_engine::link::mqtt::{Delivery, Fanout, Message, Notice, Optio
 use heronry_broker_engine::link::{Conn, EdgeId, ShardId, ToEdge};
 use heronry_broker_engine::tables::mqtt::QueueRow;
 use heronry_broker_engine::tables::{Table, shard_key};
+use heronry_broker_engine::topic_index::split_at_byte;
 use heronry_broker_pubsub::topic::credit::DELIVERY_BYTES;
 use heronry_rows::Key;
 
@@ -130,7 +131,7 @@ impl MqttService<'_> {
     /// The clients and options of the subscriptions that match a qualified topic, without shared ones.
     pub(super) fn subscribers<'s>(&'s self, topic: &str) -> impl Iterator<Item = (&'s str, Options)> + use<'s> {
         let matching = self.mqtt.sessions.subscriptions.matching(topic).into_iter();
-        matching.filter_map(|(key, options)| Some((key.split_once('\0')?.1, *options)))
+        matching.filter_map(|(key, options)| Some((split_at_byte(key, 0)?.1, *options)))
     }
 
     /// The clients that get a publication; `None` if they are not [few](Whom::Few). A member of a group may be there
@@ -153,7 +154,7 @@ impl MqttService<'_> {
             Whom::Slice(slice) => subscriptions_in(slice),
         };
         let subscriptions = matching.into_iter().filter_map(|(key, options)| {
-            let client = key.split_once('\0')?.1;
+            let client = split_at_byte(key, 0)?.1;
             let is_left_out = (options.no_local && client == publication.publisher)
                 || (!may_open && sessions.opening.contains_key(key))
                 || (!sessions.consuming.is_empty() && self.is_to_queue(key))

@@ -58,7 +58,7 @@ use heronry_broker_engine::link::mqtt::peer::{Publish, account_of};
 use heronry_broker_engine::link::mqtt::{Notice, Options};
 use heronry_broker_engine::link::{Conn, EdgeId, NodeId, ShardId, ToEdge};
 use heronry_broker_engine::tables::mqtt::SessionRow;
-use heronry_broker_engine::topic_index::{Index, is_private, with_prefix};
+use heronry_broker_engine::topic_index::{Index, is_private, split_at_byte, with_prefix};
 use heronry_broker_pubsub::topic::credit::Credit;
 use heronry_xmpp::jid::BareJid;
 
@@ -315,6 +315,6 @@ fn qualified(config: &Config, client: &str, name: &str) -> Option<String> {
     if is_private(name) {
         return Some([account, "/", name].concat());
     }
-    let (label, (_, domain)) = (&*config.pubsub_label, account.split_once('@')?);
+    let (label, (_, domain)) = (&*config.pubsub_label, split_at_byte(account, b'@')?);
     (!label.is_empty() && config.serves(domain)).then(|| [label, ".", domain, "/", name].concat())
 }

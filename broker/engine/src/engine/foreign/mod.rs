@@ -54,6 +54,7 @@ impl Config {
     }
 
     /// The shard that delivers to an address: that of its domain if it is foreign, else that of its bare JID.
+    #[inline]
     pub fn shard_of_jid(&self, jid: &Jid) -> ShardId {
         match self.is_foreign(jid) {
             true => self.shard_of(jid.domain()),

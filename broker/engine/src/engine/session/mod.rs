@@ -217,6 +217,7 @@ impl Session {
     }
 
     /// Whether less than its credit is under way to it.
+    #[inline]
     pub(crate) fn has_credit(&self, limits: &Limits) -> bool {
         self.outbound.bytes() < self.credit(limits)
     }
