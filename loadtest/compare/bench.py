@@ -472,7 +472,7 @@ def main(options: argparse.Namespace) -> bool:
     host.raise_open_files()
     size = QUICK if options.quick else FULL
     size = replace(size, rounds=options.rounds, overload_rounds=options.rounds) if options.rounds else size
-    size = replace(size, devices=options.devices)
+    size = replace(size, devices=options.devices, records=options.records or size.records)
     rows = bench_cluster.Rows(tuple(options.cores), tuple(options.rates), options.pairs, options.seconds, options.old, dict(options.settings))
     bench = Bench(options, size, options.rabbitmq, rows)
     tables = {name: TABLES[name] for name in options.only if name in TABLES}
@@ -531,5 +531,6 @@ if __name__ == "__main__":
     flags.add_argument("--pairs", type=command.at_least(1), default=usual.pairs, help="its pairs of clients (%(default)s)")
     flags.add_argument("--seconds", type=command.above_zero, default=usual.seconds, help="the length of its measurements (%(default)s)")
     flags.add_argument("--devices", type=command.at_least(1), default=FULL.devices, help="the devices of `failover` (%(default)s)")
+    flags.add_argument("--records", type=command.at_least(1), help=f"the backlog of `streams` ({FULL.records})")
     command.add_settings(flags, "the nodes of the tables of clusters, but for those of --old")
     command.run(main, flags)

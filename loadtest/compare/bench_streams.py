@@ -86,6 +86,7 @@ def table(bench: "Bench") -> str:
         row("… and replayed, as a multiple of that", filled and ratio(replayed["records_per_second"], filled), Target(5, at_least=True)),
         row("… memory at its end over that after a tenth", ratio(memory[-1], memory[0])),
         row("… p99 of live messages over that without it", filled and ratio(backlog["beside"]["p99_us"], backlog["quiet"]["p99_us"]), Target(2)),
+        row("… and less that, ms", filled and (backlog["beside"]["p99_us"] - backlog["quiet"]["p99_us"]) / 1000, Target(2)),
         row(f"into PostgreSQL at full speed for {2 * size.quiet:g} s, records a second", sink.get("readings_per_second")),
         row("… lag at the end, s", sink.get("lag_seconds")),
     ]

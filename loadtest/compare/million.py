@@ -12,8 +12,8 @@ sessions exchanges a message, items are published at every edge, and half of all
 1 % of those have an unconfirmed message, and 10 % are sent one while they are away; each must arrive once and in order.
 
 Nothing is pinned, and cores get a processor before the others. Memory per session is the growth since before the first one, so with
-few sessions it is mostly the store's buffers. Edges have one thread, time-outs are longer than as shipped, and no load is shed
-(SETTINGS in testbed.py).
+few sessions it is mostly the store's buffers. Edges have one thread and no load is shed (SHARED_MACHINE in testbed.py).
+Time-outs are as shipped, and longer with --cut.
 
 The run stops at --memory-gib, when the machine has 512 MiB left, or at Ctrl-C, and then keeps the nodes' logs. It leaves no process
 and no data, and changes no kernel setting: one that is too low is named before the first login.
@@ -52,7 +52,8 @@ def measure(options: argparse.Namespace) -> Result:
     cores, edges = options.cores or (1 if options.cut else 3), math.ceil(options.sessions / options.per_edge)
     if cores < 3 and not (options.cut or options.idle_only):
         raise RuntimeError("it takes three cores to survive the death of one")
-    testbed = Testbed(options.bin, cores, edges, host.MemoryGuard(options.memory_gib * host.GIB), options.out / "logs", options.shards, options.settings)
+    testbed = Testbed(options.bin, cores, edges, host.MemoryGuard(options.memory_gib * host.GIB), options.out / "logs", options.shards, options.settings,
+                      is_patient=options.cut)
     run: million_cut.Run | million_fleet.Run
     if options.cut:
         run = million_cut.Run(options, testbed, million_cut.Result(options.sessions, edges, options.tls, command.this_machine(), cores))

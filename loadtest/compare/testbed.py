@@ -18,16 +18,20 @@ import runs
 from cluster import SHARDS, Cluster, Node, say
 from command import PASSWORD, number
 
-# Many nodes share few processors here: an edge gets one thread, and a node that waits for its turn is not taken for dead.
-SETTINGS = {
-    "edge.threads": 1, "limits.link.keep_alive_interval": "60s", "limits.link.keep_alive_timeout": "120s",
+# Many nodes share few processors here: a node that waits for its turn is not taken for dead.
+LONG_TIMEOUTS = {
+    "limits.link.keep_alive_interval": "60s", "limits.link.keep_alive_timeout": "120s",
     "limits.link.handshake_timeout": "30s", "limits.link.clock_skew_max": "30s", "limits.group.stall_after": "30s",
     "limits.shard.attach_timeout": "20s", "limits.edge.orphan_timeout": "5m", "limits.shard.forward_timeout": "2m",
     # A slow machine reports a long time instead of sessions that have expired.
     "limits.shard.resume_timeout_max": "45m",
+}
+SHARED_MACHINE = {
+    "edge.threads": 1,
     # The generators saturate the machine on purpose, and wait for each answer: nothing is to be shed.
     "limits.shard.commit_delay_target": "0s", "limits.group.in_flight_bytes_max": "16MiB", "limits.storage.queue_bytes_max": "256MiB",
 }
+SETTINGS = SHARED_MACHINE | LONG_TIMEOUTS
 # With SCHED_BATCH a thread that wakes does not preempt the one that woke it, so the processes hand each other larger batches.
 # Each process ends with this one, even at SIGKILL.
 LAUNCHER = ["chrt", "--batch", "0", "setpriv", "--pdeathsig", "KILL"]
@@ -122,12 +126,12 @@ class Testbed:
     """A context manager: at its end no process and no data are left. After an error the nodes' logs are kept in `logs`."""
 
     def __init__(self, programs: Path, cores: int, edges: int, guard: host.MemoryGuard, logs: Path, shards: int = SHARDS,
-                 settings: Sequence[tuple[str, str]] = ()) -> None:
+                 settings: Sequence[tuple[str, str]] = (), is_patient: bool = True) -> None:
         if cores + edges > NODES_MAX:
             raise RuntimeError(f"{edges} edges are too many: use fewer sessions, or raise the limit of open files (ulimit -Hn)")
         self.programs, self.guard, self.logs = programs, guard, logs
         self.cluster = Cluster(programs / "heronry", range(1, cores + 1), range(cores + 1, cores + edges + 1), shards,
-                               settings=SETTINGS | dict(settings), mqtt=True)
+                               settings=(SETTINGS if is_patient else SHARED_MACHINE) | dict(settings), mqtt=True)
         self.generators: list[Generator] = []
         self.runs: list[runs.Run] = []
         self.shards = shards
