@@ -134,7 +134,14 @@ impl Value {
             Type::Boolean => boolean(text.trim()).map(Self::Boolean),
             Type::Time => None,
         };
-        let time = || local.instant(text.trim()).or_else(|| time(text.trim()).map(Ok));
+        let time = || {
+            // Java writes the digits of a date with an exponent.
+            let digits = float(text.trim())
+                .filter(|_| text.contains(['e', 'E']))
+                .map(|it| it.to_string());
+            let spelt = local.instant(digits.as_deref().unwrap_or(text.trim()));
+            spelt.or_else(|| time(text.trim()).map(Ok))
+        };
         let converted = match to {
             Type::Time => time().map(|time| time.map(Self::Time)),
             _ => converted.map(Ok),
@@ -229,6 +236,8 @@ mod tests {
             ("20261231235959", "+01:00", "2026-12-31T22:59:59.000000Z"),
             ("20261231235959.25", "UTC", "2026-12-31T23:59:59.250000Z"),
             ("19991231235959123", "UTC", "1999-12-31T23:59:59.123000Z"),
+            ("2.0261231235959E13", "UTC", "2026-12-31T23:59:59.000000Z"),
+            ("1.8e9", "UTC", "2027-01-15T"),
             ("20261231235959", "", "--time-zone"),
             ("20260231235959", "UTC", "no date"),
             ("20261231", "UTC", "may be a date"),
