@@ -69,11 +69,7 @@ impl Readers {
         };
         match found {
             Some(reader) if reader.format == Some(Format::Sparkplug) && topic.starts_with(SPARKPLUG_STATES) => {
-                if reader.refuses {
-                    &ONLY_JSON
-                } else {
-                    &JSON
-                }
+                if reader.refuses { &ONLY_JSON } else { &JSON }
             }
             Some(reader) => reader,
             None => Reader::plain(),

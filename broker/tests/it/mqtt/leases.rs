@@ -310,13 +310,20 @@ impl Lent {
     }
 
     fn command_topic(&self) -> String {
-        let shard_of = |topic: &str| self.world.shard_config().shard_of(&format!("pubsub.example.org/{topic}"));
+        let shard_of = |topic: &str| {
+            self.world
+                .shard_config()
+                .shard_of(&format!("pubsub.example.org/{topic}"))
+        };
         let mut topics = (0..99).map(|number| format!("cmd/ann/in/{number}"));
         topics.find(|it| usize::from(shard_of(it).0) == self.lender).unwrap()
     }
 
     fn value(&self, payload: &str) -> Publish {
-        Publish { retain: true, ..message(&self.topic, payload, 1) }
+        Publish {
+            retain: true,
+            ..message(&self.topic, payload, 1)
+        }
     }
 
     fn ann_subscribes(&mut self, id: &str) -> usize {
@@ -362,7 +369,10 @@ fn a_subscription_under_the_lease_of_its_pattern_misses_no_value_in_any_order_of
     for seed in 0..120 {
         let (mut lent, mut draw) = (Lent::new(seed, seed % 2 == 0), Seed::new(seed));
         lent.borrow_pattern(3);
-        let (publisher, during) = (lent.world.client(&format!("{}/p", lent.reader)), lent.world.client("ann/during"));
+        let (publisher, during) = (
+            lent.world.client(&format!("{}/p", lent.reader)),
+            lent.world.client("ann/during"),
+        );
         let replaced_at = draw.below(6);
         for round in 0..3 {
             if round == replaced_at {
