@@ -139,7 +139,7 @@ impl Value {
             let digits = float(text.trim())
                 .filter(|_| text.contains(['e', 'E']))
                 .map(|it| it.to_string());
-            let spelt = local.instant(digits.as_deref().unwrap_or(text.trim()));
+            let spelt = local.instant(digits.as_deref().unwrap_or_else(|| text.trim()));
             spelt.or_else(|| time(text.trim()).map(Ok))
         };
         let converted = match to {
