@@ -267,7 +267,7 @@ impl MqttService<'_> {
 /// A message to an XMPP address that waits for the answer of the recipient's account.
 #[derive(Debug)]
 pub enum Sent {
-    /// By a client of this shard, with its packet identifier if it has QoS 2, and whether it [is strict](Publish::is_strict).
+    /// By a client of this shard, with its packet identifier if it has QoS 2, and whether an error ends its connection.
     Frame(FrameRef, Option<u32>, bool),
     /// By a client of this shard to a shadow, with the call of its turn.
     Shadow(FrameRef, u64),
