@@ -1,11 +1,10 @@
 //! Archives as a [`Service`] of the shard: expiry, restore and the removal of accounts.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 
 use super::{Archive, Expiry};
 use heronry_broker_engine::engine::{Departure, Engine, Io, NotRestored, Service, Transaction, restored_account};
-use heronry_broker_engine::link::{Conn, Durable, EdgeId, ShardId};
+use heronry_broker_engine::link::{Durable, ShardId};
 use heronry_broker_engine::tables::Table;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
@@ -28,7 +27,7 @@ impl Service for ArchiveService<'_> {
     type Task = Infallible;
     type Collector = Infallible;
 
-    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, _: &mut Io<'_>) {}
+    fn begin_term(&mut self, _: &mut Io<'_>) {}
 
     fn tick(&mut self, io: &mut Io<'_>) {
         self.expire_archives(io);

@@ -4,7 +4,7 @@ use prost::Message;
 
 use super::MqttService;
 use super::rows::{Position, SubscriptionRow, client_key, end_of, split_key};
-use heronry_broker_engine::engine::{Io, Transaction};
+use heronry_broker_engine::engine::{Engine, Io, Transaction};
 use heronry_broker_engine::rows::damaged_row;
 use heronry_broker_engine::tables::Table;
 use heronry_broker_engine::tables::mqtt::{QueueRow, SessionRow};
@@ -51,8 +51,8 @@ impl MqttService<'_> {
 
     fn load_session(&mut self, key: &Key, value: &Value, io: &Io<'_>) -> Option<()> {
         let (name, row) = (split_key(key)?.0, SessionRow::decode(&value[..]).ok()?);
-        self.mqtt.sessions.load(name, &row);
-        self.identify(name, &row, io).ok()?;
+        let identity = self.identity_of_session(name, &row, |account| Engine::account_in(io.rows, account));
+        self.mqtt.sessions.load(name, &row, identity.ok()?);
         self.note_arrival(name, &row);
         self.note_grace(name, &row);
         Some(())
@@ -96,8 +96,8 @@ impl MqttService<'_> {
                         is_restored: true,
                         ..row
                     };
-                    self.mqtt.sessions.load(name, &row);
-                    self.identify(name, &row, io).ok()?;
+                    let identity = self.identity_of_session(name, &row, |account| self.engine.account(account, io));
+                    self.mqtt.sessions.load(name, &row, identity.ok()?);
                     transaction.put(key.clone(), &row);
                     self.report_member(&mut transaction, name, &row, io);
                 }

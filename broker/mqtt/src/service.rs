@@ -1,6 +1,5 @@
 //! MQTT sessions as a [`Service`] of the shard.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::recovery::is_session_row;
@@ -11,7 +10,7 @@ use heronry_broker_engine::browse::Browse;
 use heronry_broker_engine::engine::ServiceTask;
 use heronry_broker_engine::engine::{Departure, Effect, Engine, Io, Next, NotRestored, Output, Service, Transaction};
 use heronry_broker_engine::link::mqtt::peer::EffectBody;
-use heronry_broker_engine::link::{Conn, Durable, EdgeId, ShardId};
+use heronry_broker_engine::link::{Durable, ShardId};
 use heronry_broker_engine::shard_map::ShardMap;
 use heronry_broker_engine::tables::Table;
 use heronry_broker_pubsub::{Pubsub, PubsubService};
@@ -56,8 +55,8 @@ impl Service for MqttService<'_> {
     type Task = Task;
     type Collector = Sent;
 
-    fn begin_term(&mut self, waiting: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
-        self.attach_mqtt_clients(waiting, io);
+    fn begin_term(&mut self, io: &mut Io<'_>) {
+        self.attach_mqtt_clients(io);
     }
 
     fn tick(&mut self, io: &mut Io<'_>) {

@@ -30,8 +30,8 @@ macro_rules! services {
             type Task = ServiceTask;
             type Collector = ServiceCollector;
 
-            fn begin_term(&mut self, waiting: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
-                $(self.services.$module(self.engine).begin_term(waiting, io);)*
+            fn begin_term(&mut self, io: &mut Io<'_>) {
+                $(self.services.$module(self.engine).begin_term(io);)*
             }
 
             fn tick(&mut self, io: &mut Io<'_>) {

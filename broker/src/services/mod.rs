@@ -7,7 +7,6 @@ mod dispatch;
 pub(crate) mod heirs;
 pub(crate) mod place;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::{archive, mqtt, muc, pubsub, streams, things, trust, upload};
@@ -19,7 +18,7 @@ use heronry_broker_engine::engine::{
     Config, Departure, Engine, Hooks, Io, Log, Next, NotRestored, Service, SessionIndex, Transaction,
 };
 use heronry_broker_engine::engine::{ServiceCollector, ServiceFunctions, ServiceTask};
-use heronry_broker_engine::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use heronry_broker_engine::link::{Durable, Forward, ShardId};
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::spec::Spec;

@@ -15,7 +15,7 @@
 //! |---|---|---|
 //! | [`Output::Propose`] | makes a batch durable and applies it | [`Shard::committed`] |
 //! | [`Output::Actor`] | drives an [actor](heronry_broker_engine::actors) | [`Shard::from_actor`] |
-//! | [`Output::Load`] | lets other work go first | [`Shard::load`] |
+//! | [`Output::Recover`] | lets other work go first | [`Shard::recover`] |
 //! | [`Output::Scan`] | calls [`Scan::read`] | [`Shard::scanned`] |
 //! | [`Output::Cut`], [`Output::StartOver`] | commits the cut of a [split](heronry_broker_engine::split), if any | [`Shard::failed`] |
 //!
@@ -144,12 +144,12 @@ impl Shard {
         self.step(io, |router, io| router.load_ahead(unapplied, io))
     }
 
-    /// Reads the next slice of its sessions, if it is at that.
+    /// Does the next slice of the work that a failure has left, such as reading its sessions.
     ///
     /// # Errors
     /// When the rows cannot be read; the shard then follows.
-    pub fn load(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
-        self.step(io, |router, io| router.load(io))
+    pub fn recover(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
+        self.step(io, |router, io| router.continue_recovery(io))
     }
 
     /// Begins another round of the same term. To be called when a batch could not be committed, which voids everything

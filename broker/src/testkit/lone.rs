@@ -478,8 +478,8 @@ impl Lone {
         }
     }
 
-    fn load(&mut self) {
-        self.with_shard(|shard, io| shard.load(io).expect("readable"));
+    fn recover(&mut self) {
+        self.with_shard(|shard, io| shard.recover(io).expect("readable"));
     }
 
     fn with_shard(&mut self, step: impl FnOnce(&mut Shard, &mut shard::Io<'_>)) {
@@ -507,7 +507,7 @@ impl Lone {
                 }
                 Output::Dial { pair, .. } => self.dials.push(*pair),
                 Output::Actor(order) => self.actors.push(*order),
-                Output::Load => self.load(),
+                Output::Recover => self.recover(),
                 Output::Scan(scan) => self.scan = Some(scan),
                 Output::Count(event) => self.counted.push(event),
                 Output::Await(edges) => self.dead.extend(edges.into_iter().filter(|edge| *edge != own)),

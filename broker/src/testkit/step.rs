@@ -2,7 +2,7 @@
 //! whom they are from.
 
 use crate::shard::{Io, Output, Shard};
-use heronry_broker_engine::link::{Term, ToEdge};
+use heronry_broker_engine::link::ToEdge;
 use heronry_broker_engine::rows::Counted;
 
 /// Rows written, sessions touched and messages sent in one step, each.
@@ -40,29 +40,25 @@ pub(super) fn take(
 ) -> usize {
     let rows = Counted::new(io.rows);
     let mut counted = io.reading(&rows);
-    let term = is_checked.then(|| begin_check(shard));
+    if is_checked {
+        shard.engine.count_touched();
+    }
     step(shard, &mut counted);
     shard.flush(&mut counted);
-    if let Some(term) = term {
-        end_check(shard, term, rows.read(), io.out);
+    if is_checked {
+        end_check(shard, rows.read(), io.out);
     }
     rows.read()
 }
 
-/// Returns the term in which the shard leads.
-fn begin_check(shard: &mut Shard) -> Option<Term> {
-    shard.engine.count_touched();
-    shard.is_leading().then(|| shard.term())
-}
-
-fn end_check(shard: &mut Shard, term: Option<Term>, rows_read: usize, outputs: &[Output]) {
+fn end_check(shard: &mut Shard, rows_read: usize, outputs: &[Output]) {
     let mut work = Work {
         rows_read,
         sessions: shard.engine.take_touched(),
         ..Work::default()
     };
     outputs.iter().for_each(|output| work.add(output));
-    work.check(term == Some(shard.term()));
+    work.check();
     outputs.iter().for_each(check_sender);
 }
 
@@ -82,9 +78,8 @@ impl Work {
         }
     }
 
-    /// A shard that begins a term serves nobody yet, and may look up each of its sessions in memory.
-    fn check(self, is_serving: bool) {
-        let reads_little = self.rows_read <= STEP_READ_MAX && (self.sessions <= STEP_WORK_MAX || !is_serving);
+    fn check(self) {
+        let reads_little = self.rows_read <= STEP_READ_MAX && self.sessions <= STEP_WORK_MAX;
         assert!(
             reads_little && self.rows_written.max(self.messages) <= STEP_WORK_MAX,
             "a step of a shard does too much, and has to be sliced: {self:?}"

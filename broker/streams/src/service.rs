@@ -1,6 +1,5 @@
 //! Streams as a [`Service`] of the shard.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use heronry_broker_engine::engine::{
     Administered, Departure, Effect, Engine, Io, NotRestored, Service, SessionIndex, ShardMap, Transaction, hooks,
 };
 use heronry_broker_engine::link::streams::{Answer, EffectBody, PeerBody, PeerMessage, Request, What};
-use heronry_broker_engine::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use heronry_broker_engine::link::{Durable, Forward, ShardId};
 use heronry_rows::{Key, RowsError, Value};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::spec::Spec;
@@ -94,7 +93,7 @@ impl Service for StreamsService<'_> {
 
     const SUBDOMAIN: Option<Subdomain> = Some(Subdomain::Streams);
 
-    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+    fn begin_term(&mut self, io: &mut Io<'_>) {
         self.share_all_sizes(io);
         self.begin_consumers(io);
         self.xmpp().begin_term(io);

@@ -1,6 +1,6 @@
 //! The trust providers in a shard: a stanza goes to the shard of its provider, and its evaluation becomes a transaction.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use heronry_broker_engine::engine::{
 };
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::trust::{CheckRoles, Checked, Step, TrustEffect};
-use heronry_broker_engine::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use heronry_broker_engine::link::{Durable, Forward, ShardId};
 use heronry_broker_engine::rows::Deadlines;
 use heronry_broker_engine::tables::{Table, account_key};
 use heronry_rows::{Key, Rows as _, RowsError, Value, Write};
@@ -195,7 +195,7 @@ impl Service for TrustService<'_> {
 
     const SUBDOMAIN: Option<Subdomain> = Some(Subdomain::Trust);
 
-    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, _: &mut Io<'_>) {}
+    fn begin_term(&mut self, _: &mut Io<'_>) {}
 
     fn tick(&mut self, io: &mut Io<'_>) {
         if !self.engine.config().trust.enabled || self.engine.is_restoring() {

@@ -3,7 +3,6 @@
 //! A request is evaluated in its sender's account, so the service has no hot shard. A slot is no row but a signed
 //! [`Ticket`] in its PUT URL; the files themselves are the node's.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use heronry_broker_engine::config::Subdomain;
 use heronry_broker_engine::engine::Service;
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{Config, Departure, Effect, Engine, Io, NotRestored, SessionIndex, Transaction};
-use heronry_broker_engine::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use heronry_broker_engine::link::{Durable, Forward, ShardId};
 use heronry_broker_engine::tables::upload::MICROS;
 use heronry_broker_engine::tables::upload::QuotaRow;
 use heronry_broker_engine::tables::{Table, account_key};
@@ -158,7 +157,7 @@ impl Service for UploadService<'_> {
 
     const SUBDOMAIN: Option<Subdomain> = Some(Subdomain::Upload);
 
-    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, _: &mut Io<'_>) {}
+    fn begin_term(&mut self, _: &mut Io<'_>) {}
 
     fn tick(&mut self, _: &mut Io<'_>) {}
 

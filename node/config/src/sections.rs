@@ -149,6 +149,7 @@ impl Config {
             map: shard::ShardMap::even(1),
             node: NodeId::default(),
             alone: true,
+            recovery_slice: shard::Config::RECOVERY_SLICE,
             feature_level: shard::FEATURE_LEVEL,
             limits: self.limits.shard_limits(),
             conflict: self.auth.resource_conflict,

@@ -39,6 +39,9 @@ impl CorePart {
             map: routing.founding_map.clone(),
             node: routing.registry.id().node,
             alone: routing.router.is_alone(),
+            // The few devices of the simulation need several slices, too.
+            #[cfg(test)]
+            recovery_slice: 2,
             feature_level: routing.router.feature_level(),
             started: routing.clock.wall(),
             ledger: Some(Arc::<heronry_node_runtime::quotas::Ledger>::clone(

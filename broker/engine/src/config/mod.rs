@@ -117,6 +117,8 @@ pub struct Config {
     /// Whether this is the only cluster node as the shard starts: then a stanza in its recipient's queue is as safe as
     /// it can be.
     pub alone: bool,
+    /// The sessions or messages of one slice of recovery, at least 1: [`Self::RECOVERY_SLICE`] except in tests.
+    pub recovery_slice: usize,
     /// The cluster's feature level as the shard starts.
     pub feature_level: u32,
     /// Bounds.
@@ -166,6 +168,9 @@ pub struct Config {
 }
 
 impl Config {
+    /// The usual [`recovery_slice`](Self::recovery_slice).
+    pub const RECOVERY_SLICE: usize = 1024;
+
     /// The default settings of a lone node that serves `domain` from `shards` shards.
     pub fn alone(domain: &str, shards: u16) -> Self {
         Self {
@@ -187,6 +192,7 @@ impl Config {
             map: ShardMap::even(shards),
             node: NodeId::default(),
             alone: true,
+            recovery_slice: Self::RECOVERY_SLICE,
             feature_level: crate::levels::HIGHEST,
             limits: Limits::default(),
             conflict: Conflict::default(),

@@ -6,21 +6,17 @@
 //! hears and that has held only MQTT clients, and ends their connections when that edge's time is over.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::endings::{Ending, Subject};
+use super::endings::Subject;
 use super::former_leader::FormerLeaders;
-use super::hooks::{ClientIndex, Clients};
+use super::hooks::ClientIndex;
 use super::loading::{Found, Loaded};
-use super::{Effect, Engine, Hooks, Io, Output, Role, Router, Service, SessionIndex, Transaction};
-use crate::devices::events::Arrival;
-use crate::engine::account::presence;
-use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, session_key};
-use crate::identity::SessionIdentity;
-use crate::link::{Attachment, Conn, Delivery, EdgeId, SessionId, ToEdge, ToReplica};
+use super::sweeps::Lost;
+use super::{Engine, Hooks, Io, Output, Role, Router, SessionIndex};
+use crate::engine::session::{Drain, Session};
+use crate::link::{Attachment, Conn, Delivery, EdgeId, SessionId, ToEdge, ToReplica, ToShard};
 use heronry_xmpp::jid::{BareJid, FullJid};
-use heronry_xmpp::stanza::{PresenceType, Stanza};
 use heronry_xmpp::stream::StreamError;
 
 /// The state of a shard while its edges attach.
@@ -31,28 +27,32 @@ pub(super) struct CatchingUp {
     /// The edges that only rows of MQTT name, and none of a consumer's member.
     of_clients: BTreeSet<EdgeId>,
     /// The rows, until an attachment is found for them.
-    rows: BTreeMap<SessionId, Found>,
+    pub(super) rows: BTreeMap<SessionId, Box<Found>>,
     /// Attached sessions that have rows in their queue, or stored messages.
-    draining: Vec<SessionId>,
+    pub(super) draining: Vec<SessionId>,
     /// Ended sessions whose unavailable presence may not have reached all recipients.
-    unavailables: Vec<(BareJid, SessionId)>,
+    pub(super) unavailables: Vec<(BareJid, SessionId)>,
     /// Connections that will repeat their bind or resume request.
-    asking: BTreeSet<(EdgeId, Conn)>,
+    pub(super) asking: BTreeSet<(EdgeId, Conn)>,
     /// Deliveries that edges hold for sessions that have ended.
-    left: Vec<(FullJid, Vec<Delivery>)>,
+    pub(super) left: Vec<(FullJid, Vec<Delivery>)>,
     /// Former leaders that have reported their deliveries in flight. They keep these until they receive
     /// [`ToReplica::Safe`].
     pub(super) former: Vec<EdgeId>,
     /// Their attachments for sessions that no edge attaches.
     pub(super) former_leaders: FormerLeaders,
     /// Sessions that had been lost to an earlier term, and whose edge is back.
-    regained: Vec<SessionIndex>,
+    pub(super) regained: Vec<SessionIndex>,
+    /// Edges that have died since they were last heard.
+    pub(super) dead: BTreeSet<EdgeId>,
+    /// Once the shard takes over: the attachments that have come since, which it takes when it leads.
+    pub(super) late: Option<Vec<(EdgeId, ToShard)>>,
 }
 
 /// Edges that have not attached.
 #[derive(Debug, Default)]
 pub(super) struct Awaited {
-    edges: BTreeSet<EdgeId>,
+    pub(super) edges: BTreeSet<EdgeId>,
     /// When they count as dead.
     deadline: Duration,
     /// The latest time to which live edges can extend the deadline.
@@ -103,8 +103,9 @@ impl CatchingUp {
         self.former.push(former);
     }
 
-    /// Stops waiting for an edge.
+    /// Stops waiting for an edge. What it has attached ends when the shard leads.
     pub(super) fn edge_died(&mut self, edge: EdgeId) {
+        self.dead.insert(edge);
         self.waiting.remove(edge);
     }
 }
@@ -112,13 +113,15 @@ impl CatchingUp {
 impl<H: Hooks> Router<'_, H> {
     /// Asks the edges to attach, once the sessions are loaded.
     pub(super) fn await_attachments(&mut self, loaded: Loaded, io: &mut Io<'_>) {
-        let (Loaded { rows, unavailables }, term) = (loaded, self.engine.term);
-        let attached = rows.values().filter(|found| found.row.detached_until == 0);
-        let of_sessions = BTreeSet::from_iter(
-            attached
-                .map(Found::edge)
-                .chain(self.hooks.client_index().edges_of_members()),
-        );
+        let (
+            Loaded {
+                rows,
+                edges,
+                unavailables,
+            },
+            term,
+        ) = (loaded, self.engine.term);
+        let of_sessions = &edges | &BTreeSet::from_iter(self.hooks.client_index().edges_of_members());
         let of_clients = &BTreeSet::from_iter(self.hooks.client_index().edges()) - &of_sessions;
         let waiting = &of_sessions | &of_clients;
         let awaited = |edges| Awaited {
@@ -141,6 +144,8 @@ impl<H: Hooks> Router<'_, H> {
             former: Vec::new(),
             former_leaders: FormerLeaders::at(io.elapsed),
             regained: Vec::new(),
+            dead: BTreeSet::new(),
+            late: None,
         }));
         let shards = self.engine.config.map.after_split();
         let message = ToEdge::Lead { shards };
@@ -159,13 +164,17 @@ impl<H: Hooks> Router<'_, H> {
         &mut self,
         edge: EdgeId,
         sessions: Vec<Attachment>,
-        asking: &[Conn],
+        asking: Vec<Conn>,
         last: bool,
         io: &mut Io<'_>,
     ) {
         let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return;
         };
+        catching_up.dead.remove(&edge);
+        if let Some(late) = &mut catching_up.late {
+            return late.push((edge, ToShard::Attach { sessions, asking, last }));
+        }
         if self.engine.unheard.edges.remove(&edge) {
             catching_up.waiting.edges.insert(edge);
             catching_up.waiting.deadline = catching_up.waiting.deadline.max(self.engine.unheard.deadline);
@@ -210,7 +219,7 @@ impl<H: Hooks> Router<'_, H> {
             catching_up.regained.extend(was_lost.then_some(index));
         }
         if last {
-            catching_up.edge_died(edge);
+            catching_up.waiting.remove(edge);
         }
         self.try_to_lead(io);
     }
@@ -238,134 +247,38 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// Takes the connections that an edge names after the shard has begun to lead without it.
-    pub(super) fn attach_unheard(&mut self, edge: EdgeId, asking: &[Conn], last: bool) {
+    pub(super) fn attach_unheard(&mut self, edge: EdgeId, asking: &[Conn], last: bool, io: &mut Io<'_>) {
         let unheard = &mut self.engine.unheard;
         if unheard.edges.contains(&edge) {
             unheard.named.extend(asking.iter().map(|conn| (edge, *conn)));
             if last {
-                self.settle_unheard(edge);
+                self.settle_unheard(edge, io);
             }
         }
     }
 
     /// Ends the wait for the unheard edges if their time is over.
-    pub(super) fn tick_unheard(&mut self, elapsed: Duration) {
-        for edge in self.engine.unheard.take_late(elapsed) {
-            self.settle_unheard(edge);
+    pub(super) fn tick_unheard(&mut self, io: &mut Io<'_>) {
+        for edge in self.engine.unheard.take_late(io.elapsed) {
+            self.settle_unheard(edge, io);
         }
     }
 
-    fn settle_unheard(&mut self, edge: EdgeId) {
+    fn settle_unheard(&mut self, edge: EdgeId, io: &mut Io<'_>) {
         self.engine.unheard.remove(edge);
         let named = BTreeSet::from_iter(self.engine.unheard.named.extract_if(.., |(of, _)| *of == edge));
-        self.clients().edge_settled(edge, &named);
+        self.engine.begin_sweep(Lost::InheritedAt(edge), named);
+        self.sweep_slice(io);
     }
 
-    /// Begins to lead once no edge and no former leader is awaited.
+    /// Begins to take over once no edge and no former leader is awaited.
     pub(super) fn try_to_lead(&mut self, io: &mut Io<'_>) {
-        if matches!(&self.engine.role, Role::CatchingUp(catching_up) if catching_up.waiting.edges.is_empty())
+        if matches!(&self.engine.role, Role::CatchingUp(it) if it.waiting.edges.is_empty() && it.late.is_none())
             && !self.waits_for_former_leaders(io)
-            && let Role::CatchingUp(caught_up) = std::mem::replace(&mut self.engine.role, Role::Leading)
+            && let Role::CatchingUp(catching_up) = &mut self.engine.role
         {
-            self.take_over(*caught_up, io);
-        }
-    }
-
-    /// Takes up the sessions that no edge has attached and the unfinished work of former terms.
-    fn take_over(&mut self, mut caught_up: CatchingUp, io: &mut Io<'_>) {
-        self.engine.take_over_copying(io);
-        let limits = &self.engine.config.limits;
-        let mut lost = Vec::new();
-        let grace = io.now.0 + u64::try_from(limits.asking_timeout.as_micros()).unwrap_or(u64::MAX / 2);
-        for (id, mut found) in caught_up.rows {
-            let asking = found.row.detached_until == 0 && caught_up.asking.contains(&(found.edge(), found.conn()));
-            if asking {
-                // The connection does not know the session yet, so nothing can be delivered until it repeats its
-                // request.
-                found.row.detached_until = grace;
-            }
-            let session = unattached(id, found, io.elapsed);
-            let index = self.engine.sessions.insert(session, io.elapsed);
-            match self.engine.sessions.get(index).and_then(Session::detached_until) {
-                Some(until) => self.engine.sessions.ends_at(index, until),
-                None => lost.push(index),
-            }
-        }
-        if self.engine.sessions.len() > 0 {
-            self.engine.revocations.begin(io.elapsed + limits.forward_timeout);
-        }
-        if !self.engine.alone {
-            self.engine.federation.await_reports(io.elapsed);
-        }
-        self.administration().read_notices(io);
-        self.engine.read_access_lists(io);
-        self.begin_metering(io);
-        self.engine.announce_leading(io);
-        for index in lost {
-            let Some(session) = self.engine.sessions.get(index) else {
-                continue;
-            };
-            if session.is_resumable() {
-                let (id, edge, conn) = (session.id, session.edge, session.conn);
-                let here = self.engine.carried_over.attachment(id, edge);
-                let here = here.filter(|known| known.conn == conn);
-                if let Some(attachment) = here.or_else(|| caught_up.former_leaders.attachment(id, conn)) {
-                    self.adopt(index, attachment, io);
-                    self.end_in_slices([(Subject::Session(id), Ending::Adopted(id))], io);
-                    continue;
-                }
-            }
-            self.end_unattached(index, io);
-        }
-        for index in caught_up.regained {
-            let Some(session) = self.engine.sessions.get(index) else {
-                continue;
-            };
-            let account = session.full.bare();
-            let mut transaction = Transaction::of(&account);
-            transaction.put(session_key(&account, session.id), &session.row());
-            self.engine
-                .session_connected(&mut transaction, index, Arrival::Resumed, io);
-            self.finish(transaction, io);
-        }
-        for (full, unreleased) in caught_up.left {
-            self.left_at_edge(&full, unreleased, io);
-        }
-        self.keep_until_committed();
-        for replica in caught_up.former {
-            self.report_safe(replica, io);
-        }
-        for (account, session) in caught_up.unavailables {
-            self.repeat_unavailable(&account, session, io);
-        }
-        self.engine.capabilities.begin(io.elapsed);
-        self.engine.load_departing(io);
-        self.services().begin_term(&caught_up.asking, io);
-        self.continue_endings(io);
-        self.send_outboxes(io);
-        self.engine.hold_results_again(io);
-        self.resume_drains(caught_up.draining, io);
-    }
-
-    /// Continues the drains of a former leader.
-    fn resume_drains(&mut self, sessions: Vec<SessionId>, io: &mut Io<'_>) {
-        for id in sessions {
-            let Some(index) = self.engine.sessions.find(id) else {
-                continue;
-            };
-            let Some(session) = self.engine.sessions.get(index).filter(|it| it.is_attached()) else {
-                continue;
-            };
-            let (drains, takes) = (session.drain.is_some(), session.takes_bare());
-            let account = session.full.bare();
-            if takes {
-                self.engine.drain_stored(&account, index, io);
-            }
-            if drains {
-                let mut transaction = Transaction::of(&account);
-                transaction.cause(Effect::Read(id));
-                self.finish(transaction, io);
-            }
+            catching_up.late = Some(Vec::new());
+            self.take_up_slice(io);
         }
     }
 }
@@ -384,58 +297,13 @@ impl Engine {
         self.unheard.extend_if(lives, until);
     }
 
-    /// Whether any edge [is unheard](Self::is_unheard).
+    /// Whether the shard leads without an edge that may still attach its MQTT clients.
     pub fn has_unheard(&self) -> bool {
         !self.unheard.edges.is_empty()
-    }
-
-    /// Whether the shard leads without an edge that may still attach its MQTT clients.
-    pub fn is_unheard(&self, edge: EdgeId) -> bool {
-        self.unheard.edges.contains(&edge)
     }
 }
 
 /// RFC 6120 §4.9.3.16: the stream has to be negotiated again. Some devices would not reconnect after a `conflict`.
 fn given_up() -> StreamError {
     StreamError::reset().with_text("the session was given up")
-}
-
-/// A session that no edge holds: detached, lost, or bound by a connection that will repeat its request.
-fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
-    let (edge, conn) = (found.edge(), found.conn());
-    let Found { full, row, account, .. } = found;
-    let base = row.managed.as_ref().map_or(0, |managed| managed.delivery_base);
-    let detached = (row.detached_until != 0).then_some(row.detached_until);
-    let presence = row.presence.and_then(|presence| Stanza::decode(presence).ok());
-    // Only the dead edge knew whether the session was available. It counts as available, so that its end sends
-    // unavailable presence.
-    let lost = || Stanza::presence(PresenceType::Available, []).with_from(&full);
-    let presence = presence.or_else(|| detached.is_none().then(lost)).map(Arc::new);
-    let mut outbound = Outbound::after(row.released, base, row.acknowledged);
-    outbound.resume_after(row.last);
-    let given = Repeats::of(row.given.iter().map(OriginRow::origin), elapsed);
-    let mut session = Session {
-        id,
-        full,
-        edge,
-        conn,
-        inbound: Inbound::inherited(row.accepted),
-        outbound,
-        managed: row.managed.map(Box::new),
-        priority: presence.as_deref().map(presence::priority),
-        presence,
-        flags: row.flags.map(|flags| Arc::new(flags.into())),
-        blocks: false,
-        uses: Default::default(),
-        identity: SessionIdentity::default(),
-        handed_over: row.handed_over,
-        bound_at: row.bound_at,
-        given,
-        drain: Some(Box::new(Drain {
-            detached_until: detached,
-            ..Drain::inherited()
-        })),
-    };
-    account.apply_to(&mut session);
-    session
 }

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::endings::{Ending, Subject};
-use super::{BatchNo, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
+use super::{BatchNo, Engine, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
 use crate::engine::session::{Queued, Session};
 use crate::link::{Attachment, Delivery, EdgeId, Origin, SessionId, Term, ToReplica, UnderWay};
 use heronry_xmpp::jid::FullJid;
@@ -50,7 +50,7 @@ impl CarriedOver {
     ) {
         self.until = None;
         self.lost.clear();
-        for (_, session) in sessions.iter() {
+        for (_, session) in sessions.iter().filter(|(_, session)| !session.is_unattached()) {
             let under_way = safe_without_row(session.outbound.unreleased());
             if under_way.is_empty() {
                 self.under_way.remove(&session.id);
@@ -75,7 +75,7 @@ impl CarriedOver {
     /// The state of a resumable session at that edge, as this replica knew it when it led.
     pub(super) fn attachment(&self, session: SessionId, edge: EdgeId) -> Option<Attachment> {
         let session = self.sessions.get(self.sessions.find(session)?)?;
-        if session.edge != edge || !session.is_resumable() {
+        if session.edge != edge || !session.is_resumable() || session.is_unattached() {
             return None;
         }
         let unreleased: Vec<&Queued> = match self.detaching.get(&session.id) {
@@ -130,21 +130,23 @@ fn safe_without_row<'q>(under_way: impl Iterator<Item = &'q Queued>) -> Vec<Deli
     safe.map(|queued| queued.delivery.clone()).collect()
 }
 
-impl<H: Hooks> Router<'_, H> {
+impl Engine {
     /// Gives a session whose edge is gone its deliveries from earlier rounds, so that its end handles them.
     pub(super) fn restore_carried_over(&mut self, index: SessionIndex) {
-        let Some(session) = self.engine.sessions.get_mut(index) else {
+        let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
-        let under_way = self.engine.carried_over.under_way.get(&session.id);
+        let under_way = self.carried_over.under_way.get(&session.id);
         for delivery in under_way.into_iter().flatten() {
             session.outbound.restore(delivery.clone());
         }
-        if !self.engine.alone {
-            self.engine.carried_over.lost.insert(session.id, session.full.clone());
+        if !self.alone {
+            self.carried_over.lost.insert(session.id, session.full.clone());
         }
     }
+}
 
+impl<H: Hooks> Router<'_, H> {
     /// Keeps the carried-over state only until the batches that handle the unattached sessions are committed.
     pub(super) fn keep_until_committed(&mut self) {
         let until = self.engine.pipeline.waits_for(None);

@@ -99,7 +99,7 @@ impl<H: Hooks> Router<'_, H> {
             return self.lose(index, io);
         }
         let mut transaction = Transaction::of(&session.full.bare());
-        self.restore_carried_over(index);
+        self.engine.restore_carried_over(index);
         self.engine.end(&mut transaction, index, "edge-lost", io);
         self.finish(transaction, io);
     }
@@ -238,6 +238,9 @@ impl Engine {
         heir: Heir,
         io: &mut Io<'_>,
     ) {
+        if self.sessions.is(index, Session::is_unattached) {
+            self.restore_carried_over(index);
+        }
         if self.sessions.get(index).is_some_and(Session::is_domain) {
             return self.end_domain(transaction, index, reason, io);
         }

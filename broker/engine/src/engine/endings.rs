@@ -11,14 +11,14 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use super::hooks::{Cause, Clients};
-use super::{Administer, BatchNo, Effect, Engine, Hooks, Io, Output, Router, Service, SessionIndex, Transaction};
+use super::{Administer, BatchNo, Effect, Engine, Hooks, Io, Output, Router, Service, Transaction};
 use crate::engine::ServiceTask;
 use crate::engine::account::registration::by_owner::OwnersChange;
 use crate::engine::session::{Receipt, Session};
 use crate::link::mqtt::{Action, Request};
 use crate::link::{Conn, EdgeId, Forward, SessionId};
 use crate::rows::Counted;
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::jid::{BareJid, Jid};
 
 /// Rows read, rows written and messages sent in one slice; its last ending may go beyond.
 const SLICE: usize = 512;
@@ -34,6 +34,8 @@ pub enum Subject {
     Account(Arc<str>),
     /// What a former leader keeps of the sessions.
     FormerLeader(EdgeId),
+    /// What this replica has carried over into the term.
+    Term,
 }
 
 /// A unit of work in the queue of endings.
@@ -47,6 +49,8 @@ pub enum Ending {
     Unattached(SessionId),
     /// A former leader has attached the session in place of its edge.
     Adopted(SessionId),
+    /// The sessions that no edge has attached have ended.
+    TakenOver,
     /// That former leader is not needed any more.
     Safe(EdgeId),
     /// A step that ends an MQTT connection or session.
@@ -104,11 +108,6 @@ impl Endings {
         }
     }
 
-    /// Whether any ending has not been carried out.
-    pub(super) fn are_waiting(&self) -> bool {
-        !self.waiting.is_empty()
-    }
-
     fn is_full(&self) -> bool {
         self.work >= SLICE
     }
@@ -129,6 +128,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Carries out a subject's waiting endings at once.
     pub(super) fn end_now(&mut self, subject: &Subject, io: &mut Io<'_>) {
+        self.sweep_one(subject);
         for ending in self.engine.endings.waiting.remove(subject).unwrap_or_default() {
             self.carry_out_ending(ending, io);
             self.perform_ready(io);
@@ -137,7 +137,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// A device of the account binds or resumes: its former connections end first.
     pub(super) fn end_before_login(&mut self, account: &BareJid, io: &mut Io<'_>) {
-        if self.engine.endings.waiting.is_empty() {
+        if !self.engine.has_endings() {
             return;
         }
         for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
@@ -154,26 +154,29 @@ impl<H: Hooks> Router<'_, H> {
             let client = Subject::Client(request.client.as_str().into());
             return self.end_in_slices([(client, Ending::Client(edge, conn, request))], io);
         }
-        if !self.engine.endings.waiting.is_empty()
-            && matches!(request.action, Some(Action::Connect(_) | Action::Resume(_)))
-        {
+        if self.engine.has_endings() && matches!(request.action, Some(Action::Connect(_) | Action::Resume(_))) {
             self.end_now(&Subject::Client(request.client.as_str().into()), io);
+            self.engine.spare(edge, conn);
         }
         self.clients().request(edge, conn, *request, io);
     }
 
-    /// Ends a session that no edge has attached to the new term. It counts as detached while its ending waits.
-    pub(super) fn end_unattached(&mut self, index: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.engine.sessions.get_mut(index) else {
+    /// A stanza arrives. It may repeat a delivery to a session that no edge has attached, which only the end of that session notes.
+    pub(super) fn end_before_stanza(&mut self, to: &Jid, io: &mut Io<'_>) {
+        if !self.engine.has_endings() {
             return;
-        };
-        let id = session.id;
-        if self.engine.carried_over.has_under_way(id) {
-            // A sender may repeat one of these deliveries, which only the end of the session notes.
-            return self.carry_out_ending(Ending::Unattached(id), io);
         }
-        session.drain.get_or_insert_default().detached_until = Some(u64::MAX);
-        self.end_in_slices([(Subject::Session(id), Ending::Unattached(id))], io);
+        let sessions = &self.engine.sessions;
+        // A component has the addresses of its domain.
+        let indexes = [to.bare_str(), to.domain()]
+            .into_iter()
+            .flat_map(|it| sessions.of_account(it));
+        let unattached = indexes.filter_map(|index| sessions.get(*index).filter(|it| it.is_unattached()));
+        for id in Vec::from_iter(unattached.map(|session| session.id)) {
+            if self.engine.carried_over.has_under_way(id) {
+                self.end_now(&Subject::Session(id), io);
+            }
+        }
     }
 
     /// Batches have been committed: the next slice may begin.
@@ -250,6 +253,7 @@ impl<H: Hooks> Router<'_, H> {
                     self.detach_adopted(index, Some(crate::devices::Cause::EdgeLost), io);
                 }
             }
+            Ending::TakenOver => self.keep_until_committed(),
             Ending::Safe(former) => {
                 let mut transaction = Transaction::of_shard();
                 transaction.cause(Effect::Safe(former));
@@ -266,6 +270,11 @@ impl<H: Hooks> Router<'_, H> {
 }
 
 impl Engine {
+    /// Whether any ending has not been carried out, or may not have been found.
+    pub(super) fn has_endings(&self) -> bool {
+        !(self.endings.waiting.is_empty() && self.sweeps.is_empty())
+    }
+
     /// Queues endings. They begin with the next [`Router::end_in_slices`] or tick.
     pub fn queue_endings(&mut self, endings: impl IntoIterator<Item = (Subject, Ending)>) {
         for (subject, ending) in endings {

@@ -226,6 +226,9 @@ pub trait Clients {
     /// Another shard leads a new term, and has forgotten this shard's requests.
     fn peer_leads(&mut self, peer: ShardId);
 
+    /// Sends the next slice of those requests again.
+    fn repeat_slice(&mut self, io: &mut Io<'_>);
+
     /// Takes an [`Effect::Member`](super::Effect::Member).
     fn member_is_told(&mut self, client: &str, message: streams::MemberMessage, io: &mut Io<'_>);
 
@@ -245,12 +248,12 @@ pub trait Clients {
     /// Writes the rows of all deliveries that these clients have without one.
     fn keep_unconfirmed(&mut self, clients: &[Box<str>], io: &mut Io<'_>);
 
-    /// An edge is gone with its sockets. The ends of its clients are queued.
+    /// An edge is gone with its sockets. A sweep ends its clients.
     fn edge_died(&mut self, edge: EdgeId);
 
-    /// An [unheard](super::Engine::is_unheard) edge has attached, or its time is over. The ends of its clients are queued that
-    /// have neither resumed nor been `named`.
-    fn edge_settled(&mut self, edge: EdgeId, named: &std::collections::BTreeSet<(EdgeId, Conn)>);
+    /// Queues the ends of those among `limit` clients, beginning at the name `from`, that the sweep ends. Returns the name of the
+    /// next client.
+    fn sweep(&mut self, sweep: &super::sweeps::Sweep, from: &str, limit: usize) -> Option<String>;
 
     /// Gives a message to the clients of its recipient that have subscribed to messages. Returns whether one took it.
     fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool;
@@ -306,7 +309,7 @@ pub enum AtOnce {
 
 /// A view of the MQTT clients that reads no row.
 pub trait ClientIndex {
-    /// The edges that hold connections.
+    /// The edges that held connections when the term began.
     fn edges(&self) -> impl Iterator<Item = EdgeId>;
 
     /// The edges that hold members of consumers, whose records go to others unless they claim them soon.

@@ -68,8 +68,8 @@ pub enum Output {
         /// The shard's term.
         term: Term,
     },
-    /// Call `Shard::load`, after other shards have had their turn.
-    Load,
+    /// Call `Shard::recover`, after other shards have had their turn.
+    Recover,
     /// Call `Shard::failed`, as if a proposal had failed.
     StartOver,
     /// Send this to an edge.

@@ -3,19 +3,20 @@
 //! The tables that grow with the devices are read in slices. A follower that is about to be elected loads *ahead*, from the
 //! rows as the entries in its log will leave them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use prost::Message;
 
 use super::account::avatar;
+use super::account::stored::{StoredCountRow, stored_count_key};
 use super::account::uses::Uses;
 use super::hooks::Clients;
 use super::session::{Session, SessionRow};
-use super::{Engine, Hooks, Io, Output, Overload, Role, Router, Transaction};
+use super::{Engine, Hooks, Io, Overload, Role, Router};
 use crate::identity::SessionIdentity;
 use crate::link::{Conn, EdgeId, NodeId, SessionId, Term};
-use crate::rows::{Counted, Overlay, damaged_row};
+use crate::rows::{Counted, Overlay, ReadAhead, damaged_row};
 use crate::tables::Table;
 use heronry_rows::{Batch, Key, RowsError, Value};
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -51,7 +52,9 @@ pub(super) struct Loading {
 /// What the rows say about sessions of XMPP.
 #[derive(Debug, Default)]
 pub(super) struct Loaded {
-    pub(super) rows: BTreeMap<SessionId, Found>,
+    pub(super) rows: BTreeMap<SessionId, Box<Found>>,
+    /// The edges that held them.
+    pub(super) edges: BTreeSet<EdgeId>,
     /// Ended sessions whose unavailable presence may not have reached all recipients.
     pub(super) unavailables: Vec<(BareJid, SessionId)>,
 }
@@ -120,6 +123,8 @@ impl<H: Hooks> Router<'_, H> {
             return Ok(());
         }
         (self.engine.term, self.engine.role) = (term, Role::Loading);
+        // A slice that was asked for as a follower may wait long for its turn.
+        self.engine.is_recovering = false;
         self.load(io)
     }
 
@@ -131,8 +136,8 @@ impl<H: Hooks> Router<'_, H> {
         self.load(io)
     }
 
-    /// See `Shard::load`.
-    pub fn load(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
+    /// Reads the next slice, if the shard is loading.
+    pub(super) fn load(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
         let Some(mut loading) = self.engine.loading.take() else {
             return Ok(());
         };
@@ -141,7 +146,9 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.overload = Overload::after_failover(io.elapsed);
             self.await_attachments(loading.loaded, io);
         } else {
-            io.out.extend((!is_done).then_some(Output::Load));
+            if !is_done {
+                self.engine.recover_later(io);
+            }
             self.engine.loading = Some(loading);
         }
         Ok(())
@@ -182,7 +189,9 @@ impl<H: Hooks> Router<'_, H> {
     fn load_slice(&mut self, loading: &mut Loading, io: &mut Io<'_>) -> Result<bool, RowsError> {
         let view = loading.expected.over(io.rows);
         let rows = Counted::new(&view);
-        let (io, mut slots) = (&io.reading(&rows), 0);
+        // Sessions and their accounts are in the same order.
+        let ahead = ReadAhead::new(&rows);
+        let (io, mut slots) = (&io.reading(&ahead), 0);
         // The look at a slot does not count, so that a shard with few rows needs one step.
         while rows.read() - slots < SLICE {
             let Some((table, from)) = loading.tables.pop() else {
@@ -207,7 +216,7 @@ impl<H: Hooks> Router<'_, H> {
             for (key, value) in &page {
                 next = match table {
                     Table::Session | Table::Queue | Table::Unavailable => {
-                        let taken = loading.loaded.take(self.engine, table, (key, value), io);
+                        let taken = loading.loaded.take(table, (key, value), io);
                         taken.ok_or_else(|| damaged_row(key))?
                     }
                     _ => self.clients().load_row(table, (key, value), io)?,
@@ -224,13 +233,7 @@ impl<H: Hooks> Router<'_, H> {
 
 impl Loaded {
     /// As [`Clients::load_row`]; `None` if the row is damaged.
-    fn take(
-        &mut self,
-        engine: &Engine,
-        table: Table,
-        (key, value): (&Key, &Value),
-        io: &Io<'_>,
-    ) -> Option<Option<Key>> {
+    fn take(&mut self, table: Table, (key, value): (&Key, &Value), io: &Io<'_>) -> Option<Option<Key>> {
         if table == Table::Queue {
             let (queue, _order) = key.split_last_chunk::<8>()?;
             if let Some(found) = self.rows.get_mut(&split_session_key(queue)?.1) {
@@ -245,7 +248,8 @@ impl Loaded {
             return Some(None);
         }
         let row = SessionRow::decode(&value[..]).ok()?;
-        let known = engine.account(&account, io).ok().flatten().unwrap_or_default();
+        let known = Engine::account_in(io.rows, &account).ok().flatten().unwrap_or_default();
+        let stored = io.rows.row(&stored_count_key(&account)).ok()?.unwrap_or_default();
         let found = Found {
             full: account.with_resource(&row.resource).ok()?,
             account: FromAccount {
@@ -255,10 +259,11 @@ impl Loaded {
                 avatar: known.avatar,
             },
             has_queue: false,
-            has_stored: engine.stored_count(&mut Transaction::of_shard(), &account, io).messages > 0,
+            has_stored: StoredCountRow::decode(stored).is_ok_and(|count| count.messages > 0),
             row,
         };
-        self.rows.insert(session, found);
+        self.edges.extend((found.row.detached_until == 0).then(|| found.edge()));
+        self.rows.insert(session, Box::new(found));
         Some(None)
     }
 }

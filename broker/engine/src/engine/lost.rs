@@ -43,7 +43,7 @@ pub(super) fn refusal(error: StanzaError) -> ResumeRefused {
 impl<H: Hooks> Router<'_, H> {
     /// Marks a resumable session as lost, and detaches it.
     pub(super) fn lose(&mut self, index: SessionIndex, io: &mut Io<'_>) {
-        self.restore_carried_over(index);
+        self.engine.restore_carried_over(index);
         let Some(session) = self.engine.sessions.get_mut(index) else {
             return;
         };

@@ -85,6 +85,7 @@ mod pipeline;
 mod policies;
 #[cfg(feature = "testkit")]
 mod probes;
+mod recovery;
 mod refusals;
 mod restore;
 mod results;
@@ -100,6 +101,8 @@ pub mod session;
 mod sessions;
 mod split;
 pub mod streams;
+pub mod sweeps;
+mod taking_over;
 mod trace;
 mod transaction;
 
@@ -214,6 +217,9 @@ pub struct Engine {
     federation: Queues,
     /// Connections and sessions that are queued to end.
     endings: Endings,
+    sweeps: VecDeque<sweeps::Sweep>,
+    /// Whether the driver has been asked for a slice of recovery.
+    is_recovering: bool,
     /// The counters of ended sessions.
     gone: Gone,
     /// Answers that wait until pubsub nodes have applied a roster change.
@@ -278,6 +284,8 @@ impl Engine {
             late_unavailable: BTreeSet::new(),
             federation: Queues::default(),
             endings: Endings::default(),
+            sweeps: VecDeque::new(),
+            is_recovering: false,
             gone: Gone::default(),
             revocations: Revocations::default(),
             sharing: owners::Sharing::default(),

@@ -21,6 +21,10 @@ pub struct Peers {
     pub(super) unreported: BTreeMap<ShardId, u64>,
     /// When the rows of this shard's durable effects that are done were last removed.
     pub(super) removed_at: Duration,
+    /// The number of the last message that was kept for an answer.
+    last: u64,
+    /// Shards with a new leader, and the number from which it has not been sent the unanswered messages.
+    repeating: BTreeMap<ShardId, u64>,
 }
 
 /// Fibonacci hashing of shard numbers. No client chooses them, and a fixed order keeps simulations repeatable.
@@ -47,6 +51,8 @@ pub(super) struct Peer {
     pub(super) leads: bool,
     /// Unanswered messages, in order.
     forwards: VecDeque<Unanswered>,
+    /// Those up to this number may have reached a former leader.
+    last_repeat: u64,
     /// This shard's durable effects for the peer.
     pub(super) outbox: Outbox,
     /// The peer's durable effects for this shard.
@@ -72,6 +78,7 @@ impl Peer {
 
 #[derive(Debug)]
 struct Unanswered {
+    number: u64,
     message: Ephemeral,
     since: Duration,
 }
@@ -193,6 +200,7 @@ impl Peers {
     /// Starts over: forgets all but the peers' terms, and the progress of their durable effects that no row records.
     pub(super) fn forget(&mut self) {
         self.unreported.clear();
+        self.repeating.clear();
         for peer in self.known.values_mut() {
             *peer = Peer {
                 term: peer.term,
@@ -256,27 +264,49 @@ impl<H: Hooks> Router<'_, H> {
         self.send_until_answered(to, Ephemeral::RelationQuery(query), io);
     }
 
-    /// Keeps a message until it is answered, and sends it now if the shard has a leader.
+    /// Keeps a message until it is answered, and sends it now if the shard has a leader that has been sent all earlier ones.
     fn send_until_answered(&mut self, to: ShardId, message: Ephemeral, io: &mut Io<'_>) {
-        let (peer, since) = (self.engine.peers.entry(to), io.elapsed);
-        let sent = peer.leads.then(|| message.to_peer(false));
-        peer.forwards.push_back(Unanswered { message, since });
+        let peers = &mut self.engine.peers;
+        peers.last += 1;
+        let (number, since, is_in_turn) = (peers.last, io.elapsed, !peers.repeating.contains_key(&to));
+        let peer = peers.entry(to);
+        let sent = (peer.leads && is_in_turn).then(|| message.to_peer(false));
+        peer.forwards.push_back(Unanswered { number, message, since });
         if let Some(sent) = sent {
             self.to_peer(to, sent, io);
         }
     }
 
-    /// Sends all unanswered messages again, to a shard's new leader that has caught up.
+    /// Begins to send all unanswered messages again, to a shard's new leader that has caught up.
     pub(super) fn send_again(&mut self, to: ShardId, io: &mut Io<'_>) {
         // The outbox goes first, so that an account's removal arrives before any stanza of a new account with its
         // address.
         self.send_outbox(to, io);
-        let forwards = self.engine.peers.entry(to).forwards.iter();
-        let again: Vec<ToPeer> = forwards.map(|unanswered| unanswered.message.to_peer(true)).collect();
-        for message in again {
-            self.to_peer(to, message, io);
-        }
+        self.engine.peers.repeating.insert(to, 0);
+        self.engine.peers.entry(to).last_repeat = self.engine.peers.last;
+        self.repeat_slice(io);
         self.broadcast_late_unavailable(io);
+    }
+
+    /// Continues [`Self::send_again`].
+    pub(super) fn repeat_slice(&mut self, io: &mut Io<'_>) {
+        let Peers { known, repeating, .. } = &mut self.engine.peers;
+        let Some((to, from)) = repeating.pop_first() else {
+            return;
+        };
+        if let Some(Peer {
+            forwards, last_repeat, ..
+        }) = known.get(&to).filter(|peer| peer.leads)
+        {
+            let mut rest = forwards.range(forwards.partition_point(|it| it.number < from)..);
+            let slice = rest.by_ref().take(self.engine.config.recovery_slice);
+            let again = Vec::from_iter(slice.map(|it| it.message.to_peer(it.number <= *last_repeat)));
+            repeating.extend(rest.next().map(|it| (to, it.number)));
+            again.into_iter().for_each(|message| self.to_peer(to, message, io));
+        }
+        if !self.engine.peers.repeating.is_empty() {
+            self.engine.recover_later(io);
+        }
     }
 
     /// Another shard has taken responsibility for a stanza.

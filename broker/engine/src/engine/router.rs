@@ -19,6 +19,7 @@ use super::pipeline::Pipeline;
 use super::resumptions::Resumptions;
 use super::revocations::Revocations;
 use super::scans::Scans;
+use super::sweeps::Lost;
 use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Role, Service, Sessions, split, streams};
 use crate::actors::{Activation, Answer, Entity, Reply};
 use crate::component::Components;
@@ -92,7 +93,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         match (&mut self.engine.role, message) {
             (Role::CatchingUp(_), ToShard::Attach { sessions, asking, last }) => {
-                self.attach(edge, sessions, &asking, last, io);
+                self.attach(edge, sessions, asking, last, io);
             }
             (Role::Leading, message) => {
                 self.engine.split.taken += 1;
@@ -103,7 +104,7 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    fn edge_message(&mut self, edge: EdgeId, message: ToShard, io: &mut Io<'_>) {
+    pub(super) fn edge_message(&mut self, edge: EdgeId, message: ToShard, io: &mut Io<'_>) {
         match message {
             ToShard::Credentials { conn, account, hash } => self.credentials(edge, conn, &account, hash, io),
             ToShard::AddKeys { account, version, keys } => self.add_keys(&account, version, &keys, io),
@@ -129,6 +130,7 @@ impl<H: Hooks> Router<'_, H> {
                     grant: grant.as_deref(),
                 };
                 self.end_before_login(&account, io);
+                self.engine.spare(edge, conn);
                 self.bind(edge, conn, &account, version, &wanted, io);
             }
             ToShard::Resume {
@@ -140,6 +142,7 @@ impl<H: Hooks> Router<'_, H> {
                 grant,
             } => {
                 self.end_before_login(&account, io);
+                self.engine.spare(edge, conn);
                 let resumption = Resumption {
                     edge,
                     conn,
@@ -223,7 +226,7 @@ impl<H: Hooks> Router<'_, H> {
             ToShard::Mqtt { conn, request } => self.mqtt_request(edge, conn, request, io),
             ToShard::Federation { conn, report } => self.engine.stream_reported(edge, conn, *report, io),
             ToShard::Attach { sessions, asking, last } => {
-                self.attach_unheard(edge, &asking, last);
+                self.attach_unheard(edge, &asking, last, io);
                 self.attach_late(edge, sessions, io);
             }
         }
@@ -239,6 +242,7 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.is_leading() {
             self.send_again(peer, io);
             self.clients().peer_leads(peer);
+            self.clients().repeat_slice(io);
             self.streams().peer_leads(peer, io);
             self.engine.announce_to_edges(io);
         }
@@ -346,8 +350,8 @@ impl<H: Hooks> Router<'_, H> {
                 self.engine.federation.edge_died(edge);
                 self.engine.resumptions.edge_died(edge);
                 self.clients().edge_died(edge);
-                let lost = |(session, conn)| (Subject::Session(session), Ending::EdgeLost(session, edge, conn));
-                self.end_in_slices(self.engine.sessions.of_edge(edge).into_iter().map(lost), io);
+                self.engine.begin_sweep(Lost::At(edge), Default::default());
+                self.sweep_slice(io);
             }
         }
     }
@@ -365,7 +369,7 @@ impl<H: Hooks> Router<'_, H> {
             Role::Leading if self.engine.split.is_draining() => self.tick_drain(io),
             Role::Leading => {
                 self.engine.announce_to_edges(io);
-                self.tick_unheard(io.elapsed);
+                self.tick_unheard(io);
                 self.engine.copy_slice(io);
                 self.expire_forwards(io);
                 self.resume_overdue(io);
@@ -389,6 +393,7 @@ impl<H: Hooks> Router<'_, H> {
                 if !self.engine.restoring {
                     self.forget_departed(io);
                 }
+                self.sweep_slice(io);
                 self.tick_endings(io);
                 self.administration().tick_commands(io);
                 self.expire_held_answers(io);
@@ -454,6 +459,8 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.late_unavailable.clear();
         self.engine.federation = Queues::default();
         self.engine.endings = Endings::default();
+        self.engine.sweeps.clear();
+        self.engine.is_recovering = false;
         self.engine.gone = Gone::default();
         self.engine.unheard = super::attach::Awaited::default();
         self.engine.revocations = Revocations::default();

@@ -1,7 +1,6 @@
 //! The life cycle that every service implements.
 
 use std::any::Any;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use super::{Config, Io, Next, NotRestored, SessionIndex, Transaction};
 use crate::actors::{Answer, Entity};
 use crate::browse::Browse;
 use crate::config::Subdomain;
-use crate::link::{Conn, Durable, EdgeId, Forward, SessionId, ShardId};
+use crate::link::{Durable, Forward, SessionId, ShardId};
 use heronry_rows::{Key, RowsError, Timestamp, Value};
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::spec::Spec;
@@ -34,9 +33,8 @@ pub trait Service {
     /// Its addresses. A service with some needs [`Self::sent`] and [`Self::forwarded`].
     const SUBDOMAIN: Option<Subdomain> = None;
 
-    /// The shard leads a new term: the service reads its unfinished work from its rows. `waiting` are the connections
-    /// that edges hold without a session of the engine.
-    fn begin_term(&mut self, waiting: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>);
+    /// The shard leads a new term: the service reads its unfinished work from its rows.
+    fn begin_term(&mut self, io: &mut Io<'_>);
 
     /// Time has passed. The shard calls this several times a second.
     fn tick(&mut self, io: &mut Io<'_>);

@@ -183,13 +183,6 @@ impl Sessions {
         indexes.find(|index| self.is(*index, |session| session.full.resource() == resource))
     }
 
-    /// The sessions an edge holds, with their connections.
-    pub(super) fn of_edge(&self, edge: EdgeId) -> Vec<(SessionId, Conn)> {
-        let sessions = self.iter().map(|(_, session)| session);
-        let held = sessions.filter(|session| session.edge == edge && session.is_attached());
-        held.map(|session| (session.id, session.conn)).collect()
-    }
-
     /// Remembers deliveries that the session's device has confirmed.
     pub(super) fn note_given(
         &mut self,

@@ -8,6 +8,7 @@ mod indexed;
 mod overlay;
 mod pages;
 mod ranges;
+mod read_ahead;
 mod recent;
 mod working;
 
@@ -17,4 +18,5 @@ pub use evaluation::{EvaluationRows, decode, read_row, unreadable};
 pub use indexed::{Indexing, Quota, at_most};
 pub use overlay::{Overlay, View};
 pub use pages::{damaged_row, for_each_row};
+pub(crate) use read_ahead::ReadAhead;
 pub use working::WorkingRows;

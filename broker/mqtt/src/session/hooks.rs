@@ -1,13 +1,12 @@
 //! Hooks through which the router reaches MQTT clients ([`Clients`]).
 
-use std::collections::BTreeSet;
-
+use super::Whom;
 use super::lines::{Work, delivery_in};
-use super::{State, Whom};
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::endings::Ending;
 use heronry_broker_engine::engine::hooks::{AtOnce, Cause, Clients};
 use heronry_broker_engine::engine::session::Receipt;
+use heronry_broker_engine::engine::sweeps::Sweep;
 use heronry_broker_engine::engine::{Findings, Inspect, Io, Loss, Transaction};
 use heronry_broker_engine::identity::Identity;
 use heronry_broker_engine::link::mqtt::Request;
@@ -64,6 +63,10 @@ impl Clients for MqttService<'_> {
         self.repeat_mqtt_calls(peer);
     }
 
+    fn repeat_slice(&mut self, io: &mut Io<'_>) {
+        self.repeat_slice_of_calls(io);
+    }
+
     fn member_is_told(&mut self, client: &str, message: MemberMessage, io: &mut Io<'_>) {
         self.member_hears(client, message, io);
     }
@@ -100,13 +103,10 @@ impl Clients for MqttService<'_> {
 
     fn edge_died(&mut self, edge: EdgeId) {
         self.mqtt.sessions.credits.remove(&edge);
-        self.lose_clients(|client, _| client.edge == edge);
     }
 
-    fn edge_settled(&mut self, edge: EdgeId, named: &BTreeSet<(EdgeId, Conn)>) {
-        self.lose_clients(|client, _| {
-            client.edge == edge && client.state == State::Inherited && !named.contains(&(edge, client.conn))
-        });
+    fn sweep(&mut self, sweep: &Sweep, from: &str, limit: usize) -> Option<String> {
+        self.lose_clients(sweep, from, limit)
     }
 
     fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {

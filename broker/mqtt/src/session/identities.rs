@@ -39,14 +39,25 @@ impl MqttService<'_> {
     /// # Errors
     /// When the account cannot be read.
     pub(crate) fn identify(&mut self, name: &str, row: &SessionRow, io: &Io<'_>) -> Result<(), RowsError> {
-        let account = match (self.home_of(name), BareJid::parse(account_of(name))) {
-            (None, Ok(account)) => SessionIdentity::of(self.engine.account(&account, io)?.and_then(|row| row.identity)),
-            _ => self.mqtt.sessions.fleets.identity(account_of(name)),
-        };
+        let identity = self.identity_of_session(name, row, |account| self.engine.account(account, io))?;
         if let Some(client) = self.mqtt.sessions.clients.get_mut(name) {
-            client.identity = account.with(row.grant.as_deref());
+            client.identity = identity;
         }
         Ok(())
+    }
+
+    /// The identity that [`Self::identify`] gives, with `read` for an account of this shard.
+    pub(crate) fn identity_of_session(
+        &self,
+        name: &str,
+        row: &SessionRow,
+        read: impl FnOnce(&BareJid) -> Result<Option<AccountRow>, RowsError>,
+    ) -> Result<SessionIdentity, RowsError> {
+        let account = match (self.home_of(name), BareJid::parse(account_of(name))) {
+            (None, Ok(account)) => SessionIdentity::of(read(&account)?.and_then(|row| row.identity)),
+            _ => self.mqtt.sessions.fleets.identity(account_of(name)),
+        };
+        Ok(account.with(row.grant.as_deref()))
     }
 
     /// Gives restored sessions the identity in the row of their account, which is restored after them.

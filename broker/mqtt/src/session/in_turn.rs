@@ -1,15 +1,17 @@
 //! Ends of many clients: each is a step of its own, queued among the shard's [endings](heronry_broker_engine::engine::endings).
 
+use std::ops::Bound;
 use std::sync::Arc;
 
-use super::Client;
 use super::lifecycle::Ending as How;
 use super::subscribing::ENDED_MAX;
+use super::{Client, State};
 use crate::{MqttService, Task};
+use heronry_broker_engine::engine::Io;
 use heronry_broker_engine::engine::ServiceTask;
 use heronry_broker_engine::engine::endings::{Ending, Subject};
 use heronry_broker_engine::engine::hooks::Cause;
-use heronry_broker_engine::engine::{Engine, Io};
+use heronry_broker_engine::engine::sweeps::Sweep;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
 
@@ -17,12 +19,18 @@ use heronry_xmpp::jid::Jid;
 const AT_ONCE_MAX: usize = 16;
 
 impl MqttService<'_> {
-    /// Queues the ends of the connections that are lost.
-    pub(super) fn lose_clients(&mut self, is_lost: impl Fn(&Client, &Engine) -> bool) {
-        let clients = self.mqtt.sessions.clients.iter();
-        let lost = clients.filter(|(_, client)| client.has_connection() && is_lost(client, self.engine));
-        let lost = Vec::from_iter(lost.map(|(name, client)| ending(name, Cause::Lost(client.connection))));
-        self.engine.queue_endings(lost);
+    /// See [`Clients::sweep`](heronry_broker_engine::engine::hooks::Clients::sweep).
+    pub(super) fn lose_clients(&mut self, sweep: &Sweep, from: &str, limit: usize) -> Option<String> {
+        let mut clients = self
+            .mqtt
+            .sessions
+            .clients
+            .range::<str, _>((Bound::Included(from), Bound::Unbounded));
+        let is_lost = |it: &Client| it.has_connection() && sweep.ends(it.edge, it.conn, it.state == State::Inherited);
+        let lost = clients.by_ref().take(limit).filter(|(_, client)| is_lost(client));
+        self.engine
+            .queue_endings(lost.map(|(name, client)| ending(name, Cause::Lost(client.connection))));
+        clients.next().map(|(name, _)| name.to_string())
     }
 
     /// Whether a request would end more of an account's clients than one step may, or remove a large session.

@@ -13,6 +13,7 @@ use heronry_broker_engine::engine::account::commands::administration::last_login
 use heronry_broker_engine::engine::account::commands::administration::last_login::LastLoginRow;
 use heronry_broker_engine::engine::connections::Device;
 use heronry_broker_engine::engine::hooks::Cause;
+use heronry_broker_engine::engine::sweeps::Lost;
 use heronry_broker_engine::engine::{Effect, Event, Io, Output, RefusalReason, Transaction};
 use heronry_broker_engine::identity::{Identity, SessionIdentity};
 use heronry_broker_engine::link::mqtt::peer::account_of;
@@ -292,23 +293,24 @@ impl MqttService<'_> {
 
     /// A former leader's connection continues; it has had the queue up to `received`.
     pub(super) fn resume_client(&mut self, name: &str, received: u64, io: &mut Io<'_>) {
-        let has_queue = self.mqtt.sessions.is(name, |client| client.queue.is_some());
-        let row = has_queue
-            .then(|| {
-                self.engine
-                    .row_or_log::<SessionRow>(&session_key(self.engine, name), io)
-            })
-            .flatten();
         if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
             && client.state == State::Inherited
         {
             client.state = State::Connected;
-            client.rewind(received.max(row.map_or(0, |row| row.sent)));
+            let is_idle = client.queue.is_none() && client.retrieval.is_none() && !client.shares;
+            if client.queue.is_some() {
+                let row = self
+                    .engine
+                    .row_or_log::<SessionRow>(&session_key(self.engine, name), io);
+                client.rewind(received.max(row.map_or(0, |row| row.sent)));
+            }
             self.await_will(name, io);
-            // A former leader may have found it busy.
-            self.update_shared_routes(name, true, io);
-            self.send_queue(name, io);
-            self.restart_retrieval(name, io);
+            if !is_idle {
+                // A former leader may have found it busy.
+                self.update_shared_routes(name, true, io);
+                self.send_queue(name, io);
+                self.restart_retrieval(name, io);
+            }
             self.join_queues(name, io);
             self.want_records(name);
         }
@@ -435,7 +437,8 @@ impl MqttService<'_> {
         self.tick_wills(io);
         self.tick_fleets(io);
         if self.mqtt.sessions.resume_by.take_if(|by| *by <= io.elapsed).is_some() {
-            self.lose_clients(|client, _| client.state == State::Inherited);
+            self.engine
+                .begin_sweep(Lost::InheritedExcept(BTreeSet::new()), BTreeSet::new());
         }
     }
 
@@ -447,13 +450,10 @@ impl MqttService<'_> {
         }
     }
 
-    /// A term begins: connections that their edge has not named are gone, unless it still may.
-    pub(crate) fn attach_mqtt_clients(&mut self, attached: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+    /// A term begins: connections have `asking_timeout` to resume.
+    pub(crate) fn attach_mqtt_clients(&mut self, io: &mut Io<'_>) {
         self.begin_term_of_wills(io);
         self.mqtt.sessions.resume_by = Some(io.elapsed + self.engine.config().limits.asking_timeout);
-        self.lose_clients(|client, engine| {
-            !attached.contains(&(client.edge, client.conn)) && !engine.is_unheard(client.edge)
-        });
         self.resume_revocations();
         self.resume_graces();
     }

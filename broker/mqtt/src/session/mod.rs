@@ -86,6 +86,8 @@ pub struct Sessions {
     deadlines: BTreeSet<(u64, Box<str>)>,
     /// For QoS 0 to edges.
     credits: BTreeMap<EdgeId, Credit>,
+    /// The edges that held the connections of a former leader.
+    inherited_edges: BTreeSet<EdgeId>,
     /// Until when connections of a former leader may resume.
     resume_by: Option<Duration>,
     /// When the shard last led without an edge that might still attach, in its microseconds.
@@ -237,7 +239,7 @@ impl Sessions {
     }
 
     /// Takes a session from its row, in a new term or from a backup.
-    pub(super) fn load(&mut self, name: &str, row: &SessionRow) {
+    pub(super) fn load(&mut self, name: &str, row: &SessionRow, identity: SessionIdentity) {
         let state = if row.left_at == 0 {
             State::Inherited
         } else {
@@ -246,6 +248,9 @@ impl Sessions {
         let client = self.update(name, row, state);
         (client.has_received, client.has_sequenced) = (true, true);
         client.shares |= row.hands_on;
+        client.identity = identity;
+        let edge = client.has_connection().then_some(client.edge);
+        self.inherited_edges.extend(edge);
     }
 
     /// Brings a session in line with its row; adds it if it is new.
@@ -253,11 +258,11 @@ impl Sessions {
         if state == State::Disconnected {
             self.deadlines.insert((row.deadline(), name.into()));
         }
-        if !self.contains(name) && self.count_of(account_of(name)) > 0 {
-            *self.further.entry(account_of(name).into()).or_default() += 1;
-        }
-        if let Some(former) = self.clients.get(name) {
-            self.tally.count_session(name, former.has_connection(), -1);
+        if self.of_account(account_of(name)).next().is_some() {
+            match self.clients.get(name) {
+                Some(former) => self.tally.count_session(name, former.has_connection(), -1),
+                None => *self.further.entry(account_of(name).into()).or_default() += 1,
+            }
         }
         self.tally.count_session(name, state != State::Disconnected, 1);
         let client = self.clients.entry(name.into()).or_default();

@@ -20,8 +20,7 @@ const SHOWN_MAX: usize = 256;
 
 impl ClientIndex for Sessions {
     fn edges(&self) -> impl Iterator<Item = EdgeId> {
-        let connected = self.clients.values().filter(|client| client.has_connection());
-        connected.map(|client| client.edge)
+        self.inherited_edges.iter().copied()
     }
 
     fn edges_of_members(&self) -> impl Iterator<Item = EdgeId> {

@@ -35,7 +35,7 @@ use heronry_broker_engine::engine::{
 };
 use heronry_broker_engine::engine::{Service, ServiceTask};
 use heronry_broker_engine::link::rooms::Client;
-use heronry_broker_engine::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use heronry_broker_engine::link::{Durable, Forward, ShardId};
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::spec::Spec;
@@ -123,7 +123,7 @@ impl Service for RoomService<'_> {
 
     const SUBDOMAIN: Option<Subdomain> = Some(Subdomain::Rooms);
 
-    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+    fn begin_term(&mut self, io: &mut Io<'_>) {
         self.resume_rooms(io);
     }
 

@@ -1,6 +1,5 @@
 //! The pubsub service: its tasks and its life cycle in a shard.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::evaluating::ItemOrder;
@@ -20,7 +19,7 @@ use heronry_broker_engine::engine::{
 };
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::pubsub::PubsubEffect;
-use heronry_broker_engine::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use heronry_broker_engine::link::{Durable, Forward, ShardId};
 use heronry_broker_engine::tables::Table;
 use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -63,7 +62,7 @@ impl Service for PubsubService<'_> {
 
     const SUBDOMAIN: Option<Subdomain> = Some(Subdomain::Pubsub);
 
-    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, io: &mut Io<'_>) {
+    fn begin_term(&mut self, io: &mut Io<'_>) {
         self.inherit_leases(io);
         self.inherit_counts(io);
         self.resume_notifying(io);

@@ -176,6 +176,8 @@ impl World {
         if shard.is_traced() {
             shard.trace_outputs(io.out, io.now, io.elapsed);
         }
+        // The next slice comes after all that this one has sent.
+        out.sort_by_key(|output| matches!(output, Output::Recover));
         for output in out {
             match (former, output) {
                 (Some(replica), Output::Replica { term, message, .. }) => {
@@ -205,7 +207,7 @@ impl World {
                 assert!(cut.batch.size() < 128 << 10, "a cut has {} bytes", cut.batch.size());
                 (self.hosts[place].starts_over, self.hosts[place].cut) = (true, Some(cut));
             }
-            Output::Load => self.with_shard(place, |shard, io| shard.load(io).expect("readable")),
+            Output::Recover => self.with_shard(place, |shard, io| shard.recover(io).expect("readable")),
             Output::StartOver => self.hosts[place].starts_over = true,
             Output::Pause { term } => {
                 self.hosts[place].has_announced = false;

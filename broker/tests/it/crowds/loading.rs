@@ -64,6 +64,7 @@ fn sessions_that_only_the_former_round_knows_are_detached_in_slices() {
     crowd.step(|shard, io| shard.failed(io).unwrap());
     crowd.run();
     crowd.step(|shard, io| shard.edge_died(EDGE, io));
+    crowd.take_over();
     crowd.assert_little_is_ahead();
     crowd.run();
     assert_eq!(crowd.counts(), (0, CROWD / 2));

@@ -3,6 +3,7 @@
 
 mod large_sessions;
 mod loading;
+mod recovery;
 mod topics;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use crate::sessions::repeats::command;
 use heronry_broker::link::mqtt::{Action, Connect, Disconnect, Filter, Filters, Message, Notice, Request};
-use heronry_broker::link::{Conn, EdgeId, Finding, NodeId, SessionId, ShardId, ToEdge, ToShard};
+use heronry_broker::link::{Conn, EdgeId, Finding, NodeId, SessionId, ShardId, ToEdge, ToPeer, ToShard};
 use heronry_broker::shard::{Account, Administer, Administered, Config, Io, Output, Shard};
 use heronry_broker::tables::{Table, account_key};
 use heronry_broker::testkit::{Actors, Disk, STEP_WORK_MAX, Seed, device_keys, probe, take_step};
@@ -34,6 +35,7 @@ const EDGE: EdgeId = EdgeId {
 /// Connection `n` of XMPP is of the account `d<n>`; all MQTT clients are of the account `fleet`.
 struct Crowd {
     shard: Shard,
+    fleet: String,
     disk: Disk,
     seed: Seed,
     elapsed: Duration,
@@ -48,6 +50,7 @@ struct Crowd {
     /// The connection and the topic of each message that MQTT clients were sent.
     delivered: Vec<(u64, String)>,
     administered: Vec<Administered>,
+    to_peers: Vec<ToPeer>,
 }
 
 fn jid(name: &str) -> BareJid {
@@ -56,15 +59,19 @@ fn jid(name: &str) -> BareJid {
 
 impl Crowd {
     fn new(alone: bool) -> Self {
-        let config = Config {
+        Self::of(Config {
             alone,
             registration: true,
             will_grace: Duration::from_secs(300),
             admins: vec!["d0@example.org".into()],
             ..Config::alone("example.org", 1)
-        };
+        })
+    }
+
+    fn of(config: Config) -> Self {
         let mut crowd = Self {
             shard: Shard::new(ShardId(0), Arc::new(config)),
+            fleet: "fleet".into(),
             disk: Disk::default(),
             seed: Seed::new(1),
             elapsed: Duration::ZERO,
@@ -75,6 +82,7 @@ impl Crowd {
             notices: Vec::new(),
             delivered: Vec::new(),
             administered: Vec::new(),
+            to_peers: Vec::new(),
         };
         crowd.step(|shard, io| shard.lead(1, io).unwrap());
         crowd
@@ -92,9 +100,10 @@ impl Crowd {
         take_step(&mut self.shard, &mut io, step);
         for output in out {
             match output {
-                Output::Propose { .. } | Output::Actor(_) | Output::Scan(_) | Output::Load => {
+                Output::Propose { .. } | Output::Actor(_) | Output::Scan(_) | Output::Recover => {
                     self.pending.push_back(output);
                 }
+                Output::Peer { message, .. } => self.to_peers.push(message),
                 Output::Administered { result, .. } => self.administered.push(result),
                 Output::Edge { message, .. } => match message {
                     ToEdge::Bound { conn, result } => drop(self.sessions.insert(conn.0, (result.unwrap().session, 0))),
@@ -115,6 +124,13 @@ impl Crowd {
                 },
                 _ => {}
             }
+        }
+    }
+
+    /// Lets the shard take up the sessions that no edge has attached.
+    fn take_over(&mut self) {
+        while !self.shard.is_leading() {
+            assert!(self.round());
         }
     }
 
@@ -139,7 +155,7 @@ impl Crowd {
                         self.step(|shard, io| outcome.tell(shard, io));
                     }
                 }
-                Output::Load => self.step(|shard, io| shard.load(io).unwrap()),
+                Output::Recover => self.step(|shard, io| shard.recover(io).unwrap()),
                 Output::Scan(mut scan) => {
                     scan.read(&self.disk);
                     self.step(|shard, io| shard.scanned(Some(scan), io));
@@ -227,7 +243,7 @@ impl Crowd {
 
     fn request(&mut self, client: u64, conn: u64, frame: u64, action: Action) {
         let request = Box::new(Request {
-            client: format!("fleet@example.org/{client}"),
+            client: format!("{}@example.org/{client}", self.fleet),
             frame,
             action: Some(action),
             ..Request::default()
@@ -340,6 +356,7 @@ fn sessions_that_no_edge_attaches_end_in_slices_and_keep_what_comes_meanwhile() 
         if !crowd.shard.is_leading() {
             crowd.step(Shard::tick);
         }
+        crowd.take_over();
         crowd.assert_little_is_ahead();
         let message = format!(
             "<message to='d{}@example.org/a' from='example.org'><body>late</body></message>",

@@ -10,7 +10,6 @@ mod rollouts;
 mod sharing;
 mod tour;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -35,7 +34,7 @@ use heronry_broker_engine::engine::{
     Activity, Departure, Effect, Engine, Event, Io, Next, NotRestored, Output, RefusalReason, SessionIndex, Transaction,
 };
 use heronry_broker_engine::link::mqtt::peer::EffectBody;
-use heronry_broker_engine::link::{Conn, Durable, EdgeId, Forward, ShardId};
+use heronry_broker_engine::link::{Durable, Forward, ShardId};
 use heronry_broker_engine::rows::{Deadlines, unreadable};
 use heronry_broker_pubsub::topic::things::Listeners;
 use heronry_rows::{Key, Rows, Value, Write};
@@ -391,7 +390,7 @@ impl Service for ThingsService<'_> {
 
     const SUBDOMAIN: Option<Subdomain> = Some(Subdomain::Things);
 
-    fn begin_term(&mut self, _: &BTreeSet<(EdgeId, Conn)>, _: &mut Io<'_>) {}
+    fn begin_term(&mut self, _: &mut Io<'_>) {}
 
     fn tick(&mut self, io: &mut Io<'_>) {
         self.tick_errands(io);

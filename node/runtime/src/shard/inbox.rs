@@ -162,8 +162,8 @@ pub enum Control {
     Lingered,
     /// The leader has fallen silent, and this replica would follow it.
     LoadAhead,
-    /// The next slice of the shard's sessions has its turn.
-    Load,
+    /// The next slice of the shard's recovery has its turn.
+    Recover,
     /// A proposal has ended.
     Proposed {
         /// The term it was evaluated in.

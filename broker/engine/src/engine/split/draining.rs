@@ -69,7 +69,7 @@ impl<H: Hooks> Router<'_, H> {
         let engine = &*self.engine;
         let is_early = |drain: &Drain| io.elapsed < drain.since + ANSWERS_AWAITED;
         let unanswered = match engine.split.drain.as_ref().is_some_and(is_early) {
-            true => engine.peers.forwards() + engine.actors.load().1 + usize::from(engine.endings.are_waiting()),
+            true => engine.peers.forwards() + engine.actors.load().1 + usize::from(engine.has_endings()),
             false => 0,
         };
         let in_memory = engine.commands.announcements() + engine.components.presence_walks();

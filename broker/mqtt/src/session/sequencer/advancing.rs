@@ -111,7 +111,7 @@ impl MqttService<'_> {
 
     /// Lets no request of a connection begin until so many steps of the returned frame have ended.
     pub(in crate::session) fn hold_frames(&mut self, name: &str, steps: usize) -> Option<FrameRef> {
-        let client = self.mqtt.sessions.client(name).filter(|_| steps > 0)?;
+        let client = (steps > 0).then(|| self.mqtt.sessions.client(name))??;
         let frames = self.mqtt.sequencer.open(name, client.connection);
         frames.running.push_back((0, Lane::Last, Running::new(steps)));
         Some(client.frame_ref(name, 0))

@@ -27,6 +27,10 @@ pub(super) struct Calls {
     held: BTreeMap<ShardId, VecDeque<(u64, u64)>>,
     /// Shards that have let a publish time out, and have not replied since.
     silent: BTreeSet<ShardId>,
+    /// Shards with a new leader, and the number from which it has not been sent the calls.
+    repeating: BTreeMap<ShardId, u64>,
+    /// New queries that wait behind those repeats. They are no repeats, so one with QoS 0 is sent too.
+    behind: BTreeMap<u64, PeerBody>,
 }
 
 #[derive(Debug)]
@@ -103,7 +107,7 @@ impl Calls {
             false,
             io,
         );
-        send_query(engine, to, number, PeerBody::Publish(publish.clone()));
+        self.send(engine, to, number, PeerBody::Publish(publish.clone()));
         number
     }
 
@@ -126,7 +130,7 @@ impl Calls {
             ..Call::new(to, None, frame_ref, 0)
         };
         self.open.insert(number, Pending { call, since, is_held });
-        send_query(engine, to, number, PeerBody::Publish(publish.clone()));
+        self.send(engine, to, number, PeerBody::Publish(publish.clone()));
     }
 
     /// The number for the next call, or for [`Self::ask_reserved`].
@@ -138,6 +142,15 @@ impl Calls {
         });
         *last += 1;
         *last
+    }
+
+    /// Sends a query, unless its shard has no leader, or earlier ones are still to be repeated.
+    fn send(&mut self, engine: &mut Engine, to: ShardId, number: u64, query: PeerBody) {
+        if self.repeating.get(&to).is_some_and(|from| number >= *from) {
+            self.behind.insert(number, query);
+        } else if to == engine.id() || engine.peers().is_led(to) {
+            engine.defer(query.to(to, number));
+        }
     }
 
     fn add(&mut self, call: Call, is_held: bool, io: &mut Io<'_>) -> u64 {
@@ -194,7 +207,9 @@ impl MqttService<'_> {
         };
         *is_held = false;
         let to = call.to;
+        let new = self.mqtt.sequencer.calls.behind.remove(&number);
         let query = match &call.query {
+            _ if new.is_some() => new,
             Query::Nothing => None,
             Query::Publish => {
                 let frame_ref = call.frame_ref.clone();
@@ -203,7 +218,7 @@ impl MqttService<'_> {
             Query::Other(query) => Some(PeerBody::clone(query)),
         };
         match (to, query) {
-            (to, Some(query)) => send_query(self.engine, to, number, query),
+            (to, Some(query)) => self.mqtt.sequencer.calls.send(self.engine, to, number, query),
             (_, None) => self
                 .engine
                 .defer(PeerBody::Reply(Reply::default()).to(self.engine.id(), number)),
@@ -224,20 +239,33 @@ impl MqttService<'_> {
         self.mqtt.sequencer.calls.held = held;
     }
 
-    /// A shard has a new leader: unanswered calls are sent again.
+    /// A shard has a new leader: unanswered calls are to be sent again.
     pub(crate) fn repeat_mqtt_calls(&mut self, to: ShardId) {
         self.pubsub.topics.credits.remove(&to);
-        let open = self.mqtt.sequencer.calls.open.iter();
-        let repeated = open.filter(|(_, pending)| pending.call.to == to && !pending.is_held);
-        for number in Vec::from_iter(repeated.map(|(number, _)| *number)) {
-            self.send_call(number);
+        self.mqtt.sequencer.calls.repeating.insert(to, 0);
+    }
+
+    pub(crate) fn repeat_slice_of_calls(&mut self, io: &mut Io<'_>) {
+        let Calls { open, repeating, .. } = &mut self.mqtt.sequencer.calls;
+        let Some((to, from)) = repeating.pop_first() else {
+            return;
+        };
+        let mut open = open.range(from..);
+        let slice = open.by_ref().take(self.engine.config().recovery_slice);
+        let repeated = slice.filter(|(_, pending)| pending.call.to == to && !pending.is_held);
+        let numbers = Vec::from_iter(repeated.map(|(number, _)| *number));
+        repeating.extend(open.next().map(|(number, _)| (to, *number)));
+        if !repeating.is_empty() {
+            self.engine.recover_later(io);
         }
+        numbers.into_iter().for_each(|number| self.send_call(number));
     }
 
     pub(crate) fn call_answered(&mut self, number: u64, reply: Reply, io: &mut Io<'_>) {
         let Some(Pending { call, .. }) = self.mqtt.sequencer.calls.open.remove(&number) else {
             return;
         };
+        self.mqtt.sequencer.calls.behind.remove(&number);
         let Call {
             to,
             query,
@@ -279,12 +307,5 @@ impl MqttService<'_> {
             self.mqtt.sequencer.calls.silent.extend(silent);
         }
         self.release_calls();
-    }
-}
-
-/// Sends a query, unless its shard has no leader.
-fn send_query(engine: &mut Engine, to: ShardId, number: u64, query: PeerBody) {
-    if to == engine.id() || engine.peers().is_led(to) {
-        engine.defer(query.to(to, number));
     }
 }

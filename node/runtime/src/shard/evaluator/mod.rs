@@ -333,9 +333,9 @@ impl Evaluator {
                 self.shard.set_feature_level(level);
             }
             Control::LoadAhead => self.load_ahead(),
-            Control::Load => {
+            Control::Recover => {
                 self.check_forecast();
-                self.load_with(Shard::load);
+                self.load_with(Shard::recover);
             }
             Control::Proposed {
                 term,
@@ -485,7 +485,7 @@ impl Evaluator {
                 self.around.router.announce(self.id, term, shards, leads);
             }
             Output::Pause { term } => self.around.router.pause(self.id, term),
-            Output::Load => self.load_later(),
+            Output::Recover => self.recover_later(),
             Output::StartOver => self.proposer.give_up(),
             Output::Dial { term, pair } => self.around.router.dial(self.id, term, pair),
             Output::Await(edges) => self.await_edges(&edges),

@@ -498,7 +498,12 @@ impl Engine {
 
     /// The row of an account of this shard, with uncommitted writes.
     pub fn account(&self, account: &BareJid, io: &Io<'_>) -> Result<Option<AccountRow>, RowsError> {
-        let Some(row) = self.overlay.over(io.rows).row(&key(account))? else {
+        Self::account_in(&self.overlay.over(io.rows), account)
+    }
+
+    /// The row of an account among these rows.
+    pub fn account_in(rows: &dyn Rows, account: &BareJid) -> Result<Option<AccountRow>, RowsError> {
+        let Some(row) = rows.row(&key(account))? else {
             return Ok(None);
         };
         AccountRow::decode(row)

@@ -1,0 +1,151 @@
+//! What happens between the slices of recovery.
+
+use heronry_broker::link::mqtt::peer::PeerBody;
+use heronry_broker::link::{Delivery, Forward, Origin, Term, ToReplica, UnderWay};
+
+use super::*;
+
+const OTHER: ShardId = ShardId(1);
+const TERM: Term = Term { term: 1, round: 0 };
+
+fn message_for(name: &str, id: u64) -> String {
+    format!("<message to='{name}@example.org/a' from='sender@example.org/a' type='chat' id='{id}'><body/></message>")
+}
+
+#[test]
+fn a_client_of_a_dead_edge_that_returns_before_the_sweep_takes_over_nothing_and_stays() {
+    let mut crowd = Crowd::new(false).with_clients();
+    let version = crowd.account("fleet");
+    crowd.step(|shard, io| shard.edge_died(EDGE, io));
+    // Its name is the last one.
+    crowd.connect(999, CROWD, version);
+    crowd.run();
+    assert_eq!(crowd.counts(), (1, CROWD - 1));
+    assert!(!crowd.notices.contains(&Notice::Closed(0x8E)));
+}
+
+#[test]
+fn deliveries_under_way_to_a_dead_edge_are_stored_once_in_slices() {
+    for starts_over in [false, true] {
+        let mut crowd = Crowd::new(false).with_devices();
+        crowd.shard = Shard::new(ShardId(0), Arc::clone(probe::config(&crowd.shard)));
+        crowd.step(|shard, io| shard.lead(2, io).unwrap());
+        crowd.run();
+        let sender = SessionId {
+            term: 7,
+            ..crowd.sessions[&0].0
+        };
+        let stanza = |conn| Arc::new(testing::stanza(&message_for(&format!("d{conn}"), conn)));
+        let sessions = Vec::from_iter(crowd.sessions.iter().map(|(conn, (session, _))| UnderWay {
+            session: *session,
+            deliveries: vec![Delivery {
+                seq: 1,
+                to: Default::default(),
+                at: Timestamp(1_700_000_000_000_000),
+                origin: Origin::Frame {
+                    session: sender,
+                    frame: conn + 1,
+                },
+                stanza: stanza(*conn),
+            }],
+        }));
+        let report = ToReplica::UnderWay { sessions, last: false };
+        crowd.step(|shard, io| shard.from_replica(EDGE, shard.term(), report, io));
+        for round in 0..=u8::from(starts_over) {
+            if round > 0 {
+                crowd.round();
+                crowd.pending.clear();
+                crowd.step(|shard, io| shard.failed(io).unwrap());
+                crowd.run();
+            }
+            crowd.elapsed += Duration::from_secs(5);
+            crowd.step(Shard::tick);
+            crowd.take_over();
+            crowd.assert_little_is_ahead();
+        }
+        for conn in (0..CROWD).step_by(100) {
+            let repeat = ToPeer::Forward(Forward {
+                session: sender,
+                frame: conn + 1,
+                settled: 0,
+                repeat: true,
+                stanza: stanza(conn),
+                query: None,
+                identity: Default::default(),
+            });
+            crowd.step(|shard, io| shard.from_peer(OTHER, TERM, shard.term(), repeat, io));
+        }
+        crowd.administer(Administer::Disable(jid(&format!("d{}", CROWD - 1))));
+        crowd.run();
+        assert_eq!((crowd.counts(), crowd.rows(Table::Stored)), ((0, 0), CROWD));
+    }
+}
+
+#[test]
+fn repeats_for_a_new_leader_are_sliced_and_no_later_message_overtakes_them() {
+    let config = Config {
+        recovery_slice: 2,
+        ..Config::alone("example.org", 2)
+    };
+    let name_in = |shard, address: fn(&str) -> String| {
+        let mut names = (0..).map(|number| format!("n{number}"));
+        names.find(|name| config.shard_of(&address(name)) == shard).unwrap()
+    };
+    let [here, there] = [ShardId(0), OTHER].map(|shard| name_in(shard, |name| jid(name).to_string()));
+    let topic = name_in(OTHER, |name| format!("pubsub.example.org/{name}"));
+    let mut crowd = Crowd::of(config);
+    crowd.fleet.clone_from(&here);
+    let version = crowd.account(&here);
+    crowd.bind(0, &here, false);
+    crowd.connect(0, 0, version);
+    crowd.run();
+    let send = |crowd: &mut Crowd, frame| {
+        crowd.submit(0, &message_for(&there, frame), None);
+        crowd.publish(0, frame, &topic, (frame != 6).into());
+    };
+    let frames = |crowd: &Crowd| {
+        let (mut stanzas, mut publishes) = (Vec::new(), Vec::new());
+        for message in &crowd.to_peers {
+            match message {
+                ToPeer::Forward(forward) => stanzas.push(forward.frame),
+                ToPeer::Mqtt(message) => {
+                    if let Some(PeerBody::Publish(publish)) = &message.body {
+                        publishes.push(publish.frame);
+                    }
+                }
+                _ => {}
+            }
+        }
+        [stanzas, publishes]
+    };
+    (1..=5).for_each(|frame| send(&mut crowd, frame));
+    crowd.run();
+    crowd.step(|shard, io| shard.peer_leads(OTHER, TERM, io));
+    send(&mut crowd, 6);
+    assert_eq!(frames(&crowd), [[1, 2]; 2]);
+    crowd.run();
+    send(&mut crowd, 7);
+    assert_eq!(frames(&crowd), [[1, 2, 3, 4, 5, 6, 7]; 2]);
+}
+
+#[test]
+fn an_edge_that_dies_while_the_shard_takes_over_loses_what_it_has_attached() {
+    let mut crowd = Crowd::of(Config {
+        recovery_slice: 1,
+        ..Config::alone("example.org", 1)
+    });
+    let version = crowd.account("fleet");
+    crowd.bind(0, "d0", false);
+    crowd.connect(0, 0, version);
+    crowd.run();
+    crowd.step(|shard, io| shard.failed(io).unwrap());
+    crowd.send(ToShard::Attach {
+        sessions: Vec::new(),
+        asking: vec![Conn(CROWD)],
+        last: true,
+    });
+    assert!(!crowd.shard.is_leading());
+    crowd.step(|shard, io| shard.edge_died(EDGE, io));
+    crowd.run();
+    assert_eq!(crowd.counts(), (0, 1));
+}
