@@ -5,7 +5,7 @@ SHELL := /bin/bash
 .PHONY: help setup rocksdb build build-quick build-incremental pgo package run cluster cluster-demo bikes pipeline docs book clean
 .PHONY: bench million scale-out console-at-scale simulate control-plane fuzz instructions deny check lint clippy rustdoc
 .PHONY: test test-rust test-packages test-clients test-build test-built test-doc test-licences test-operations test-operations-tools test-quick
-.PHONY: verify test-long test-measuring test-semver test-api test-zigbee2mqtt test-upgrade test-kubernetes test-install test-shipped test-first-run
+.PHONY: verify test-long test-measuring test-semver test-api test-fleet test-zigbee2mqtt test-upgrade test-kubernetes test-install test-shipped test-first-run
 .NOTPARALLEL:
 MAKEFLAGS += --no-print-directory
 
@@ -43,6 +43,7 @@ help:
 	@echo 'make test-long  200 simulations, small runs of the measuring scripts and the pipeline, and the SDK beside its last release'
 	@echo 'make test-quick  the Rust tests that need no other process'
 	@echo 'make test-api  schemathesis compares the admin API with its description (ARGS="--max-examples 500" adds flags)'
+	@echo 'make test-fleet  the guide to running a fleet, with 5 000 pumps on three cores of which one is killed'
 	@echo 'make test-zigbee2mqtt  twins read all models of Zigbee2MQTT, and Jinja2 judges the values'
 	@echo 'make test-upgrade  a cluster of the last release is upgraded under load (OLD=PATH names its program, else it is built)'
 	@echo 'make test-kubernetes  the chart at a real API server, scheduler and controller manager'
@@ -81,7 +82,7 @@ run: build-quick
 
 # These try what `make run` builds, or the two programs in BIN=DIRECTORY.
 TRIED = $(or $(BIN),target/quick)
-cluster cluster-demo pipeline bikes test-api test-zigbee2mqtt: $(if $(BIN),,build-quick)
+cluster cluster-demo pipeline bikes test-api test-fleet test-zigbee2mqtt: $(if $(BIN),,build-quick)
 
 cluster:
 	@exec tools/cluster.sh $(TRIED)/heronry
@@ -128,7 +129,7 @@ test:
 	@tools/test.sh
 
 # What `make test` has no time for, the short parts first.
-PARTS = deny book test-shipped cluster-demo pipeline test-api test-zigbee2mqtt test-kubernetes test-upgrade control-plane test-long test-install test-first-run
+PARTS = deny book test-shipped cluster-demo pipeline test-api test-fleet test-zigbee2mqtt test-kubernetes test-upgrade control-plane test-long test-install test-first-run
 verify: setup_for := tests
 verify: setup
 	@tools/verify.sh $(PARTS)
@@ -170,6 +171,12 @@ test-upgrade: setup
 test-api:
 	@tools/test-api.sh $(TRIED)/heronry $(ARGS)
 
+test-fleet: setup_for := tests
+test-fleet: setup
+	@tools/nextest.sh
+	@export HERON_FLEET_BIN=$(abspath $(TRIED)); \
+	  $(CARGO) nextest run --workspace -E 'package(heronry-node) & test(/^fleet_guide::/)'
+
 test-zigbee2mqtt:
 	@tools/test-zigbee2mqtt.sh $(TRIED)/heronry all
 
@@ -188,6 +195,7 @@ test-clients:
 	@tools/venv.sh node/tests/interop/gateways/sparkplug-requirements.txt >/dev/null
 	@tools/venv.sh node/tests/interop/gateways/formats-requirements.txt >/dev/null
 	@tools/venv.sh node/tests/interop/gateways/shadows-requirements.txt >/dev/null
+	@tools/venv.sh node/tests/interop/gateways/commands-requirements.txt >/dev/null
 	@tools/venv.sh node/tests/interop/web/s3-requirements.txt >/dev/null
 	@tools/venv.sh sinks/src/kafka/requirements.txt >/dev/null
 	@tools/postgres.sh >/dev/null

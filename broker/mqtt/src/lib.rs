@@ -56,7 +56,7 @@ pub enum Task {
     StepAfterRecord(FrameRef, heronry_broker_engine::link::ShardId),
     /// A connection's messages with QoS 0 have their routes, or have left after a commit.
     Sent(String),
-    /// The twin has the message of this client's first turn.
+    /// The things service has the message of this client's first turn.
     CopiedToTwin(String),
     /// This will of a client is on its way to subscribers.
     WillReturned(String, rows::WillRow),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::bridge::{control, read};
+use super::commands::{self, answers, delivery};
 use super::evaluation::{Evaluation, Reply};
 use super::index::IndexTerm;
 use super::provisioning::tokens::{self, Proofs};
@@ -79,6 +80,15 @@ pub(super) struct CallRow {
     /// The digest of the answer to a challenge, or the address that is asked for a certificate.
     #[prost(bytes = "vec", tag = "12")]
     pub(super) expected: Vec<u8>,
+    /// When it was made. Older programs neither set nor read this and the next two.
+    #[prost(uint64, tag = "120")]
+    pub(super) created: u64,
+    /// When the thing was first asked.
+    #[prost(uint64, tag = "121")]
+    sent: u64,
+    /// How often it was asked.
+    #[prost(uint32, tag = "122")]
+    pub(super) attempts: u32,
 }
 
 impl Row for CallRow {
@@ -102,12 +112,16 @@ impl Row for CallRow {
     fn expire(self, cx: &mut Evaluation<'_>, _: &Key) -> Result<()> {
         self.conclude(cx, None)
     }
+
+    fn forget(self, cx: &mut Evaluation<'_>, _: &Key, _: &BareJid) -> Result<()> {
+        self.end(cx)
+    }
 }
 
 impl CallRow {
     /// A call for a request, not stored yet, that waits as long as an answer may take.
     pub(super) fn new(cx: &mut Evaluation<'_>, purpose: Purpose, request: &Request) -> Result<Self> {
-        let device = cx.change_device(|device| device.last_call = device.last_call % i32::MAX.unsigned_abs() + 1)?;
+        let device = cx.change_device(|device| device.last_call = device.next_number())?;
         cx.caused.subscribes |= matches!(purpose, Purpose::Events | Purpose::Watch);
         Ok(Self {
             number: device.last_call,
@@ -116,6 +130,7 @@ impl CallRow {
             caller: request.from.as_str().to_owned(),
             deadline: cx.after(cx.limits.answer_timeout),
             proofs: cx.proofs.clone(),
+            created: cx.now,
             ..Self::default()
         })
     }
@@ -128,6 +143,23 @@ impl CallRow {
 
     pub(super) fn id(&self) -> String {
         self.number.to_string()
+    }
+
+    /// Whether it is control that may wait, and so a [command](commands::sets).
+    pub(super) fn is_waiting_set(&self) -> bool {
+        self.purpose() == Purpose::Set && self.replied
+    }
+
+    /// When the thing was first asked, if it was.
+    pub(super) fn first_sent(&self) -> Option<u64> {
+        (!self.session.is_empty()).then_some(self.sent)
+    }
+
+    /// Stores the call as one that this session of the thing is asked now.
+    pub(super) fn store_sent(&mut self, cx: &mut Evaluation<'_>, session: &[u8]) -> Result<()> {
+        (self.sent, self.attempts) = (self.first_sent().unwrap_or(cx.now), self.attempts.saturating_add(1));
+        self.session = session.to_vec();
+        self.store(cx)
     }
 
     /// The request that waits; the evaluation goes on with the proofs of its tokens.
@@ -149,8 +181,7 @@ impl CallRow {
         type_: IqType,
         payload: &Element,
     ) -> Result<()> {
-        self.session = thing.id.to_bytes().to_vec();
-        self.store(cx)?;
+        self.store_sent(cx, &thing.id.to_bytes())?;
         cx.send(&thing.full, Stanza::iq(type_, self.id(), Some(payload)));
         Ok(())
     }
@@ -160,6 +191,9 @@ impl CallRow {
     }
 
     pub(super) fn end(&self, cx: &mut Evaluation<'_>) -> Result<()> {
+        if self.is_waiting_set() {
+            commands::stir(cx)?;
+        }
         cx.delete::<Self>(&cx.key::<Self>(self.number.to_be_bytes()))
     }
 
@@ -181,7 +215,7 @@ impl CallRow {
 }
 
 /// The calls of the home, the oldest first. Their quota bounds them.
-pub(super) fn all(cx: &Evaluation<'_>) -> Result<Vec<CallRow>> {
+fn all(cx: &Evaluation<'_>) -> Result<Vec<CallRow>> {
     let max = cx.limits.calls_max.saturating_mul(Purpose::Certificate as usize + 1);
     Ok(cx.all::<CallRow>("", max)?.into_iter().map(|(_, call)| call).collect())
 }
@@ -196,6 +230,12 @@ pub(super) fn with_purpose(cx: &Evaluation<'_>, purpose: Purpose) -> Result<Vec<
     Ok(calls)
 }
 
+/// The calls of the home that are commands, the oldest first.
+pub(super) fn waiting_sets(cx: &Evaluation<'_>) -> Result<Vec<CallRow>> {
+    let sets = with_purpose(cx, Purpose::Set)?.into_iter();
+    Ok(sets.filter(CallRow::is_waiting_set).collect())
+}
+
 /// An iq result or error. It counts only from the party that was asked.
 pub(super) fn answered(cx: &mut Evaluation<'_>, answer: &Request) -> Result<Reply> {
     let id = answer.stanza.id.as_deref().unwrap_or_default();
@@ -207,6 +247,9 @@ pub(super) fn answered(cx: &mut Evaluation<'_>, answer: &Request) -> Result<Repl
     };
     match CallRow::find(cx, id)?.filter(was_asked) {
         Some(call) => call.conclude(cx, Some(answer))?,
+        None if is_of_thing && let Some(id) = id.strip_prefix(delivery::IQ_ID) => {
+            answers::in_iq(cx, id, &answer.stanza)?
+        }
         None if is_of_thing && id.starts_with(jobs::IQ_ID) => jobs::answered(cx, id, &answer.stanza)?,
         None if is_of_thing => notices::answered(cx, id)?,
         None => {}
@@ -214,18 +257,12 @@ pub(super) fn answered(cx: &mut Evaluation<'_>, answer: &Request) -> Result<Repl
     Ok(Reply::Done)
 }
 
-/// The thing has woken: a waiting control request or a subscription is sent to it, unless this session has had it.
-pub(super) fn resume(cx: &mut Evaluation<'_>, number: u32) -> Result<()> {
-    let Some((call, thing)) = CallRow::find(cx, &number.to_string())?.zip(cx.awake()?) else {
+/// The thing has woken: a subscription to its events is sent to it, unless this session has had it.
+pub(super) fn subscribe_again(cx: &mut Evaluation<'_>, call: CallRow) -> Result<()> {
+    let is_due = |thing: &&Session| call.session != thing.id.to_bytes() && call.deadline > cx.now;
+    let Some(thing) = cx.awake()?.filter(is_due) else {
         return Ok(());
     };
-    if call.session == thing.id.to_bytes() || call.deadline <= cx.now {
-        return Ok(());
-    }
     let request = call.reopen(cx)?;
-    match call.purpose() {
-        Purpose::Set if call.replied => control::send(cx, call, &request),
-        Purpose::Events => read::send(cx, call, &request, thing),
-        _ => Ok(()),
-    }
+    read::send(cx, call, &request, thing)
 }

@@ -9,7 +9,7 @@ use heronry_broker_engine::engine::session::Session;
 use heronry_broker_engine::tables::Table;
 use heronry_xmpp::xep::iot::Generation;
 
-/// Written when an account first speaks to the service as a thing, and kept until the account is removed.
+/// Written when an account first speaks to the service as a thing or gets a command, and kept until the account is removed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct DeviceRow {
     /// The resource that has registered or accepted the bridge.
@@ -45,9 +45,15 @@ pub(super) struct DeviceRow {
     /// When it has last fetched a delta there.
     #[prost(uint64, tag = "111")]
     pub(super) fetched_delta: u64,
-    /// The number of its last [call](super::calls).
+    /// The number of its last [call](super::calls) or [command](super::commands).
     #[prost(uint32, tag = "6")]
     pub(super) last_call: u32,
+    /// The MQTT connection that has last answered a command at an ordinary topic. Not below feature level 23.
+    #[prost(uint64, tag = "120")]
+    pub(super) answer_connection: u64,
+    /// The frame of that answer.
+    #[prost(uint64, tag = "121")]
+    pub(super) answer_frame: u64,
 }
 
 impl Row for DeviceRow {
@@ -55,6 +61,11 @@ impl Row for DeviceRow {
 }
 
 impl DeviceRow {
+    /// The number of its next call or command: 1 to 2³¹ − 1.
+    pub(super) const fn next_number(&self) -> u32 {
+        self.last_call % i32::MAX.unsigned_abs() + 1
+    }
+
     pub(super) fn generation(&self) -> Generation {
         stored_generation(self.registers_in)
     }

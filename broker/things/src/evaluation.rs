@@ -76,6 +76,9 @@ pub(super) struct Caused {
     pub(super) counted: Vec<Activity>,
     /// Durable effects for the homes that they name.
     pub(super) rollouts: Vec<RolloutEffect>,
+    /// Whether the home's line of commands may move.
+    pub(super) stirs: bool,
+    pub(super) incidents: Vec<heronry_broker_engine::devices::Incident>,
     /// Whether it has begun a subscription.
     pub(super) subscribes: bool,
     /// Durable effects for the trust provider.
@@ -134,6 +137,11 @@ impl<'a> Evaluation<'a> {
     /// Whether the home has a row in this group of a [quota](Row::quota). That is cheaper to know than the rows.
     pub(super) fn has_any<R: Row>(&self, group: &[u8]) -> Result<bool> {
         Ok(self.rows.read_bytes(&count_key::<R>(&self.home, group))?.is_some())
+    }
+
+    /// How many it has.
+    pub(super) fn counted<R: Row>(&self, group: &[u8]) -> Result<u64> {
+        Ok(self.rows.read(&count_key::<R>(&self.home, group))?.unwrap_or_default())
     }
 
     /// The key of a row of this home.

@@ -39,6 +39,10 @@ pub(super) enum By {
     Cell = 13,
     /// (service, rollout, phase, time): its things.
     Member = 105,
+    /// (device, sender, idempotency key): its command.
+    CommandKey = 120,
+    /// The lines of devices with open commands.
+    Line = 121,
 }
 
 /// A term, or the beginning of some. Terms sort as their parts do.

@@ -41,7 +41,7 @@ impl Default for Settings {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "ThingLimits")]
 pub struct Limits {
-    /// Bytes of a request, or of a document in JSON. Beyond: `policy-violation`. Sensor data and answers in XMPP may be as large as any stanza.
+    /// Bytes of a request, of a document in JSON, or of a command's payload. Beyond: `policy-violation`. Sensor data and answers in XMPP may be as large as any stanza.
     #[serde(with = "units::Bytes")]
     pub request_bytes_max: usize,
     /// Bytes of one stored object, such as all rules of a thing, and of a payload that a profile reads. Beyond: `resource-constraint`.
@@ -77,6 +77,12 @@ pub struct Limits {
     /// Bridged reads, subscriptions and waiting control requests of one thing, each. Beyond: `resource-constraint`.
     #[serde(with = "units::U32")]
     pub calls_max: usize,
+    /// Open commands of one device. Beyond: a new one is refused.
+    #[serde(with = "units::U32")]
+    pub commands_max: usize,
+    /// Ended commands of one device, which are kept for `lifetime_max`. Beyond: the oldest is deleted, and its key is free again.
+    #[serde(with = "units::U32")]
+    pub commands_kept_max: usize,
     /// Fields in the twin of one node, and desired values. Beyond: the one that was reported longest ago is dropped; an update of the state,
     /// or a report in JSON with more, is refused.
     #[serde(with = "units::U32")]
@@ -126,6 +132,8 @@ impl Default for Limits {
             questions_max: 32,
             tokens_max: 16,
             calls_max: 32,
+            commands_max: 100,
+            commands_kept_max: 250,
             twin_fields_max: 2500,
             twin_bytes_max: 560 << 10,
             answer_timeout: Duration::from_secs(30),

@@ -178,7 +178,10 @@ impl MqttService<'_> {
         }
         if deliver.readers.are_of_shadow {
             // A client that is away may have lost its right when it returns.
-            recipients.retain(|(client, _)| sessions.is(client, Client::has_connection));
+            // A command is for the connections of its time: a former leader may have sent it to one that is gone.
+            let is_there =
+                |it: &Client| it.has_connection() && !(deliver.is_command() && it.connection > publication.at);
+            recipients.retain(|(client, _)| sessions.is(client, is_there));
         }
         Some(recipients)
     }
@@ -404,7 +407,8 @@ impl MqttService<'_> {
             None => {}
         }
         if has_volatile {
-            let origin = origin.filter(|_| publication.messages.len() == 1 && deliver.members.is_empty());
+            let is_once_each = deliver.members.is_empty() || deliver.is_command();
+            let origin = origin.filter(|_| publication.messages.len() == 1 && is_once_each);
             self.deliver_when_committed(transaction, deliver, whom, origin);
         }
     }

@@ -9,8 +9,6 @@ use crate::{MqttService, Task};
 use heronry_broker_engine::devices;
 use heronry_broker_engine::devices::events::Arrival;
 use heronry_broker_engine::engine::account::anonymous::is_admitted;
-use heronry_broker_engine::engine::account::commands::administration::last_login;
-use heronry_broker_engine::engine::account::commands::administration::last_login::LastLoginRow;
 use heronry_broker_engine::engine::connections::Device;
 use heronry_broker_engine::engine::hooks::Cause;
 use heronry_broker_engine::engine::sweeps::Lost;
@@ -91,7 +89,8 @@ impl MqttService<'_> {
                     }
                     transaction.put(session_key(self.engine, name), &row);
                     if self.home_of(name).is_none() && !is_anonymous(&account) {
-                        transaction.put(last_login::key(&account), &LastLoginRow { at: row.connection });
+                        let login = devices::Contact::of_mqtt(&row);
+                        self.engine.note_login(&mut transaction, (&account, None), login, io);
                     }
                     known = Some(match self.home_of(name) {
                         Some(_) => self.mqtt.sessions.fleets.identity(account.as_str()),
@@ -245,6 +244,9 @@ impl MqttService<'_> {
             will_grace: 0,
             asked_at: io.now.0.saturating_sub(connect.age),
             grant: connect.grant,
+            remote: connect
+                .remote
+                .filter(|_| self.engine.feature_level() >= heronry_broker_engine::levels::CONDITIONS),
             began: match former {
                 Some(row) => row.began,
                 None if connect.session_expiry > 0
@@ -288,6 +290,7 @@ impl MqttService<'_> {
             self.send_queue(&frame_ref.client, io);
             self.restart_retrieval(&frame_ref.client, io);
             self.join_queues(&frame_ref.client, io);
+            self.mqtt.sessions.offer_commands(self.engine, &frame_ref.client, io);
         }
     }
 
@@ -312,6 +315,7 @@ impl MqttService<'_> {
                 self.restart_retrieval(name, io);
             }
             self.join_queues(name, io);
+            self.mqtt.sessions.offer_commands(self.engine, name, io);
             self.want_records(name);
         }
     }
@@ -357,6 +361,9 @@ impl MqttService<'_> {
         io.out.push(Output::Count(Event::SessionEnded(ending.why)));
         io.report_end(name, ending.why);
         self.announce_client(&mut transaction, name, Some(row.connection), io);
+        if self.home_of(name).is_none() {
+            self.engine.note_last_contact(&mut transaction, account_of(name), io);
+        }
         self.end_check(name, false);
         self.settle_in(&mut transaction, name, (row, is_over), io);
         let cause = devices::Cause::of_number(wish.cause);

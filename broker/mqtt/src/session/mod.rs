@@ -7,7 +7,8 @@
 //! and `queue` has their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`.
 //! Actors help with a `fanout` to many, for which later work waits in `lines`, and with a long queue, a `backlog`.
 //! `sharing` hands deliveries on within a group, and `retained` fetches retained values.
-//! `rights` states the facts for every decision. `profiles` is for things that cannot be changed.
+//! `rights` states the facts for every decision. `profiles` is for things that cannot be changed, `commands` for devices
+//! that get some; what a client has read about both is `known`.
 //! `resources` and `messages` are how XMPP sees clients, `things` how twins do, `inspection` how operators do. `in_turn` queues the
 //! ends of many clients, `routine` recognizes steps that read no row, and `hooks` is the interface to the router.
 //! `resent` recognizes messages that a stream has from a former connection. `counters` are the values below `$SYS/broker`.
@@ -16,6 +17,7 @@
 //! `relayed` is for the records that the bridge of another Heronry sends.
 
 mod backlog;
+mod commands;
 mod consuming;
 mod counters;
 mod delivering;
@@ -26,6 +28,7 @@ mod hooks;
 mod identities;
 mod in_turn;
 mod inspection;
+mod known;
 mod lifecycle;
 mod lines;
 mod messages;
@@ -114,6 +117,8 @@ pub struct Sessions {
     watchers: counters::Watchers,
     consuming: consuming::Consuming,
     splits: split::Splits,
+    /// Whether any account of the shard has had an open command in this term.
+    has_commands: std::cell::Cell<bool>,
     /// The changes of the figures of domains in this step.
     pub tally: heronry_broker_engine::quotas::Tally,
 }
@@ -138,8 +143,7 @@ pub(super) struct Client {
     has_received: bool,
     /// Whether it may have a [`SequencedRow`](super::rows::SequencedRow).
     has_sequenced: bool,
-    /// Whether its account has a profile, once that is read.
-    has_profile: std::cell::Cell<Option<bool>>,
+    known: known::Known,
     /// Whether its edge has not answered a check in time.
     is_silent: bool,
     /// Its restored session was announced as new, and nothing shows yet that the CONNACK has arrived.

@@ -18,17 +18,17 @@ const LOOKED_AT_MAX: usize = 64;
 impl Client {
     /// Whether that is known without reading a row.
     pub(super) fn has_no_profile(&self) -> bool {
-        self.has_profile.get() == Some(false)
+        self.known.has_profile() == Some(false)
     }
 
     /// Whether its account has a profile. It reads that once.
     #[inline]
     pub(super) fn has_profile(&self, engine: &Engine, name: &str, io: &Io<'_>) -> bool {
         are_offered(engine) && {
-            let known = self.has_profile.get().or_else(|| {
+            let known = self.known.has_profile().or_else(|| {
                 let read = has_profile(engine, account_of(name), io);
                 // A session is restored before the row of its thing.
-                self.has_profile.set(read.filter(|_| !engine.is_restoring()));
+                self.known.set_profile(read.filter(|_| !engine.is_restoring()));
                 read
             });
             // While the row cannot be read, the things service is asked about each message.
@@ -87,7 +87,7 @@ impl Sessions {
     #[inline]
     pub(super) fn publisher_for(&self, engine: &Engine, name: &str, deliver: &Deliver, io: &Io<'_>) -> Option<String> {
         let is_needed = deliver.readers.are_of_shadow || self.has_profile(engine, name, io);
-        (is_needed && !deliver.is_for_members).then(|| account_of(&deliver.publication.publisher).to_owned())
+        (is_needed && !deliver.is_handed_on()).then(|| account_of(&deliver.publication.publisher).to_owned())
     }
 
     /// Whether [`unwanted_command`] is not asked for any subscriber of a qualified topic.
@@ -106,17 +106,25 @@ fn has_labels(engine: &Engine, name: &str) -> bool {
     engine.config().catalogue_at(Subject::at(name, None).domain()).is_some()
 }
 
-/// Puts a client's message into the twin of its account. A twin keeps no security labels, so it gets nothing above the
-/// lowest.
+/// Puts a client's message into the twin of its account.
 pub(super) fn copy_to_twin(engine: &mut Engine, name: &str, message: &Message) {
+    if let Some(permit) = may_copy(engine, name, message) {
+        engine.defer(ProfilePublish::new(permit));
+    }
+}
+
+/// Twins and the answers of commands keep no security labels, so accounts get nothing above the lowest from them.
+pub(super) fn may_copy<'n, 'm>(
+    engine: &Engine,
+    name: &'n str,
+    message: &'m Message,
+) -> Option<WritePermit<'n, &'m Message>> {
     let (facts, label) = (
         Facts::without_rows(engine.config()),
         label_by_policy(engine.config(), name, message),
     );
     let twin = Target::Copy(label.as_ref(), &Level::LOWEST);
-    if let Ok(permit) = may_write(&facts, &Party::named(name, None), message, &twin) {
-        engine.defer(ProfilePublish::new(permit));
-    }
+    may_write(&facts, &Party::named(name, None), message, &twin).ok()
 }
 
 /// Whether the configuration has any profile.

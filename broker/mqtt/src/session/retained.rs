@@ -400,7 +400,7 @@ impl MqttService<'_> {
         let rows = Vec::from_iter(pages.iter().map(|page| retrieval.rows_for(page)));
         let name = frame_ref.client();
         if answers {
-            self.answer_first_frame(name);
+            self.answer_first_frame(name, io);
         }
         for (page, rows) in pages.iter().zip(rows).filter(|(_, rows)| !rows.is_empty()) {
             // Later messages with QoS 0 wait for these rows.

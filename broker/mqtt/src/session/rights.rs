@@ -91,7 +91,7 @@ impl Client {
             topic: Some(&publication.topic),
             message: publication.messages.first(),
             // A message that is handed on names the former member, not its publisher.
-            publisher: (!deliver.is_for_members).then_some(&publication.publisher),
+            publisher: (!deliver.is_handed_on()).then_some(&publication.publisher),
             audience: Audience::Accounts(&deliver.readers),
             is_former: deliver.is_for_members && shares.any(|share| share.is_former),
             sender: None,

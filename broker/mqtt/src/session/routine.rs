@@ -22,6 +22,7 @@ pub fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request
         is_birth(engine.config(), &message.topic)
             || asks_twin(engine, &request.client, &message.topic)
             || recording::matches(engine, &topic)
+            || mqtt.sessions.may_answer(&request.client)
             || (profiles::are_offered(engine) && request_meets_profile(mqtt, &request.client, &topic))
     };
     mqtt.sequencer.needs_no_row(&request.client)

@@ -276,7 +276,7 @@ impl MqttService<'_> {
             .filter(|retrieval| may_wait && retrieval.has_pages())
         {
             Some(retrieval) => retrieval.delay_suback(),
-            None => self.answer_first_frame(name),
+            None => self.answer_first_frame(name, io),
         }
         self.retrieve(name, io);
     }

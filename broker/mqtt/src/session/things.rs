@@ -8,6 +8,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::{Client, qualified};
 use crate::{Mqtt, MqttService};
+use heronry_broker_engine::commands::{ANSWER_BYTES_MAX, ANSWERS};
+use heronry_broker_engine::engine::rights::{Denial, Facts};
 use heronry_broker_engine::engine::{Config, Engine, Io, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::Message;
@@ -17,7 +19,7 @@ use heronry_broker_engine::link::mqtt::things::Subscribed;
 use heronry_broker_engine::link::{Forward, FrameId, ShardId};
 use heronry_broker_engine::tables::mqtt::QueueRow;
 use heronry_broker_engine::topic_index::is_private;
-use heronry_broker_pubsub::topic::things::{COMMAND, Listeners, PUBLISHED, below_prefix};
+use heronry_broker_pubsub::topic::things::{COMMAND, Listeners, PUBLISHED, Receivers, below_prefix};
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::{BareJid, Jid, local_account};
 use heronry_xmpp::stanza::{MessageType, Stanza};
@@ -42,7 +44,18 @@ impl Listeners for Mqtt {
 
     fn profile_changes(&self, account: &BareJid) {
         for (_, client) in self.sessions.of_account(account.as_str()) {
-            client.has_profile.set(None);
+            client.known.set_profile(None);
+        }
+    }
+
+    fn receivers(&self, facts: &Facts<'_>, account: &BareJid, topic: &str) -> Result<Receivers, Denial> {
+        self.sessions.receivers(facts, account.as_str(), topic)
+    }
+
+    fn commands_change(&self, account: Option<&BareJid>) {
+        self.sessions.has_commands.set(true);
+        for (_, client) in account.into_iter().flat_map(|it| self.sessions.of_account(it.as_str())) {
+            client.known.set_owes_no_answer(false);
         }
     }
 }
@@ -68,10 +81,11 @@ pub(super) fn for_twin(
     io: &Io<'_>,
 ) -> (ShardId, Forward) {
     // The service needs no more of a payload to see that it is too large.
-    let bytes = message
-        .payload
-        .len()
-        .min(engine.config().limits.things.request_bytes_max + 1);
+    let bytes_max = match message.topic.starts_with(ANSWERS) {
+        true => ANSWER_BYTES_MAX,
+        false => engine.config().limits.things.request_bytes_max,
+    };
+    let bytes = message.payload.len().min(bytes_max + 1);
     let published = Element::new(PUBLISHED, NS_HERONRY)
         .with_attr("topic", &message.topic)
         .with_attr("qos", message.qos.to_string())

@@ -7,9 +7,11 @@
 use super::access::Access;
 use super::screening::thing_named_by;
 use crate::PubsubService;
+use heronry_broker_engine::commands::ANSWERS;
+use heronry_broker_engine::engine::rights::{Denial, Facts};
 use heronry_broker_engine::engine::{Config, Engine, Io, RefusalReason, Transaction};
 use heronry_broker_engine::levels;
-use heronry_broker_engine::link::mqtt::peer::{Audience, Deliver, EffectBody, Publication};
+use heronry_broker_engine::link::mqtt::peer::{Audience, Deliver, EffectBody, Member, Publication};
 use heronry_broker_engine::link::mqtt::things::Screened;
 use heronry_xmpp::jid::{BareJid, local_account};
 
@@ -22,11 +24,12 @@ pub const CLAIM: &str = "$things/claim";
 /// Whether a publish to this topic is for the things service. Other topics below [`THINGS`] are ordinary.
 #[inline]
 pub fn is_for_service(topic: &str) -> bool {
-    let action = topic.strip_prefix(THINGS);
-    matches!(
-        action,
-        Some("register" | "update" | "report" | "answer" | "unregister" | "claim" | "events")
-    )
+    topic.strip_prefix(THINGS).is_some_and(|action| {
+        matches!(
+            action,
+            "register" | "update" | "report" | "answer" | "unregister" | "claim" | "events"
+        ) || topic.strip_prefix(ANSWERS).is_some_and(|id| id.parse::<u32>().is_ok())
+    })
 }
 
 /// The element of a message in which a publish goes to the things service: it has `topic`, `qos`, and the payload in
@@ -51,6 +54,24 @@ pub trait Listeners {
 
     /// Has the clients of an account read again whether it has a profile.
     fn profile_changes(&self, account: &BareJid);
+
+    /// The connected clients in an account's own shard that have subscribed to a qualified topic, and may read it.
+    ///
+    /// # Errors
+    /// Some have subscribed, and none may.
+    fn receivers(&self, facts: &Facts<'_>, account: &BareJid, topic: &str) -> Result<Receivers, Denial>;
+
+    /// The shard has commands, and those of this account have changed.
+    fn commands_change(&self, account: Option<&BareJid>);
+}
+
+/// The clients that would get a command.
+#[derive(Debug, Default)]
+pub struct Receivers {
+    /// Each once.
+    pub members: Vec<Member>,
+    /// When the newest of their connections began, which identifies it.
+    pub newest: u64,
 }
 
 /// A topic of a device shadow: `PREFIX/THING/shadow/ACTION` or `PREFIX/THING/shadow/name/NAME/ACTION`.

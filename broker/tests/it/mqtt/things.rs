@@ -115,7 +115,7 @@ fn claimed() -> Json {
     json!({"event": "claimed", "owner": "ann@example.org"})
 }
 
-fn waiting_set(on: bool) -> String {
+pub(super) fn waiting_set(on: bool) -> String {
     let wait = "<wait xmlns='urn:heronry:things:0' seconds='3600'/>";
     format!("<set xmlns='urn:xmpp:iot:control'><boolean name='On' value='{on}'/>{wait}</set>")
 }
@@ -455,7 +455,7 @@ fn a_thing_gets_its_job_when_it_listens_and_again_until_it_has_a_result() {
     assert_eq!(world.documents(listener), job);
     let result = r#"{"job": "v2", "state": "failed", "detail": "\u001b[31mno space"}"#;
     assert_eq!(world.tell(lamp, "$things/answer", result), Reason::SUCCESS);
-    assert_eq!(after_a_while(&mut world), "finished: 1 failed");
+    assert_eq!(after_a_while(&mut world), "failed: 1 failed");
     world.tell(lamp, "$things/answer", result);
     has(world.documents(listener)[0]["error"].as_str().unwrap(), "no such job");
 }

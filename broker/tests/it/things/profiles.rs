@@ -67,7 +67,7 @@ pub(super) fn claimed(attributes: &str, filter: &str) -> (World, usize) {
     claim(unclaimed(Topology::Apart, 1, attributes, filter))
 }
 
-pub(super) fn tasmota() -> (World, usize) {
+pub(crate) fn tasmota() -> (World, usize) {
     claimed("profile='tasmota' name='Lamp'", "cmnd/#")
 }
 
@@ -96,7 +96,7 @@ fn set_request(parameters: &str) -> String {
     )
 }
 
-pub(super) fn set(world: &mut World, parameters: &str) -> String {
+pub(crate) fn set(world: &mut World, parameters: &str) -> String {
     world.stanza("bob", &set_request(parameters))
 }
 

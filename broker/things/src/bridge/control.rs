@@ -7,7 +7,7 @@ use crate::evaluation::{Evaluation, Reply};
 use crate::provisioning::CommandPermit;
 use crate::registry::RecordRow;
 use crate::route::Request;
-use crate::{Result, profiles, provisioning};
+use crate::{Result, commands, profiles, provisioning};
 use heronry_broker_engine::engine::Activity;
 use heronry_xmpp::stanza::{IqType, Kind, StanzaError};
 use heronry_xmpp::xep::date_time::date_time;
@@ -35,7 +35,8 @@ pub(crate) fn set(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
         if let Some(allowed) = provisioning::allowed(cx, &query)? {
             state::supersede(cx, &allowed)?;
         }
-        match is_awake(cx, protocol, &query.selection.nodes)? {
+        let is_held = wait.is_some() && commands::is_held(cx, &call.id())?;
+        match !is_held && is_awake(cx, protocol, &query.selection.nodes)? {
             true => send(cx, call, request)?,
             false if wait.is_some() => {
                 call.store(cx)?;
@@ -45,6 +46,21 @@ pub(crate) fn set(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
         }
         Ok(reply)
     })
+}
+
+/// A waiting `set` has its turn in the [line](commands::line::offer), and is sent if the thing would get it. One that
+/// has `returned` gets an unanswered one again.
+pub(crate) fn offer(cx: &mut Evaluation<'_>, id: &str, returned: Option<&str>) -> Result<()> {
+    let Some(call) = CallRow::find(cx, id)?.filter(|call| call.deadline > cx.now) else {
+        return Ok(());
+    };
+    let request = call.reopen(cx)?;
+    let is_due = match Protocol::of_thing(cx) {
+        Ok(Protocol::Profile) => return profiles::commands::offer(cx, &call, &request, returned),
+        Ok(Protocol::Json) => json::is_awake(cx, &set_request(cx, &request)?.nodes)?,
+        _ => cx.awake()?.is_some_and(|thing| call.session != thing.id.to_bytes()),
+    };
+    if is_due { send(cx, call, &request) } else { Ok(()) }
 }
 
 /// Whether the thing would get control for these nodes now.
@@ -200,6 +216,7 @@ pub(crate) fn report(
 ) -> Result<()> {
     let outcome = outcome.map(|set| control::response(request.generation, &set));
     if call.replied {
+        commands::sets::ended(cx, call, outcome.as_ref().err())?;
         let report = Element::new("outcome", NS_HERONRY).with_attr("id", call.id());
         let report = report.with_child(outcome.unwrap_or_else(|error| error.to_element()));
         cx.caused

@@ -15,7 +15,7 @@ use crate::registry;
 use crate::registry::RecordRow;
 use crate::rollouts::jobs;
 use crate::route::{Request, service_of};
-use crate::{Result, provisioning};
+use crate::{Result, commands, provisioning};
 use heronry_broker_engine::engine::session::Session;
 use heronry_broker_engine::levels;
 use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
@@ -74,7 +74,12 @@ pub(crate) fn nudge(cx: &mut Evaluation<'_>) {
 
 fn sessions<'a>(cx: &Evaluation<'a>) -> impl Iterator<Item = &'a Session> + use<'a> {
     cx.sessions()
-        .filter(|session| session.is_attached() && session.full.resource().starts_with(RESOURCE))
+        .filter(|session| session.is_attached() && is_of_gateway(session))
+}
+
+/// Whether a gateway holds the session for its device.
+pub(crate) fn is_of_gateway(session: &Session) -> bool {
+    session.full.resource().starts_with(RESOURCE)
 }
 
 fn is_claimable_or_claimed(cx: &Evaluation<'_>) -> Result<bool> {
@@ -111,7 +116,8 @@ fn fetch(cx: &mut Evaluation<'_>) -> Result<Json> {
     } else if is_news {
         events.push(json!({"event": "claimed", "owner": owner}));
     }
-    let requests = control_requests(cx)?;
+    let mut requests = control_requests(cx)?;
+    requests.extend(commands::delivery::fetch(cx)?);
     let mut is_urgent = is_news || !requests.is_empty();
     events.extend(requests);
     let mut bytes = 0;
@@ -126,9 +132,10 @@ fn fetch(cx: &mut Evaluation<'_>) -> Result<Json> {
 
 /// The control requests that the thing has not answered, the oldest first.
 fn control_requests(cx: &mut Evaluation<'_>) -> Result<Vec<Json>> {
-    for call in calls::with_purpose(cx, Purpose::Set)? {
-        if call.session.is_empty() {
-            thing::resume(cx, call.number)?;
+    for call in calls::waiting_sets(cx)? {
+        if call.first_sent().is_none() && !commands::is_held(cx, &call.id())? {
+            control::offer(cx, &call.id(), None)?;
+            commands::stir(cx)?;
         }
     }
     remind(cx)?;

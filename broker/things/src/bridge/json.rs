@@ -10,8 +10,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Map, Value as Json, json};
 
 use super::{commanded, control, gateway, shadow, twin};
-use crate::calls;
 use crate::calls::{CallRow, Purpose};
+use crate::commands::answers;
 use crate::evaluation::{Evaluation, Reply};
 use crate::provisioning::CommandPermit;
 use crate::registry;
@@ -171,9 +171,9 @@ pub(crate) fn notify(cx: &mut Evaluation<'_>, notice: &Notice) {
     }
 }
 
-/// A client of the home has subscribed to events or to a delta. Returns the numbers of the calls that wait for that, or
+/// A client of the home has subscribed to events or to a delta. Returns whether control takes that way, or
 /// `None` if the home is no thing.
-pub(crate) fn subscribed(cx: &mut Evaluation<'_>, filter: &str) -> Result<Option<Vec<u32>>> {
+pub(crate) fn subscribed(cx: &mut Evaluation<'_>, filter: &str) -> Result<Option<bool>> {
     let Some(record) = RecordRow::of(cx, &NodeRef::default())? else {
         return Ok(None);
     };
@@ -185,23 +185,7 @@ pub(crate) fn subscribed(cx: &mut Evaluation<'_>, filter: &str) -> Result<Option
         notify(cx, &notice);
     }
     // Control takes the way of the shadow only to a thing that gets no events.
-    if !cx.speaks_json()? || is_for_events != cx.hears_json() {
-        return Ok(Some(Vec::new()));
-    }
-    Ok(Some(calls::all(cx)?.iter().map(|call| call.number).collect()))
-}
-
-/// Sends a control request that has waited. One that the thing has not answered is sent again.
-pub(crate) fn resume(cx: &mut Evaluation<'_>, number: u32) -> Result<()> {
-    let waits = |call: &CallRow| call.purpose() == Purpose::Set && call.replied && call.deadline > cx.now;
-    let Some(call) = CallRow::find(cx, &number.to_string())?.filter(waits) else {
-        return Ok(());
-    };
-    let request = call.reopen(cx)?;
-    match is_awake(cx, &control::set_request(cx, &request)?.nodes)? {
-        true => control::send(cx, call, &request),
-        false => Ok(()),
-    }
+    Ok(Some(cx.speaks_json()? && is_for_events == cx.hears_json()))
 }
 
 /// Whether the thing would get control for these nodes now.
@@ -224,8 +208,7 @@ pub(super) fn actuate(
         return control::report(cx, &call, request, Err(error));
     }
     let node = set.nodes.first().cloned().unwrap_or_default();
-    call.session = NAME.into();
-    call.store(cx)?;
+    call.store_sent(cx, NAME.as_bytes())?;
     gateway::nudge(cx);
     if !cx.hears_json() {
         return match shadow::hears_delta(cx, &node)? {
@@ -323,6 +306,7 @@ pub(super) fn act(cx: &mut Evaluation<'_>, request: &Request, action: &str, payl
     match action {
         "report" => report(cx, &document(cx, payload)?, None),
         "answer" => answer(cx, &document(cx, payload)?),
+        _ if let Some(id) = action.strip_prefix("answer/") => answers::at_response_topic(cx, id, payload),
         "register" => register(cx, request, &document(cx, payload)?),
         "update" => {
             let tags = forms::tags(document(cx, payload)?.get("tags").unwrap_or(&Json::Null))?;
@@ -401,6 +385,9 @@ fn report(cx: &mut Evaluation<'_>, document: &Map<String, Json>, invalid: Option
 
 /// An answer that comes too late, or twice, changes nothing.
 fn answer(cx: &mut Evaluation<'_>, document: &Map<String, Json>) -> Result<()> {
+    if document.contains_key("command") && !document.contains_key("id") {
+        return answers::in_json(cx, document);
+    }
     if document.contains_key("job") {
         return jobs::state_in_json(cx, document);
     }

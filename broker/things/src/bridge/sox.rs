@@ -92,8 +92,7 @@ pub(super) fn actuate(
     thing: &Session,
     set: &SetRequest,
 ) -> Result<()> {
-    call.session = thing.id.to_bytes().to_vec();
-    call.store(cx)?;
+    call.store_sent(cx, &thing.id.to_bytes())?;
     let node = Some(cx.device()?.sox_node).filter(|node| !node.is_empty());
     let node = node.unwrap_or_else(|| format!("{}_data", cx.home.local().unwrap_or_default()));
     let settings = event(&node, ITEM, sox::settings(&set.parameters));

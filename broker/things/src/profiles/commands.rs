@@ -39,8 +39,7 @@ pub(crate) fn actuate(
             false => Err(asleep()),
         };
     }
-    call.session = BRIDGE.into();
-    call.store(cx)?;
+    call.store_sent(cx, BRIDGE.as_bytes())?;
     for (node, name, command) in &orders {
         send(cx, command)?;
         cx.note_commands(commanded::by_request(cx, request, node, std::slice::from_ref(name))?);
@@ -75,24 +74,23 @@ pub(super) fn send(cx: &mut Evaluation<'_>, command: &Command) -> Result<()> {
     Ok(())
 }
 
-/// The thing has subscribed to a filter. A call that waits is sent if it has a command for that, also once more.
-pub(crate) fn resume(cx: &mut Evaluation<'_>, number: u32, filter: &str) -> Result<()> {
-    let waits = |call: &CallRow| call.replied && call.deadline > cx.now;
-    let Some(call) = CallRow::find(cx, &number.to_string())?.filter(waits) else {
-        return Ok(());
-    };
-    let request = call.reopen(cx)?;
-    match orders(cx, &call, &request, &Runner::new(cx.now)) {
-        Ok(orders)
-            if !orders
-                .iter()
-                .any(|(.., command)| topic::matches(filter, &command.topic)) =>
-        {
+/// [`control::offer`] for such a thing. If it has just subscribed to a filter, the call needs a command for that.
+pub(crate) fn offer(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, filter: Option<&str>) -> Result<()> {
+    let sent = orders(cx, call, request, &Runner::new(cx.now)).and_then(|orders| {
+        let mut topics = orders.iter().map(|(.., command)| &*command.topic);
+        let is_due = match filter {
+            // It has waited behind another command from the start, so nothing is allowed to it yet.
+            _ if call.names.is_empty() => true,
+            Some(filter) => topics.any(|topic| topic::matches(filter, topic)),
+            None => topics.all(|topic| cx.listens(topic)),
+        };
+        if is_due {
+            control::send(cx, call.clone(), request)
+        } else {
             Ok(())
         }
-        Ok(_) => control::send(cx, call, &request),
-        Err(error) => control::report(cx, &call, &request, Err(error)),
-    }
+    });
+    sent.or_else(|error| control::report(cx, call, request, Err(error)))
 }
 
 /// Ends the calls whose values the twin has now.

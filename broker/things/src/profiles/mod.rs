@@ -55,7 +55,7 @@ pub(super) struct Choice {
     profile: String,
     /// `${name}`.
     #[prost(string, tag = "2")]
-    name: String,
+    pub(super) name: String,
 }
 
 /// A registered account accepts the bridge by a profile. Without a name, the thing has that of its account.
@@ -76,10 +76,7 @@ pub(super) fn accept(cx: &mut Evaluation<'_>, profile: &str, name: Option<&str>)
             "the name of a thing in its topics has 1 to {NAME_BYTES_MAX} bytes, and none of `+`, `#` and `${{`"
         )));
     }
-    let fleet = cx
-        .rows
-        .read::<FleetRow>(&fleet_key(cx.engine.own_slot(), cx.home.as_str()))?;
-    if fleet.is_some_and(|fleet| !fleet.is_removed) {
+    if is_fleet(cx)? {
         return Err(StanzaError::not_allowed()
             .with_text("many MQTT clients share this account; a thing with a profile needs one of its own"));
     }
@@ -94,6 +91,12 @@ pub(super) fn accept(cx: &mut Evaluation<'_>, profile: &str, name: Option<&str>)
     }
     // The device would never answer them.
     notices::withdraw(cx, &NodeRef::default())
+}
+
+/// Whether so many MQTT clients share the home's account that they are in all shards.
+pub(super) fn is_fleet(cx: &Evaluation<'_>) -> Result<bool> {
+    let key = fleet_key(cx.engine.own_slot(), cx.home.as_str());
+    Ok(cx.rows.read::<FleetRow>(&key)?.is_some_and(|fleet| !fleet.is_removed))
 }
 
 /// Puts a message that the home's account has published into its twin. If that has failed, it is repeated with the

@@ -29,7 +29,7 @@ use heronry_xmpp::xep::trust;
 use heronry_xmpp::xml::Element;
 
 /// How long the admin port waits before it is told to ask again.
-const WAIT: Duration = Duration::from_secs(2);
+pub(super) const WAIT: Duration = Duration::from_secs(2);
 
 /// How long an errand is kept that nobody asks for.
 const KEEP: Duration = Duration::from_secs(10);

@@ -1,10 +1,12 @@
 //! Housekeeping of things: deadlines, things that wake, accounts that are removed, rows that are restored.
 
 use crate::bridge::{json, state};
+use crate::calls::Purpose;
+use crate::commands::line::LineRow;
 use crate::evaluation::Evaluation;
 use crate::index::{By, IndexTerm};
 use crate::row::{KINDS, Kind, home_of};
-use crate::{Result, ThingsService, calls, notices};
+use crate::{Result, ThingsService, calls, has_profile, notices};
 use heronry_broker_engine::engine::{Io, Transaction};
 use heronry_broker_engine::link::mqtt::things::Subscribed;
 use heronry_broker_engine::tables::{Table, account_key, shard_key};
@@ -40,58 +42,58 @@ impl ThingsService<'_> {
         }
     }
 
-    /// A resource of the account has become available, or has resumed its session: it gets the notices, calls and jobs
-    /// that wait for it.
+    /// A resource of the account has become available, or has resumed its session: it gets the notices, commands and
+    /// subscriptions that wait for it.
     pub(crate) fn thing_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
         if !self.engine.config().things.enabled || !self.has_things(io) || self.engine.is_departing(account.as_str()) {
             return;
         }
-        let waiting = self.transact_at_home(account, io, |cx| {
+        let subscriptions = self.transact_at_home(account, io, |cx| {
             if cx.device()?.resource.is_empty() || cx.speaks_json()? || cx.has_profile()? {
+                cx.caused.stirs = LineRow::of(cx)?.is_some();
                 return Ok(None);
             }
             notices::deliver(cx)?;
-            Ok(Some(calls::all(cx)?.iter().map(|call| call.number).collect()))
+            calls::with_purpose(cx, Purpose::Events).map(Some)
         });
-        if let Ok(Some(numbers)) = waiting {
-            self.resume_jobs(account, io);
-            self.send_waiting(account, (numbers, calls::resume), None, io);
-        }
-    }
-
-    /// As [`Self::thing_wakes`], for an MQTT client that has subscribed to events or to a delta.
-    pub(super) fn thing_subscribes(&mut self, Subscribed { account, filter }: &Subscribed, io: &mut Io<'_>) {
-        if let Ok(account) = BareJid::parse(account)
-            && self.engine.config().things.enabled
-            && !self.engine.is_departing(account.as_str())
-            && !self.profile_subscribes(&account, filter, io)
-            && let Ok(Some(numbers)) = self.transact_at_home(&account, io, |cx| json::subscribed(cx, filter))
-        {
-            let of_shadow = Some(filter.as_str()).filter(|filter| !filter.starts_with(THINGS));
-            self.send_waiting(&account, (numbers, json::resume), of_shadow, io);
-            if of_shadow.is_none() {
-                self.resume_jobs(&account, io);
+        if let Ok(Some(subscriptions)) = subscriptions {
+            self.thing_returns(account, (Some(""), None), io);
+            for call in subscriptions {
+                self.transact_at_home(account, io, |cx| calls::subscribe_again(cx, call))
+                    .unwrap_or_else(log_unsent);
             }
         }
     }
 
-    /// Resumes the calls with these numbers, and then [sends](state::remind) the deltas.
-    pub(super) fn send_waiting(
+    /// As [`Self::thing_wakes`], for an MQTT client that has subscribed to events or to a delta, or has a profile.
+    pub(super) fn thing_subscribes(&mut self, Subscribed { account, filter }: &Subscribed, io: &mut Io<'_>) {
+        let (Ok(account), filter) = (BareJid::parse(account), filter.as_str()) else {
+            return;
+        };
+        if !self.engine.config().things.enabled || self.engine.is_departing(account.as_str()) {
+            return;
+        }
+        if has_profile(self.engine, account.as_str(), io) == Some(true) {
+            self.thing_returns(&account, (Some(filter), None), io);
+        } else if let Ok(Some(takes_control)) = self.transact_at_home(&account, io, |cx| json::subscribed(cx, filter)) {
+            let of_shadow = Some(filter).filter(|filter| !filter.starts_with(THINGS));
+            self.thing_returns(&account, (takes_control.then_some(filter), of_shadow), io);
+        }
+    }
+
+    /// [Advances](Self::advance) a thing's commands, and then [sends](state::remind) its deltas, each with its filter.
+    fn thing_returns(
         &mut self,
         account: &BareJid,
-        (numbers, resume): (Vec<u32>, impl Fn(&mut Evaluation<'_>, u32) -> Result<()>),
-        filter: Option<&str>,
+        (returned, of_shadow): (Option<&str>, Option<&str>),
         io: &mut Io<'_>,
     ) {
-        let log = |error: StanzaError| tracing::error!(%error, "a request that waits for a thing cannot be sent");
         let nodes = self.transact_at_home(account, io, |cx| state::desiring(cx));
-        for number in numbers {
-            self.transact_at_home(account, io, |cx| resume(cx, number))
-                .unwrap_or_else(log);
-        }
+        self.resume_jobs(account, io);
+        self.advance(account, returned, io);
         for node in nodes.unwrap_or_default() {
-            self.transact_at_home(account, io, |cx| state::remind(cx, &node, filter))
-                .unwrap_or_else(log);
+            self.transact_at_home(account, io, |cx| state::remind(cx, &node, of_shadow))
+                .unwrap_or_else(log_unsent);
         }
     }
 
@@ -135,6 +137,9 @@ impl ThingsService<'_> {
             .writes
             .extend(entries.chain([Write::Put(key.clone(), value.clone())]));
         self.things.deadlines.note(0);
+        if Table::of_key(key) == Some(Table::CommandLine) {
+            self.listeners.commands_change(None);
+        }
         self.things.in_use = Some(true);
         self.engine.finish(transaction, io);
         Some(())
@@ -166,4 +171,8 @@ impl ThingsService<'_> {
                 .is_ok_and(|entries| entries.is_empty())
         })
     }
+}
+
+pub(super) fn log_unsent(error: StanzaError) {
+    tracing::error!(%error, "a request that waits for a device cannot be sent");
 }

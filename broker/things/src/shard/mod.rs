@@ -1,11 +1,14 @@
 //! The things service in a shard: a request goes to the shard of its home, and its evaluation becomes a transaction.
 
 mod bookmarks;
+pub(super) mod commands;
 mod contracts;
 mod errands;
 mod explaining;
 mod housekeeping;
+mod importing;
 pub(super) mod profiles;
+mod roles;
 mod rollouts;
 mod sharing;
 mod tour;
@@ -27,13 +30,14 @@ pub(super) use errands::is_of_errand;
 use heronry_broker_engine::browse::Browse;
 use heronry_broker_engine::config::Subdomain;
 use heronry_broker_engine::engine::Service;
+use heronry_broker_engine::engine::ServiceTask;
 use heronry_broker_engine::engine::rights::{Denial, DeviceRequest, Explained};
 use heronry_broker_engine::engine::scans::Subject;
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{
     Activity, Departure, Effect, Engine, Event, Io, Next, NotRestored, Output, RefusalReason, SessionIndex, Transaction,
 };
-use heronry_broker_engine::link::mqtt::peer::EffectBody;
+use heronry_broker_engine::link::mqtt::peer::{EffectBody, Publish};
 use heronry_broker_engine::link::{Durable, Forward, ShardId};
 use heronry_broker_engine::rows::{Deadlines, unreadable};
 use heronry_broker_pubsub::topic::things::Listeners;
@@ -59,10 +63,30 @@ const BATCH_BYTES_MAX: usize = 768 << 10;
 pub struct Things {
     bookmarks: Bookmarks,
     errands: errands::Errands,
+    awaited: commands::Awaited,
     /// When rows expire.
     deadlines: Deadlines,
     /// Whether the shard has an index, once that is read.
     in_use: Option<bool>,
+    /// During a step of an import: the owners that it announces together.
+    imported: Option<Vec<heronry_broker_engine::policy::ThingAccess>>,
+}
+
+/// Work that MQTT leaves to the service, or the service to itself.
+#[derive(Debug)]
+pub enum Task {
+    /// A message goes into the twin of its account.
+    Profile(profiles::ProfilePublish),
+    /// This account gets the commands whose turn it is.
+    Advance(BareJid),
+    /// A publish may answer a command; the flag says that it has a security label above the lowest.
+    Answer(Box<Publish>, bool),
+}
+
+impl From<Task> for Effect {
+    fn from(task: Task) -> Self {
+        Self::Service(ServiceTask::of::<ThingsService>(task))
+    }
 }
 
 impl ThingsService<'_> {
@@ -165,7 +189,12 @@ impl ThingsService<'_> {
             return self.engine.finish(transaction, io);
         }
         let reply = self
-            .at_home(&mut transaction, home, io, |cx| counting(cx, request, handler))
+            .at_home(&mut transaction, home, io, |cx| {
+                if errands::of_session(session).is_none() {
+                    super::provisioning::standing::note_session(cx, &request.sender, forward.identity.as_deref())?;
+                }
+                counting(cx, request, handler)
+            })
             .unwrap_or_else(Reply::Refused);
         if let Reply::Refused(error) = &reply {
             count_refusal(&request.stanza, error, io);
@@ -261,6 +290,7 @@ impl ThingsService<'_> {
         let mut cx = Evaluation::new(self.engine, &rows, home.clone(), now, &mut *io.random);
         cx.listeners = Some(self.listeners);
         let result = evaluate(&mut cx)?;
+        super::rollouts::jobs::follow(&mut cx)?;
         let announcement = sharing::follow(&mut cx)?;
         let (writes, caused) = (cx.rows.into_last_writes(), cx.caused);
         let sizes = writes
@@ -293,8 +323,15 @@ impl ThingsService<'_> {
             count(activity, io);
         }
         for (to, told) in caused.told {
-            self.engine
-                .enqueue_effect(transaction, to, EffectBody::Told(told).into(), io);
+            let effect = match told.is_command() {
+                true => EffectBody::Deliver(told),
+                false => EffectBody::Told(told),
+            };
+            self.engine.enqueue_effect(transaction, to, effect.into(), io);
+        }
+        caused.incidents.into_iter().for_each(|incident| io.report(incident));
+        if caused.stirs {
+            transaction.cause(Task::Advance(home.clone()));
         }
         Ok(result)
     }
@@ -385,21 +422,28 @@ impl<'a> ThingsService<'a> {
 }
 
 impl Service for ThingsService<'_> {
-    type Task = profiles::ProfilePublish;
+    type Task = Task;
     type Collector = Box<Tour>;
 
     const SUBDOMAIN: Option<Subdomain> = Some(Subdomain::Things);
 
-    fn begin_term(&mut self, _: &mut Io<'_>) {}
+    fn begin_term(&mut self, io: &mut Io<'_>) {
+        self.find_commands(io);
+    }
 
     fn tick(&mut self, io: &mut Io<'_>) {
         self.tick_errands(io);
+        self.tick_awaited(io);
         self.tick_things(io);
         self.share_former_things(io);
     }
 
-    fn perform(&mut self, publish: Self::Task, io: &mut Io<'_>) {
-        self.profile_publishes(&publish, io);
+    fn perform(&mut self, task: Task, io: &mut Io<'_>) {
+        match task {
+            Task::Profile(publish) => self.profile_publishes(&publish, io),
+            Task::Advance(device) => self.advance(&device, None, io),
+            Task::Answer(publish, is_labelled) => self.hear_answer(&publish, is_labelled, io),
+        }
     }
 
     fn durable_arrives(
@@ -430,6 +474,18 @@ impl Service for ThingsService<'_> {
             self.run_errand(ticket, errand, io);
             return true;
         }
+        if let Browse::Commands(request) = request {
+            self.answer_about_commands(ticket, request, io);
+            return true;
+        }
+        if let Browse::Register(request) = request {
+            self.import(ticket, request, io);
+            return true;
+        }
+        if let Browse::ShareRoles(request) = request {
+            self.share_roles(ticket, request, io);
+            return true;
+        }
         if let Browse::Rollouts(request) = request {
             self.answer_about_rollouts(ticket, request, io);
             return true;
@@ -457,10 +513,11 @@ impl Service for ThingsService<'_> {
 
     fn restore(
         &mut self,
-        _: &mut Transaction,
+        transaction: &mut Transaction,
         rows: &mut Vec<&(Key, Value)>,
         io: &mut Io<'_>,
     ) -> std::result::Result<(), NotRestored> {
+        self.restore_roles(transaction, rows);
         for (key, value) in rows.extract_if(.., |(key, _)| is_row(key)) {
             let value = super::rollouts::restored(key, value);
             self.restore_thing(key, &value, io).ok_or(NotRestored::Damaged)?;
@@ -511,7 +568,10 @@ impl Service for ThingsService<'_> {
             return self.engine.settle(sender, frame, None, io);
         };
         let account = session.full.bare();
-        let forward = session.frame_id(frame).forward(repeat, Arc::clone(&stanza));
+        let mut forward = session.frame_id(frame).forward(repeat, Arc::clone(&stanza));
+        if session.identity.grant().is_some() {
+            forward.identity = session.identity.clone();
+        }
         if let Err(error) = self.send_to_things(account, forward, io) {
             count_refusal(&stanza, &error, io);
             self.engine.bounce(sender, frame, &stanza, error, io);

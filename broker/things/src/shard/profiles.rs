@@ -1,13 +1,10 @@
 //! Profiles in a shard: what MQTT asks and tells the service about the clients of an account.
 
-use super::ThingsService;
+use super::{Task, ThingsService};
 use crate::bridge::commanded;
-use crate::calls;
-use crate::calls::Purpose;
 use crate::device::DeviceRow;
 use crate::evaluation::Evaluation;
 use crate::profiles;
-use heronry_broker_engine::engine::ServiceTask;
 use heronry_broker_engine::engine::rights::{Denial, Explained, WritePermit};
 use heronry_broker_engine::engine::{Effect, Engine, Io};
 use heronry_broker_engine::link::mqtt::Message;
@@ -36,7 +33,7 @@ impl ProfilePublish {
 
 impl From<ProfilePublish> for Effect {
     fn from(publish: ProfilePublish) -> Self {
-        Self::Service(ServiceTask::of::<ThingsService>(publish))
+        Task::Profile(publish).into()
     }
 }
 
@@ -73,18 +70,6 @@ impl ThingsService<'_> {
             return Ok(());
         }
         command_denial(self.engine, home, &publisher, topic, io).map_or(Ok(()), Err)
-    }
-
-    /// Sends what waits for a thing that has subscribed to a filter. Returns whether it has a profile.
-    pub(super) fn profile_subscribes(&mut self, account: &BareJid, filter: &str, io: &mut Io<'_>) -> bool {
-        if has_profile(self.engine, account.as_str(), io) != Some(true) {
-            return false;
-        }
-        let waiting = self.transact_at_home(account, io, |cx| calls::with_purpose(cx, Purpose::Set));
-        let numbers = waiting.iter().flatten().map(|call| call.number).collect();
-        let resume = |cx: &mut Evaluation<'_>, number| profiles::commands::resume(cx, number, filter);
-        self.send_waiting(account, (numbers, resume), None, io);
-        true
     }
 }
 

@@ -107,6 +107,7 @@ impl Device {
                 },
                 event = next_event(&mut events) => match event {
                     Some(event) if event["event"] == "set" => Box::pin(self.set(&event)).await,
+                    Some(event) if event["event"] == "command" => Box::pin(self.obey(&event)).await,
                     Some(event) if event["event"] == "job" => Box::pin(self.decline(&event)).await,
                     Some(event) if event["event"] == "claimed" => Box::pin(self.owned(true, &description)).await,
                     Some(event) if event["event"] != "disowned" => {}
@@ -225,20 +226,36 @@ impl Device {
         let Some(json) = json.filter(|json| json.get("op").is_some()) else {
             return;
         };
-        let sender = message.from.to_bare();
-        let response =
-            if sender == *self.context.session.account() || self.context.server.directory.managers.contains(&sender) {
-                self.execute(&json).await
-            } else {
-                Err(Failure::of(
-                    ErrorKind::Forbidden,
-                    "the sender is not in gateway.coap.lwm2m.managers",
-                ))
-            };
+        let response = self.execute_for(Some(message.from.bare_str()), &json).await;
         let result = command::result(&json, &response.unwrap_or_else(Failure::into_response));
         let sent = self.context.session.send(message.from.clone(), &result).await;
         delivery.accept();
         self.context.report(sent.map(drop).map_err(Failure::from));
+    }
+
+    /// A command of the broker, whose payload is an operation.
+    async fn obey(&mut self, event: &Value) {
+        let json: Value = serde_json::from_str(event["payload"].as_str().unwrap_or_default()).unwrap_or_default();
+        let response = self.execute_for(event["sender"].as_str(), &json).await;
+        let member = if response.is_ok() { "payload" } else { "error" };
+        let result = command::result(&json, &response.unwrap_or_else(Failure::into_response));
+        let answer = json!({"command": event["id"], member: String::from_utf8_lossy(&result.bytes)});
+        self.context.report(self.context.say(Verb::Answer, &answer).await);
+    }
+
+    /// The `sender` is a bare JID, or `None` for an operator.
+    async fn execute_for(&mut self, sender: Option<&str>, json: &Value) -> Result<Packet, Failure> {
+        let is_manager = |sender: &str| {
+            let mut managers = self.context.server.directory.managers.iter();
+            self.context.session.account().as_str() == sender || managers.any(|manager| manager.as_str() == sender)
+        };
+        if !sender.is_none_or(is_manager) {
+            return Err(Failure::of(
+                ErrorKind::Forbidden,
+                "the sender is not in gateway.coap.lwm2m.managers",
+            ));
+        }
+        self.execute(json).await
     }
 
     async fn execute(&mut self, json: &Value) -> Result<Packet, Failure> {

@@ -1,6 +1,9 @@
 //! Metrics of the things service.
 
-use heronry_broker::{rollouts::DeviceState, things::Activity};
+use heronry_broker::{
+    rollouts::{self, DeviceState},
+    things::Activity,
+};
 use heronry_storage::Metric;
 use metrics::counter;
 
@@ -29,11 +32,14 @@ pub const METRICS: &[Metric] = &[
         )])
         .each(&[&["read", "unreadable", "sent", "withheld"]]),
     Metric::counter("heronry_things_rollouts_total", "Rollouts that have entered a state")
-        .with(&[("state", "`running`, `paused`, `stopped` by failures, `finished`, `cancelled`, `deleting`")])
-        .each(&[&["running", "paused", "stopped", "finished", "cancelled", "deleting"]]),
+        .with(&[("state", "`running`, `paused`, `stopped` by failures, `finished`, `failed` without any success, `cancelled`, `deleting`")])
+        .each(&[&rollouts::State::NAMES]),
     Metric::counter("heronry_things_jobs_total", "Things that have entered a state in a rollout")
         .with(&[("state", "`queued`, `sent`, `running`, `succeeded`, `failed`, `timed_out`, `cancelled`")])
         .each(&[&DeviceState::NAMES]),
+    Metric::counter("heronry_things_commands_total", "Commands that have entered a state; a waiting `set` counts when it ends")
+        .with(&[("state", "`waiting`, `sent`, `answered`, `failed`, `unanswered`, `expired`, `cancelled`, `refused`")])
+        .each(&[&["waiting", "sent", "answered", "failed", "unanswered", "expired", "cancelled", "refused"]]),
     Metric::counter("heronry_things_search_rows_total", "Rows that searches have examined"),
     Metric::counter("heronry_things_requests_refused_total", "Requests that got an error")
         .with(&[(
@@ -52,6 +58,7 @@ pub(super) fn count(activity: Activity) {
         Activity::Profile(what) => counter!("heronry_things_profile_events_total", "what" => what).increment(1),
         Activity::Rollout(state) => counter!("heronry_things_rollouts_total", "state" => state).increment(1),
         Activity::Job(state) => counter!("heronry_things_jobs_total", "state" => state).increment(1),
+        Activity::Command(state) => counter!("heronry_things_commands_total", "state" => state).increment(1),
         Activity::Searched(rows) => counter!("heronry_things_search_rows_total").increment(rows as u64),
         Activity::Refused(condition) => {
             counter!("heronry_things_requests_refused_total", "condition" => condition).increment(1);

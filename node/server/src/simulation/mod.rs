@@ -20,6 +20,7 @@
 //! | `mqtt.rs` | an MQTT connection, and a client that keeps its first one |
 //! | `roamer.rs` | an MQTT client that comes back, and writes down what it sees |
 //! | `back_end.rs` | members of a shared subscription and of a queue, with wills |
+//! | `commands.rs` | a valve, and an operator that commands it |
 //! | `shadow.rs` | a thing that reports to its shadow |
 //! | `sparkplug.rs` | an edge node of Sparkplug, whose topics have a format and a schema |
 //! | `plant.rs` | a world for stories, with clients that keep their connections |
@@ -30,6 +31,7 @@
 
 mod back_end;
 mod board;
+mod commands;
 mod cuts;
 mod device;
 mod ending;

@@ -26,6 +26,7 @@ use tokio::runtime::Runtime;
 
 use super::{
     back_end::{BackEnds, WILL_GRACE},
+    commands::Commands,
     device::{Device, Devices, Identity, keys},
     host::{C2S_PORT, Host, PEER_PORT, run_for, runtime},
     net::{HostId, Network, Plug, address},
@@ -158,9 +159,11 @@ impl World {
         let back_ends = BackEnds::start(self, has_formats.then(sparkplug::formats));
         let edge_node = has_formats.then(|| EdgeNode::start(self));
         let shadow = Shadow::start(self);
+        let commands = self.has("commands", 2).then(|| Commands::start(self));
         roamer::start(self);
         let mut weather = Weather::new(self.now, &mut self.random);
         while weather.goes_on(self) {
+            commands.iter().for_each(|commands| commands.step(self));
             self.step();
         }
         self.until("no split is under way", |world| {
@@ -177,6 +180,7 @@ impl World {
         let known = shadow.seen().known;
         self.until("the shadow takes an update", |_| shadow.seen().known > known);
         assert_eq!(shadow.seen().faults, [""; 0]);
+        commands.iter().for_each(|commands| commands.judge(self));
         if let Some(edge_node) = edge_node {
             edge_node.judge(self);
         }

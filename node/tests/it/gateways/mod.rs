@@ -50,6 +50,16 @@ fn things_of_every_protocol_have_owners_of_every_protocol() {
 }
 
 #[test]
+fn devices_of_every_protocol_answer_commands() {
+    checks("commands.py", 5);
+}
+
+#[test]
+fn back_ends_and_rollouts_send_commands() {
+    checks("http_commands.py", 2);
+}
+
+#[test]
 fn access_rules_hold_in_all_gateways() {
     checks("rules.py", 3);
 }
@@ -86,10 +96,15 @@ fn names_roles_and_hashes_of_a_fleet_come_along() {
 
 #[test]
 fn certificates_of_openssl_log_in_at_listeners_of_each_kind() {
-    checks("certificates.py", 4);
+    checks("certificates.py", 5);
 }
 
 #[test]
 fn operators_see_clients_of_mqtt_and_of_gateways() {
     checks("operators.py", 6);
+}
+
+#[test]
+fn operators_find_devices_by_conditions() {
+    checks("finding.py", 2);
 }

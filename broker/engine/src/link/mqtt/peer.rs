@@ -312,7 +312,7 @@ pub struct Deliver {
     /// In an outbox: the stamp of the row that holds a large publication for all shards.
     #[prost(uint64, optional, tag = "4")]
     pub event: Option<u64>,
-    /// It is handed on, and only for `members`.
+    /// It is only for `members`: it is [handed on](Self::is_handed_on), or a [command](Self::is_command).
     #[prost(bool, tag = "5")]
     pub is_for_members: bool,
 }

@@ -79,6 +79,18 @@ pub struct ScreenedWill {
 }
 
 impl Deliver {
+    /// Whether it is a command for clients of one device, which passes no topic. Not below feature level 23.
+    #[inline]
+    pub const fn is_command(&self) -> bool {
+        self.is_for_members && self.readers.are_of_shadow
+    }
+
+    /// Whether a member of a shared subscription has handed it on.
+    #[inline]
+    pub const fn is_handed_on(&self) -> bool {
+        self.is_for_members && !self.readers.are_of_shadow
+    }
+
     /// A message of the things service to a qualified topic.
     pub fn of_things(topic: String, message: Message, readers: Accounts, at: u64) -> Self {
         Self {

@@ -144,6 +144,12 @@ impl MqttService<'_> {
             })?;
         }
         turn.is_for_twin = self.mqtt.sessions.report_to_twin(self.engine, &permit, io);
+        if self.mqtt.sessions.may_answer(client)
+            && self.mqtt.sessions.report_answer(self.engine, publish, io)
+            && message.qos > 0
+        {
+            (turn.is_answer, turn.awaits_answer) = (true, true);
+        }
         Ok(Admitted::ToTopic(home))
     }
 

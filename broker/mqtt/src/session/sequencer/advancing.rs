@@ -138,7 +138,7 @@ impl MqttService<'_> {
     }
 
     /// Answers the SUBSCRIBE that was [postponed](super::Sequencer::postpone).
-    pub(in crate::session) fn answer_first_frame(&mut self, name: &str) {
+    pub(in crate::session) fn answer_first_frame(&mut self, name: &str, io: &Io<'_>) {
         let frames = self.mqtt.sequencer.frames.get_mut(name);
         if let Some((frame, lane, done)) = frames.and_then(|frames| frames.running.pop_front()) {
             self.answer_frame(name, (frame, lane), done.reasons);
@@ -148,6 +148,7 @@ impl MqttService<'_> {
                     self.engine.defer(Task::Counters(granted.key));
                 }
             }
+            self.mqtt.sessions.offer_commands(self.engine, name, io);
         }
     }
 

@@ -59,9 +59,12 @@ impl MqttService<'_> {
                 None => {}
             }
             let is_accepted = matches!(turn.answer, Some(Ok(Some(_)))) && turning.frames.refusal.is_none();
-            if std::mem::take(&mut turn.is_for_twin) && is_accepted {
-                // The twin's batch precedes that of the message, and so its acknowledgement.
+            let is_copied = std::mem::take(&mut turn.is_for_twin) && is_accepted;
+            if is_copied {
                 copy_to_twin(turning.engine, name, &turn.publish.message);
+            }
+            if std::mem::take(&mut turn.awaits_answer) || is_copied {
+                // The batch of the things service precedes that of the message, and so its acknowledgement.
                 turning.engine.defer(Task::CopiedToTwin(name.to_owned()));
                 turning.put_back(turn);
                 break;
@@ -124,8 +127,9 @@ impl Turning<'_> {
     /// Sends a message on, or refuses it. Its frame is done when that is committed.
     fn take(&mut self, mut turn: Turn, io: &mut Io<'_>) {
         let (frame, is_volatile) = (turn.publish.frame, turn.publish.message.is_volatile());
-        // The packet identifier of QoS 2, or the twin of a thing with a profile, is in an earlier batch.
-        let follows_batch = turn.publish.message.qos == 2 || self.client.has_profile.get() == Some(true);
+        // The packet identifier of QoS 2, an answer, or the twin of a thing with a profile, is in an earlier batch.
+        let follows_batch =
+            turn.publish.message.qos == 2 || turn.is_answer || self.client.known.has_profile() == Some(true);
         let answer = turn.answer.take().unwrap_or(Err(Reason::UNSPECIFIED_ERROR));
         let answer = self.frames.refusal.map_or(answer, Err);
         let reason = answer.as_ref().err().copied().unwrap_or(Reason::SUCCESS);

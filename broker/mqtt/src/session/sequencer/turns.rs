@@ -38,6 +38,10 @@ pub(super) struct Turn {
     pub(super) recorder: Option<ShardId>,
     /// The twin of its account gets it if its topic takes it, and its label allows that.
     pub(super) is_for_twin: bool,
+    /// It may answer a command, so its acknowledgement follows the batch that stores the answer.
+    pub(super) is_answer: bool,
+    /// The things service has yet to make that batch.
+    pub(super) awaits_answer: bool,
     /// It has QoS 0 and its topic's shard is silent, so it is dropped rather than waited for.
     pub(super) is_dispensable: bool,
     pub(super) since: Duration,

@@ -1,0 +1,77 @@
+//! Rights are those of the moment of delivery.
+
+use super::*;
+use crate::mqtt::rules::{apply, ruled};
+
+fn by(user: &str) -> Order {
+    order_with(user, |it| it.account = format!("{user}@example.org"))
+}
+
+#[test]
+fn a_sender_needs_its_right_when_it_sends_and_at_delivery() {
+    let (mut world, _) = World::with_lamp();
+    has(&try_send(&mut world, by("cy")).unwrap_err(), "may not control all");
+    world.rule_for_cy("canControl", true, "");
+    let listening = Order {
+        answer_topic: "#".to_owned(),
+        ..by("cy")
+    };
+    has(&try_send(&mut world, listening).unwrap_err(), "may not read all");
+    let iq = Order {
+        topic: String::new(),
+        payload: "<a xmlns='urn:x'/>".into(),
+        ..by("cy")
+    };
+    has(&try_send(&mut world, iq).unwrap_err(), "needs a topic");
+    for user in ["cy", "ann"] {
+        send(
+            &mut world,
+            Order {
+                key: "same".to_owned(),
+                ..by(user)
+            },
+        );
+    }
+    world.rule_for_cy("canControl", false, "");
+    let bob = device(&mut world);
+    assert_eq!(world.got(bob), ["do/it ann"]);
+    assert_eq!(states(&mut world), ["refused", "sent"]);
+    assert!(world.incidents.iter().any(|it| it.cause.name() == "denied-command"));
+}
+
+#[test]
+fn a_device_needs_the_right_to_read_and_none_for_the_response_topic() {
+    let mut world = ruled("allow subscribe who=* topics=do/#");
+    let bob = device(&mut world);
+    send(&mut world, order_with("a", |it| it.answer_topic = "done".into()));
+    send(&mut world, order("b"));
+    apply(&mut world, "allow subscribe who=* topics=do/other");
+    assert_eq!(world.tell(bob, "done", "forbidden"), Reason::NOT_AUTHORIZED);
+    answer(&mut world, bob, 1, "done");
+    assert_eq!(world.got(bob), ["do/it a"]);
+    assert_eq!(states(&mut world), ["answered done", "refused"]);
+    has(&commands(&mut world)[1].detail, "do not allow `subscribe` at do/it");
+}
+
+#[test]
+fn commands_go_with_the_account_of_their_sender_or_their_device() {
+    let (mut world, _) = World::with_lamp();
+    let remove = |world: &mut World, user| {
+        let shard = world.shard_of(&desk(user).bare());
+        assert_eq!(
+            insist(world, shard, &Administer::Delete(desk(user).bare())),
+            Administered::Done
+        );
+        world.sleep(1);
+    };
+    let bob = device(&mut world);
+    for order in [by("ann"), by("ann"), order("a"), order("b")] {
+        send(&mut world, order);
+    }
+    remove(&mut world, "ann");
+    assert_eq!(world.got(bob), ["do/it ann", "do/it a"]);
+    assert_eq!(states(&mut world), ["sent", "waiting"]);
+    remove(&mut world, "bob");
+    let tables = [Table::DeviceCommand, Table::CommandLine, Table::ThingIndex];
+    assert_eq!(tables.map(|table| world.rows_in(table)), [0; 3]);
+}

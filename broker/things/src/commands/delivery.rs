@@ -1,0 +1,229 @@
+//! Delivery of a message: to the device's own MQTT clients, as an iq, or as an event that it fetches from a gateway.
+//!
+//! The batch that marks it as sent has the durable effect that sends it, so no failover repeats or forgets it.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use serde_json::{Value as Json, json};
+
+use super::line::{self, LineRow};
+use super::{CommandRow, later, orders, stir};
+use crate::Result;
+use crate::bridge::gateway;
+use crate::evaluation::Evaluation;
+use crate::rollouts::jobs;
+use heronry_broker_engine::commands::{ANSWERS, Command, Order, State};
+use heronry_broker_engine::devices::{Cause, IncidentKind};
+use heronry_broker_engine::engine::rights::{Accounts, Facts};
+use heronry_broker_engine::engine::session::Session;
+use heronry_broker_engine::link::mqtt::Message;
+use heronry_broker_engine::link::mqtt::peer::Deliver;
+use heronry_broker_pubsub::topic::things::Receivers;
+use heronry_xmpp::stanza::{Condition, IqType, Stanza, StanzaError};
+use heronry_xmpp::xep::iot::NS_HERONRY;
+use heronry_xmpp::xep::payload::Payload;
+use heronry_xmpp::xml::Element;
+
+/// What the id of the iq with a message begins with.
+pub(crate) const IQ_ID: &str = "command:";
+
+/// How a message would reach its device now.
+pub(super) enum Way<'a> {
+    /// At this qualified topic.
+    Mqtt(String, Receivers),
+    Xmpp(&'a Session),
+    Gateway,
+    /// The device has subscribed, and may not read the topic.
+    Denied(StanzaError),
+    /// Not yet; the clause says why.
+    Closed(&'static str),
+}
+
+/// Whether the home would be sent a new message with this order at its turn, or refused it.
+pub(crate) fn would_reach(cx: &Evaluation<'_>, order: &Order) -> Result<bool> {
+    let order = orders::filled(cx, order, cx.device()?.next_number())?;
+    Ok(!matches!(way(cx, &order.topic)?, Way::Closed(_)))
+}
+
+/// The way for a topic as clients write it, or for an iq if that is empty. While the device has an MQTT connection, a
+/// topic is for that.
+pub(super) fn way<'a>(cx: &Evaluation<'a>, topic: &str) -> Result<Way<'a>> {
+    let config = cx.engine.config();
+    if !topic.is_empty()
+        && let Some(clients) = cx.listeners.filter(|clients| clients.is_connected(&cx.home))
+        && let Some(service) = config.pubsub_service_of(cx.home.domain())
+    {
+        let (topic, facts) = (
+            format!("{service}/{topic}"),
+            Facts::new(config, cx.rows.before, cx.engine.own_slot()),
+        );
+        return Ok(match clients.receivers(&facts, &cx.home, &topic) {
+            Ok(receivers) if receivers.members.is_empty() => {
+                Way::Closed("no subscription of the device matches the topic")
+            }
+            Ok(receivers) => Way::Mqtt(topic, receivers),
+            Err(denial) => Way::Denied(denial.error()),
+        });
+    }
+    Ok(match cx.awake()?.filter(|session| !gateway::is_of_gateway(session)) {
+        Some(session) => Way::Xmpp(session),
+        None if topic.is_empty() => Way::Closed("the device has no available XMPP session"),
+        None if gateway::is_awake(cx) && cx.speaks_json()? => Way::Gateway,
+        None if cx.connected()?.is_some() => Way::Closed("the device has neither sent presence nor fetched events"),
+        None => Way::Closed("the device is not connected"),
+    })
+}
+
+/// Sends the message with this id, if the device would get it.
+pub(super) fn offer(cx: &mut Evaluation<'_>, id: &str) -> Result<()> {
+    let Some(row) = CommandRow::find(cx, id)?.filter(CommandRow::is_open) else {
+        return Ok(());
+    };
+    let way = way(cx, &row.command.order.topic)?;
+    let receiver = match &way {
+        Way::Mqtt(_, receivers) => receivers.newest.to_be_bytes().to_vec(),
+        Way::Xmpp(session) => session.id.to_bytes().to_vec(),
+        Way::Gateway => Vec::new(),
+        Way::Denied(error) => return refuse(cx, row, Cause::DeniedDelivery, error),
+        Way::Closed(_) => return Ok(()),
+    };
+    let Some(row) = admit(cx, row, receiver)? else {
+        return Ok(());
+    };
+    match way {
+        Way::Mqtt(topic, receivers) => publish(cx, &row.command, topic, receivers),
+        Way::Xmpp(session) => cx.send(&session.full, iq(&row.command)?),
+        _ => {
+            gateway::nudge(cx);
+            return Ok(());
+        }
+    }
+    note_sent(cx, row)
+}
+
+/// The event with the next message for a thing that asks a gateway. It is sent by being fetched.
+pub(crate) fn fetch(cx: &mut Evaluation<'_>) -> Result<Option<Json>> {
+    if LineRow::of(cx)?.is_none() {
+        return Ok(None);
+    }
+    for place in line::turns(cx, false)? {
+        let is_event = |row: &CommandRow| place.is_message() && !row.command.order.topic.is_empty();
+        if let Some(row) = CommandRow::find(cx, &place.id)?.filter(is_event)
+            && let Some(row) = admit(cx, row, Vec::new())?
+        {
+            let event = event(&row.command);
+            note_sent(cx, row)?;
+            return Ok(Some(event));
+        }
+    }
+    Ok(None)
+}
+
+/// The row with its next receiver, if the message may go to that one now.
+fn admit(cx: &mut Evaluation<'_>, mut row: CommandRow, receiver: Vec<u8>) -> Result<Option<CommandRow>> {
+    let is_first = row.command.attempts == 0;
+    let is_repeat = row
+        .repeats_at
+        .is_some_and(|at| at <= cx.now || row.receiver != receiver);
+    if !(is_first || is_repeat) || row.command.expires <= cx.now {
+        return Ok(None);
+    }
+    match orders::check_rights(cx, &row.command.order) {
+        Err(error) if error.condition == Condition::Forbidden => {
+            return refuse(cx, row, Cause::DeniedCommand, &error).map(|()| None);
+        }
+        other => other?,
+    }
+    row.stands_aside = is_first && !row.command.rollout.is_empty() && !jobs::may_send(cx, &row.command)?;
+    if !row.stands_aside {
+        return Ok(Some(CommandRow { receiver, ..row }));
+    }
+    // The rollout may just have withdrawn it.
+    if CommandRow::find(cx, &row.command.id)?.is_some_and(|stored| stored.is_open() && !stored.stands_aside) {
+        row.store(cx)?;
+        stir(cx)?;
+    }
+    Ok(None)
+}
+
+fn refuse(cx: &mut Evaluation<'_>, row: CommandRow, cause: Cause, error: &StanzaError) -> Result<()> {
+    let why = error.text.as_deref().unwrap_or("the device may not read the topic");
+    row.report(cx, (IncidentKind::Refusal, cause), why);
+    row.end(cx, State::Refused, why)
+}
+
+/// The pause before a repeat is twice the time-out, so that a later message has its turn first, and then doubles.
+fn note_sent(cx: &mut Evaluation<'_>, mut row: CommandRow) -> Result<()> {
+    row.enter(cx, State::Sent);
+    let command = &mut row.command;
+    let (is_first, timeout) = (command.attempts == 0, command.order.timeout_millis);
+    command.attempts = command.attempts.saturating_add(1);
+    if is_first {
+        command.sent = cx.now;
+    }
+    if command.order.needs_no_answer {
+        return row.end(cx, State::Sent, "");
+    }
+    row.deadline = later(cx.now, timeout);
+    if command.order.is_repeatable {
+        let pause = timeout.saturating_mul(2u64.saturating_pow(command.attempts));
+        (row.repeats_at, row.deadline) = (Some(later(cx.now, pause)), row.deadline.max(command.expires));
+        // Its time-out ends no row, so the line has to note it.
+        stir(cx)?;
+    }
+    row.store(cx)?;
+    if is_first { row.tell_rollout(cx) } else { Ok(()) }
+}
+
+/// It passes no topic: many devices may subscribe to one, and each gets only its own commands.
+fn publish(cx: &mut Evaluation<'_>, Command { id, order, .. }: &Command, topic: String, receivers: Receivers) {
+    let asks = !order.needs_no_answer;
+    let payload = Payload {
+        // MQTT 5 §4.10.1.
+        response_topic: asks.then(|| format!("{ANSWERS}{id}")),
+        correlation: asks.then(|| id.clone().into()),
+        expiry: u32::try_from(order.timeout_millis.div_ceil(1000)).ok(),
+        ..Payload::new(order.payload.clone(), None)
+    };
+    let message = Message {
+        qos: 1,
+        ..Message::of_payload(&order.topic, payload)
+    };
+    let deliver = Deliver {
+        members: receivers.members,
+        is_for_members: true,
+        ..Deliver::of_things(topic, message, Accounts::of_shadow(true, [cx.home.as_str()]), cx.now)
+    };
+    cx.caused.told.push((cx.engine.id(), deliver));
+}
+
+fn iq(Command { id, order, .. }: &Command) -> Result<Stanza> {
+    let (type_, child) = if order.topic.is_empty() {
+        orders::iq_in(&order.payload)?
+    } else {
+        let command = Element::new("command", NS_HERONRY)
+            .with_attr("id", id)
+            .with_attr("topic", &order.topic);
+        (
+            IqType::Set,
+            command.with_child(Payload::new(order.payload.clone(), None).to_element()),
+        )
+    };
+    Ok(Stanza::iq(type_, format!("{IQ_ID}{id}"), Some(&child)))
+}
+
+fn event(
+    Command {
+        id, order, attempts, ..
+    }: &Command,
+) -> Json {
+    let mut event = json!({"event": "command", "id": id, "topic": order.topic, "attempt": attempts.saturating_add(1)});
+    if !order.account.is_empty() {
+        event["sender"] = json!(order.account);
+    }
+    match std::str::from_utf8(&order.payload) {
+        Ok(text) => event["payload"] = json!(text),
+        Err(_) => event["base64"] = json!(BASE64.encode(&order.payload)),
+    }
+    event
+}

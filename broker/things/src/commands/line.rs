@@ -1,0 +1,218 @@
+//! The line of a device: its open commands in their order, and which of them holds which.
+//!
+//! A message waits for all that is before it, and holds all that is behind it: until it is sent, and then until its answer
+//! or its time-out. Sets and jobs have ids in their answers, so they do not wait for each other.
+
+use std::time::Duration;
+
+use super::{CommandRow, JOB, delivery, later};
+use crate::bridge::control;
+use crate::evaluation::Evaluation;
+use crate::index::{By, IndexTerm};
+use crate::rollouts::jobs;
+use crate::row::Row;
+use crate::{Limits, Result, calls};
+use heronry_broker_engine::commands::{Kind, State};
+use heronry_broker_engine::tables::Table;
+use heronry_broker_pubsub::topic::things::THINGS;
+use heronry_rows::Key;
+use heronry_xmpp::jid::BareJid;
+
+/// After this time a next leader looks at a line that was [stirred](stir).
+const STIRRED: Duration = Duration::from_secs(1);
+
+/// The open messages of a device, without their payloads. A device that has none has no such row.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct LineRow {
+    /// In the order in which they were made.
+    #[prost(message, repeated, tag = "1")]
+    pub(super) places: Vec<Place>,
+    /// When the line may move by time alone.
+    #[prost(uint64, optional, tag = "2")]
+    due: Option<u64>,
+}
+
+/// An open command, as far as the others depend on it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Place {
+    #[prost(string, tag = "1")]
+    pub(crate) id: String,
+    #[prost(enumeration = "Kind", tag = "2")]
+    kind: i32,
+    /// When it joins the line.
+    #[prost(uint64, tag = "3")]
+    at: u64,
+    /// The end of its first time-out; `None` until it is sent.
+    #[prost(uint64, optional, tag = "4")]
+    holds_until: Option<u64>,
+    /// This and the next are as in [`CommandRow`].
+    #[prost(uint64, optional, tag = "5")]
+    repeats_at: Option<u64>,
+    #[prost(bool, tag = "6")]
+    pub(super) stands_aside: bool,
+    /// The filter for its answer, once it is sent.
+    #[prost(string, optional, tag = "7")]
+    pub(super) answers: Option<String>,
+}
+
+impl Row for LineRow {
+    const TABLE: Table = Table::CommandLine;
+
+    fn terms(&self, _: &BareJid) -> Vec<IndexTerm> {
+        let due = self.due.map(IndexTerm::deadline);
+        due.into_iter().chain([IndexTerm::new(By::Line)]).collect()
+    }
+
+    /// `commands_max` bounds it.
+    fn bytes_max(_: &Limits) -> usize {
+        usize::MAX
+    }
+
+    fn expire(self, cx: &mut Evaluation<'_>, _: &Key) -> Result<()> {
+        stir(cx)
+    }
+}
+
+impl LineRow {
+    pub(crate) fn of(cx: &Evaluation<'_>) -> Result<Option<Self>> {
+        cx.get(&cx.key::<Self>(""))
+    }
+
+    /// The filters at which an answer is awaited.
+    pub(crate) fn into_filters(self) -> Vec<String> {
+        self.places.into_iter().filter_map(|place| place.answers).collect()
+    }
+}
+
+impl Place {
+    pub(super) fn is_message(&self) -> bool {
+        self.kind() == Kind::Message
+    }
+
+    /// Whether it is sent, and its time-out lasts.
+    pub(super) fn is_in_flight(&self, now: u64) -> bool {
+        self.holds_until.is_some_and(|until| now < until)
+    }
+
+    /// Whether it could be sent now, for the first time or again, if nothing held it.
+    fn is_due(&self, now: u64, has_returned: bool) -> bool {
+        match self.holds_until {
+            None => self.at <= now,
+            Some(_) if self.is_message() => self.repeats_at.is_some(),
+            Some(_) => has_returned,
+        }
+    }
+}
+
+/// The open commands of the home, in their order.
+pub(crate) fn of(cx: &Evaluation<'_>) -> Result<Vec<Place>> {
+    let place = |id, kind: Kind, at, sent: Option<u64>| Place {
+        id,
+        kind: kind.into(),
+        at,
+        holds_until: sent.map(|sent| later(sent, cx.limits.answer_timeout.as_millis() as u64)),
+        ..Place::default()
+    };
+    let mut line = LineRow::of(cx)?.unwrap_or_default().places;
+    for job in jobs::commands(cx)? {
+        let sent = (job.state() == State::Sent).then_some(job.sent);
+        line.push(place(job.id, Kind::Job, job.created, sent));
+    }
+    for call in calls::waiting_sets(cx)? {
+        line.push(place(call.id(), Kind::Set, call.created, call.first_sent()));
+    }
+    line.sort_by_key(|place| place.at);
+    Ok(line)
+}
+
+/// The command for which the one with this id waits. An id that is not in the line is that of a new set or job.
+pub(super) fn holder<'l>(line: &'l [Place], id: &str, now: u64) -> Option<&'l Place> {
+    let position = line.iter().position(|place| place.id == id).unwrap_or(line.len());
+    let is_message = line.get(position).is_some_and(Place::is_message);
+    let is_sent = line.get(position).is_some_and(|place| place.holds_until.is_some());
+    if is_sent && !is_message {
+        return None;
+    }
+    let is_ahead = |other: &Place| other.holds_until.is_none() && other.at <= now && !other.stands_aside;
+    let holds = |(at, other): &(usize, &Place)| {
+        (is_message || other.is_message())
+            && ((*at != position && other.is_in_flight(now)) || (*at < position && !is_sent && is_ahead(other)))
+    };
+    line.iter().enumerate().find(holds).map(|(_, other)| other)
+}
+
+/// Whether a command has to wait for another.
+pub(crate) fn is_held(cx: &Evaluation<'_>, id: &str) -> Result<bool> {
+    Ok(LineRow::of(cx)?.is_some() && holder(&of(cx)?, id, cx.now).is_some())
+}
+
+/// The commands whose turn it is. `has_returned`: the device gets unanswered sets and jobs again.
+pub(crate) fn turns(cx: &Evaluation<'_>, has_returned: bool) -> Result<Vec<Place>> {
+    let line = of(cx)?;
+    let has_turn = |place: &&Place| place.is_due(cx.now, has_returned) && holder(&line, &place.id, cx.now).is_none();
+    Ok(line.iter().filter(has_turn).cloned().collect())
+}
+
+/// Sends a command whose turn it is, if the device would get it. A thing that has `returned` has subscribed to that
+/// filter; it is empty in XMPP.
+pub(crate) fn offer(cx: &mut Evaluation<'_>, place: &Place, returned: Option<&str>) -> Result<()> {
+    match place.kind() {
+        _ if is_held(cx, &place.id)? => Ok(()),
+        Kind::Message => delivery::offer(cx, &place.id),
+        Kind::Set => control::offer(cx, &place.id, returned),
+        Kind::Job => {
+            let has_returned = returned.is_some_and(|filter| filter.is_empty() || filter.starts_with(THINGS));
+            jobs::offer(cx, place.id.strip_prefix(JOB).unwrap_or_default(), has_returned)
+        }
+    }
+}
+
+/// Has the line looked at when this evaluation is committed, also by a next leader.
+pub(crate) fn stir(cx: &mut Evaluation<'_>) -> Result<()> {
+    cx.caused.stirs = true;
+    let due = Some(cx.after(STIRRED));
+    LineRow::of(cx)?.map_or(Ok(()), |row| cx.store("", &LineRow { due, ..row }))
+}
+
+/// All that had its turn at the time `since` was offered: notes when the line may move next.
+pub(crate) fn rest(cx: &mut Evaluation<'_>, since: u64) -> Result<()> {
+    let Some(row) = LineRow::of(cx)? else {
+        return Ok(());
+    };
+    if row.places.is_empty() {
+        return cx.delete::<LineRow>(&cx.key::<LineRow>(""));
+    }
+    let times = |place: Place| [Some(place.at), place.holds_until, place.repeats_at];
+    let due = of(cx)?
+        .into_iter()
+        .flat_map(times)
+        .flatten()
+        .filter(|time| *time > since)
+        .min();
+    cx.store("", &LineRow { due, ..row })
+}
+
+/// Brings the place of a message in line with its row. The last one that ends leaves an empty row until [`rest`].
+pub(super) fn follow(cx: &mut Evaluation<'_>, row: &CommandRow) -> Result<()> {
+    let (command, order) = (&row.command, &row.command.order);
+    let (mut line, is_sent) = (LineRow::of(cx)?.unwrap_or_default(), command.attempts > 0);
+    let place = Place {
+        id: command.id.clone(),
+        kind: command.kind,
+        at: command.created.max(order.not_before),
+        holds_until: is_sent.then(|| later(command.sent, order.timeout_millis)),
+        repeats_at: row.repeats_at,
+        stands_aside: row.stands_aside,
+        answers: (is_sent && !order.answer_topic.is_empty()).then(|| order.answer_topic.clone()),
+    };
+    match (line.places.iter().position(|known| known.id == place.id), row.is_open()) {
+        (Some(position), true) => line.places[position] = place,
+        (Some(position), false) => drop(line.places.remove(position)),
+        (None, true) => line.places.push(place),
+        (None, false) => return Ok(()),
+    }
+    if let Some(clients) = cx.listeners {
+        clients.commands_change(Some(&cx.home));
+    }
+    cx.store("", &line)
+}

@@ -1,0 +1,130 @@
+//! Commands in a shard: the one function that moves a device's line, the requests of operators, and what MQTT asks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::errands::WAIT;
+use super::housekeeping::log_unsent;
+use crate::commands::line::{self, LineRow};
+use crate::commands::{self, CommandRow, answers};
+use crate::index::{By, IndexTerm};
+use crate::{Result, ThingsService};
+use heronry_broker_engine::browse::{Browsed, Search};
+use heronry_broker_engine::commands::{Request, What};
+use heronry_broker_engine::engine::{Engine, Io, Transaction};
+use heronry_broker_engine::link::mqtt::peer::{Publish, account_of};
+use heronry_broker_engine::rows::decode;
+use heronry_broker_engine::tables::{Table, account_key};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::StanzaError;
+
+/// The requests of the admin port that wait for the end of a command, by device and ticket: its id, and since when. None
+/// stays longer than [`WAIT`].
+pub(super) type Awaited = BTreeMap<(BareJid, u64), (String, Duration)>;
+
+impl ThingsService<'_> {
+    /// Sends a device all that has its turn, each in a batch of its own. `returned` is as in [`line::offer`].
+    pub(super) fn advance(&mut self, device: &BareJid, returned: Option<&str>, io: &mut Io<'_>) {
+        if !self.engine.config().things.enabled || self.engine.is_departing(device.as_str()) {
+            return;
+        }
+        let (since, mut offered) = (self.engine.stamp(io).0, BTreeSet::new());
+        while let Ok(mut turns) = self.transact_at_home(device, io, |cx| line::turns(cx, returned.is_some())) {
+            turns.retain(|place| offered.insert(place.id.clone()));
+            if turns.is_empty() {
+                self.transact_at_home(device, io, |cx| line::rest(cx, since))
+                    .unwrap_or_else(log_unsent);
+                break;
+            }
+            for place in turns {
+                self.transact_at_home(device, io, |cx| line::offer(cx, &place, returned))
+                    .unwrap_or_else(log_unsent);
+            }
+        }
+        let awaited = self
+            .things
+            .awaited
+            .extract_if((device.clone(), 0)..=(device.clone(), u64::MAX), |_, _| true);
+        for (request, waiting) in Vec::from_iter(awaited) {
+            self.await_command(request, waiting, io);
+        }
+    }
+
+    /// Takes a publish that may answer a command.
+    pub(super) fn hear_answer(&mut self, publish: &Publish, is_labelled: bool, io: &mut Io<'_>) {
+        if let Ok(device) = BareJid::parse(account_of(&publish.publisher))
+            && let Err(error) =
+                self.transact_at_home(&device, io, |cx| answers::at_answer_topic(cx, publish, is_labelled))
+        {
+            tracing::error!(%error, "the answer to a command cannot be stored");
+        }
+    }
+
+    /// A term begins: MQTT clients ask about commands only in a shard that has some.
+    pub(super) fn find_commands(&self, io: &Io<'_>) {
+        let prefix = IndexTerm::new(By::Line).prefix(self.engine.own_slot());
+        if !io.rows.scan(&prefix, &prefix, 1).is_ok_and(|lines| lines.is_empty()) {
+            self.listeners.commands_change(None);
+        }
+    }
+
+    pub(super) fn answer_about_commands(&mut self, ticket: u64, request: &Request, io: &mut Io<'_>) {
+        let found = match (&request.what, BareJid::parse(&request.device)) {
+            _ if !self.engine.config().things.enabled => {
+                Err(StanzaError::service_unavailable().with_text("commands need [things] enabled"))
+            }
+            (Some(What::All(search)), _) => return self.list_all_commands(ticket, search, io),
+            (Some(What::Await(id)), Ok(device)) => {
+                return self.await_command((device, ticket), (id.clone(), io.elapsed), io);
+            }
+            (Some(what @ What::Send(_)), Ok(device)) => self.about_commands(&device, what, io).and_then(|mut found| {
+                self.advance(&device, None, io);
+                self.about_commands(&device, &What::Show(found.commands.pop().unwrap_or_default().id), io)
+            }),
+            (Some(what), Ok(device)) => self.about_commands(&device, what, io),
+            (Some(_), Err(_)) => Err(StanzaError::item_not_found()),
+            (None, _) => Err(StanzaError::feature_not_implemented()),
+        };
+        self.engine.answer_browse(Transaction::of_shard(), ticket, found, io);
+    }
+
+    /// Tells those that have waited long enough how their commands stand.
+    pub(super) fn tick_awaited(&mut self, io: &mut Io<'_>) {
+        let now = io.elapsed;
+        let late = self.things.awaited.extract_if(.., |_, (_, since)| *since + WAIT <= now);
+        for (request, waiting) in Vec::from_iter(late) {
+            self.await_command(request, waiting, io);
+        }
+    }
+
+    /// Answers a request if its command has ended or its time is over, and keeps it otherwise.
+    fn await_command(&mut self, (device, ticket): (BareJid, u64), (id, since): (String, Duration), io: &mut Io<'_>) {
+        match self.about_commands(&device, &What::Show(id.clone()), io) {
+            Ok(found) if found.commands.iter().any(|command| command.ended == 0) && io.elapsed < since + WAIT => {
+                self.things.awaited.insert((device, ticket), (id, since));
+            }
+            found => self.engine.answer_browse(Transaction::of_shard(), ticket, found, io),
+        }
+    }
+
+    fn about_commands(&mut self, device: &BareJid, what: &What, io: &mut Io<'_>) -> Result<Browsed> {
+        self.transact_at_home(device, io, |cx| commands::answer(cx, what, None))
+    }
+
+    fn list_all_commands(&mut self, ticket: u64, search: &Search, io: &mut Io<'_>) {
+        let wanted = search.clone();
+        self.engine
+            .browse_table(ticket, Table::DeviceCommand, search, io, move |_, _, value, found| {
+                let (bytes, command) = (value.len(), decode::<CommandRow>(value)?.command);
+                let is_wanted = commands::is_wanted(&wanted, &command);
+                found.commands.extend(is_wanted.then_some(command));
+                Ok(is_wanted.then_some(bytes))
+            });
+    }
+}
+
+/// The filters at which the open messages of an account of this shard await answers; `None` if it has no open message.
+pub fn answer_filters(engine: &Engine, account: &str, io: &Io<'_>) -> Option<Vec<String>> {
+    let line = engine.row_or_log(&account_key(Table::CommandLine, account, &[]), io);
+    line.map(LineRow::into_filters)
+}
