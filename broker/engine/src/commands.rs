@@ -87,6 +87,9 @@ pub struct Order {
     /// The sender's name in the audit log.
     #[prost(string, tag = "12")]
     pub by: String,
+    /// The roles and attributes with which `account` has sent it, for the access rules of its topics.
+    #[prost(message, optional, boxed, tag = "13")]
+    pub identity: Option<Box<crate::identity::Identity>>,
 }
 
 /// A command, and what has become of it.
@@ -164,7 +167,7 @@ pub enum State {
     Expired = 5,
     /// Taken back; [`Command::attempts`] tells whether it was sent before.
     Cancelled = 6,
-    /// A right was missing at its turn; likewise.
+    /// A right was missing at its turn or for its answer; likewise.
     Refused = 7,
 }
 

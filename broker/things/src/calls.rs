@@ -248,7 +248,7 @@ pub(super) fn answered(cx: &mut Evaluation<'_>, answer: &Request) -> Result<Repl
     match CallRow::find(cx, id)?.filter(was_asked) {
         Some(call) => call.conclude(cx, Some(answer))?,
         None if is_of_thing && let Some(id) = id.strip_prefix(delivery::IQ_ID) => {
-            answers::in_iq(cx, id, &answer.stanza)?
+            answers::in_iq(cx, id, &answer.stanza)?;
         }
         None if is_of_thing && id.starts_with(jobs::IQ_ID) => jobs::answered(cx, id, &answer.stanza)?,
         None if is_of_thing => notices::answered(cx, id)?,

@@ -10,6 +10,7 @@ use super::row::Row;
 use super::{Limits, Result};
 use heronry_broker_engine::engine::session::Session;
 use heronry_broker_engine::engine::{Activity, Engine};
+use heronry_broker_engine::identity::SessionIdentity;
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::Deliver;
 use heronry_broker_engine::link::rollouts::RolloutEffect;
@@ -97,6 +98,8 @@ pub(super) struct Evaluation<'a> {
     pub(super) random: &'a mut dyn Random,
     /// What is known about the tokens and the contracts of the request.
     pub(super) proofs: Proofs,
+    /// That of the session whose request is evaluated.
+    pub(super) identity: SessionIdentity,
     pub(super) caused: Caused,
     /// Rows are written by [`Self::put`] and [`Self::delete`] only, which keep the index and the counts.
     pub(super) rows: EvaluationRows<'a>,
@@ -118,6 +121,7 @@ impl<'a> Evaluation<'a> {
             now,
             random,
             proofs: Proofs::default(),
+            identity: SessionIdentity::default(),
             caused: Caused::default(),
             rows: EvaluationRows::new(rows),
         }

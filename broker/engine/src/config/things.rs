@@ -77,7 +77,7 @@ pub struct Limits {
     /// Bridged reads, subscriptions and waiting control requests of one thing, each. Beyond: `resource-constraint`.
     #[serde(with = "units::U32")]
     pub calls_max: usize,
-    /// Open commands of one device. Beyond: a new one is refused.
+    /// Open commands of one account, or of all operators, for one device. Accounts together have four times as many. Beyond: a new one is refused.
     #[serde(with = "units::U32")]
     pub commands_max: usize,
     /// Ended commands of one device, which are kept for `lifetime_max`. Beyond: the oldest is deleted, and its key is free again.

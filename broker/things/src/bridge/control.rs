@@ -30,6 +30,7 @@ pub(crate) fn set(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
         if let Some(seconds) = wait {
             (call.replied, call.deadline) = (true, cx.after(cx.lifetime(seconds)));
             let queued = Element::new("queued", NS_HERONRY).with_attr("id", call.id());
+            call.store(cx)?;
             reply = Reply::With(queued.with_attr("expires", date_time(call.deadline)));
         }
         if let Some(allowed) = provisioning::allowed(cx, &query)? {
@@ -38,10 +39,7 @@ pub(crate) fn set(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
         let is_held = wait.is_some() && commands::is_held(cx, &call.id())?;
         match !is_held && is_awake(cx, protocol, &query.selection.nodes)? {
             true => send(cx, call, request)?,
-            false if wait.is_some() => {
-                call.store(cx)?;
-                cx.count(Activity::Bridge("queued"));
-            }
+            false if wait.is_some() => cx.count(Activity::Bridge("queued")),
             false => return Err(asleep()),
         }
         Ok(reply)

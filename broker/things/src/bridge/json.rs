@@ -221,13 +221,12 @@ pub(super) fn actuate(
     Ok(())
 }
 
-/// Sends an event that the rows give again when the thing returns. Returns whether it listens, or may fetch it.
-pub(crate) fn announce(cx: &mut Evaluation<'_>, event: &Json) -> bool {
+/// Sends an event that the rows give again when the thing returns.
+pub(crate) fn announce(cx: &mut Evaluation<'_>, event: &Json) {
     gateway::nudge(cx);
     if cx.hears_json() {
         cx.tell_json_briefly(event);
     }
-    cx.hears_json() || gateway::is_awake(cx)
 }
 
 /// The event for a control request.

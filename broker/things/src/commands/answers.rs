@@ -1,13 +1,16 @@
 //! Answers to messages. Each is evaluated at the home of the account that has sent it, so no device answers for another.
 //! One that comes twice, late or before its command was sent changes nothing.
 
+use std::cmp::Reverse;
+
 use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 
-use super::CommandRow;
 use super::line::LineRow;
+use super::{CommandRow, rights};
 use crate::Result;
 use crate::evaluation::Evaluation;
+use crate::rollouts::jobs;
 use heronry_broker_engine::commands::{ANSWER_BYTES_MAX, Command, State};
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::peer::Publish;
@@ -18,10 +21,10 @@ use heronry_xmpp::xep::payload::Payload;
 
 /// A publish to the Response Topic of the message with this id.
 pub(crate) fn at_response_topic(cx: &mut Evaluation<'_>, id: &str, payload: &[u8]) -> Result<()> {
-    awaiting(cx, id)?.map_or(Ok(()), |row| accept(cx, row, payload))
+    awaiting(cx, id)?.map_or(Ok(()), |row| accept(cx, row, "", payload))
 }
 
-/// A publish to an ordinary topic. It answers one message at most, and first the one whose time-out lasts. If it
+/// A publish to an ordinary topic. It answers one message at most, and first the one that was sent last. If it
 /// `is_labelled` above the lowest security label, it answers only those of operators.
 pub(crate) fn at_answer_topic(cx: &mut Evaluation<'_>, publish: &Publish, is_labelled: bool) -> Result<()> {
     let (message, device) = (&publish.message, cx.device()?);
@@ -36,7 +39,7 @@ pub(crate) fn at_answer_topic(cx: &mut Evaluation<'_>, publish: &Publish, is_lab
             .as_ref()
             .is_some_and(|filter| topic::matches(filter, &message.topic))
     });
-    places.sort_by_key(|place| !place.is_in_flight(cx.now));
+    places.sort_by_key(|place| Reverse(place.asked));
     for place in places {
         if let Some(row) = awaiting(cx, &place.id)?
             && (!is_labelled || row.command.order.account.is_empty())
@@ -45,7 +48,7 @@ pub(crate) fn at_answer_topic(cx: &mut Evaluation<'_>, publish: &Publish, is_lab
             if publish.frame != 0 {
                 cx.change_device(|it| (it.answer_connection, it.answer_frame) = (publish.connection, publish.frame))?;
             }
-            return accept(cx, row, &message.payload);
+            return accept(cx, row, &message.topic, &message.payload);
         }
     }
     Ok(())
@@ -62,7 +65,7 @@ pub(crate) fn in_iq(cx: &mut Evaluation<'_>, id: &str, iq: &Stanza) -> Result<()
         None => {
             let child = iq.payload_element().ok();
             let bytes = child.map(|child| Payload::parse(&child).map_or_else(|| child.to_bytes(), |it| it.bytes));
-            accept(cx, row, &bytes.unwrap_or_default())
+            accept(cx, row, "", &bytes.unwrap_or_default())
         }
     }
 }
@@ -78,7 +81,7 @@ pub(crate) fn in_json(cx: &mut Evaluation<'_>, document: &Map<String, Json>) -> 
     match (awaiting(cx, &id)?, text("error")) {
         (None, _) => Ok(()),
         (Some(row), Some(error)) => row.end(cx, State::Failed, &error),
-        (Some(row), None) => accept(cx, row, text("payload").unwrap_or_default().as_bytes()),
+        (Some(row), None) => accept(cx, row, "", text("payload").unwrap_or_default().as_bytes()),
     }
 }
 
@@ -105,7 +108,14 @@ fn is_about(cx: &Evaluation<'_>, message: &Message, Command { id, order, .. }: &
         && (order.answer_pointer.is_empty() || has_id())
 }
 
-fn accept(cx: &mut Evaluation<'_>, mut row: CommandRow, answer: &[u8]) -> Result<()> {
+/// The `topic` is empty unless it is an ordinary one.
+fn accept(cx: &mut Evaluation<'_>, row: CommandRow, topic: &str, answer: &[u8]) -> Result<()> {
+    let Some(mut row) = rights::confirm(cx, row, topic)? else {
+        return Ok(());
+    };
+    if !row.command.rollout.is_empty() && jobs::is_interim(cx, &row.command, answer)? {
+        return Ok(());
+    }
     let mut kept = &answer[..answer.len().min(ANSWER_BYTES_MAX)];
     row.command.is_answer_cut = kept.len() < answer.len();
     if row.command.is_answer_cut

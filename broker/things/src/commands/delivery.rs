@@ -7,19 +7,19 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value as Json, json};
 
 use super::line::{self, LineRow};
-use super::{CommandRow, later, orders, stir};
+use super::{CommandRow, later, orders, rights, stir};
 use crate::Result;
 use crate::bridge::gateway;
 use crate::evaluation::Evaluation;
 use crate::rollouts::jobs;
 use heronry_broker_engine::commands::{ANSWERS, Command, Order, State};
-use heronry_broker_engine::devices::{Cause, IncidentKind};
+use heronry_broker_engine::devices::Cause;
 use heronry_broker_engine::engine::rights::{Accounts, Facts};
 use heronry_broker_engine::engine::session::Session;
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::peer::Deliver;
 use heronry_broker_pubsub::topic::things::Receivers;
-use heronry_xmpp::stanza::{Condition, IqType, Stanza, StanzaError};
+use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
 use heronry_xmpp::xep::iot::NS_HERONRY;
 use heronry_xmpp::xep::payload::Payload;
 use heronry_xmpp::xml::Element;
@@ -79,12 +79,15 @@ pub(super) fn offer(cx: &mut Evaluation<'_>, id: &str) -> Result<()> {
     let Some(row) = CommandRow::find(cx, id)?.filter(CommandRow::is_open) else {
         return Ok(());
     };
+    let Some(row) = rights::confirm(cx, row, "")? else {
+        return Ok(());
+    };
     let way = way(cx, &row.command.order.topic)?;
     let receiver = match &way {
         Way::Mqtt(_, receivers) => receivers.newest.to_be_bytes().to_vec(),
         Way::Xmpp(session) => session.id.to_bytes().to_vec(),
         Way::Gateway => Vec::new(),
-        Way::Denied(error) => return refuse(cx, row, Cause::DeniedDelivery, error),
+        Way::Denied(error) => return row.refuse(cx, Cause::DeniedDelivery, error),
         Way::Closed(_) => return Ok(()),
     };
     let Some(row) = admit(cx, row, receiver)? else {
@@ -109,10 +112,12 @@ pub(crate) fn fetch(cx: &mut Evaluation<'_>) -> Result<Option<Json>> {
     for place in line::turns(cx, false)? {
         let is_event = |row: &CommandRow| place.is_message() && !row.command.order.topic.is_empty();
         if let Some(row) = CommandRow::find(cx, &place.id)?.filter(is_event)
+            && let Some(row) = rights::confirm(cx, row, "")?
             && let Some(row) = admit(cx, row, Vec::new())?
         {
             let event = event(&row.command);
             note_sent(cx, row)?;
+            stir(cx)?;
             return Ok(Some(event));
         }
     }
@@ -120,7 +125,7 @@ pub(crate) fn fetch(cx: &mut Evaluation<'_>) -> Result<Option<Json>> {
 }
 
 /// The row with its next receiver, if the message may go to that one now.
-fn admit(cx: &mut Evaluation<'_>, mut row: CommandRow, receiver: Vec<u8>) -> Result<Option<CommandRow>> {
+fn admit(cx: &mut Evaluation<'_>, row: CommandRow, receiver: Vec<u8>) -> Result<Option<CommandRow>> {
     let is_first = row.command.attempts == 0;
     let is_repeat = row
         .repeats_at
@@ -128,28 +133,10 @@ fn admit(cx: &mut Evaluation<'_>, mut row: CommandRow, receiver: Vec<u8>) -> Res
     if !(is_first || is_repeat) || row.command.expires <= cx.now {
         return Ok(None);
     }
-    match orders::check_rights(cx, &row.command.order) {
-        Err(error) if error.condition == Condition::Forbidden => {
-            return refuse(cx, row, Cause::DeniedCommand, &error).map(|()| None);
-        }
-        other => other?,
+    if is_first && !row.command.rollout.is_empty() && !jobs::may_send(cx, &row.command)? {
+        return Ok(None);
     }
-    row.stands_aside = is_first && !row.command.rollout.is_empty() && !jobs::may_send(cx, &row.command)?;
-    if !row.stands_aside {
-        return Ok(Some(CommandRow { receiver, ..row }));
-    }
-    // The rollout may just have withdrawn it.
-    if CommandRow::find(cx, &row.command.id)?.is_some_and(|stored| stored.is_open() && !stored.stands_aside) {
-        row.store(cx)?;
-        stir(cx)?;
-    }
-    Ok(None)
-}
-
-fn refuse(cx: &mut Evaluation<'_>, row: CommandRow, cause: Cause, error: &StanzaError) -> Result<()> {
-    let why = error.text.as_deref().unwrap_or("the device may not read the topic");
-    row.report(cx, (IncidentKind::Refusal, cause), why);
-    row.end(cx, State::Refused, why)
+    Ok(Some(CommandRow { receiver, ..row }))
 }
 
 /// The pause before a repeat is twice the time-out, so that a later message has its turn first, and then doubles.
@@ -165,11 +152,13 @@ fn note_sent(cx: &mut Evaluation<'_>, mut row: CommandRow) -> Result<()> {
         return row.end(cx, State::Sent, "");
     }
     row.deadline = later(cx.now, timeout);
+    row.asked = row
+        .asked
+        .filter(|asked| cx.now < later(*asked, timeout))
+        .or(Some(cx.now));
     if command.order.is_repeatable {
         let pause = timeout.saturating_mul(2u64.saturating_pow(command.attempts));
         (row.repeats_at, row.deadline) = (Some(later(cx.now, pause)), row.deadline.max(command.expires));
-        // Its time-out ends no row, so the line has to note it.
-        stir(cx)?;
     }
     row.store(cx)?;
     if is_first { row.tell_rollout(cx) } else { Ok(()) }

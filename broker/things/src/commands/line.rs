@@ -2,6 +2,8 @@
 //!
 //! A message waits for all that is before it, and holds all that is behind it: until it is sent, and then until its answer
 //! or its time-out. Sets and jobs have ids in their answers, so they do not wait for each other.
+//!
+//! No account can close the line for others: its command holds theirs only once it is sent, and for `answer_timeout` at most.
 
 use std::time::Duration;
 
@@ -20,6 +22,9 @@ use heronry_xmpp::jid::BareJid;
 
 /// After this time a next leader looks at a line that was [stirred](stir).
 const STIRRED: Duration = Duration::from_secs(1);
+
+/// Messages that are considered for a repeat at one time.
+const REPEATS_MAX: usize = 8;
 
 /// The open messages of a device, without their payloads. A device that has none has no such row.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -42,17 +47,26 @@ pub(crate) struct Place {
     /// When it joins the line.
     #[prost(uint64, tag = "3")]
     at: u64,
-    /// The end of its first time-out; `None` until it is sent.
-    #[prost(uint64, optional, tag = "4")]
-    holds_until: Option<u64>,
     /// This and the next are as in [`CommandRow`].
+    #[prost(uint64, optional, tag = "4")]
+    pub(super) asked: Option<u64>,
     #[prost(uint64, optional, tag = "5")]
     repeats_at: Option<u64>,
+    /// It is a message that waits for its rollout, and holds nothing meanwhile.
     #[prost(bool, tag = "6")]
-    pub(super) stands_aside: bool,
+    stands_aside: bool,
     /// The filter for its answer, once it is sent.
     #[prost(string, optional, tag = "7")]
     pub(super) answers: Option<String>,
+    /// Its sender; empty for an operator.
+    #[prost(string, tag = "8")]
+    pub(super) account: String,
+    /// The end of its time-out; 0 until it is sent.
+    #[prost(uint64, tag = "9")]
+    holds_until: u64,
+    /// The same for the commands of other senders, if it is an account's.
+    #[prost(uint64, tag = "10")]
+    holds_others_until: u64,
 }
 
 impl Row for LineRow {
@@ -89,14 +103,18 @@ impl Place {
         self.kind() == Kind::Message
     }
 
-    /// Whether it is sent, and its time-out lasts.
-    pub(super) fn is_in_flight(&self, now: u64) -> bool {
-        self.holds_until.is_some_and(|until| now < until)
+    /// Whether a command of this account waits for it. `is_ahead`: that one is behind it, and was never sent.
+    fn holds(&self, account: &str, is_ahead: bool, now: u64) -> bool {
+        match self.asked {
+            _ if !self.account.is_empty() && self.account != account => now < self.holds_others_until,
+            Some(_) => now < self.holds_until,
+            None => is_ahead && self.at <= now && !self.stands_aside,
+        }
     }
 
     /// Whether it could be sent now, for the first time or again, if nothing held it.
     fn is_due(&self, now: u64, has_returned: bool) -> bool {
-        match self.holds_until {
+        match self.asked {
             None => self.at <= now,
             Some(_) if self.is_message() => self.repeats_at.is_some(),
             Some(_) => has_returned,
@@ -106,37 +124,48 @@ impl Place {
 
 /// The open commands of the home, in their order.
 pub(crate) fn of(cx: &Evaluation<'_>) -> Result<Vec<Place>> {
-    let place = |id, kind: Kind, at, sent: Option<u64>| Place {
-        id,
-        kind: kind.into(),
-        at,
-        holds_until: sent.map(|sent| later(sent, cx.limits.answer_timeout.as_millis() as u64)),
-        ..Place::default()
+    let place = |id, kind: Kind, at, asked: Option<u64>| {
+        let holds_until = asked.map_or(0, |asked| later(asked, cx.limits.answer_timeout.as_millis() as u64));
+        Place {
+            id,
+            kind: kind.into(),
+            at,
+            asked,
+            holds_until,
+            holds_others_until: holds_until,
+            ..Place::default()
+        }
     };
     let mut line = LineRow::of(cx)?.unwrap_or_default().places;
     for job in jobs::commands(cx)? {
         let sent = (job.state() == State::Sent).then_some(job.sent);
         line.push(place(job.id, Kind::Job, job.created, sent));
     }
+    let mut at = 0;
     for call in calls::waiting_sets(cx)? {
-        line.push(place(call.id(), Kind::Set, call.created, call.first_sent()));
+        // One that an older program has made has no time.
+        at = call.created.max(at);
+        let account = call.caller.split('/').next().unwrap_or_default().to_owned();
+        line.push(Place {
+            account,
+            ..place(call.id(), Kind::Set, at, call.first_sent())
+        });
     }
     line.sort_by_key(|place| place.at);
     Ok(line)
 }
 
-/// The command for which the one with this id waits. An id that is not in the line is that of a new set or job.
+/// The command for which the one with this id waits. An id that is not in the line is that of a new job.
 pub(super) fn holder<'l>(line: &'l [Place], id: &str, now: u64) -> Option<&'l Place> {
     let position = line.iter().position(|place| place.id == id).unwrap_or(line.len());
     let is_message = line.get(position).is_some_and(Place::is_message);
-    let is_sent = line.get(position).is_some_and(|place| place.holds_until.is_some());
+    let is_sent = line.get(position).is_some_and(|place| place.asked.is_some());
     if is_sent && !is_message {
         return None;
     }
-    let is_ahead = |other: &Place| other.holds_until.is_none() && other.at <= now && !other.stands_aside;
+    let account = line.get(position).map_or("", |place| &place.account);
     let holds = |(at, other): &(usize, &Place)| {
-        (is_message || other.is_message())
-            && ((*at != position && other.is_in_flight(now)) || (*at < position && !is_sent && is_ahead(other)))
+        *at != position && (is_message || other.is_message()) && other.holds(account, *at < position && !is_sent, now)
     };
     line.iter().enumerate().find(holds).map(|(_, other)| other)
 }
@@ -146,11 +175,16 @@ pub(crate) fn is_held(cx: &Evaluation<'_>, id: &str) -> Result<bool> {
     Ok(LineRow::of(cx)?.is_some() && holder(&of(cx)?, id, cx.now).is_some())
 }
 
-/// The commands whose turn it is. `has_returned`: the device gets unanswered sets and jobs again.
+/// The commands whose turn it is, with the repeats of messages last.
+/// `has_returned`: the device gets unanswered sets and jobs again.
 pub(crate) fn turns(cx: &Evaluation<'_>, has_returned: bool) -> Result<Vec<Place>> {
     let line = of(cx)?;
     let has_turn = |place: &&Place| place.is_due(cx.now, has_returned) && holder(&line, &place.id, cx.now).is_none();
-    Ok(line.iter().filter(has_turn).cloned().collect())
+    let turns = line.iter().filter(has_turn).cloned();
+    let (mut repeats, mut turns): (Vec<_>, Vec<_>) = turns.partition(|place| place.repeats_at.is_some());
+    repeats.sort_by_key(|place| (place.repeats_at > Some(cx.now), place.asked));
+    turns.extend(repeats.into_iter().take(REPEATS_MAX));
+    Ok(turns)
 }
 
 /// Sends a command whose turn it is, if the device would get it. A thing that has `returned` has subscribed to that
@@ -182,13 +216,15 @@ pub(crate) fn rest(cx: &mut Evaluation<'_>, since: u64) -> Result<()> {
     if row.places.is_empty() {
         return cx.delete::<LineRow>(&cx.key::<LineRow>(""));
     }
-    let times = |place: Place| [Some(place.at), place.holds_until, place.repeats_at];
-    let due = of(cx)?
-        .into_iter()
-        .flat_map(times)
-        .flatten()
-        .filter(|time| *time > since)
-        .min();
+    let times = |place: Place| {
+        [
+            place.at,
+            place.holds_until,
+            place.holds_others_until,
+            place.repeats_at.unwrap_or_default(),
+        ]
+    };
+    let due = of(cx)?.into_iter().flat_map(times).filter(|time| *time > since).min();
     cx.store("", &LineRow { due, ..row })
 }
 
@@ -196,13 +232,17 @@ pub(crate) fn rest(cx: &mut Evaluation<'_>, since: u64) -> Result<()> {
 pub(super) fn follow(cx: &mut Evaluation<'_>, row: &CommandRow) -> Result<()> {
     let (command, order) = (&row.command, &row.command.order);
     let (mut line, is_sent) = (LineRow::of(cx)?.unwrap_or_default(), command.attempts > 0);
+    let until = |millis| row.asked.map_or(0, |asked| later(asked, millis));
     let place = Place {
         id: command.id.clone(),
         kind: command.kind,
         at: command.created.max(order.not_before),
-        holds_until: is_sent.then(|| later(command.sent, order.timeout_millis)),
+        asked: row.asked,
         repeats_at: row.repeats_at,
-        stands_aside: row.stands_aside,
+        stands_aside: !is_sent && !command.rollout.is_empty(),
+        account: order.account.clone(),
+        holds_until: until(order.timeout_millis),
+        holds_others_until: until(order.timeout_millis.min(cx.limits.answer_timeout.as_millis() as u64)),
         answers: (is_sent && !order.answer_topic.is_empty()).then(|| order.answer_topic.clone()),
     };
     match (line.places.iter().position(|known| known.id == place.id), row.is_open()) {

@@ -2,7 +2,8 @@
 //!
 //! Any account is a device here, also one that is no registered thing. Its `line` has three kinds of commands: messages,
 //! whose rows are in this file, the waiting `sets` of its twin, and the jobs of rollouts. A message begins as one of the
-//! `orders`, leaves by `delivery`, and ends with one of the `answers` or at its deadline. `requests` are those of senders.
+//! `orders`, leaves by `delivery`, and ends with one of the `answers` or at its deadline. `requests` are those of senders,
+//! who need `rights`.
 
 pub(super) mod accounts;
 pub(super) mod answers;
@@ -11,6 +12,7 @@ pub mod json;
 pub(super) mod line;
 mod orders;
 mod requests;
+mod rights;
 pub(super) mod sets;
 
 pub(super) use delivery::would_reach;
@@ -31,7 +33,7 @@ use heronry_broker_engine::rows::{Quota, decode};
 use heronry_broker_engine::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, FullJid};
-use heronry_xmpp::stanza::{MessageType, Stanza};
+use heronry_xmpp::stanza::{MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::iot::NS_HERONRY;
 use heronry_xmpp::xml::Element;
 
@@ -54,9 +56,9 @@ pub(super) struct CommandRow {
     /// When that one is sent it again, if it is repeatable.
     #[prost(uint64, optional, tag = "5")]
     repeats_at: Option<u64>,
-    /// It waits for its rollout, and holds no other command meanwhile.
-    #[prost(bool, tag = "6")]
-    stands_aside: bool,
+    /// When its last time-out began, once it is sent. A repeat within one begins none.
+    #[prost(uint64, optional, tag = "6")]
+    asked: Option<u64>,
 }
 
 impl Row for CommandRow {
@@ -149,6 +151,12 @@ impl CommandRow {
         self.deadline = cx.after(cx.limits.lifetime_max);
         self.store(cx)?;
         stir(cx)
+    }
+
+    fn refuse(self, cx: &mut Evaluation<'_>, cause: Cause, error: &StanzaError) -> Result<()> {
+        let why = error.text.as_deref().unwrap_or("the device may not read the topic");
+        self.report(cx, (IncidentKind::Refusal, cause), why);
+        self.end(cx, State::Refused, why)
     }
 
     fn tell_rollout(&self, cx: &mut Evaluation<'_>) -> Result<()> {

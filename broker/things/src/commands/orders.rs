@@ -1,9 +1,8 @@
 //! Orders: what a sender wants is checked, filled in, and becomes a message in the line.
 
 use super::line::LineRow;
-use super::{CommandRow, key_term, later, stir};
+use super::{CommandRow, key_term, later, rights, stir};
 use crate::evaluation::Evaluation;
-use crate::provisioning::{self, standing};
 use crate::{Limits, Result, profiles};
 use heronry_broker_engine::commands::{Command, Order, State};
 use heronry_broker_engine::engine::Activity;
@@ -14,10 +13,8 @@ use heronry_broker_engine::rows::at_most;
 use heronry_broker_engine::topic_index::{is_reserved, is_topic};
 use heronry_broker_pubsub::topic::things::is_for_service;
 use heronry_mqtt::topic;
-use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, StanzaError};
-use heronry_xmpp::xep::iot::provisioning::{Action, Query};
-use heronry_xmpp::xep::iot::{Selection, malformed};
+use heronry_xmpp::xep::iot::malformed;
 use heronry_xmpp::xml::{self, Element, are_chars};
 
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
@@ -26,6 +23,9 @@ const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 const MILLIS_MAX: u64 = 366 * DAY_MILLIS;
 
 const KEY_BYTES_MAX: usize = 255;
+
+/// Accounts together have the room of so many senders in a line.
+const SENDERS: usize = 4;
 
 /// Checks an order as far as it does not depend on its device.
 ///
@@ -86,13 +86,14 @@ pub(crate) fn send(cx: &mut Evaluation<'_>, order: &Order, rollout: &str) -> Res
         return Err(StanzaError::service_unavailable().with_text(text));
     }
     check_order(order, cx.limits)?;
-    check_rights(cx, order)?;
+    rights::check_device(cx, order)?;
     if let Some(known) = with_same_key(cx, order)? {
         return Ok(known);
     }
     let number = cx.device()?.next_number();
     let order = filled(cx, order, number)?;
     check_order(&order, cx.limits)?;
+    rights::check_topics(cx, &order, &order.answer_topic)?;
     check_room(cx, &order)?;
     let expires = later(cx.now.max(order.not_before), order.lifetime_millis);
     let row = CommandRow {
@@ -113,27 +114,6 @@ pub(crate) fn send(cx: &mut Evaluation<'_>, order: &Order, rollout: &str) -> Res
     cx.count(Activity::Command(State::Waiting.name()));
     row.store(cx)?;
     stir(cx).map(|()| row.command)
-}
-
-/// `forbidden` unless the order's account, if it has one, may control all of the home now. An answer topic could show it
-/// any publish of the device, so for that it has to be allowed to read all, too.
-pub(super) fn check_rights(cx: &Evaluation<'_>, order: &Order) -> Result<()> {
-    if order.account.is_empty() || order.account == cx.home.as_str() {
-        return Ok(());
-    }
-    let reading = Query {
-        action: Action::Read,
-        caller: BareJid::parse(&order.account).map_err(|_| malformed("the sender is no account"))?,
-        selection: Selection::default(),
-    };
-    let missing = if !standing::may_control(cx, &reading.caller)? {
-        "control all of the device"
-    } else if !order.answer_topic.is_empty() && !provisioning::is_unrestricted(cx, &reading)? {
-        "read all of the device, as an answer topic requires"
-    } else {
-        return Ok(());
-    };
-    Err(provisioning::denied().with_text(format!("{} may not {missing}", order.account)))
 }
 
 /// The row of the home's account, or `item-not-found`.
@@ -213,8 +193,9 @@ fn check_room(cx: &Evaluation<'_>, order: &Order) -> Result<()> {
         let text = "many MQTT clients share this account; a device that takes commands needs one of its own";
         return Err(StanzaError::not_allowed().with_text(text));
     }
-    let max = cx.limits.commands_max;
-    if LineRow::of(cx)?.unwrap_or_default().places.len() >= max {
+    let (max, places) = (cx.limits.commands_max, LineRow::of(cx)?.unwrap_or_default().places);
+    let own = places.iter().filter(|place| place.account == order.account).count();
+    if own >= max || (!order.account.is_empty() && places.len() >= SENDERS * max) {
         let text = format!("too many commands are open for this device: limits.things.commands_max is {max}");
         return Err(StanzaError::policy_violation().with_text(text));
     }

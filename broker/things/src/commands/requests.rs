@@ -66,7 +66,7 @@ pub(super) fn obstacle(cx: &Evaluation<'_>, line: &[Place], command: &Command) -
     let clause = match way(cx, &command.order.topic)? {
         _ if command.kind() != Kind::Message => "the thing is asleep",
         Way::Closed(clause) => clause,
-        _ if line.iter().any(|place| place.id == command.id && place.stands_aside) => "it waits for its rollout",
+        _ if !command.rollout.is_empty() => "it waits for its rollout",
         Way::Gateway => "the device has not fetched its events",
         _ => "",
     };
@@ -78,10 +78,12 @@ fn send(cx: &mut Evaluation<'_>, order: &Order, account: Option<&BareJid>) -> Re
         orders::account(cx)?;
         return orders::send(cx, order, "");
     };
+    let identity = cx.identity.as_deref().cloned().map(Box::new);
     orders::send(
         cx,
         &Order {
             account,
+            identity,
             ..order.clone()
         },
         "",

@@ -52,7 +52,7 @@ const PROBLEM_CHARS_MAX: usize = 256;
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Choice {
     #[prost(string, tag = "1")]
-    profile: String,
+    pub(super) profile: String,
     /// `${name}`.
     #[prost(string, tag = "2")]
     pub(super) name: String,

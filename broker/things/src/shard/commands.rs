@@ -7,6 +7,7 @@ use super::errands::WAIT;
 use super::housekeeping::log_unsent;
 use crate::commands::line::{self, LineRow};
 use crate::commands::{self, CommandRow, answers};
+use crate::evaluation::Evaluation;
 use crate::index::{By, IndexTerm};
 use crate::{Result, ThingsService};
 use heronry_broker_engine::browse::{Browsed, Search};
@@ -22,6 +23,9 @@ use heronry_xmpp::stanza::StanzaError;
 /// stays longer than [`WAIT`].
 pub(super) type Awaited = BTreeMap<(BareJid, u64), (String, Duration)>;
 
+/// How often a line moves in one step. The rest follows when that is committed.
+const MOVES_MAX: usize = 8;
+
 impl ThingsService<'_> {
     /// Sends a device all that has its turn, each in a batch of its own. `returned` is as in [`line::offer`].
     pub(super) fn advance(&mut self, device: &BareJid, returned: Option<&str>, io: &mut Io<'_>) {
@@ -29,11 +33,19 @@ impl ThingsService<'_> {
             return;
         }
         let (since, mut offered) = (self.engine.stamp(io).0, BTreeSet::new());
-        while let Ok(mut turns) = self.transact_at_home(device, io, |cx| line::turns(cx, returned.is_some())) {
+        for moves in 0.. {
+            let turns = self.transact_at_home(device, io, |cx| line::turns(cx, returned.is_some()));
+            let mut turns = turns.unwrap_or_default();
             turns.retain(|place| offered.insert(place.id.clone()));
-            if turns.is_empty() {
-                self.transact_at_home(device, io, |cx| line::rest(cx, since))
-                    .unwrap_or_else(log_unsent);
+            if turns.is_empty() || moves == MOVES_MAX {
+                let end = |cx: &mut Evaluation<'_>| {
+                    if turns.is_empty() {
+                        line::rest(cx, since)
+                    } else {
+                        line::stir(cx)
+                    }
+                };
+                self.transact_at_home(device, io, end).unwrap_or_else(log_unsent);
                 break;
             }
             for place in turns {

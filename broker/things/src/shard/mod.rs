@@ -193,6 +193,7 @@ impl ThingsService<'_> {
                 if errands::of_session(session).is_none() {
                     super::provisioning::standing::note_session(cx, &request.sender, forward.identity.as_deref())?;
                 }
+                cx.identity = forward.identity.clone();
                 counting(cx, request, handler)
             })
             .unwrap_or_else(Reply::Refused);

@@ -74,7 +74,7 @@ impl Commands {
             ..Order::default()
         };
         self.ask(world, What::Send(Box::new(order)), move |seen, _| {
-            seen.confirmed = seen.confirmed.max(number)
+            seen.confirmed = seen.confirmed.max(number);
         });
     }
 

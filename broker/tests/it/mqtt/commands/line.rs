@@ -160,3 +160,39 @@ fn below_their_level_commands_have_no_rows_and_sets_wait_as_before() {
     world.set_level(23);
     assert_eq!(states(&mut world), ["sent"]);
 }
+
+#[test]
+fn a_repeat_and_another_command_are_never_under_way_together() {
+    let mut world = world();
+    let bob = world.subscriber("bob/c", "do/#", 1);
+    let without_id = |payload| {
+        order_with(payload, |it| {
+            (it.answer_topic, it.is_repeatable) = ("done".into(), true)
+        })
+    };
+    send(&mut world, without_id("a"));
+    assert_eq!(world.got(bob), ["do/it a"]);
+    world.leave_silently(bob);
+    world.sleep(31);
+    send(&mut world, without_id("b"));
+    world.reconnect(bob);
+    for payload in ["b", "a", "c"] {
+        if payload == "a" {
+            send(&mut world, without_id("c"));
+        }
+        assert_eq!(world.got(bob), [format!("do/it {payload}")]);
+        world.tell(bob, "done", payload);
+    }
+    assert_eq!(states(&mut world), ["answered a", "answered b", "answered c"]);
+}
+
+#[test]
+fn a_full_line_leaves_in_order() {
+    let mut world = world();
+    (0..100).for_each(|_| drop(send(&mut world, order_with("${id}", |it| it.needs_no_answer = true))));
+    let bob = device(&mut world);
+    assert_eq!(
+        world.got(bob),
+        Vec::from_iter((1..=100).map(|id| format!("do/it {id}")))
+    );
+}

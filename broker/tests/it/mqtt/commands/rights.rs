@@ -75,3 +75,62 @@ fn commands_go_with_the_account_of_their_sender_or_their_device() {
     let tables = [Table::DeviceCommand, Table::CommandLine, Table::ThingIndex];
     assert_eq!(tables.map(|table| world.rows_in(table)), [0; 3]);
 }
+
+#[test]
+fn an_owner_passes_no_rule_for_topics_by_a_command() {
+    let (mut world, _) = World::with_lamp();
+    let rules = "allow publish,subscribe who=bob topics=#\nallow publish,subscribe who=ann topics=do/it,done/open";
+    apply(&mut world, rules);
+    let bob = device(&mut world);
+    let firmware = Order {
+        topic: "do/firmware".to_owned(),
+        ..by("ann")
+    };
+    has(&try_send(&mut world, firmware).unwrap_err(), "`publish` at do/firmware");
+    for topic in ["done/open", "done/secret"] {
+        send(
+            &mut world,
+            Order {
+                answer_topic: "done/+".to_owned(),
+                ..by("ann")
+            },
+        );
+        world.tell(bob, topic, topic);
+    }
+    send(&mut world, order("a"));
+    send(&mut world, by("ann"));
+    apply(&mut world, &format!("{rules}\ndeny publish who=ann topics=do/#"));
+    answer(&mut world, bob, 3, "done");
+    assert_eq!(
+        states(&mut world),
+        ["answered done/open", "refused", "answered done", "refused"]
+    );
+}
+
+#[test]
+fn an_owner_closes_the_line_for_nobody_else_and_reads_nothing_after_a_sale() {
+    let (mut world, _) = World::with_lamp();
+    let bob = device(&mut world);
+    send(
+        &mut world,
+        Order {
+            answer_topic: "alarm".to_owned(),
+            timeout_millis: 3_600_000,
+            ..by("ann")
+        },
+    );
+    send(
+        &mut world,
+        Order {
+            topic: "unheard".to_owned(),
+            ..by("ann")
+        },
+    );
+    send(&mut world, order_with("a", |it| it.needs_no_answer = true));
+    assert_eq!(world.got(bob), ["do/it ann"]);
+    world.sleep(31);
+    assert_eq!(world.got(bob), ["do/it a"]);
+    world.disown_bob();
+    world.tell(bob, "alarm", "of the buyer");
+    assert_eq!(states(&mut world), ["refused", "refused", "sent"]);
+}

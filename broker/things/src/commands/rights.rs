@@ -1,0 +1,87 @@
+//! Rights of an account that commands a device. They are asked about when it sends, at each turn, and for the answer.
+
+use super::CommandRow;
+use crate::Result;
+use crate::evaluation::Evaluation;
+use crate::provisioning::standing::{self, Standing};
+use crate::provisioning::{denied, is_unrestricted, rights_at};
+use heronry_broker_engine::commands::Order;
+use heronry_broker_engine::devices::Cause;
+use heronry_broker_engine::policy::{self, Owners, Subject, Verdict};
+use heronry_mqtt::topic;
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::Condition;
+use heronry_xmpp::xep::iot::provisioning::{Action, Query};
+use heronry_xmpp::xep::iot::{FieldTypes, NodeRef, Selection, malformed};
+
+/// `forbidden` unless the order's account, if it has one, may control all of the home now. An answer topic could show it
+/// any publish of the device, so for that it has to be allowed to read all, too.
+pub(super) fn check_device(cx: &Evaluation<'_>, order: &Order) -> Result<()> {
+    if order.account.is_empty() || order.account == cx.home.as_str() {
+        return Ok(());
+    }
+    let reading = query(Action::Read, order)?;
+    let has_all_types = |rights: Selection| rights.types.or_all() == FieldTypes::default().or_all();
+    let missing = if !standing::may_control(cx, &reading.caller)? {
+        "control all of the device"
+    } else if order.answer_topic.is_empty()
+        || (is_unrestricted(cx, &reading)? && rights_at(cx, &reading, &NodeRef::default())?.is_some_and(has_all_types))
+    {
+        return Ok(());
+    } else {
+        "read all of the device, as an answer topic requires"
+    };
+    Err(denied().with_text(format!("{} may not {missing}", order.account)))
+}
+
+/// `forbidden` unless access rules let the account of a filled order publish to its topic, and read that of the `answer`,
+/// if that is no filter. Standing takes the place of a rule that allows it; one that denies it wins.
+pub(super) fn check_topics(cx: &Evaluation<'_>, order: &Order, answer: &str) -> Result<()> {
+    let config = cx.engine.config();
+    let Some(service) = config
+        .pubsub_service_of(cx.home.domain())
+        .filter(|_| !order.account.is_empty())
+    else {
+        return Ok(());
+    };
+    let owners = Owners::new(cx.rows.before, cx.engine.own_slot(), config);
+    let sender = Subject::at(&order.account, order.identity.as_deref()).among(&owners);
+    let uses = [
+        (policy::Action::Publish, Action::Control, &*order.topic),
+        (policy::Action::Subscribe, Action::Read, answer),
+    ];
+    for (action, right, name) in uses.into_iter().filter(|(.., name)| topic::is_name(name)) {
+        let is_allowed = match config.verdict(&sender, action, &format!("{service}/{name}")) {
+            Verdict::Unmatched(_) => standing::of(cx, &query(right, order)?)? != Standing::None,
+            verdict => verdict.permits(),
+        };
+        if !is_allowed {
+            let text = format!(
+                "the access rules do not allow {} `{}` at {name}",
+                order.account,
+                action.name()
+            );
+            return Err(denied().with_text(text));
+        }
+    }
+    Ok(())
+}
+
+/// The row, if its sender still has all rights, also to the topic of an `answer`. Otherwise it ends as refused.
+pub(super) fn confirm(cx: &mut Evaluation<'_>, row: CommandRow, answer: &str) -> Result<Option<CommandRow>> {
+    let order = &row.command.order;
+    match check_device(cx, order).and_then(|()| check_topics(cx, order, answer)) {
+        Err(error) if error.condition == Condition::Forbidden => {
+            row.refuse(cx, Cause::DeniedCommand, &error).map(|()| None)
+        }
+        checked => checked.map(|()| Some(row)),
+    }
+}
+
+fn query(action: Action, order: &Order) -> Result<Query> {
+    Ok(Query {
+        action,
+        caller: BareJid::parse(&order.account).map_err(|_| malformed("the sender is no account"))?,
+        selection: Selection::default(),
+    })
+}
