@@ -327,6 +327,7 @@ impl Connection {
                         enable: request.enable,
                         carbons: request.carbons,
                         grant: negotiating.outside.as_deref().and_then(Outside::grant),
+                        remote: None,
                     };
                     negotiating.ask(request.jid.bare_str(), ask, io);
                 }
@@ -339,6 +340,7 @@ impl Connection {
                         previd: request.previd,
                         h: request.h.0,
                         grant: negotiating.outside.as_deref().and_then(Outside::grant),
+                        remote: None,
                     };
                     negotiating.ask(account.as_str(), ask, io);
                 }

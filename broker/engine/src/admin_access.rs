@@ -1,10 +1,15 @@
 //! Access to the admin port, as [`FIRST_SHARD`](crate::policy::FIRST_SHARD) stores it: named keys, sessions of the
-//! console, and audit entries (`docs/decisions/0039-admin-api.md`).
+//! console, audit entries, and the certificates that it has revoked (`docs/decisions/0039-admin-api.md`).
 //!
 //! No node keeps a copy of a key. Each request asks that shard's leader, so a removal holds everywhere with its answer.
 //! Times are microseconds since the Unix epoch. Nothing here is written or sent below feature level 13.
 
 use sha2::{Digest as _, Sha256};
+
+use crate::devices::Certificate;
+
+/// Certificates that commands have revoked, and that have not expired. Full: the next is refused.
+pub const REVOKED_MAX: usize = 4096;
 
 /// Keys of one domain, and of the cluster itself. Full: the next is refused.
 pub const KEYS_MAX: usize = 256;
@@ -173,7 +178,7 @@ pub struct Opening {
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AccessRequest {
     /// What the shard is to do.
-    #[prost(oneof = "AccessStep", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "AccessStep", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 22")]
     pub step: Option<AccessStep>,
 }
 
@@ -207,6 +212,25 @@ pub enum AccessStep {
     /// Lists audit entries.
     #[prost(message, tag = "9")]
     ListAudit(AuditQuery),
+    /// Revokes the certificate of a client. This and the next two are not sent below feature level 23.
+    #[prost(message, tag = "20")]
+    Revoke(Certificate),
+    /// Takes back the revocation of the certificate with this id. The answer has it, if it was revoked.
+    #[prost(bytes = "vec", tag = "21")]
+    Reinstate(Vec<u8>),
+    /// Lists all revoked certificates.
+    #[prost(message, tag = "22")]
+    ListRevoked(()),
+}
+
+impl AccessRequest {
+    /// Whether it is about revoked certificates.
+    pub const fn is_about_certificates(&self) -> bool {
+        matches!(
+            self.step,
+            Some(AccessStep::Revoke(_) | AccessStep::Reinstate(_) | AccessStep::ListRevoked(()))
+        )
+    }
 }
 
 /// The answer to an [`AccessRequest`].
@@ -224,4 +248,7 @@ pub struct AccessAnswer {
     /// Why a key is not stored, as a sentence.
     #[prost(string, optional, tag = "4")]
     pub refusal: Option<String>,
+    /// Revoked certificates, in the order of their ids.
+    #[prost(message, repeated, tag = "20")]
+    pub certificates: Vec<Certificate>,
 }

@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 22;
+pub const HIGHEST: u32 = 23;
 
 // Level 2
 
@@ -222,3 +222,18 @@ pub const RUN_TEMPLATES: u32 = 22;
 pub const SINK_ROWS: u32 = 22;
 /// Streams that record a repeated message once.
 pub const UNIQUE_RECORDS: u32 = 22;
+
+// Level 23
+
+/// Conditions in a search for devices, the last contact and certificate of an account, and revoked certificates.
+pub const CONDITIONS: u32 = 23;
+/// Rollouts with conditions, with a command or a desired state as their job, that stay open, or retry.
+pub const ROLLOUT_TASKS: u32 = 23;
+/// The index of streams by publisher, and reads of one publisher's records.
+pub const PUBLISHER_INDEX: u32 = 23;
+/// Commands for any device, and the outcomes of control that has waited.
+pub const DEVICE_COMMANDS: u32 = 23;
+/// Rules with `things`, owners' rules for roles, the copies of such roles, and the registration of things in batches.
+pub const STANDING: u32 = 23;
+/// Erasures, and the blank records that they leave.
+pub const ERASURES: u32 = 23;

@@ -91,6 +91,7 @@ impl MqttService<'_> {
                     let sent = if row.left_at == 0 { now } else { row.sent };
                     let row = SessionRow {
                         left_at: now,
+                        contact_at: if row.left_at == 0 { 0 } else { row.last_contact() },
                         sent,
                         will: None,
                         is_restored: true,

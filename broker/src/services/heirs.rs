@@ -37,6 +37,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::Notice
         | Table::Policy
         | Table::PubsubDeparting
+        | Table::SharedRoles
         | Table::Restored => Heirs::All,
         // No durable effect is under way at the cut, and their numbers begin anew.
         Table::Outbox | Table::OutboxLast | Table::InboxLast => Heirs::None,
@@ -82,12 +83,15 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         Table::AdminSession
         | Table::ApiKey
         | Table::Audit
+        | Table::Erasure
+        | Table::RevokedCertificate
         | Table::SinkLease
         | Table::SinkNote
         | Table::Split
         | Table::StreamBirth
         | Table::StreamDeadLetter
         | Table::StreamFloor
+        | Table::StreamIndex
         | Table::StreamPosition
         | Table::StreamRecord
         | Table::StreamRepeats => Heirs::None,
@@ -155,6 +159,8 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::StoredCount
         | Table::ThingAccess
         | Table::ThingCall
+        | Table::DeviceCommand
+        | Table::CommandLine
         | Table::ThingCount
         | Table::ThingGrant
         | Table::Trust

@@ -87,5 +87,6 @@ pub(crate) static FUNCTIONS: ServiceFunctions = ServiceFunctions {
     has_node: pubsub::pep::has_node,
     node_payload: pubsub::pep::payload,
     ask_archive: archive::answer_account,
+    search_devices: things::search_devices,
     command_denial: things::command_denial,
 };

@@ -8,8 +8,10 @@
 mod bridge;
 mod browsing;
 mod calls;
+mod commands;
 mod device;
 mod evaluation;
+mod find;
 mod geo;
 mod index;
 mod info;
@@ -24,6 +26,9 @@ mod row;
 mod shard;
 mod updates;
 
+pub use commands::check_order;
+pub use commands::json as command_json;
+pub use find::search_devices;
 pub use heronry_broker_engine::config::things::{Limits, Settings};
 pub use heronry_broker_engine::engine::Activity;
 pub(crate) use info::SPECS;
@@ -32,7 +37,8 @@ pub use profiles::Profile;
 pub use rollouts::requests::check_rollout;
 pub use row::is_row;
 
+pub use shard::commands::answer_filters;
 pub use shard::profiles::{ProfilePublish, command_denial, has_profile, may_still_command, thing_hears};
-pub use shard::{Things, ThingsService};
+pub use shard::{Task, Things, ThingsService};
 
 type Result<T> = std::result::Result<T, heronry_xmpp::stanza::StanzaError>;

@@ -196,6 +196,17 @@ impl Connection {
         }
     }
 
+    /// The version of MQTT that its client speaks, and the seconds of its keep-alive, once it has asked for a session.
+    pub fn mqtt_terms(&self) -> Option<(&'static str, u16)> {
+        let State::Mqtt(client) = &self.state else { return None };
+        let version = match client.writer.version {
+            _ if client.writer.dialect.is_3_1 => "3.1",
+            heronry_mqtt::Version::V3_1_1 => "3.1.1",
+            heronry_mqtt::Version::V5 => "5.0",
+        };
+        Some((version, client.session()?.keep_alive()))
+    }
+
     /// To be called twice a second while the socket is not read for the message rate of its domain, and once after
     /// that. Keeps both sides from taking the other for dead.
     pub fn held_back(&mut self, is_held: bool, io: &mut Io<'_>) {

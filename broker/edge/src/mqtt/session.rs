@@ -133,6 +133,11 @@ impl Session {
         self.keep_alive > 0
     }
 
+    /// In seconds; 0 for none.
+    pub(super) fn keep_alive(&self) -> u16 {
+        self.keep_alive
+    }
+
     /// The client has closed its socket while it waits for CONNACK.
     pub(super) fn hung_up(&mut self) {
         if let Some(transition) = &mut self.transition {

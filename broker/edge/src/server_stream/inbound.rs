@@ -103,6 +103,7 @@ impl Inbound {
             enable: None,
             carbons: false,
             grant: None,
+            remote: None,
         }));
     }
 

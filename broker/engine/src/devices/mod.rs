@@ -5,10 +5,13 @@
 //! in which streams record that a device connects and disconnects.
 
 mod causes;
+mod contact;
 pub mod events;
 mod incident;
 mod search;
 
 pub use causes::Cause;
+pub use contact::{Certificate, Contact, Protocol, Remote};
+pub use heronry_broker_conditions as conditions;
 pub use incident::{Incident, IncidentKind};
-pub use search::{Found, FoundDevice, NamePart, Search};
+pub use search::{Cell, Found, FoundDevice, NamePart, Search, Searcher};

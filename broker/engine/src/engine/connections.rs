@@ -160,6 +160,9 @@ impl Engine {
         cause: Cause,
         io: &mut Io<'_>,
     ) {
+        if let Some(session) = self.sessions.get(index).filter(|session| session.is_attached()) {
+            self.note_last_contact(transaction, session.full.bare_str(), io);
+        }
         self.with_watched_session(index, |engine, device, is_attached| {
             let arrival = is_attached.then_some(Arrival::AlreadyConnected);
             engine.end_connection(transaction, device, (arrival, cause), io);

@@ -43,6 +43,8 @@ pub struct ServiceFunctions {
     pub node_payload: fn(&Context<'_>, &'static str, Option<&str>) -> Option<Element>,
     /// Answers the request of a client to the archive of its own account (XEP-0313).
     pub ask_archive: fn(&mut Context<'_>, &Stanza) -> Result<Option<Element>, StanzaError>,
+    /// Reads one slice of a search for devices from committed rows, beside the shard's thread.
+    pub search_devices: crate::devices::Searcher,
     /// See [`Engine::refuses_command`]: the denial for a thing, a publisher and a topic as clients write it.
     pub command_denial: fn(&Engine, BareJid, &BareJid, &str, &Io<'_>) -> Option<super::rights::Denial>,
 }

@@ -9,7 +9,7 @@ use super::account::commands::administration::last_login::{self, LastLoginRow};
 use super::hooks::{ClientIndex, Clients, Nodes};
 use super::{Administered, Effect, Hooks, Io, Lane, Router, Service as _, SessionInfo, Transaction};
 use crate::browse::{Browse, Browsed, Browsing};
-use crate::devices::{Found, Search};
+use crate::devices::{Found, Remote, Search};
 use crate::identity::Identity;
 use crate::levels;
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -56,10 +56,20 @@ impl Inspect {
     /// The feature level from which all nodes answer it.
     pub const fn level(&self) -> u32 {
         match self {
+            Self::Devices(search) if !(search.conditions.is_empty() && search.fields.is_empty()) => levels::CONDITIONS,
             Self::Devices(_) | Self::Facts(_) | Self::SessionsAt(_) | Self::Subscriptions(_) => levels::DEVICES,
             Self::Browse(Browsing {
-                what: Some(Browse::Errand(_) | Browse::Rollouts(_)),
+                what: Some(Browse::Rollouts(request)),
+            }) => request.level(),
+            Self::Browse(Browsing {
+                what: Some(Browse::Errand(_)),
             }) => levels::EVERY_THING,
+            Self::Browse(Browsing {
+                what: Some(Browse::Commands(_)),
+            }) => levels::DEVICE_COMMANDS,
+            Self::Browse(Browsing {
+                what: Some(Browse::ShareRoles(_) | Browse::Register(_) | Browse::Erase(_)),
+            }) => levels::STANDING,
             Self::Browse(_) => levels::BROWSING,
             _ => levels::INSPECTION,
         }
@@ -130,6 +140,12 @@ pub struct Findings {
     /// What access rules know of the account, or of the session with the grant of its login; `None` if that is plain.
     #[prost(message, optional, tag = "212")]
     pub identity: Option<Identity>,
+    /// The account's last login.
+    #[prost(message, optional, tag = "213")]
+    pub login: Option<LastLoginRow>,
+    /// The other end of the session's last connection.
+    #[prost(message, optional, boxed, tag = "214")]
+    pub remote: Option<Box<Remote>>,
 }
 
 /// An account without its secrets. Times are the shard's microseconds.
@@ -198,6 +214,8 @@ impl<H: Hooks> Router<'_, H> {
                     findings.conn = session.filter(|found| found.is_attached()).map(|found| found.conn.0);
                     findings.identity = session.and_then(|found| found.identity.as_deref().cloned());
                     findings.lost_by_account = self.engine.losses_of(full.bare_str(), io);
+                    let login: Option<LastLoginRow> = self.engine.row_or_log(&last_login::key(&full.bare()), io);
+                    findings.remote = login.and_then(|login| login.remote_of(full.resource()));
                 }
             }
 
@@ -246,11 +264,12 @@ impl<H: Hooks> Router<'_, H> {
             lost_by_account: self.engine.losses_of(account.as_str(), io),
             account: row.as_ref().map(|row| AccountFacts {
                 created: row.created(),
-                last_login: login.unwrap_or_default().at,
+                last_login: login.as_ref().map_or(0, |login| login.at),
                 is_disabled: row.disabled,
                 has_password: row.has_password(),
             }),
             identity: row.and_then(|row| row.identity),
+            login,
             ..Findings::default()
         })))
     }

@@ -25,6 +25,7 @@ pub(super) struct Resumption {
     pub(super) previd: Box<str>,
     pub(super) h: u32,
     pub(super) grant: Option<Box<LoginGrant>>,
+    pub(super) remote: Option<Box<crate::devices::Remote>>,
 }
 
 impl Resumption {

@@ -14,8 +14,8 @@ use super::rights::{Asking, Revealed};
 use super::{Conflict, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
 use crate::devices::Cause;
 use crate::devices::events::Arrival;
+use crate::devices::{Contact, Remote};
 use crate::engine::account::anonymous::is_admitted;
-use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::engine::account::management::{AccountRow, key};
 use crate::engine::session::{
     Inbound, ManagedRow, Outbound, QueueRow, Session, Stage, WAITING, queue_key, queue_prefix, session_key,
@@ -49,6 +49,8 @@ pub(super) struct Wanted<'a> {
     pub(super) carbons: bool,
     /// What the login gives the session.
     pub(super) grant: Option<&'a LoginGrant>,
+    /// The other end of the connection.
+    pub(super) remote: Option<&'a Remote>,
 }
 
 impl<H: Hooks> Router<'_, H> {
@@ -251,7 +253,9 @@ impl<H: Hooks> Router<'_, H> {
         transaction.put(session_key(account, id), &session.row());
         if self.engine.feature_level >= crate::levels::LAST_LOGIN && !is_domain && !is_anonymous(account) {
             let at = self.engine.stamp(io).0;
-            transaction.put(last_login::key(account), &LastLoginRow { at });
+            let client = (account, Some(session.full.resource()));
+            self.engine
+                .note_login(transaction, client, Contact::new(at, wanted.remote, wanted.grant), io);
         }
         let index = self.engine.sessions.insert(session, io.elapsed);
         self.engine.pushes().note_awake(transaction, index, io);
@@ -403,6 +407,8 @@ impl<H: Hooks> Router<'_, H> {
             transaction.delete(queue_key(&full, id, order));
         }
         self.resend(&mut transaction, index, under_way, handled, io);
+        let contact = Contact::new(io.now.0, resumption.remote.as_deref(), resumption.grant.as_deref());
+        self.engine.note_resumption(&mut transaction, &full, contact, io);
         self.engine
             .session_connected(&mut transaction, index, Arrival::Resumed, io);
         self.engine.take_back_stored(&mut transaction, index, io);

@@ -340,6 +340,8 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.clock = self.engine.clock.max(row.version);
             self.engine.pipeline.will_write(account.as_str());
             transaction.put(key.clone(), &row);
+            let holders = Vec::from_iter(row.shared_roles.as_deref().cloned());
+            self.engine.announce_roles(transaction, holders, io);
             if row.is_delegated {
                 self.engine
                     .report_identity(transaction, &account, row.identity.as_ref(), io);
@@ -367,7 +369,9 @@ impl<H: Hooks> Router<'_, H> {
 
             Table::Connection => self.engine.restore_connection(transaction, (key, value), io)?,
             Table::AccessList => self.engine.restore_access_list(transaction, key, value)?,
-            Table::ApiKey | Table::Audit => self.restore_access(transaction, key, value, io),
+            Table::ApiKey | Table::Audit | Table::RevokedCertificate => {
+                self.restore_access(transaction, key, value, io);
+            }
             Table::Exclusion => self.engine.restore_exclusion(transaction, key, value)?,
             Table::Domain => self.restore_domain(transaction, key, value)?,
             Table::Policy => self.restore_policy(transaction, key, value)?,

@@ -121,6 +121,7 @@ impl<H: Hooks> Router<'_, H> {
                 enable,
                 carbons,
                 grant,
+                remote,
             } => {
                 let wanted = Wanted {
                     resource: resource.as_deref(),
@@ -128,6 +129,7 @@ impl<H: Hooks> Router<'_, H> {
                     enable,
                     carbons,
                     grant: grant.as_deref(),
+                    remote: remote.as_deref(),
                 };
                 self.end_before_login(&account, io);
                 self.engine.spare(edge, conn);
@@ -140,6 +142,7 @@ impl<H: Hooks> Router<'_, H> {
                 previd,
                 h,
                 grant,
+                remote,
             } => {
                 self.end_before_login(&account, io);
                 self.engine.spare(edge, conn);
@@ -151,6 +154,7 @@ impl<H: Hooks> Router<'_, H> {
                     previd,
                     h,
                     grant,
+                    remote,
                 };
                 self.resume_when_settled(resumption, io);
             }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::browsing::{self, Reading};
 use super::{Administered, Effect, Engine, Findings, Io, Output, RefusalReason, Transaction};
-use crate::devices::{Found, Search};
+use crate::devices::{Found, Search, Searcher};
 use crate::engine::session::Receipt;
 use crate::link::Forward;
 use crate::quotas::Survey;
@@ -28,8 +28,8 @@ enum Job {
     Request(Box<dyn Subject>),
     Survey(Box<Survey>),
     Browse(Box<Reading>),
-    /// One slice of a search for devices, and its result.
-    Search(Box<(Search, Found)>),
+    /// One slice of a search for devices, its result, and its reader.
+    Search(Box<(Search, Found, Searcher)>),
     Errand(Box<dyn Errand>),
 }
 
@@ -103,7 +103,7 @@ impl Scan {
             Job::Survey(survey) => survey.read(rows).map(|()| true).map_err(crate::rows::unreadable),
             Job::Errand(errand) => errand.read(rows).map(|()| true).map_err(crate::rows::unreadable),
             Job::Browse(reading) => reading.read(rows),
-            Job::Search(search) => search.0.read(rows).map_err(crate::rows::unreadable).map(|found| {
+            Job::Search(search) => (search.2)(&search.0, rows).map(|found| {
                 search.1 = found;
                 true
             }),
@@ -135,7 +135,7 @@ impl Engine {
         }
         let (asker, job) = (
             Asker::Operator(ticket),
-            Job::Search(Box::new((search, Found::default()))),
+            Job::Search(Box::new((search, Found::default(), self.services.search_devices))),
         );
         let scan = Box::new(Scan { job, ended: None });
         self.scan_begins(Asked { asker, scan }, io);

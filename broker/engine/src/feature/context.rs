@@ -181,6 +181,7 @@ mod tests {
         node_features: &[],
         has_node: |_, _| Ok(false),
         node_payload: |_, _, _| None,
+        search_devices: |_, _| Ok(crate::devices::Found::default()),
         command_denial: |_, _, _, _, _| None,
         ask_archive: |_, _| Ok(None),
     };

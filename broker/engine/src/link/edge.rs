@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::admission::{Admission, Admitted};
 use super::mqtt;
 use super::{Conn, Delivery, Fanout, Origin, SessionId};
+use crate::devices::Remote;
 use crate::engine::account::registration::keys::KeyRequest;
 use crate::federation::{Pair, Report};
 use crate::identity::LoginGrant;
@@ -89,6 +90,8 @@ pub enum ToShard {
         carbons: bool,
         /// What the login gives this session. Not below feature level 12.
         grant: Option<Box<LoginGrant>>,
+        /// The other end of the connection; see [`ToShard::remote_mut`].
+        remote: Option<Box<Remote>>,
     },
     /// XEP-0198 §5: asks for a former session; answered by [`ToEdge::Resumed`].
     Resume {
@@ -104,6 +107,8 @@ pub enum ToShard {
         h: u32,
         /// What this login gives the session, in place of the former one's grant. Not below feature level 12.
         grant: Option<Box<LoginGrant>>,
+        /// The other end of the connection; see [`ToShard::remote_mut`].
+        remote: Option<Box<Remote>>,
     },
     /// XEP-0198 §3: asks for stream management; the edge reads no further until [`ToEdge::Managed`].
     Enable {
@@ -413,4 +418,19 @@ pub enum ToEdge {
         /// The stream error for the device.
         error: StreamError,
     },
+}
+
+impl ToShard {
+    /// In a request for a session, the place for the other end of the connection, which only the owner of the socket knows.
+    #[inline]
+    pub fn remote_mut(&mut self) -> Option<&mut Option<Box<Remote>>> {
+        match self {
+            Self::Bind { remote, .. } | Self::Resume { remote, .. } => Some(remote),
+            Self::Mqtt { request, .. } => match &mut request.action {
+                Some(mqtt::Action::Connect(connect)) => Some(&mut connect.remote),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
 }

@@ -18,5 +18,5 @@ pub use evaluation::{EvaluationRows, decode, read_row, unreadable};
 pub use indexed::{Indexing, Quota, at_most};
 pub use overlay::{Overlay, View};
 pub use pages::{damaged_row, for_each_row};
-pub(crate) use read_ahead::ReadAhead;
+pub use read_ahead::ReadAhead;
 pub use working::WorkingRows;

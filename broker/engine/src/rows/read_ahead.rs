@@ -1,6 +1,6 @@
 //! Read-ahead: lookups of ascending keys are answered from scans, whose rows cost a fraction of a lookup each.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use heronry_rows::{Key, Rows, RowsError, Value};
@@ -11,10 +11,15 @@ const ROWS_PER_LOOKUP: usize = 4;
 /// The most rows of a page.
 const PAGE_MAX: usize = 256;
 
+/// The bytes that cost as much as a row.
+const ROW_BYTES: usize = 256;
+
 /// Rows that do not change meanwhile, with the last page of each table.
-pub(crate) struct ReadAhead<'a> {
+pub struct ReadAhead<'a> {
     rows: &'a dyn Rows,
     pages: RefCell<BTreeMap<u8, Page>>,
+    page_max: usize,
+    cost: Cell<usize>,
 }
 
 #[derive(Default)]
@@ -28,8 +33,47 @@ struct Page {
 
 impl<'a> ReadAhead<'a> {
     pub(crate) fn new(rows: &'a dyn Rows) -> Self {
-        let pages = RefCell::default();
-        Self { rows, pages }
+        Self::with_pages_of(PAGE_MAX, rows)
+    }
+
+    /// With at most so many rows in a page, for a reader of large rows or of few.
+    pub fn with_pages_of(page_max: usize, rows: &'a dyn Rows) -> Self {
+        Self {
+            rows,
+            pages: RefCell::default(),
+            page_max,
+            cost: Cell::new(0),
+        }
+    }
+
+    /// The work of its lookups so far, in small rows: those that it has read, and those that it has given.
+    pub fn cost(&self) -> usize {
+        self.cost.get()
+    }
+
+    /// The first row at or behind a key, in the same slot and table, if its key is wanted.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn first(&self, from: &[u8], is_wanted: impl FnOnce(&[u8]) -> bool) -> Result<Option<(Key, Value)>, RowsError> {
+        let Some(prefix @ [_, _, table]) = from.first_chunk() else {
+            return Ok(None);
+        };
+        let cost_of = |(key, row): &(Key, Value)| 1 + (key.len() + row.len()) / ROW_BYTES;
+        let mut pages = self.pages.borrow_mut();
+        let page = pages.entry(*table).or_default();
+        if !page.covers(prefix, from) {
+            let limit = (ROWS_PER_LOOKUP * page.lookups.max(1)).min(self.page_max);
+            page.rows = self.rows.scan(prefix, from, limit)?;
+            (page.from, page.is_last, page.lookups) = (from.into(), page.rows.len() < limit, 0);
+            self.cost
+                .update(|cost| cost + ROWS_PER_LOOKUP + page.rows.iter().map(cost_of).sum::<usize>());
+        }
+        page.lookups += 1;
+        let found = page.rows.get(page.rows.partition_point(|(key, _)| &key[..] < from));
+        let found = found.filter(|(key, _)| is_wanted(key));
+        self.cost.update(|cost| cost + found.map_or(0, cost_of));
+        Ok(found.cloned())
     }
 }
 
@@ -42,19 +86,7 @@ impl Page {
 
 impl Rows for ReadAhead<'_> {
     fn row(&self, key: &[u8]) -> Result<Option<Value>, RowsError> {
-        let Some(prefix @ [_, _, table]) = key.first_chunk() else {
-            return self.rows.row(key);
-        };
-        let mut pages = self.pages.borrow_mut();
-        let page = pages.entry(*table).or_default();
-        if !page.covers(prefix, key) {
-            let limit = (ROWS_PER_LOOKUP * page.lookups.max(1)).min(PAGE_MAX);
-            page.rows = self.rows.scan(prefix, key, limit)?;
-            (page.from, page.is_last, page.lookups) = (key.into(), page.rows.len() < limit, 0);
-        }
-        page.lookups += 1;
-        let found = page.rows.binary_search_by(|(other, _)| other[..].cmp(key));
-        Ok(found.ok().map(|at| page.rows[at].1.clone()))
+        Ok(self.first(key, |found| found == key)?.map(|(_, row)| row))
     }
 
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, RowsError> {

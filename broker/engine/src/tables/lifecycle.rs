@@ -148,6 +148,7 @@ impl Table {
             Self::PubsubReview => OnRestore::BeginsAnew,
             Self::ThingAccess => OnRestore::Belonging,
             Self::Rollout | Self::RolloutDocument | Self::RolloutMember | Self::ThingJob => OnRestore::Belonging,
+            Self::DeviceCommand | Self::CommandLine => OnRestore::Belonging,
             Self::ThingAccessCopy | Self::Delegation => OnRestore::MadeAnew,
             Self::Trust => OnRestore::Belonging,
             Self::TopicGrant | Self::ThingGrant => OnRestore::MadeAnew,
@@ -162,7 +163,9 @@ impl Table {
             Self::Outbox | Self::FederationQueue => OnRestore::Afterwards(Afterwards::Effects),
             Self::AccessList | Self::Policy | Self::Domain => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::PubsubDeparting | Self::PubsubRooted | Self::Notice => OnRestore::Afterwards(Afterwards::Everywhere),
-            Self::ApiKey | Self::Audit => OnRestore::Afterwards(Afterwards::FirstShard),
+            Self::ApiKey | Self::Audit | Self::RevokedCertificate => OnRestore::Afterwards(Afterwards::FirstShard),
+            Self::Erasure => OnRestore::Afterwards(Afterwards::FirstShard),
+            Self::SharedRoles => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::AdminSession => OnRestore::LeftOut(LeftOut::Tokens),
             Self::PubsubLeftover => OnRestore::Afterwards(Afterwards::WithNode),
             Self::PubsubDigest => OnRestore::Afterwards(Afterwards::WithSubscriber),
@@ -196,6 +199,7 @@ impl Table {
             // Each becomes the event that its device has disconnected.
             Self::Connection => OnRestore::Afterwards(Afterwards::Effects),
             Self::StreamCatalog => OnRestore::Catalog,
+            Self::StreamIndex => OnRestore::WithPart,
             Self::StreamDigest => OnRestore::Afterwards(Afterwards::WithHome),
             Self::SinkLease | Self::SinkNote | Self::StreamRepeats | Self::StreamBirth => OnRestore::WithPart,
             Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter | Self::StreamPosition => {
@@ -258,11 +262,13 @@ impl Table {
             Self::PubsubSpare | Self::PubsubReview => OnRemoval::Stay,
             Self::ThingAccess => OnRemoval::Deleted,
             Self::ThingAccessCopy => OnRemoval::Forgotten,
+            Self::SharedRoles | Self::Erasure => OnRemoval::Stay,
             Self::HeldResult | Self::Exclusion | Self::Delegation => OnRemoval::Stay,
             // Its contracts end, and its identities lose their properties.
             Self::Trust | Self::TopicGrant | Self::ThingGrant => OnRemoval::Forgotten,
             Self::Rollout | Self::RolloutDocument => OnRemoval::Stay,
             Self::RolloutMember | Self::ThingJob => OnRemoval::Forgotten,
+            Self::DeviceCommand | Self::CommandLine => OnRemoval::Forgotten,
             // Each of its nodes gives its place back.
             Self::PubsubCreated => OnRemoval::Forgotten,
             // At their deadline.
@@ -288,6 +294,7 @@ impl Table {
             Self::Connection => OnRemoval::Forgotten,
             // Its consumers. What it has published belongs to its domain.
             Self::StreamCatalog => OnRemoval::Forgotten,
+            Self::StreamIndex => OnRemoval::Stay,
             Self::SinkLease | Self::SinkNote | Self::StreamDigest | Self::StreamBirth | Self::StreamRepeats => OnRemoval::Stay,
             Self::StreamRecord | Self::StreamFloor | Self::StreamDeadLetter | Self::StreamPosition => OnRemoval::Stay,
             // Its nodes, and its relations to other nodes.
@@ -328,6 +335,7 @@ impl Table {
             | Self::Policy
             | Self::Domain
             | Self::ApiKey
+            | Self::RevokedCertificate
             | Self::AdminSession
             | Self::Audit
             | Self::PubsubLeftover
@@ -369,13 +377,16 @@ impl Table {
             self,
             Self::Split
                 | Self::ApiKey
+                | Self::RevokedCertificate
                 | Self::AdminSession
                 | Self::Audit
+                | Self::Erasure
                 | Self::StreamRecord
                 | Self::StreamFloor
                 | Self::StreamDeadLetter
                 | Self::StreamPosition
                 | Self::StreamRepeats
+                | Self::StreamIndex
                 | Self::SinkLease
                 | Self::SinkNote
                 | Self::StreamBirth

@@ -283,6 +283,10 @@ pub enum Table {
     RolloutMember = 107,
     /// (thing, rollout): a job that the thing has, or has slept through. Written by the things service.
     ThingJob = 108,
+    /// (account, number): a command for it. Written by the things service.
+    DeviceCommand = 100,
+    /// (account): the order of its open commands. Written by the things service.
+    CommandLine = 101,
     /// (domain): its policy. Written by the shard.
     Policy = 120,
     /// (service, queue, time, node): the shard's topics that would make room. Written by the pubsub node.
@@ -298,6 +302,10 @@ pub enum Table {
     MqttMember = 125,
     /// (digest of an account): its identity, for aggregators that read as it. Written by the shard.
     Delegation = 126,
+    /// (domain): the roles whose holders all shards know. Written by the shard.
+    SharedRoles = 214,
+    /// (domain, account, time): an erasure. Written by the first shard. (): when the shard has last erased something.
+    Erasure = 228,
     /// (target shard, number): durable effects not yet done. Written by the shard.
     Outbox = 128,
     /// (target shard): the number of the last durable effect. Written by the shard.
@@ -375,6 +383,8 @@ pub enum Table {
     AdminSession = 222,
     /// (0, time, id): an audit entry; (1, domain): when that domain was last removed. Written by the first shard.
     Audit = 223,
+    /// (id): the certificate of a client that a command has revoked. Written by the first shard.
+    RevokedCertificate = 224,
     /// (domain, kind, stream, name): a stream, a consumer or a sink. Written by the shard.
     StreamCatalog = 230,
     /// (stream, part, stamp): a record. Written by the shard.
@@ -397,6 +407,8 @@ pub enum Table {
     StreamDigest = 235,
     /// (stream, part): how many repeats it has met. Written by the shard.
     StreamRepeats = 236,
+    /// (stream, part, bucket, stamp): the publishers of the records up to there, as digests. Written by the shard.
+    StreamIndex = 238,
     /// (kind, session, frame): a session's member of a consumer, or its read that waits. Written by the account.
     StreamRequest = 244,
     /// The number of shards, and how far a split is. Written by the shard.

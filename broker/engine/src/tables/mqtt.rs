@@ -1,5 +1,6 @@
 //! The rows of MQTT sessions that the engine reads too: for searches, quotas and the actors of sessions.
 
+use crate::devices::Remote;
 use crate::engine::rights::{Permit, Read};
 use crate::identity::LoginGrant;
 use crate::link::mqtt::Delivery;
@@ -67,9 +68,24 @@ pub struct SessionRow {
     /// It is ending, and its queue may have messages of groups that it has left.
     #[prost(bool, tag = "16")]
     pub hands_on: bool,
+    /// The other end of the last connection. Not below feature level 23.
+    #[prost(message, optional, boxed, tag = "23")]
+    pub remote: Option<Box<Remote>>,
+    /// Its last contact, if a restore has moved `left_at`; otherwise 0. Older programs neither set nor read it.
+    #[prost(uint64, tag = "24")]
+    pub contact_at: u64,
 }
 
 impl SessionRow {
+    /// When its last connection began or, if that is over, ended.
+    pub fn last_contact(&self) -> u64 {
+        if self.contact_at > 0 {
+            self.contact_at
+        } else {
+            self.connection.max(self.left_at)
+        }
+    }
+
     /// When it ends, if no connection returns.
     pub fn expires_at(&self) -> u64 {
         self.left_at.saturating_add(u64::from(self.expiry) * SECOND)
@@ -96,12 +112,6 @@ impl SessionRow {
             (None, _) => self.expires_at(),
         }
     }
-}
-
-/// When the last connection of a [`SessionRow`] began, and when it ended or 0.
-pub(crate) fn connection_times(row: &heronry_rows::Value) -> Option<(u64, u64)> {
-    let row = <SessionRow as prost::Message>::decode(row.clone()).ok()?;
-    Some((row.connection, row.left_at))
 }
 
 /// A delivery that is not complete. The subscriber's own position is in the key, so that a fan-out shares one value.

@@ -46,6 +46,7 @@ impl MqttService<'_> {
             }),
             queued: Some(self.queue_length(name, io)),
             expiry: Some(row.expiry),
+            remote: row.remote,
             identity: client.identity.as_deref().cloned(),
             ..Findings::default()
         })

@@ -158,7 +158,13 @@ impl World {
         let mut jobs = Vec::new();
         for output in out {
             match output {
-                edge::Output::Shard { to, term, message } => {
+                edge::Output::Shard { to, term, mut message } => {
+                    if let Some((remote, (device, _))) = message.remote_mut().zip(socket.peer) {
+                        *remote = Some(Box::new(crate::devices::Remote::new(
+                            [192, 0, 2, device as u8].into(),
+                            None,
+                        )));
+                    }
                     self.network
                         .send(Party::Edge(id), Party::Shard(to), Parcel::ToShard(term, message));
                 }

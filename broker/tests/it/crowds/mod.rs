@@ -208,6 +208,7 @@ impl Crowd {
             }),
             carbons: false,
             grant: None,
+            remote: None,
         });
     }
 

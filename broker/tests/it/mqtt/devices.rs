@@ -3,33 +3,16 @@
 use super::rules::ruled;
 use super::*;
 use heronry_broker::devices::Search;
-use heronry_broker::link::ShardId;
 use heronry_broker::shard::{Administer, Inspect};
 
 impl World {
-    /// The addresses that a search finds in all shards, two at a time.
+    /// The addresses that a search for a part of a name finds.
     fn search(&mut self, part: &str, is_online: Option<bool>) -> Vec<String> {
-        let mut all = Vec::new();
-        for shard in 0..self.disks().count() {
-            let slots = Vec::from_iter(self.shard_config().map.slots_of(ShardId(shard as u16)));
-            let until = slots[slots.len() - 1] + 1;
-            let mut from = slots[0].to_be_bytes().to_vec();
-            while from != until.to_be_bytes() {
-                let search = Search {
-                    part: part.to_owned(),
-                    is_online,
-                    from,
-                    until: until.into(),
-                    limit: 2,
-                    ..Search::default()
-                };
-                let found = self.findings(shard, Inspect::Devices(search)).found.unwrap();
-                all.extend(found.devices.iter().map(|it| it.address.replace("@example.org", "")));
-                from = found.next;
-            }
-        }
-        all.sort();
-        all
+        self.addresses_of(&Search {
+            part: part.to_owned(),
+            is_online,
+            ..Search::default()
+        })
     }
 
     /// What shards have reported since the last call, as `device cause topic`.

@@ -7,8 +7,9 @@ use crate::operations::restored;
 use crate::world::World;
 use heronry_broker::admin_access::{
     APPENDED_MAX, AccessAnswer, AccessRequest, AccessStep, AuditBatch, AuditEntry, AuditQuery, Credential, KEYS_MAX,
-    KeyQuery, Opening, Proof, SESSIONS_MAX, owner_id,
+    KeyQuery, Opening, Proof, REVOKED_MAX, SESSIONS_MAX, owner_id,
 };
+use heronry_broker::devices::Certificate;
 use heronry_broker::domains::{DomainChange, DomainState, DomainStep};
 use heronry_broker::shard::{Administer, Administered};
 use heronry_broker::tables::Table;
@@ -238,4 +239,30 @@ fn nothing_is_stored_below_the_feature_level() {
     world.set_level(heronry_broker::levels::ADMIN_ACCESS - 1);
     let answer = carry_out(&mut world, request(AccessStep::AddKey(key("", "ci", 1))));
     assert_eq!((answer, rows_of(&world, Table::ApiKey)), (Administered::Unavailable, 0));
+}
+
+#[test]
+fn revoked_certificates_are_restored_and_make_room_when_they_have_expired() {
+    let certificate = |id: usize, expires| Certificate {
+        id: id.to_be_bytes().to_vec().into(),
+        expires,
+        ..Certificate::default()
+    };
+    let mut old = world();
+    ask(&mut old, AccessStep::Revoke(certificate(0, BEGINNING - 1)));
+    let mut rows = restored::rows(&old);
+    let table = rows.get_mut(&(Table::RevokedCertificate as u8)).unwrap();
+    let prefix = table.keys().next().unwrap().slice(..3);
+    let others = (1..REVOKED_MAX).map(|id| certificate(id, 0));
+    table.extend(others.map(|it| {
+        (
+            [&prefix[..], &it.id[..]].concat().into(),
+            prost::Message::encode_to_vec(&it).into(),
+        )
+    }));
+    let mut new = restored::restore_into(world(), &rows);
+    let is_taken = |id| ask(&mut new, AccessStep::Revoke(certificate(id, 0))).refusal.is_none();
+    assert_eq!([9000, 9001, 9000].map(is_taken), [true, false, true]);
+    let listed = ask(&mut new, AccessStep::ListRevoked(())).certificates;
+    assert_eq!((listed.len(), &listed[0]), (REVOKED_MAX, &certificate(1, 0)));
 }

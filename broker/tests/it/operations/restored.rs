@@ -277,6 +277,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.insert(Table::Policy as u8);
     // `mqtt::owners` has these.
     seen.extend([Table::ThingAccess, Table::ThingAccessCopy, Table::HeldResult].map(|table| table as u8));
+    // `mqtt::standing` and `streams::erasing` restore these.
+    seen.extend([Table::SharedRoles as u8, Table::Erasure as u8]);
     // `rights::waiting` has these.
     seen.insert(Table::Exclusion as u8);
     // `mqtt::rules_in_xmpp` restores these.
@@ -286,11 +288,14 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     // So do domains: `mqtt::domains` restores one.
     seen.insert(Table::Domain as u8);
     // `admin_access` has these.
+    seen.insert(Table::RevokedCertificate as u8);
     seen.extend([Table::ApiKey, Table::AdminSession, Table::Audit].map(|table| table as u8));
     // `mqtt::usage` has these.
     seen.extend([Table::PubsubSpare, Table::PubsubReview, Table::PubsubCreated].map(|table| table as u8));
     // `things::profiles` restores these.
     seen.insert(Table::ThingDescription as u8);
+    // `mqtt::commands` restores these.
+    seen.extend([Table::DeviceCommand as u8, Table::CommandLine as u8]);
     // `things::rollouts` restores these.
     seen.extend(
         [

@@ -175,6 +175,8 @@ fn a_value_ends_with_its_availability_or_its_time() {
             "{payload}"
         );
     }
+    // A search goes by the last value of a device that is offline.
+    assert!(!device.0.meeting(&["reported.all=1"]).is_empty());
     for (mode, rows) in modes.into_iter().zip([4, 3, 0]) {
         device.says(&format!("homeassistant/sensor/{mode}/config"), "");
         assert_eq!(device.0.rows_in(Table::ThingDescription), rows);

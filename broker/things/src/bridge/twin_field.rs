@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::document::{Leaf, keys_of};
 use crate::Result;
-use crate::profiles::availability::Judge;
+use crate::profiles::availability::{Judge, OFFLINE};
 use crate::profiles::clipped;
 use crate::row::stored_element;
 use heronry_broker_engine::link::mqtt::SECOND;
@@ -120,6 +120,21 @@ impl StoredField {
             received: self.received,
             unknown,
         })
+    }
+
+    /// Its value, or the last one if that is unknown only because its device is offline.
+    pub(super) fn last_value(&self, judge: &mut Judge<'_>) -> Result<Option<serde_json::Value>> {
+        if !self.json.is_empty() {
+            return Ok(serde_json::from_str(&self.json).ok());
+        }
+        let node = NodeRef::default();
+        let Entry { field, unknown, .. } = self.entry(&node, judge)?;
+        let field = match unknown.as_deref() {
+            None => Some(field).filter(|it| !it.timestamp.is_empty()),
+            Some(OFFLINE) => Some(Field::parse(&stored_element(&self.element)?, &node, "")?),
+            Some(_) => None,
+        };
+        Ok(field.map(|it| json::of_value(&it.value)))
     }
 
     /// As a state document has it, where `null` is unknown.

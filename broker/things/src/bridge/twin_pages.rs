@@ -3,10 +3,15 @@
 
 use super::twin::TwinRow;
 use crate::Result;
+use crate::device::DeviceRow;
 use crate::evaluation::Evaluation;
+use crate::profiles::availability::Judge;
 use crate::profiles::digest;
 use crate::row::node_key;
 use heronry_broker_engine::levels;
+use heronry_broker_engine::rows::read_row;
+use heronry_broker_engine::tables::{Table, account_key};
+use heronry_rows::Rows;
 use heronry_xmpp::xep::iot::NodeRef;
 
 /// Fields of a twin that is one row.
@@ -32,6 +37,33 @@ impl TwinRow {
         Ok(self)
     }
 
+    /// The last value of one field of a device, unless it is of the time before this owner. It reads one page at most.
+    pub(crate) fn last_value(
+        rows: &dyn Rows,
+        (home, owner): (&str, &str),
+        name: &str,
+        now: u64,
+    ) -> Result<Option<serde_json::Value>> {
+        let (node, read) = (NodeRef::default(), |rest: &[u8]| {
+            read_row::<Self>(rows, &account_key(Table::ThingTwin, home, rest))
+        });
+        let twin = match read(&node_key(&node))?.filter(|twin| twin.owner.is_empty() || twin.owner == owner) {
+            Some(twin) if twin.has_pages => read(&page_key(&node, &[page_of(name)]))?,
+            twin => twin,
+        };
+        let Some(field) = twin
+            .iter()
+            .flat_map(|twin| &twin.fields)
+            .find(|field| field.name == name)
+        else {
+            return Ok(None);
+        };
+        match read_row::<DeviceRow>(rows, &account_key(Table::ThingDevice, home, &[]))? {
+            Some(device) if field.received < device.changed_hands => Ok(None),
+            _ => field.last_value(&mut Judge::over(rows, home, now)),
+        }
+    }
+
     /// Writes the rows that have changed.
     pub(super) fn store(&self, cx: &mut Evaluation<'_>) -> Result<()> {
         let has_pages = self.fields.len() > UNPAGED_FIELDS_MAX && cx.engine.feature_level() >= levels::RUN_TEMPLATES;
@@ -44,7 +76,7 @@ impl TwinRow {
         };
         let mut pages = vec![Vec::new(); PAGES.into()];
         for field in head.fields.extract_if(.., |_| has_pages) {
-            pages[usize::from(digest(field.name.as_bytes()) as u8 % PAGES)].push(field);
+            pages[usize::from(page_of(&field.name))].push(field);
         }
         cx.store(node_key(&self.node), &head)?;
         for (number, mut fields) in (0..).zip(pages) {
@@ -72,6 +104,10 @@ impl TwinRow {
         }
         cx.delete::<Self>(&key)
     }
+}
+
+fn page_of(field: &str) -> u8 {
+    digest(field.as_bytes()) as u8 % PAGES
 }
 
 /// Pages sort behind all twins, as no UTF-8 has their first byte.

@@ -10,10 +10,12 @@ use crate::evaluation::Evaluation;
 use heronry_broker_engine::levels;
 use heronry_broker_engine::profiles::Validity;
 use heronry_broker_engine::profiles::mapping::Mapping;
-use heronry_rows::Key;
+use heronry_broker_engine::rows::read_row;
+use heronry_broker_engine::tables::{Table, account_key};
+use heronry_rows::{Key, Rows};
 
 /// Why the values of a device that is not available are unknown.
-pub(super) const OFFLINE: &str = "its device is offline";
+pub(crate) const OFFLINE: &str = "its device is offline";
 
 /// What a topic of availability, or the session of a Sparkplug edge node, has said. Times are the shard's microseconds.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -120,6 +122,19 @@ impl<'c> Judge<'c> {
         }
     }
 
+    /// For a reader of an account's rows that is no evaluation.
+    pub(crate) fn over(rows: &'c dyn Rows, home: &'c str, now: u64) -> Self {
+        let load = move |id| {
+            let row: Option<DescriptionRow> = read_row(rows, &key_at(home, id))?;
+            Ok(row.and_then(|row| row.availability).unwrap_or_default())
+        };
+        Self {
+            load: Box::new(load),
+            known: BTreeMap::new(),
+            now,
+        }
+    }
+
     pub(crate) fn now(&self) -> u64 {
         self.now
     }
@@ -149,7 +164,11 @@ impl<'c> Judge<'c> {
     }
 }
 
-/// No topic has a `+`.
 fn key(cx: &Evaluation<'_>, id: u64) -> Key {
-    cx.key::<DescriptionRow>(format!("+{id:x}"))
+    key_at(cx.home.as_str(), id)
+}
+
+/// No topic has a `+`.
+fn key_at(home: &str, id: u64) -> Key {
+    account_key(Table::ThingDescription, home, format!("+{id:x}").as_bytes())
 }

@@ -109,7 +109,7 @@ impl Row for RecordRow {
 }
 
 impl RecordRow {
-    pub(super) fn tag(&self, name: &str) -> Option<TagValue> {
+    pub(crate) fn tag(&self, name: &str) -> Option<TagValue> {
         self.tags.iter().find(|tag| tag.name == name).map(StoredTag::value)
     }
 
@@ -136,9 +136,14 @@ impl RecordRow {
         })
     }
 
+    /// Whether its tags alone claim it, because it has no key.
+    pub(crate) fn are_tags_secret(&self) -> bool {
+        self.owner.is_empty() && !self.claim.is_empty() && self.claim == digest(&self.tags())
+    }
+
     /// The record as operators see it, without its twin.
     pub(crate) fn to_thing(&self, home: &BareJid) -> Thing {
-        let are_tags_secret = self.owner.is_empty() && self.claim == digest(&self.tags());
+        let are_tags_secret = self.are_tags_secret();
         let tags = self.tags.iter().filter(|_| !are_tags_secret).map(|tag| Tag {
             name: tag.name.clone(),
             value: tag.value().to_string(),

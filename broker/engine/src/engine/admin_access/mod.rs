@@ -1,6 +1,7 @@
 //! Access to the admin port in the first shard: the rows of [`crate::admin_access`].
 
 mod audit;
+mod certificates;
 mod credentials;
 
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
@@ -83,6 +84,9 @@ impl AccessRows<'_> {
             AccessStep::Close(proof) => self.close(&proof).map(found),
             AccessStep::Append(batch) => self.append(&batch).map(|()| AccessAnswer::default()),
             AccessStep::ListAudit(query) => self.list_audit(&query),
+            AccessStep::Revoke(certificate) => self.revoke(certificate),
+            AccessStep::Reinstate(id) => self.reinstate(&id),
+            AccessStep::ListRevoked(()) => self.list_revoked(),
         }
     }
 

@@ -84,7 +84,7 @@ pub enum Why {
 }
 
 /// A session in a host, as the account's shard stores it.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message)]
 pub struct Report {
     /// Whether it has a connection; `None` when it has ended.
     #[prost(bool, optional, tag = "1")]
@@ -92,6 +92,9 @@ pub struct Report {
     /// Its will, if that has a grace period or may get one.
     #[prost(message, optional, tag = "2")]
     pub will: Option<Arrival>,
+    /// Its last connection. Not below feature level 23.
+    #[prost(message, optional, boxed, tag = "3")]
+    pub contact: Option<Box<crate::devices::Contact>>,
 }
 
 /// A connection with a will.

@@ -194,6 +194,9 @@ pub struct Connect {
     /// get greater numbers, whatever the clocks say.
     #[prost(uint64, tag = "270")]
     pub not_before: u64,
+    /// The other end of the connection. Older programs neither set nor read it.
+    #[prost(message, optional, boxed, tag = "23")]
+    pub remote: Option<Box<crate::devices::Remote>>,
 }
 
 /// PUBLISH from a client.

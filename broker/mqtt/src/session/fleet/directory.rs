@@ -9,9 +9,9 @@ use super::super::transaction_of;
 use super::super::wills::digest;
 use crate::MqttService;
 use crate::rows::{client_key, split_key};
-use heronry_broker_engine::engine::account::commands::administration::last_login;
-use heronry_broker_engine::engine::account::commands::administration::last_login::LastLoginRow;
+use heronry_broker_engine::devices::Contact;
 use heronry_broker_engine::engine::{Io, Loss, Transaction};
+use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::Options;
 use heronry_broker_engine::link::mqtt::fleet::{Arrival, Listens, Lost, News, Report};
@@ -88,7 +88,7 @@ impl Directory {
     }
 
     /// Adds, changes or removes a member of that host. Returns whether it was connected.
-    fn set(&mut self, name: &str, host: ShardId, report: Report) -> bool {
+    fn set(&mut self, name: &str, host: ShardId, report: &Report) -> bool {
         let members = self.members.entry(account_of(name).into()).or_default();
         let member = report.is_connected.map(|is_connected| Member {
             is_connected,
@@ -124,7 +124,7 @@ impl MqttService<'_> {
         let (sessions, (name, filter)) = (&mut self.mqtt.sessions, split_key(key)?);
         if filter.is_empty() {
             let (report, host) = (Report::decode(&value[..]).ok()?, self.engine.config().shard_of(name));
-            sessions.fleets.directory.set(name, host, report);
+            sessions.fleets.directory.set(name, host, &report);
             if let Some(will) = report.will {
                 sessions.wills.arrive(will.digest, will.at);
             }
@@ -162,10 +162,16 @@ impl MqttService<'_> {
             digest: digest(name, will),
             at: row.connection,
         });
-        let report = Report { is_connected, will };
+        let has_contact = is_connected.is_some() && self.engine.feature_level() >= levels::CONDITIONS;
+        let contact = has_contact.then(|| Box::new(Contact::of_mqtt(row)));
+        let report = Report {
+            is_connected,
+            will,
+            contact,
+        };
         match self.home_of(name) {
             Some(home) => self.send_news(transaction, home, name, News::Member(report), io),
-            None if row.left_at == 0 => self.compare_will(transaction, name, report, io),
+            None if row.left_at == 0 => self.compare_will(transaction, name, &report, io),
             None => {}
         }
     }
@@ -174,7 +180,7 @@ impl MqttService<'_> {
         &mut self,
         transaction: &mut Transaction,
         name: &str,
-        report: Report,
+        report: &Report,
         io: &mut Io<'_>,
     ) {
         // A backup reads shards at different times, so it may have a session from before and after its move.
@@ -188,18 +194,19 @@ impl MqttService<'_> {
             && let Ok(account) = BareJid::parse(account_of(name))
             && self.engine.account_exists(&account, io)
         {
-            let at = self.engine.stamp(io).0;
-            transaction.put(last_login::key(&account), &LastLoginRow { at });
+            let mut contact = *report.contact.clone().unwrap_or_default();
+            contact.since = self.engine.stamp(io).0;
+            self.engine.note_login(transaction, (&account, None), contact, io);
         }
         self.set_member(transaction, name, report, io);
         self.compare_will(transaction, name, report, io);
     }
 
     /// Adds, changes or removes a member, and announces its presence if that changes.
-    pub(super) fn set_member(&mut self, transaction: &mut Transaction, name: &str, report: Report, io: &mut Io<'_>) {
+    pub(super) fn set_member(&mut self, transaction: &mut Transaction, name: &str, report: &Report, io: &mut Io<'_>) {
         let key = client_key(self.engine, Table::MqttMember, name, &[]);
         if report.is_connected.is_some() {
-            transaction.put(key, &report);
+            transaction.put(key, report);
         } else {
             transaction.delete(key);
             self.engine.forget_losses(transaction, name, io);
@@ -207,6 +214,9 @@ impl MqttService<'_> {
         let host = self.engine.config().shard_of(name);
         let was_connected = self.mqtt.sessions.fleets.directory.set(name, host, report);
         if was_connected != (report.is_connected == Some(true)) {
+            if was_connected {
+                self.engine.note_last_contact(transaction, account_of(name), io);
+            }
             let ended = was_connected.then(|| self.engine.stamp(io).0);
             self.announce_client(transaction, name, ended, io);
         }

@@ -171,7 +171,7 @@ impl MqttService<'_> {
             Some(News::Fleet(row)) => self.fleet_changed(transaction, name, row, io),
             Some(News::End(why)) => self.end_hosted(name, why, io),
             Some(News::Message(message)) => self.message_for_hosted(transaction, name, &message, io),
-            Some(News::Member(report)) => self.member_reported(transaction, name, report, io),
+            Some(News::Member(report)) => self.member_reported(transaction, name, &report, io),
             Some(News::Listens(listens)) => self.member_listens(transaction, name, &listens),
             Some(News::Lost(lost)) => self.member_lost(name, &lost),
             Some(News::Disbanded(())) => self.host_disbanded(transaction, name, io),

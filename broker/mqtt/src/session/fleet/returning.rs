@@ -16,7 +16,7 @@ use heronry_broker_engine::tables::mqtt::SessionRow;
 
 impl MqttService<'_> {
     /// The account's shard takes the will of a connection that begins, or of a member that is in its grace period.
-    pub(super) fn compare_will(&mut self, transaction: &mut Transaction, name: &str, report: Report, io: &mut Io<'_>) {
+    pub(super) fn compare_will(&mut self, transaction: &mut Transaction, name: &str, report: &Report, io: &mut Io<'_>) {
         let Some(will) = report.will else { return };
         let sessions = &mut self.mqtt.sessions;
         let hosts = if report.is_connected == Some(true) {

@@ -61,7 +61,7 @@ impl MqttService<'_> {
         let names: Vec<String> = members.map(|(name, _)| name.to_owned()).collect();
         for name in &names {
             let (mut transaction, host) = (transaction_of(name), self.engine.config().shard_of(name));
-            self.set_member(&mut transaction, name, Report::default(), io);
+            self.set_member(&mut transaction, name, &Report::default(), io);
             self.send_news(&mut transaction, host, name, News::End(Why::of(cause).into()), io);
             self.engine.finish(transaction, io);
         }

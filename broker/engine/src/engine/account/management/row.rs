@@ -25,7 +25,7 @@ pub struct AccountRow {
     pub(crate) blocks: bool,
     /// Whether logins are refused.
     #[prost(bool, tag = "5")]
-    pub(crate) disabled: bool,
+    pub disabled: bool,
     /// Which other features it uses, once it has used any.
     #[prost(message, optional, tag = "45")]
     pub(crate) uses: Option<Uses>,
@@ -44,6 +44,12 @@ pub struct AccountRow {
     /// Whether all shards have its identity, because an aggregator has read as it. Not below feature level 21.
     #[prost(bool, tag = "123")]
     pub(crate) is_delegated: bool,
+    /// The roles that its last outside login has given. As the next, not below feature level 23.
+    #[prost(string, repeated, tag = "130")]
+    pub(crate) login_roles: Vec<String>,
+    /// The roles of which all shards have been told.
+    #[prost(message, optional, boxed, tag = "131")]
+    pub(crate) shared_roles: Option<Box<crate::policy::HeldRoles>>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]

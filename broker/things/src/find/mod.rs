@@ -1,0 +1,65 @@
+//! Finding devices by conditions (`docs/decisions/0061-conditions-and-search.md`). A device is a session, or an account
+//! that has none. `device` reads its fields from rows, and `search` goes through those of a shard.
+
+mod device;
+mod search;
+
+use heronry_broker_engine::devices::conditions::{Conditions, Field};
+use heronry_broker_engine::rows::unreadable;
+use heronry_broker_engine::tables::{Table, account_key};
+use heronry_rows::Rows as _;
+use heronry_xmpp::jid::BareJid;
+
+use self::device::{Device, session_prefixes};
+pub use self::search::search_devices;
+use crate::Result;
+use crate::evaluation::Evaluation;
+
+/// Sessions of each kind that stand for an account in a rule or a rollout. Further ones of a fleet are not looked at.
+const SESSIONS_MAX: usize = 64;
+
+/// Whether the home [meets](account_meets) the conditions.
+pub(crate) fn meets(cx: &Evaluation<'_>, conditions: &Conditions) -> Result<bool> {
+    account_meets(cx, &cx.home, conditions)
+}
+
+/// Whether an account of this shard exists and meets the conditions: one of its connected sessions does, or else the last
+/// one that it had.
+pub(crate) fn account_meets(cx: &Evaluation<'_>, account: &BareJid, conditions: &Conditions) -> Result<bool> {
+    let (rows, key) = (cx.rows.view(), account_key(Table::Account, account.as_str(), &[]));
+    let Some(row) = rows.row(&key).map_err(unreadable)? else {
+        return Ok(false);
+    };
+    let (mut found, mut has_more) = (Vec::new(), false);
+    // A login may give roles and attributes.
+    if conditions
+        .fields()
+        .any(|it| !it.is_of_account() || matches!(it, Field::Role | Field::Attribute(_)))
+    {
+        for prefix in session_prefixes(account.as_str()) {
+            let page = cx.scan(&prefix, &prefix, SESSIONS_MAX)?;
+            has_more |= page.len() == SESSIONS_MAX;
+            found.extend(page);
+        }
+    }
+    let mut sessions = Vec::new();
+    for (key, row) in &found {
+        sessions.extend(Device::of_row(&rows, key, row, cx.now)?);
+    }
+    if sessions.iter().any(Device::is_online) {
+        sessions.retain(Device::is_online);
+    } else if has_more && !conditions.fields().all(Field::is_of_account) {
+        // One of the others may be connected.
+        return Ok(false);
+    } else {
+        // A session that was left behind long ago does not say for how long the account has been offline.
+        let all = Device::of_row(&rows, &key, &row, cx.now)?.into_iter().chain(sessions);
+        sessions = Vec::from_iter(all.max_by_key(Device::since));
+    }
+    for mut device in sessions {
+        if device.meets(conditions, true)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
