@@ -172,12 +172,19 @@ impl AdminService {
             expiry: found.expiry,
             ..SessionDetails::default()
         };
+        let mut certificate = found.remote.and_then(|remote| remote.certificate);
         if let Some(conn) = found.conn
             && let Some(connection) = self.broker().connection(info.edge, Conn(conn)).await
         {
             (details.address, details.transport) = (Some(connection.address), Some(connection.transport));
             (details.tls, session.protocol) = (connection.tls, connection.protocol);
+            (details.version, details.keep_alive) = (connection.version, connection.keep_alive);
+            (details.received, details.sent) = (connection.received, connection.sent);
+            certificate = connection
+                .certificate
+                .and_then(|bytes| prost::Message::decode(bytes).ok());
         }
+        details.certificate = certificate.as_ref().map(crate::devices::client_certificate);
         session.details = Some(details);
         Ok(session)
     }

@@ -3,17 +3,17 @@
 use clap::{Args, Subcommand};
 use heronry_node_admin::{
     NodeName, calls,
-    devices::{DeviceName, DeviceSearch, FoundDevice, WhyNot, WhyNotQuestion, WhyNotRule},
+    devices::{DeviceName, WhyNot, WhyNotQuestion, WhyNotRule},
 };
 use heronry_node_config::Config;
 use serde_json::{Value, json};
 
 use super::{
-    Failure,
-    client::{self, ANSWER_TIMEOUT, Connection},
+    Failure, client,
+    device_list::{ListArgs, list},
     note,
     operate::{in_lines, utc},
-    printable, say, write_line,
+    printable, say,
 };
 
 #[derive(Debug, Subcommand)]
@@ -28,24 +28,6 @@ pub(super) enum DeviceCommand {
         #[arg(long)]
         json: bool,
     },
-}
-
-#[derive(Debug, Args)]
-pub(super) struct ListArgs {
-    /// Only those with this text in the account's name, the client identifier or the resource, in any letter case
-    text: Option<String>,
-    /// Only those of this domain
-    #[arg(long)]
-    domain: Option<String>,
-    /// Only those with a connection
-    #[arg(long, conflicts_with = "offline")]
-    online: bool,
-    /// Only those without a connection
-    #[arg(long)]
-    offline: bool,
-    /// Print a JSON object a line: device, account, client, protocol, online, since (UTC), disabled
-    #[arg(long)]
-    json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -93,43 +75,9 @@ pub(super) fn why_not(args: WhyNotArgs, config: &Config) -> Result<(), Failure> 
     Ok(())
 }
 
-fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
-    let mut request = DeviceSearch {
-        search: args.text,
-        domain: args.domain,
-        online: (args.online || args.offline).then_some(args.online),
-        cursor: None,
-        limit: Some(1000),
-    };
-    let line = |device: FoundDevice| match args.json {
-        true => json!(device).to_string(),
-        false => printable(&line(&device)),
-    };
-    let connection = Connection::open(config, Some(ANSWER_TIMEOUT))?;
-    loop {
-        let page = connection.operate(calls::search_devices(&request))?;
-        let written = page.items.into_iter().try_for_each(|device| write_line(line(device)));
-        if written.is_err() || page.next.is_none() {
-            return Ok(());
-        }
-        request.cursor = page.next;
-    }
-}
-
-fn line(device: &FoundDevice) -> String {
-    let state = match (device.online, device.disabled) {
-        (true, _) => "online",
-        (false, true) => "disabled",
-        (false, false) => "offline",
-    };
-    let since = device.since.map_or_else(|| "never".to_owned(), |time| utc(time.0));
-    let protocol = device.protocol.as_deref().unwrap_or("-");
-    format!("{}  {state}  {protocol}  {since}", device.device)
-}
-
 /// Prints a block of fields for the account, and one for each session.
 fn show(device: &Value) {
-    let row = |(name, value): (&String, &Value)| format!("{name:<17}{}", in_lines(value).join(&format!("\n{:17}", "")));
+    let row = |(name, value): (&String, &Value)| format!("{name:<20}{}", in_lines(value).join(&format!("\n{:20}", "")));
     let mut account = device["account"].as_object().cloned().unwrap_or_default();
     account.insert("subscriptions".to_owned(), device["subscriptions"].clone());
     let sessions = device["sessions"].as_array().into_iter().flatten();

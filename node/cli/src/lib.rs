@@ -7,13 +7,17 @@ mod backup;
 mod ban;
 mod browse;
 mod bundle;
+mod certificate;
 mod client;
 mod cluster;
 mod config;
 mod console;
 mod context;
 mod device;
+mod device_commands;
+mod device_list;
 mod domain;
+mod erasure;
 mod export;
 mod failure;
 mod federation;
@@ -104,6 +108,9 @@ enum Command {
     /// Addresses from which no connection is taken
     #[command(subcommand)]
     Ban(ban::BanCommand),
+    /// Revoke the certificate of a client
+    #[command(subcommand)]
+    Certificate(certificate::CertificateCommand),
     /// What the topics of a domain keep, and for how long
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
@@ -112,6 +119,9 @@ enum Command {
     /// Devices of a running broker, online or not
     #[command(subcommand)]
     Device(device::DeviceCommand),
+    /// Commands that wait for their devices, and the answers
+    #[command(subcommand, name = "command")]
+    ForDevice(device_commands::Verb),
     /// Say why a device does not connect or does not get its messages
     WhyNot(device::WhyNotArgs),
     /// Sessions of a running broker
@@ -227,7 +237,9 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::Ban(command) => ban::run(command, &config()?)?,
         Command::Policy(command) => return policy::run(command, &config()?),
         Command::Schema(args) => return schema::run(args, &config()?),
+        Command::Certificate(command) => certificate::run(command, &config()?)?,
         Command::Device(command) => device::run(command, &config()?)?,
+        Command::ForDevice(verb) => device_commands::run(verb, &config()?)?,
         Command::WhyNot(args) => device::why_not(args, &config()?)?,
         Command::Session(command) => operate::session(command, &config()?)?,
         Command::Messages(args) => operate::messages(args, &config()?)?,

@@ -203,6 +203,11 @@ pub trait Broker: Send + Sync + 'static {
         async { Err(not_here()) }
     }
 
+    /// Waits until all nodes that are alive have read the revoked certificates. The others do when they are back.
+    fn announce_revocations(&self) -> impl Future<Output = Result<(), BrokerError>> + Send {
+        async { Err(not_here()) }
+    }
+
     /// Has all edges take no connections from networks and end those that there are, or take them again.
     fn ban(&self, changes: Vec<BanChange>) -> impl Future<Output = Result<(), BrokerError>> + Send;
 

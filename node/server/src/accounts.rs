@@ -226,8 +226,14 @@ impl Accounts {
         if matches!(request, Administer::Rules(rules) if rules.query == Some(RulesQuery::ShareOwners(()))) {
             self.require_level(levels::EVERY_THING, "a rule with `thing:`", shard)?;
         }
+        if matches!(request, Administer::Policy(request) if request.policy.iter().any(|row| !row.standing.is_empty())) {
+            self.require_level(levels::STANDING, "a rule with `things`", shard)?;
+        }
         if matches!(request, Administer::Access(_)) {
             self.require_level(levels::ADMIN_ACCESS, "a key or a stored audit entry", shard)?;
+        }
+        if matches!(request, Administer::Access(access) if access.is_about_certificates()) {
+            self.require_level(levels::CONDITIONS, "a revoked certificate", shard)?;
         }
         if matches!(request, Administer::Domain(_)) {
             self.require_level(levels::TENANTS, "a domain", shard)?;

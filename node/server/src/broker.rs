@@ -515,6 +515,10 @@ impl Broker for LocalBroker {
         self.accounts.change_domain(change).await
     }
 
+    async fn announce_revocations(&self) -> Result<(), BrokerError> {
+        self.accounts.announce_domains().await
+    }
+
     fn leads(&self, shard: ShardId) -> bool {
         self.accounts.led_here(shard).is_some()
     }

@@ -2,11 +2,17 @@
 //!
 //! The shards have the rows. The map only has a mark that differs after each change, so a node that has missed one, or
 //! has just started, reads the rows again (`docs/decisions/0037-tenants.md`).
+//! The same mark stands for the certificates that commands have revoked.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use futures::future::{join_all, try_join_all};
 use heronry_broker::{
+    admin_access::{AccessRequest, AccessStep},
+    devices::Certificate,
     domains::{DomainAnswer, DomainChange, DomainRow, DomainState, DomainStep},
     levels,
     link::NodeId,
@@ -19,7 +25,10 @@ use heronry_cluster::{
 };
 use heronry_node_clock::SystemRandom;
 use heronry_node_control::{BrokerError, ShardOfMap, Target, by_one_map, patiently};
-use heronry_node_runtime::wire::administer::{Answer, Ask};
+use heronry_node_runtime::{
+    edge::Edge,
+    wire::administer::{Answer, Ask},
+};
 use heronry_xmpp::{hex, jid::BareJid, random::Random as _, stream::AddedDomains};
 use tokio::sync::{Mutex, watch};
 
@@ -31,6 +40,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a node waits before it tries to read the domains again.
 const AGAIN: Duration = Duration::from_millis(250);
 
+/// What the mark begins with while certificates are revoked. Its other characters are hexadecimal digits.
+const WITH_REVOKED: &str = "r";
+
 /// What a node knows of the added domains.
 pub(super) struct Directory {
     /// Those whose clients are taken.
@@ -39,6 +51,8 @@ pub(super) struct Directory {
     pub(super) federated: AddedDomains,
     /// The settings of shards, which say what services a domain has.
     config: Arc<shard::Config>,
+    /// It is told of revoked certificates.
+    edge: Weak<Edge>,
     /// Held during a reading, so that an earlier one never replaces a later one.
     reading: Mutex<()>,
     /// Whether the node has caught up with the map since it started.
@@ -46,11 +60,12 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    pub(super) fn new(served: AddedDomains, config: Arc<shard::Config>) -> Self {
+    pub(super) fn new(served: AddedDomains, config: Arc<shard::Config>, edge: &Arc<Edge>) -> Self {
         Self {
             served,
             federated: AddedDomains::default(),
             config,
+            edge: Arc::downgrade(edge),
             reading: Mutex::default(),
             is_known: watch::Sender::new(false),
         }
@@ -75,6 +90,11 @@ pub(super) fn follow(member: &Member, accounts: &Arc<Accounts>) {
             let map = maps.borrow_and_update().clone();
             if let Some(map) = map {
                 let (accounts, mark) = (accounts.upgrade()?, map.settings.get(DOMAINS).cloned());
+                if !*accounts.directory.is_known.borrow()
+                    && mark.as_ref().is_some_and(|it| it.starts_with(WITH_REVOKED))
+                {
+                    accounts.directory.edge.upgrade()?.await_revoked();
+                }
                 if mark != known
                     && let Err(error) = accounts.read_domains().await
                 {
@@ -132,10 +152,11 @@ impl Accounts {
         }
     }
 
-    /// Has all edges learn the message rates that a restore has brought.
-    pub(super) async fn announce_restored_rates(&self) -> Result<(), BrokerError> {
+    /// Has all edges learn the message rates and the revoked certificates that a restore has brought.
+    pub(super) async fn announce_restored(&self) -> Result<(), BrokerError> {
         let rows = patiently(|| self.domain_rows()).await?;
-        match rows.iter().any(|row| row.quotas.messages_per_second.is_some()) {
+        let revoked = patiently(|| self.revoked_certificates()).await?;
+        match !revoked.is_empty() || rows.iter().any(|row| row.quotas.messages_per_second.is_some()) {
             true => self.announce_domains().await,
             false => Ok(()),
         }
@@ -160,7 +181,27 @@ impl Accounts {
         let rows = self.domain_rows().await?;
         self.router.registry().ledger().set_domains(&self.domains, &rows);
         self.directory.replace(rows);
+        let revoked = self.revoked_certificates().await?;
+        if let Some(edge) = self.directory.edge.upgrade() {
+            edge.replace_revoked(&revoked);
+        }
         Ok(())
+    }
+
+    async fn revoked_certificates(&self) -> Result<Vec<Certificate>, BrokerError> {
+        // The map that has the mark has the level too, while the router may not know that yet.
+        let map = self.member()?.map().borrow().clone();
+        if map.is_none_or(|map| map.feature_level < levels::CONDITIONS) {
+            return Ok(Vec::new());
+        }
+        let (shard, step) = (Target::from(FIRST_SHARD), Some(AccessStep::ListRevoked(())));
+        match self
+            .administer(shard, Administer::Access(Box::new(AccessRequest { step })))
+            .await?
+        {
+            Administered::Access(answer) => Ok(answer.certificates),
+            other => Err(refused(FIRST_SHARD, Answer::Administered(other))),
+        }
     }
 
     /// Has the first shard decide on a change, and gives the row to the others.
@@ -178,12 +219,16 @@ impl Accounts {
     }
 
     /// Changes the map's mark, and waits until the nodes that are alive have read the domains.
-    async fn announce_domains(&self) -> Result<(), BrokerError> {
+    pub(super) async fn announce_domains(&self) -> Result<(), BrokerError> {
         let (member, mut mark) = (self.member()?, [0; 8]);
         SystemRandom.fill(&mut mark);
+        let mut mark = hex::encode(&mark);
+        if !patiently(|| self.revoked_certificates()).await?.is_empty() {
+            mark.replace_range(..WITH_REVOKED.len(), WITH_REVOKED);
+        }
         let command = Command::SetSetting {
             name: DOMAINS.to_owned(),
-            value: Some(hex::encode(&mark)),
+            value: Some(mark),
         };
         let (member, command) = (&member, &command);
         let map = patiently(move || async move {

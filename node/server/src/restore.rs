@@ -91,7 +91,7 @@ impl Accounts {
     pub(super) async fn restore_advance(&self, backup: u128, to: Phase) -> Result<(), BrokerError> {
         let advance = |shard| self.restore_step(shard, Restore::Advance { backup, to });
         if to == Phase::Done {
-            self.announce_restored_rates().await?;
+            self.announce_restored().await?;
         }
         try_join_all(self.shards().map(advance)).await.map(drop)
     }

@@ -58,7 +58,11 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
     let edge_part = EdgePart::start(&config, &routing)?;
     let core_part = CorePart::start(&config, &routing, Vec::new()).await?;
     let peering = Peering::new(&routing, Arc::clone(&core_part.shards));
-    let directory = Directory::new(edge_part.responder.added_domains.clone(), Arc::clone(&core_part.config));
+    let directory = Directory::new(
+        edge_part.responder.added_domains.clone(),
+        Arc::clone(&core_part.config),
+        &edge_part.edge,
+    );
     let accounts = Arc::new(Accounts::new(&config, &routing, directory));
     super::http::start(&config, &routing, &edge_part, &accounts)?;
     let member = membership::start(
@@ -105,6 +109,11 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         open: AtomicBool::new(false),
     });
     tokio::spawn(health::watch(Arc::downgrade(&broker)));
+    tokio::spawn(super::scrubbing::follow(
+        Arc::downgrade(&broker),
+        config.storage.erase_within,
+        config.limits.shard.executed_keep,
+    ));
     Ok(Node {
         broker,
         peering,

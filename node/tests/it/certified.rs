@@ -165,6 +165,38 @@ async fn a_step_of_the_clock_of_a_lone_node_is_named_and_ends_no_certificate() {
     assert!(session_at((place.ip, 5223).into(), &juliet).await.is_some());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_reaches_other_nodes_and_outlasts_a_restart_and_a_restore() {
+    let (files, (ours, pem)) = (tempfile::tempdir().unwrap(), authority("ours"));
+    let [ca, backup] = ["ca.pem", "backup"].map(|name| files.path().join(name).display().to_string());
+    std::fs::write(&ca, pem).unwrap();
+    let [core, edge, copy] =
+        [(); 3].map(|()| Place::new().with(&[&format!("--set=tls.client_ca={ca}"), "--set=limits.group.shards=2"]));
+    let [seed, own] = [&core, &edge].map(|place| format!("{}:5269", place.ip));
+    let core = core.with(&[&format!("--set=peer.listen={seed}")]);
+    let edge = edge.with(&[
+        "--set=roles=edge",
+        &format!("--set=peer.listen={own}"),
+        &format!("--set=peer.seeds={seed}"),
+    ]);
+    let (_core, running, _copy) = (core.start(), edge.start(), copy.start());
+    core.run(&["user", "add", "juliet", "--password", "pw"]).ok();
+    let [stolen, renewed] = [1, 2].map(|serial| client(&ours, serial, vec![address("juliet@localhost")]));
+    let mut thief = session_at((edge.ip, 5223).into(), &stolen).await.unwrap();
+
+    core.run(&["certificate", "revoke", "juliet"]).ok();
+    assert!(session_at((edge.ip, 5223).into(), &stolen).await.is_none());
+    thief.until("is revoked").await;
+    drop((thief, running));
+    let _edge = edge.start();
+    core.run(&["backup", &backup]).ok();
+    copy.run(&["restore", &backup]).ok();
+    for place in [&core, &edge, &copy] {
+        assert!(session_at((place.ip, 5223).into(), &stolen).await.is_none());
+        assert!(session_at((place.ip, 5223).into(), &renewed).await.is_some());
+    }
+}
+
 /// RFC 6120 §13.7.2.3
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_does_not_outlast_the_certificate_that_began_it() {

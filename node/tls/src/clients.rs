@@ -15,6 +15,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, UnixTime};
 
 use super::{
+    RevokedIds,
     certificate::read_file,
     crypto_provider,
     revocation::{Lists, Revoked},
@@ -35,6 +36,7 @@ pub(super) struct Verifier {
     /// With `tls.client_v1`.
     version1: Option<Arc<Version1>>,
     revoked: Arc<Revoked>,
+    pub(super) revoked_ids: RevokedIds,
     /// The lists revoke each authority of `tls.client_ca`.
     is_all_revoked: bool,
     /// Whether a handshake fails without a certificate.
@@ -54,6 +56,7 @@ pub(super) fn clients(config: &config::Tls) -> Result<Clients, StartError> {
                 webpki: WebPkiClientVerifier::no_client_auth(),
                 version1: None,
                 revoked: Arc::default(),
+                revoked_ids: RevokedIds::default(),
                 is_all_revoked: false,
                 is_mandatory: false,
             },
@@ -91,6 +94,7 @@ pub(super) fn clients(config: &config::Tls) -> Result<Clients, StartError> {
             webpki,
             version1: config.client_v1.then(version1),
             revoked: Arc::new(lists.revoked),
+            revoked_ids: RevokedIds::default(),
             is_all_revoked: remaining.is_empty(),
             is_mandatory: false,
         },
@@ -128,6 +132,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        self.revoked_ids.check(certificate)?;
         if let Some(version1) = self.special(certificate)? {
             version1.verify(certificate, now)?;
             return Ok(ClientCertVerified::assertion());

@@ -43,6 +43,7 @@ mod fuzz;
 mod key_exchange;
 mod record;
 mod revocation;
+mod revoked_ids;
 mod self_signed;
 mod sessions;
 mod stream;
@@ -57,6 +58,7 @@ pub use admin_port::{AdminPortTrust, first_certificate};
 pub use both_sides::both_sides;
 pub use certificate::{ascii, covers};
 pub use clients::{read_certificates, roots};
+pub use revoked_ids::{CertificateId, RevokedIds, certificate_id};
 pub use stream::Stream;
 pub use watch::METRICS;
 pub use watch::{Looked, Tls};
@@ -188,6 +190,11 @@ impl TlsMaterial {
     /// # Errors
     /// When a file cannot be read, is not what it should be, or key and certificate do not belong together.
     pub fn load(config: &Config, data: &Path) -> Result<Self, StartError> {
+        Self::load_with(config, data, RevokedIds::default())
+    }
+
+    /// As [`Self::load`], with handshakes that refuse the certificates with these ids.
+    fn load_with(config: &Config, data: &Path, revoked_ids: RevokedIds) -> Result<Self, StartError> {
         let mut warnings = Vec::new();
         let first = match (&config.tls.certificate, &config.tls.key) {
             (Some(certificate), Some(key)) => (certificate.clone(), key.clone()),
@@ -216,9 +223,10 @@ impl TlsMaterial {
         warnings.extend(unseen(&files, &certificates));
 
         let Clients {
-            verifier,
+            mut verifier,
             lists_good_until,
         } = clients::clients(&config.tls)?;
+        verifier.revoked_ids = revoked_ids;
         let identities = Identities::new(&config.tls);
         let identities = identities.map_err(|(key, problem)| StartError::Tls(format!("{key} {problem}")))?;
         let by_mode = by_mode(config, &verifier, &identities, &certificates)?;

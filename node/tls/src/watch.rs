@@ -16,7 +16,7 @@ use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Notify;
 
-use super::{TlsMaterial, expired_list_warning, seconds_until};
+use super::{RevokedIds, TlsMaterial, expired_list_warning, seconds_until};
 
 /// How often it is said how long the certificate is still good, at least.
 const REPORT: Duration = Duration::from_secs(60);
@@ -56,6 +56,8 @@ pub struct Tls {
     expired_list_said: AtomicBool,
     /// Each [`Lapse`] holds a clone, which counts them.
     lapses: Arc<()>,
+    /// The certificates that the cluster has revoked.
+    pub revoked: RevokedIds,
 }
 
 /// What files hold, or that they cannot be read.
@@ -78,7 +80,8 @@ impl Tls {
     /// # Errors
     /// As [`TlsMaterial::load`].
     pub fn load(config: &Config) -> Result<Self, StartError> {
-        let material = TlsMaterial::load(config, config.data())?;
+        let revoked = RevokedIds::default();
+        let material = TlsMaterial::load_with(config, config.data(), revoked.clone())?;
         say(&material);
         let seen = look_at(&material, config);
         let tls = Self {
@@ -89,6 +92,7 @@ impl Tls {
             hurry: Notify::new(),
             expired_list_said: AtomicBool::default(),
             lapses: Arc::default(),
+            revoked,
         };
         tls.report();
         Ok(tls)
@@ -115,14 +119,18 @@ impl Tls {
     /// within half of `limits.edge.ping_after`, as on an edge's streams.
     pub fn lapse(self: &Arc<Self>, local: Option<SocketAddr>, chain: &[CertificateDer<'static>]) -> Option<Lapse> {
         let (material, pause_max) = (self.current(), self.config.limits.edge.ping_after / 2);
-        if pause_max.is_zero() || !material.identities.mode_at(|| local).is_some_and(Mode::is_required) {
+        if !material.identities.mode_at(|| local).is_some_and(Mode::is_required) {
             return None;
         }
         let (tls, chain, counted) = (Arc::clone(self), chain.to_vec(), Arc::clone(&self.lapses));
         Some(Box::pin(async move {
             loop {
                 let watched = u32::try_from(Arc::strong_count(&counted) - 1).unwrap_or(u32::MAX);
-                tokio::time::sleep(VERIFICATION_PAUSE.saturating_mul(watched).min(pause_max)).await;
+                let revoked = tls.revoked.until_revoked(chain.first().map_or(&[][..], |own| &own[..]));
+                if pause_max.is_zero() {
+                    return revoked.await;
+                }
+                let _ = tokio::time::timeout(VERIFICATION_PAUSE.saturating_mul(watched).min(pause_max), revoked).await;
                 if !tls.current().accepts(&chain) {
                     return;
                 }
@@ -162,7 +170,7 @@ impl Tls {
             return Looked::Unchanged;
         }
         *seen = now;
-        let loaded = TlsMaterial::load(&self.config, self.config.data());
+        let loaded = TlsMaterial::load_with(&self.config, self.config.data(), self.revoked.clone());
         let broken = loaded.as_ref().err();
         let broken = broken.map(|error| format!("the changed certificate is not used, the former one is: {error}"));
         self.broken

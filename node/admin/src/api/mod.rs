@@ -13,8 +13,10 @@ mod audit;
 mod backups;
 mod bans;
 mod cluster;
+mod commands;
 mod devices;
 mod domains;
+mod erasures;
 mod federation;
 mod frame;
 mod node;
@@ -27,6 +29,7 @@ mod registration_keys;
 mod rollouts;
 mod rooms;
 mod schemas;
+mod series;
 mod session;
 mod sessions;
 mod stored_messages;
@@ -44,7 +47,10 @@ pub use self::{
 
 /// A function for each operation that commands can call, by its id.
 pub mod calls {
-    pub use super::{devices::*, owners::*, rollouts::*, schemas::*, sessions::*, stored_messages::*, things::*};
+    pub use super::{
+        commands::*, devices::*, erasures::*, owners::*, rollouts::*, schemas::*, series::*, sessions::*,
+        stored_messages::*, things::*,
+    };
 }
 
 /// All operations by subject, each with its name and sentence in the description.
@@ -61,9 +67,11 @@ pub(crate) fn operations() -> Vec<Subject> {
         Subject::new("rollouts", "Updates and other jobs for many things.", rollouts::operations()),
         Subject::new("trust", "The trust provider: its keys, identities, templates, contracts and statements.", trust::operations()),
         Subject::new("rooms", "Chat rooms and their occupants.", rooms::operations()),
-        Subject::new("devices", "Finding a device, and why it does not get its messages.", devices::operations()),
+        Subject::new("devices", "Finding a device, and why it does not get its messages.", devices::all_operations()),
+        Subject::new("commands", "Commands that wait for their devices, and the answers.", commands::operations()),
         Subject::new("accounts", "Accounts, with which devices and people log in.", accounts::operations()),
         Subject::new("account-files", "Many accounts at once, as CSV.", account_files::operations()),
+        Subject::new("erasures", "Removing an account with all that it has published.", erasures::operations()),
         Subject::new("sessions", "Sessions of all protocols, and messages to them.", sessions::operations()),
         Subject::new("pubsub", "Pubsub nodes, which MQTT clients know as topics.", pubsub::operations()),
         Subject::new("domains", "Domains, with their administrators and quotas.", domains::operations()),

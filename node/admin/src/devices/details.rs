@@ -8,7 +8,7 @@ use heronry_proto::admin as proto;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{all, time};
+use super::{DeviceCertificate, all, time};
 use crate::api::{NodeName, Time};
 
 /// The device that is meant.
@@ -47,6 +47,14 @@ struct DeviceAccount {
     created: Time,
     /// Null when it has never logged in.
     last_login: Option<Time>,
+    /// When one of its connections has last begun or ended; null likewise.
+    last_contact: Option<Time>,
+    /// `mqtt`, `xmpp` or `gateway`, of its last login.
+    last_protocol: Option<String>,
+    /// The IP address of its last login.
+    last_address: Option<String>,
+    /// That of its last login.
+    certificate: Option<DeviceCertificate>,
     /// Whether its logins are refused.
     disabled: bool,
     has_password: bool,
@@ -78,6 +86,14 @@ struct DeviceSession {
     transport: Option<String>,
     /// Whether its connection to the edge has TLS; null without a connection, and behind a gateway.
     tls: Option<bool>,
+    /// `3.1`, `3.1.1` or `5.0`; null without a connection of MQTT.
+    version: Option<String>,
+    /// The keep-alive of that connection; 0 for none.
+    keep_alive_seconds: Option<u32>,
+    /// Null without a connection.
+    counters: Option<DeviceCounters>,
+    /// That of its last connection.
+    certificate: Option<DeviceCertificate>,
     /// Whether the session outlives its connection.
     persistent: bool,
     /// For how many seconds an MQTT session does.
@@ -95,6 +111,15 @@ struct DeviceSession {
     unconfirmed: u32,
     /// Acknowledged messages that it has lost, by cause.
     lost: BTreeMap<String, u64>,
+}
+
+/// The messages of one connection, modulo 2^32.
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct DeviceCounters {
+    /// From the device.
+    received: u32,
+    /// To the device.
+    sent: u32,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -134,6 +159,10 @@ impl From<proto::Device> for Device {
             name: details.name,
             created: Time(details.created),
             last_login: time(details.last_login),
+            last_contact: time(details.last_contact),
+            last_protocol: details.last_protocol,
+            last_address: details.last_address,
+            certificate: details.certificate.map(Into::into),
             disabled: details.disabled,
             has_password: details.has_password,
             roles: details.roles,
@@ -172,6 +201,13 @@ impl From<proto::Session> for DeviceSession {
             remote_address: details.address,
             transport: details.transport,
             tls: details.tls,
+            version: details.version,
+            keep_alive_seconds: details.keep_alive,
+            counters: details
+                .received
+                .zip(details.sent)
+                .map(|(received, sent)| DeviceCounters { received, sent }),
+            certificate: details.certificate.map(Into::into),
             persistent: session.resumable,
             expiry_seconds: details.expiry,
             roles: details.roles,

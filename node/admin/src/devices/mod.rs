@@ -2,8 +2,12 @@
 //!
 //! Each function checks the caller's domain itself.
 
+mod certificates;
+mod counts;
 mod details;
 mod explanation;
+mod export;
+mod scan;
 mod search;
 mod trace;
 mod verdict;
@@ -23,7 +27,7 @@ use heronry_xmpp::{
 };
 use tonic::Status;
 
-pub use self::{details::*, explanation::*, search::*, trace::*};
+pub use self::{certificates::*, counts::*, details::*, explanation::*, export::*, search::*, trace::*};
 use super::{Role, Time, service::AdminService};
 
 /// Sessions of a fleet that are shown with their details.
@@ -125,14 +129,16 @@ impl AdminService {
         if !address.is_bare() {
             subscriptions.retain(|it| !is_mqtt && [address.as_str(), account.as_str()].contains(&&*it.address));
         }
-        Ok(proto::Device {
+        let mut device = proto::Device {
             address: address.to_string(),
             account: details,
             sessions,
             has_more_sessions,
             subscriptions,
             anonymous: is_anonymous(&account),
-        })
+        };
+        self.mark_revoked(&mut device).await;
+        Ok(device)
     }
 
     async fn facts_of(&self, account: &BareJid) -> Result<Findings, Status> {
@@ -145,10 +151,16 @@ impl AdminService {
         let Some(facts) = found.account else { return Ok(None) };
         let (stored_messages, _) = self.broker().user_messages(account.clone(), false).await?;
         let identity = found.identity.unwrap_or_default();
+        let login = found.login.unwrap_or_default();
+        let remote = login.remote.as_deref();
         Ok(Some(DeviceAccount {
             name: identity.name_of(account).to_owned(),
             created: facts.created,
             last_login: facts.last_login,
+            last_contact: facts.last_login.max(login.left_at),
+            last_protocol: login.protocol().name().map(str::to_owned),
+            last_address: remote.and_then(|it| Some(it.address()?.to_string())),
+            certificate: remote.and_then(|it| it.certificate.as_ref()).map(client_certificate),
             disabled: facts.is_disabled,
             has_password: facts.has_password,
             roles: identity.roles,

@@ -1,44 +1,36 @@
-//! Search for devices: slices of one shard after another, for as long as a page may take.
-//!
-//! The slots are a ring. A search begins at the slot of the account that has exactly its text for a name, so that a
-//! whole name is found at once.
+//! Search for devices in pages: as a scan finds them, or the first ones in an order.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use futures::future::try_join_all;
 use heronry_broker::{
-    devices::{self, Found, Search},
-    identity,
+    devices::{
+        self, Protocol, Search,
+        conditions::{Field, Value},
+    },
     mqtt::link::client_id,
-    shard::Inspect,
     tables::SHARD_SLOTS,
 };
-use heronry_node_control::ShardOfMap;
 use heronry_node_runtime::incidents::split;
-use heronry_proto::administer::IncidentQuery;
-use heronry_xmpp::{
-    hex,
-    jid::{self, Jid},
-};
+use heronry_xmpp::{hex, jid::Jid};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::time;
-use crate::{Role, Time, api::non_empty, service::AdminService};
+use super::{scan::Scan, time};
+use crate::{Time, api::non_empty, service::AdminService};
 
-/// After this time a page begins no further slice.
+/// After this time a page without an order begins no further slice.
 const PAGE_TIME: Duration = Duration::from_millis(200);
 
 const LIMIT_DEFAULT: u32 = 50;
-const LIMIT_MAX: u32 = 1000;
 
-/// Bytes of the longest address.
-const TEXT_BYTES_MAX: usize = 3071;
+/// Devices in a page.
+pub const LIMIT_MAX: u32 = 1000;
 
-/// Clients without a session that a search finds by their incidents.
-const REMEMBERED_MAX: usize = 10;
+/// Bytes of the devices that are held to be sorted, about. Full: the last ones are left for another scan.
+const SORTED_BYTES_MAX: usize = 32 << 20;
 
 /// Pages in which a client identifier is looked for.
 const PAGES_FOR_CLIENT: usize = 50;
@@ -55,6 +47,14 @@ pub struct DeviceSearch {
     pub domain: Option<String>,
     /// Only devices with a connection, or only those without.
     pub online: Option<bool>,
+    /// Conditions that all hold, such as `offline_for>1d`, `reported.battery<20` or `tag.FIRMWARE<1.10.0`.
+    #[serde(default, rename = "where")]
+    pub conditions: Vec<String>,
+    /// The field by which they are sorted, such as `name`; descending with `-` before it. Missing values are last.
+    pub sort: Option<String>,
+    /// Fields whose values are wanted, such as `tag.FIRMWARE`; 32 at most.
+    #[serde(default)]
+    pub field: Vec<String>,
     /// The `next` of the page before, whose other parameters were the same.
     pub cursor: Option<String>,
     /// The most items in the page; 50 without it.
@@ -63,7 +63,7 @@ pub struct DeviceSearch {
     pub limit: Option<u32>,
 }
 
-/// A page of a search, in no particular order. It is no snapshot.
+/// A page of a search. It is no snapshot.
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct FoundDevices {
     /// The devices of this page.
@@ -72,6 +72,8 @@ pub struct FoundDevices {
     pub next: Option<String>,
     /// How much has been searched, from 0 to 1.
     pub progress: f64,
+    /// The devices of all pages; null unless they are sorted.
+    pub total: Option<u64>,
 }
 
 /// A session, an account that has none, or a client of which only incidents are known.
@@ -91,44 +93,75 @@ pub struct FoundDevice {
     pub since: Option<Time>,
     /// Whether it is an account without sessions that is disabled.
     pub disabled: bool,
+    /// The IP address of its last login.
+    pub address: Option<String>,
+    /// The value of each `field`; null if it is missing. A duration is its seconds, and roles have blanks between them.
+    #[serde(default)]
+    pub values: BTreeMap<String, Json>,
+}
+
+/// The first devices in an order, behind some place in it.
+#[derive(Default)]
+pub(super) struct Sorted {
+    /// By their places.
+    pub(super) devices: BTreeMap<Vec<u8>, devices::FoundDevice>,
+    /// The place of the last one, if others follow.
+    pub(super) next: Option<Vec<u8>>,
+    total: u64,
+}
+
+impl DeviceSearch {
+    /// The field by which it is sorted, and whether descending.
+    pub(super) fn order(&self) -> Option<(&str, bool)> {
+        let sort = self.sort.as_deref().filter(|sort| !sort.is_empty())?;
+        Some(sort.strip_prefix('-').map_or((sort, false), |field| (field, true)))
+    }
 }
 
 impl AdminService {
     /// One page of a search.
     pub(crate) async fn search_devices(&self, request: DeviceSearch) -> Result<FoundDevices, Status> {
-        let deadline = Instant::now() + PAGE_TIME;
-        let mut search = self.checked_search(&request)?;
-        let limit = search.limit as usize;
-        let first = self.first_slot(&search);
-        let mut devices = Vec::new();
-        if search.from.is_empty() {
-            search.from = first.to_be_bytes().to_vec();
-            devices = self.remembered_clients(&search).await?;
-        }
-        loop {
-            search.limit = u32::try_from(limit - devices.len()).unwrap_or(LIMIT_MAX);
-            let found = self.next_slice(&mut search, first).await?;
-            devices.extend(found.devices.into_iter().map(described));
-            search.from = found.next;
-            if search.from == SHARD_SLOTS.to_be_bytes() {
-                search.from = vec![0, 0];
+        let (mut scan, deadline) = (Scan::new(self, &request)?, Instant::now() + PAGE_TIME);
+        let limit = request.limit.map_or(LIMIT_DEFAULT, |limit| limit.min(LIMIT_MAX)) as usize;
+        let foreign =
+            || Status::invalid_argument("the cursor is not one of this list: use the `next` of the page before");
+        let mut cursor = hex::decode(request.cursor.as_deref().unwrap_or_default()).ok_or_else(foreign)?;
+        if let Some((_, is_descending)) = request.order() {
+            // Durations keep their places from page to page, since all count from the time of the first.
+            if cursor.is_empty() {
+                cursor.extend(scan.search.now.to_be_bytes());
             }
-            let is_over = search.from == first.to_be_bytes();
+            let (now, after) = cursor.split_first_chunk().ok_or_else(foreign)?;
+            scan.search.now = u64::from_be_bytes(*now);
+            let sorted = Sorted::of(scan, is_descending, after, limit).await?;
+            return Ok(FoundDevices {
+                items: sorted
+                    .devices
+                    .into_values()
+                    .map(|it| described(it, &request.field))
+                    .collect(),
+                next: sorted.next.map(|last| hex::encode(&[&now[..], &last].concat())),
+                progress: 1.0,
+                total: Some(sorted.total),
+            });
+        }
+        if !cursor.is_empty() && Search::slot_of(&cursor).is_none_or(|slot| slot >= SHARD_SLOTS) {
+            return Err(foreign());
+        }
+        scan.search.from = cursor;
+        let mut items = Vec::new();
+        loop {
+            let found = scan.read(limit - items.len()).await?;
+            items.extend(found.into_iter().map(|it| described(it, &request.field)));
             // A position within a table names a row, which may be of another domain unless it was found.
-            let is_late = Instant::now() >= deadline && search.from.len() <= NAMELESS_BYTES;
-            if is_over || is_late || devices.len() >= limit {
-                let slots = (Search::slot_of(&search.from).unwrap_or(first) + SHARD_SLOTS - first) % SHARD_SLOTS;
-                let (next, progress) = match is_over {
-                    true => (None, 1.0),
-                    false => (
-                        Some(hex::encode(&search.from)),
-                        f64::from(slots) / f64::from(SHARD_SLOTS),
-                    ),
-                };
+            let is_late = Instant::now() >= deadline && scan.search.from.len() <= NAMELESS_BYTES;
+            if scan.is_over || is_late || items.len() >= limit {
+                let next = (!scan.is_over).then(|| hex::encode(&scan.search.from));
                 return Ok(FoundDevices {
-                    items: devices,
+                    items,
                     next,
-                    progress,
+                    progress: scan.progress(),
+                    total: None,
                 });
             }
         }
@@ -161,117 +194,84 @@ impl AdminService {
             found => Ok(found.first().and_then(|address| Jid::parse(address).ok())),
         }
     }
+}
 
-    fn checked_search(&self, request: &DeviceSearch) -> Result<Search, Status> {
-        let [text, domain, cursor] =
-            [&request.search, &request.domain, &request.cursor].map(|it| it.as_deref().unwrap_or_default());
-        let domain = match domain.to_lowercase() {
-            named if named.is_empty() => self.caller().domain.clone(),
-            named => Some(named),
+impl Sorted {
+    /// Reads a whole scan, and keeps `limit` devices at most.
+    pub(super) async fn of(mut scan: Scan, is_descending: bool, after: &[u8], limit: usize) -> Result<Self, Status> {
+        let size = |place: &[u8], device: &devices::FoundDevice| {
+            place.len() + size_of_val(device) + prost::Message::encoded_len(device)
         };
-        self.caller().require(Role::Reader, domain.as_deref())?;
-        if text.len() > TEXT_BYTES_MAX {
-            return Err(Status::invalid_argument("no name is that long"));
+        let (mut sorted, mut bytes, mut first_left_out) = (Self::default(), 0, None);
+        let field: Option<Field> = scan.search.fields.last().and_then(|name| name.parse().ok());
+        while !scan.is_over {
+            for device in scan.read(LIMIT_MAX as usize).await? {
+                sorted.total += 1;
+                let place = place(&device, field.as_ref(), is_descending);
+                if &place[..] > after && first_left_out.as_ref().is_none_or(|end| place < *end) {
+                    bytes += size(&place, &device);
+                    sorted.devices.insert(place, device);
+                }
+                while (sorted.devices.len() > limit || bytes > SORTED_BYTES_MAX)
+                    && let Some((last, device)) = sorted.devices.pop_last()
+                {
+                    bytes -= size(&last, &device);
+                    first_left_out = Some(last);
+                }
+            }
         }
-        let is_position = |from: &Vec<u8>| from.is_empty() || Search::slot_of(from).is_some_and(|it| it < SHARD_SLOTS);
-        let from = hex::decode(cursor).filter(is_position).ok_or_else(|| {
-            Status::invalid_argument("the cursor is not one of this list: use the `next` of the page before")
-        })?;
-        let domain = domain.map(|domain| self.served_domain(&domain)).transpose()?;
-        Ok(Search {
-            part: text.trim().to_owned(),
-            domain: domain.unwrap_or_default(),
-            is_online: request.online,
-            from,
-            until: 0,
-            limit: request.limit.map_or(LIMIT_DEFAULT, |limit| limit.min(LIMIT_MAX)),
-        })
-    }
-
-    fn first_slot(&self, search: &Search) -> u16 {
-        let domain = self.served_domain(&search.domain).unwrap_or_default();
-        let account = identity::account_of(self.split_resource(&search.part).0, &domain);
-        account.map_or(0, |account| jid::slot(account.as_str()))
-    }
-
-    /// Has a shard read on, at most up to a slot of another shard or to the `first` of the search.
-    async fn next_slice(&self, search: &mut Search, first: u16) -> Result<Found, Status> {
-        let slot = Search::slot_of(&search.from).unwrap_or(first);
-        let from = &*search;
-        let slice = |_: Vec<ShardOfMap>| async move {
-            let map = self.shard_map()?;
-            let shard = map.shard_of(slot);
-            let end = map.slots_of(shard).end;
-            let until = if (slot + 1..end).contains(&first) { first } else { end };
-            let question = Inspect::Devices(Search {
-                until: until.into(),
-                ..from.clone()
-            });
-            Ok((
-                shard,
-                until,
-                self.inspect(ShardOfMap::new(shard, &map), question).await?.found,
-            ))
-        };
-        let (shard, until, found) = self.on_all_shards(slice).await?;
-        search.until = until.into();
-        // Whatever another node says, a search comes to its end.
-        let goes_on = |found: &Found| found.next > search.from && found.next[..] <= until.to_be_bytes()[..];
-        let found = found.filter(goes_on);
-        found.ok_or_else(|| Status::internal(format!("shard {} has not searched", shard.0)))
-    }
-
-    /// Clients that no row names, because their logins fail or their sessions have ended with their connections.
-    async fn remembered_clients(&self, search: &Search) -> Result<Vec<FoundDevice>, Status> {
-        if search.part.is_empty() || search.is_online == Some(true) {
-            return Ok(Vec::new());
-        }
-        let query = IncidentQuery {
-            part: search.part.clone(),
-            domain: search.domain.clone(),
-            ..IncidentQuery::default()
-        };
-        let mut incidents = self.broker().incidents(query).await?.incidents;
-        incidents.retain(|incident| incident.protocol != "gateway");
-        incidents.sort_by(|one, other| (&one.device, other.last).cmp(&(&other.device, one.last)));
-        incidents.dedup_by(|later, earlier| later.device == earlier.device);
-        // A whole identifier is shorter than those that only contain it.
-        incidents.sort_by_key(|incident| split(&incident.device).1.len());
-        incidents.truncate(REMEMBERED_MAX.min(search.limit as usize / 2));
-        let sessions = try_join_all(incidents.iter().map(|incident| self.sessions_at(&incident.device))).await?;
-        let without_session = incidents
-            .into_iter()
-            .zip(sessions)
-            .filter(|(_, sessions)| sessions.is_empty());
-        let clients = without_session.map(|(incident, _)| FoundDevice {
-            client: non_empty(client_id(split(&incident.device).1).into_owned()),
-            account: split(&incident.device).0.to_owned(),
-            device: incident.device,
-            protocol: non_empty(incident.protocol),
-            online: false,
-            since: time(incident.last),
-            disabled: false,
-        });
-        Ok(clients.collect())
+        sorted.next = first_left_out.and_then(|_| sorted.devices.keys().next_back().cloned());
+        Ok(sorted)
     }
 }
 
-fn described(found: devices::FoundDevice) -> FoundDevice {
-    let resource = split(&found.address).1;
-    let (protocol, client) = match resource {
-        _ if found.is_mqtt => ("mqtt", client_id(resource)),
-        "" => ("", resource.into()),
-        _ if resource.starts_with("gateway-") => ("gateway", resource.into()),
-        _ => ("xmpp", resource.into()),
+/// Bytes that are in the order of the devices' last values, and differ for any two devices.
+fn place(device: &devices::FoundDevice, field: Option<&Field>, is_descending: bool) -> Vec<u8> {
+    let value = device.values.last().and_then(|cell| cell.value.as_ref());
+    let mut place = match field.zip(value).map(|(field, value)| field.sort_key(value)) {
+        Some(key) if is_descending => key.into_iter().map(|byte| !byte).collect(),
+        Some(key) => key,
+        None => vec![u8::MAX],
     };
+    place.extend_from_slice(device.address.as_bytes());
+    place.extend([0, u8::from(device.is_mqtt)]);
+    place
+}
+
+pub(super) fn described(found: devices::FoundDevice, fields: &[String]) -> FoundDevice {
+    let (account, resource) = split(&found.address);
+    let protocol = match found.protocol() {
+        // An older program does not name it.
+        Protocol::Unknown if found.is_mqtt => Protocol::Mqtt,
+        Protocol::Unknown if !resource.is_empty() => Protocol::of_resource(resource),
+        named => named,
+    };
+    let client = if protocol == Protocol::Mqtt {
+        client_id(resource)
+    } else {
+        resource.into()
+    };
+    let values = found.values.into_iter().map(|cell| as_json(cell.value));
     FoundDevice {
         client: non_empty(client.into_owned()),
-        protocol: non_empty(protocol.to_owned()),
-        account: split(&found.address).0.to_owned(),
+        protocol: protocol.name().map(str::to_owned),
+        account: account.to_owned(),
         device: found.address,
         online: found.is_online,
         since: time(found.since),
         disabled: found.is_disabled,
+        address: found.remote.and_then(|remote| Some(remote.address()?.to_string())),
+        values: fields.iter().cloned().zip(values).collect(),
+    }
+}
+
+pub(super) fn as_json(value: Option<Value>) -> Json {
+    match value {
+        None => Json::Null,
+        Some(Value::Text(text)) => text.into(),
+        Some(Value::Number(number)) if number.fract() == 0.0 && number.abs() < 1e18 => (number as i64).into(),
+        Some(Value::Number(number)) => number.into(),
+        Some(Value::Time(time)) => json!(Time(time)),
     }
 }
 

@@ -12,6 +12,7 @@ impl From<DeviceSearchRequest> for DeviceSearch {
             online: request.online,
             cursor: Some(request.cursor),
             limit: Some(request.limit).filter(|limit| *limit > 0),
+            ..Self::default()
         }
     }
 }

@@ -69,6 +69,8 @@ pub enum ToConnection {
     End(StreamError),
     /// Its address may have been banned.
     Banned,
+    /// Its certificate may have been revoked.
+    Revoked,
     /// An operator asks where it comes from.
     Describe(oneshot::Sender<Connection>),
     /// The edge is being drained.

@@ -6,6 +6,7 @@
 mod admission;
 mod attaching;
 mod bans;
+pub mod certificates;
 mod component;
 mod connection;
 mod connections;

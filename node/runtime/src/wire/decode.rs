@@ -154,6 +154,7 @@ fn to_shard(message: proto::ToShard) -> Read<ToShard> {
             carbons: bind.carbons,
             own: bind.own,
             grant: bind.grant.as_deref().map(mqtt::decode).transpose()?,
+            remote: bind.remote.as_deref().map(mqtt::decode).transpose()?,
         },
         Some(to_shard::Message::Resume(resume)) => ToShard::Resume {
             conn,
@@ -162,6 +163,7 @@ fn to_shard(message: proto::ToShard) -> Read<ToShard> {
             previd: resume.previd.into(),
             h: resume.h,
             grant: resume.grant.as_deref().map(mqtt::decode).transpose()?,
+            remote: resume.remote.as_deref().map(mqtt::decode).transpose()?,
         },
         Some(to_shard::Message::Enable(enable)) => ToShard::Enable {
             conn,

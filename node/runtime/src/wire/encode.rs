@@ -117,6 +117,7 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
             enable,
             carbons,
             grant,
+            remote,
         } => {
             let bind = to_shard::Bind {
                 account: name(account),
@@ -129,6 +130,7 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
                 carbons: *carbons,
                 own: *own,
                 grant: grant.as_deref().map(mqtt::encode),
+                remote: remote.as_deref().map(mqtt::encode),
             };
             (conn.0, to_shard::Message::Bind(bind))
         }
@@ -139,6 +141,7 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
             previd,
             h,
             grant,
+            remote,
         } => {
             let resume = to_shard::Resume {
                 account: name(account),
@@ -146,6 +149,7 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
                 previd: previd.to_string(),
                 h: *h,
                 grant: grant.as_deref().map(mqtt::encode),
+                remote: remote.as_deref().map(mqtt::encode),
             };
             (conn.0, to_shard::Message::Resume(resume))
         }

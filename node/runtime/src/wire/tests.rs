@@ -297,6 +297,7 @@ fn to_shard() -> BoxedStrategy<ToShard> {
                     carbons,
                     own,
                     grant: own.then(Box::default),
+                    remote: carbons.then(Box::default),
                 }
             }),
         (conn(), bare(), any::<u64>(), text(), any::<u32>()).prop_map(|(conn, account, version, previd, h)| {
@@ -308,6 +309,7 @@ fn to_shard() -> BoxedStrategy<ToShard> {
                 previd,
                 h,
                 grant: (h % 2 == 0).then(Box::default),
+                remote: (h % 3 == 0).then(Box::default),
             }
         }),
         (conn(), session(), any::<u64>(), any::<bool>(), any::<Option<u32>>()).prop_map(

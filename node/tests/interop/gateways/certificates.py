@@ -10,7 +10,7 @@ from pathlib import Path
 
 from amqp import SASL, frame
 from bench import PASSWORD, PATIENCE, Bench, Node, run, until
-from operators import STREAM, field, logged
+from operators import STREAM, field, logged, parsed
 
 EC, RSA = "ec -pkeyopt ec_paramgen_curve:P-256", "rsa:2048"
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
@@ -222,6 +222,31 @@ def check_a_common_name_makes_an_account_with_a_role_over_every_protocol(bench: 
     ours.revoke(certificate)
     node.process.send_signal(signal.SIGHUP)
     until(lambda: not any("aa" in name for name in clients(node)))
+    assert "aa" in node.command("device", "list", "--offline", "--where", "role=pumps", "--where", "attribute.site=north")
+
+
+def check_a_command_revokes_one_certificate_in_every_protocol(bench: Bench) -> None:
+    ours = Authority(bench, "ours")
+    own = [f"gateway.http.listen_tls={bench.host}:{HTTPS}", modes(bench, {HTTPS: "optional", REQUIRED: "required"})]
+    node, _ = broker(bench, ours, "tls.client_v1=true", "limits.edge.ping_after=0s", *own)
+    stolen, renewed = ours.issue("/CN=juliet"), ours.issue("/CN=juliet", v1=False)
+    thief, disguised, juliet = Device(bench, stolen), Device(bench, stolen), Device(bench, renewed)
+    assert [thief.mqtt(OPTIONAL), disguised.mqtt(REQUIRED, "romeo", PASSWORD), juliet.mqtt(OPTIONAL), thief.put("a")] == [0, 0, 0, 200]
+
+    def count(condition: str) -> int:
+        return int(node.command("device", "list", "--online", "--count", "--where", condition))
+
+    assert [count("certificate.serial=01"), count("certificate.expires_in<31d"), count("certificate.expires_in<29d")] == [3, 4, 0]
+    assert "several clients" in node.attempt("certificate", "revoke", "juliet").stderr
+    assert "32 hexadecimal digits" in node.attempt("certificate", "revoke", "--id", "ab" * 32).stderr
+    assert "serial 01" in node.command("certificate", "revoke", "--file", str(stolen))
+    assert thief.socket.recv(1) == disguised.socket.recv(1) == b"" and thief.mqtt(OPTIONAL) is None
+    until(lambda: count("certificate.serial=01") == 0)
+    assert juliet.ask(b"\xc0\0") == b"\xd0\0"
+    revoked = parsed(node, "certificate", "list")
+    assert parsed(node, "device", "show", "romeo")["account"]["certificate"] == revoked
+    node.command("certificate", "restore", revoked["id"])
+    assert Device(bench, stolen).mqtt(OPTIONAL) == 0
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 //! The certificate of a connection's client: what it says at that listener, and the login that it stands for.
 
 use heronry_broker::{
+    devices::{self, Remote},
     edge::{Verdict, Verified},
     identity::LoginGrant,
     link::admission::Admission,
@@ -17,7 +18,7 @@ use heronry_xmpp::{
 use rustls_pki_types::CertificateDer;
 
 use super::{Negotiation, Task};
-use crate::edge::{Edge, mailbox::ToConnection, socket::Socket};
+use crate::edge::{Edge, certificates, mailbox::ToConnection, socket::Socket};
 
 /// A certificate that TLS has verified.
 pub(super) struct Certificate {
@@ -89,6 +90,34 @@ impl Negotiation {
 }
 
 impl Task {
+    /// The client's certificates, its own first: those that a gateway has relayed, or those of the socket.
+    pub(super) fn client_chain(&self) -> &[CertificateDer<'static>] {
+        let negotiated = self.negotiation.as_ref().and_then(|it| it.certificate.as_deref());
+        let known = negotiated.or_else(|| self.established.as_ref()?.relayed.as_deref());
+        known
+            .filter(|it| !it.relayed.is_empty())
+            .map_or_else(|| self.socket.client_chain(), |it| &it.relayed[..])
+    }
+
+    pub(super) fn client_certificate(&self) -> Option<devices::Certificate> {
+        certificates::of_der(self.client_chain().first()?)
+    }
+
+    /// Whether a command has revoked the client's certificate.
+    pub(super) fn is_revoked(&self) -> bool {
+        self.client_chain()
+            .first()
+            .is_some_and(|own| self.edge.tls.revoked.contains(own))
+    }
+
+    /// The other end, for the shard that is asked for a session.
+    #[cold]
+    pub(super) fn remote(&self) -> Option<Box<Remote>> {
+        let admitted = self.negotiation.as_ref().map(|it| it.stranger.address());
+        let address = admitted.or_else(|| self.client_address())?;
+        Some(Box::new(Remote::new(address, self.client_certificate())))
+    }
+
     /// Answers a login by certificate. Unless it is relayed, the exchange has chosen the account among its names.
     pub(super) fn verify_certificate(&mut self, presented: &Presented) {
         let Some(negotiation) = &mut self.negotiation else {
@@ -125,6 +154,7 @@ fn verdict(certified: &Certified, account: &BareJid) -> Verdict {
             creates: certified.creates_account,
             enters_admins: certified.enters_admins,
             enters_passwords: true,
+            given: None,
         },
         grant: LoginGrant {
             identity,

@@ -105,13 +105,23 @@ impl Task {
                     self.step(scratch, |connection, io| connection.fail(error, io));
                 }
             }
+            ToConnection::Revoked if self.is_revoked() => self.end_for_certificate(scratch),
+            ToConnection::Revoked => {}
             ToConnection::Describe(answer) => {
                 if let Some(address) = self.client_address() {
+                    let (version, keep_alive) = self.connection.mqtt_terms().unzip();
                     // The operator may have gone.
                     let _ = answer.send(heronry_proto::administer::Connection {
                         address: address.to_canonical().to_string(),
                         protocol: self.begins.protocol().to_owned(),
                         transport: self.socket.transport().to_owned(),
+                        version: version.map(str::to_owned),
+                        keep_alive: keep_alive.map(u32::from),
+                        received: Some(self.received),
+                        sent: Some(self.sent),
+                        certificate: self
+                            .client_certificate()
+                            .map(|it| prost::Message::encode_to_vec(&it).into()),
                         tls: match self.begins {
                             Begins::Gateway => None,
                             Begins::Http { tls, .. } => Some(tls),
@@ -153,12 +163,14 @@ impl Task {
             return;
         }
         established.certificate_due = next;
-        let chain = established
-            .relayed
-            .as_ref()
-            .map_or_else(|| self.socket.client_chain(), |it| &it.relayed[..]);
-        if !self.socket.is_gone() && !self.edge.tls.current().accepts(chain) {
-            // RFC 6120 §13.7.2.3
+        if !self.edge.tls.current().accepts(self.client_chain()) {
+            self.end_for_certificate(scratch);
+        }
+    }
+
+    /// RFC 6120 §13.7.2.3.
+    fn end_for_certificate(&mut self, scratch: &mut Scratch) {
+        if !self.socket.is_gone() {
             let error = StreamError::reset().with_text("your certificate has expired or is revoked");
             self.step(scratch, |connection, io| connection.shut_down(error, io));
         }
@@ -193,6 +205,10 @@ impl Task {
     pub(super) fn is_established(&mut self, elapsed: Duration) {
         if !self.connection.is_bound() {
             return;
+        }
+        // A revocation during its handshake has found no certificate.
+        if self.negotiation.is_some() && self.is_revoked() {
+            self.mailbox.send(ToConnection::Revoked);
         }
         if let Some(mut negotiation) = self.negotiation.take() {
             metrics::established(elapsed.saturating_sub(negotiation.since));

@@ -84,6 +84,8 @@ impl Task {
     /// Adds the counts of a turn, in which the socket has taken `bytes_sent`, to the figures of the domain.
     pub(super) fn settle_counts(&mut self, bytes_sent: u64, scratch: &mut Scratch) {
         let counts = std::mem::take(&mut scratch.counts);
+        self.received = self.received.wrapping_add(counts.messages_received as u32);
+        self.sent = self.sent.wrapping_add(counts.messages_sent as u32);
         let Some(tenant) = &self.tenant else { return };
         let (totals, answers) = (&tenant.totals, i64::from(self.connection.take_mqtt_answers()));
         totals.add(Figure::PacketsReceived, counts.packets_received);

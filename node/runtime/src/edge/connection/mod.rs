@@ -33,7 +33,11 @@ use heronry_xmpp::{
     xml::Framer,
 };
 
-use self::{certificate::Certificate, logins::Logins, reading::READS};
+use self::{
+    certificate::Certificate,
+    logins::Logins,
+    reading::{READS, Unread},
+};
 use super::{
     Edge,
     admission::{ConnectionPermit, UnauthenticatedPermit},
@@ -69,11 +73,14 @@ pub(super) struct Task {
     /// The shard it has to do with, as it knows it.
     leadership: Cell<Option<SlotLeadership>>,
     /// Read from the socket, and not yet wanted.
-    unread: Box<[u8]>,
+    unread: Unread,
     /// Not yet taken by the socket.
     unsent: Vec<u8>,
     /// Bytes the socket has taken.
     taken: u64,
+    /// Messages from the device and to it, modulo 2^32.
+    received: u32,
+    sent: u32,
     /// While it negotiates.
     negotiation: Option<Box<Negotiation>>,
     /// Since it has a session.
@@ -244,9 +251,11 @@ impl Task {
             socket,
             framer: Framer::new(),
             leadership: Cell::new(None),
-            unread: Box::default(),
+            unread: Unread::default(),
             unsent: Vec::new(),
             taken: 0,
+            received: 0,
+            sent: 0,
             negotiation: Some(negotiation),
             established: None,
             tenant: None,
@@ -313,7 +322,7 @@ impl Task {
             }
             self.upgrades = false;
             // RFC 6120 §5.4.3.3: what came in the clear is forgotten.
-            self.unread = Box::default();
+            self.unread = Unread::default();
             self.framer.restart();
             let tls = self.edge.tls.current();
             self.socket.begin_tls(&tls, self.connection.wanted_domain());
@@ -387,7 +396,10 @@ impl Task {
         let (mut refused, mut failed) = (false, false);
         for output in out.drain(..) {
             match output {
-                Output::Shard { to, term, message } => {
+                Output::Shard { to, term, mut message } => {
+                    if let Some(remote) = message.remote_mut() {
+                        *remote = self.remote();
+                    }
                     if let ToShard::Submit {
                         session,
                         frame,

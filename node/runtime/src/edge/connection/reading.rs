@@ -15,6 +15,24 @@ use crate::edge::{metrics, socket::Socket, traffic};
 /// Reads in one turn, or one that fills the buffer; then other connections have theirs.
 pub(super) const READS: usize = 4;
 
+/// Bytes that are read and not yet wanted. It is one word, since most connections never have any.
+#[derive(Default)]
+pub(super) struct Unread(Option<Box<Box<[u8]>>>);
+
+impl From<&[u8]> for Unread {
+    fn from(bytes: &[u8]) -> Self {
+        Self((!bytes.is_empty()).then(|| Box::new(Box::<[u8]>::from(bytes))))
+    }
+}
+
+impl std::ops::Deref for Unread {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        self.0.as_ref().map_or(&[], |bytes| &bytes[..])
+    }
+}
+
 impl Task {
     /// Goes on with a TLS handshake.
     pub(super) fn handshake(&mut self, context: &mut Context<'_>, scratch: &mut Scratch) {
@@ -109,7 +127,7 @@ impl Task {
                 }
                 Poll::Ready(Ok(length)) => {
                     self.edge.stanzas.bytes_read(length);
-                    self.unread = [&self.unread[..], &scratch.read[..length]].concat().into();
+                    self.unread = [&self.unread[..], &scratch.read[..length]].concat()[..].into();
                 }
                 Poll::Pending => return,
             }

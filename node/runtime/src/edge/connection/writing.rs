@@ -130,7 +130,7 @@ impl Task {
         }
         self.socket = Socket::Gone;
         self.negotiation = None;
-        self.unread = Box::default();
+        self.unread = super::Unread::default();
         scratch.bytes.clear();
         self.step(scratch, Connection::closed);
         scratch.bytes.clear();

@@ -327,6 +327,7 @@ impl Task {
                     protocol: "server".to_owned(),
                     transport: if self.socket.is_tls() { "tls" } else { "tcp" }.to_owned(),
                     tls: Some(self.socket.is_tls()),
+                    ..Default::default()
                 });
             }
             _ => {}

@@ -148,7 +148,19 @@ fn the_api_pages_through_devices_and_traces_one() {
         found,
         ["fleet", "juliet", "romeo"].map(|name| format!("\"{name}@localhost\""))
     );
+    let page = body("/devices?where=last_contact%3Dnever&sort=-name&field=name&limit=1");
+    assert!(
+        page["total"] == 3 && page["items"][0]["values"]["name"] == "romeo",
+        "{page}"
+    );
+    let file = get(&place, "/devices/export?sort=name&field=state");
+    assert_eq!(
+        file.last().unwrap().unwrap(),
+        "romeo@localhost,romeo@localhost,,,false,,false,,offline"
+    );
     for (path, status) in [
+        ("/devices?sort=name&cursor=ff", 422),
+        ("/devices/export?where=stat%3Donline", 422),
         ("/devices?cursor=ffff", 422),
         ("/devices/details?device=nobody", 404),
         ("/devices/why-not?device=", 422),

@@ -1,0 +1,94 @@
+//! Ids of the certificates of clients, and those that a command has revoked.
+
+use std::collections::BTreeSet;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use rustls::CertificateError;
+use sha2::{Digest as _, Sha256};
+use tokio::sync::watch;
+use x509_parser::asn1_rs::{Any, FromDer as _};
+
+/// The beginning of the SHA-256 of a certificate's signed part (RFC 5280 §4.1.1.1). A usual fingerprint would not do:
+/// it covers the signature, of which anybody can make a second valid one if it is ECDSA.
+pub type CertificateId = [u8; 16];
+
+/// The revoked ids of a process. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct RevokedIds {
+    ids: watch::Sender<BTreeSet<CertificateId>>,
+    /// There are some, and they are not known yet.
+    are_awaited: Arc<AtomicBool>,
+}
+
+/// The id of a certificate; `None` if that is not DER.
+pub fn certificate_id(der: &[u8]) -> Option<CertificateId> {
+    let (_, whole) = Any::from_der(der).ok()?;
+    let (rest, _) = Any::from_der(whole.data).ok()?;
+    Sha256::digest(&whole.data[..whole.data.len() - rest.len()])
+        .first_chunk()
+        .copied()
+}
+
+impl RevokedIds {
+    /// Replaces them, and returns whether one is new.
+    pub fn replace(&self, ids: BTreeSet<CertificateId>) -> bool {
+        let is_any_new = self.ids.send_if_modified(|known| {
+            let former = std::mem::replace(known, ids);
+            !known.is_subset(&former)
+        });
+        self.are_awaited.store(false, Ordering::Release);
+        is_any_new
+    }
+
+    /// No certificate is taken until they are [replaced](Self::replace).
+    pub fn await_list(&self) {
+        self.are_awaited.store(true, Ordering::Release);
+    }
+
+    /// Refuses a certificate that is revoked, or may be.
+    pub(super) fn check(&self, der: &[u8]) -> Result<(), CertificateError> {
+        match self.are_awaited.load(Ordering::Acquire) {
+            true => Err(CertificateError::UnknownRevocationStatus),
+            false if self.contains(der) => Err(CertificateError::Revoked),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether this certificate is revoked.
+    pub fn contains(&self, der: &[u8]) -> bool {
+        let ids = self.ids.borrow();
+        !ids.is_empty() && certificate_id(der).is_some_and(|id| ids.contains(&id))
+    }
+
+    /// Waits until this certificate is revoked. Cancel safe.
+    pub(super) async fn until_revoked(&self, der: &[u8]) {
+        let mut changes = self.ids.subscribe();
+        while !self.contains(der) && changes.changed().await.is_ok() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_signature_does_not_undo_a_revocation() {
+        let [mut stolen, other] = [(); 2].map(|()| {
+            rcgen::generate_simple_self_signed(["pump".to_owned()])
+                .unwrap()
+                .cert
+                .der()
+                .to_vec()
+        });
+        let (revoked, ids) = (RevokedIds::default(), BTreeSet::from_iter(certificate_id(&stolen)));
+        revoked.await_list();
+        assert!(revoked.check(&other).is_err());
+        assert!(revoked.replace(ids.clone()) && !revoked.replace(ids));
+        *stolen.last_mut().unwrap() ^= 1;
+        assert!(revoked.contains(&stolen) && revoked.check(&other).is_ok());
+        assert!(!revoked.replace(BTreeSet::new()) && !revoked.contains(&stolen));
+    }
+}
