@@ -233,6 +233,12 @@ pub trait Store: Send + Sync + 'static {
     /// it gives any. Nothing happens while the store is not full.
     fn open_reserve(&self) {}
 
+    /// Rewrites the store's files, so that none has a row that was deleted or replaced before, or a purged record. Returns at
+    /// once. It fails without harm while the disk is full or a [view](Self::view) is open.
+    fn scrub(&self, done: Done) {
+        done(Ok(()));
+    }
+
     /// The first damage that a read or a write has met. It is known before that call returns, and stays: nothing that
     /// was concluded from rows since may be trusted. Cheap.
     fn damage(&self) -> Option<&str> {

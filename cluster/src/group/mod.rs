@@ -148,6 +148,8 @@ struct State {
     at: AtomicU64,
     /// The index of the last applied entry.
     applied: AtomicU64,
+    /// The log is to be purged up to here, however short it is.
+    purge: AtomicU64,
     /// No more proposals: the group is being shut down.
     closing: AtomicBool,
     /// Who votes, as the newest entry of the log that says so has it.
@@ -387,6 +389,16 @@ impl Group {
     /// The index of the last applied entry.
     pub fn applied(&self) -> u64 {
         self.0.state.applied.load(Ordering::Acquire)
+    }
+
+    /// Has the log purged up to an applied entry, soon, unless a snapshot is being sent. A replica that lacks that entry
+    /// gets one.
+    pub fn purge_log(&self, upto: u64) {
+        if self.0.state.holds_log() {
+            return;
+        }
+        self.0.state.purge.fetch_max(upto.min(self.applied()), Ordering::AcqRel);
+        self.0.state.changed.notify_one();
     }
 
     /// Waits for proposals that are under way, then stops the group.

@@ -53,6 +53,7 @@ impl Role {
         let (mut purged, mut asked) = (0, 0);
         loop {
             let Progress { term, purge } = *progress.borrow_and_update();
+            let purge = purge.max(self.state.purge.load(Ordering::Acquire));
             self.publish(&server.borrow_watched(), term);
             self.state.is_calm.store(false, Ordering::Release);
             if purge > purged && snapshot.get().is_some_and(|snapshot| snapshot.index >= purge) {

@@ -10,6 +10,7 @@ mod pressure;
 mod reclaimer;
 mod reserve;
 mod rows;
+mod scrub;
 mod snapshot;
 mod staging;
 mod sync_mark;
@@ -520,6 +521,10 @@ impl Store for RocksStore {
             shared.reserve.open(unflushed);
             shared.reclaimer.ask(Job::MakeRoom);
         }
+    }
+
+    fn scrub(&self, done: Done) {
+        self.shared.reclaimer.ask(Job::Scrub(Box::default(), done));
     }
 
     fn health(&self) -> Health {

@@ -30,7 +30,7 @@ const LEVEL0_FILES_STOPPED: i32 = 36;
 const MEMTABLES: i32 = 4;
 pub(super) const MEMTABLES_PRESSED: u64 = 3;
 /// Write-ahead logs kept to be written again: a sync of a file that does not grow need not wait for its metadata.
-const RECYCLED_LOGS: usize = 4;
+pub(super) const RECYCLED_LOGS: usize = 4;
 /// What of a memtable's size a filter of its keys may take: 10 bits a key need less than this when rows have some 100
 /// bytes.
 const MEMTABLE_BLOOM_RATIO: f64 = 0.015;

@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        mpsc::{self, RecvTimeoutError},
+        mpsc::{self, RecvTimeoutError, TrySendError},
     },
     thread,
     time::{Duration, Instant},
@@ -16,7 +16,7 @@ use std::{
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
 use super::{BACKGROUND_ERRORS, LOG, META, RAFT, ROWS, Shared, UNFLUSHED, lock::io_error};
-use crate::StoreError;
+use crate::{Done, StoreError};
 
 /// How long deletions are collected before their room is measured.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -41,6 +41,7 @@ pub(super) enum Job {
     Deleted(Range),
     /// The disk's reserve is opened.
     MakeRoom,
+    Scrub(Box<super::scrub::Scrub>, Done),
 }
 
 /// The way to the thread.
@@ -78,8 +79,13 @@ impl Reclaimer {
     }
 
     pub(super) fn ask(&self, job: Job) {
-        if let Some((sender, _)) = &self.state().running {
-            let _ = sender.try_send(job);
+        let refused = match &self.state().running {
+            Some((sender, _)) => sender.try_send(job).err(),
+            None => Some(TrySendError::Disconnected(job)),
+        };
+        if let Some(TrySendError::Full(Job::Scrub(_, done)) | TrySendError::Disconnected(Job::Scrub(_, done))) = refused
+        {
+            done(Err(StoreError::Io("the store is busy or closed".to_owned())));
         }
     }
 
@@ -120,6 +126,17 @@ fn run(shared: &Shared, queue: &mpsc::Receiver<Job>) {
             Ok(Job::MakeRoom) => {
                 free_write_ahead_log(shared);
                 shared.reserve.open(shared.unflushed());
+            }
+            Ok(Job::Scrub(mut scrub, done)) => {
+                let result = match shared.reclaimer.set_compacting(true) {
+                    true => scrub.step(shared),
+                    false => Err(StoreError::Closed),
+                };
+                shared.reclaimer.set_compacting(false);
+                match result {
+                    Ok(false) => shared.reclaimer.ask(Job::Scrub(scrub, done)),
+                    ended => done(ended.map(drop)),
+                }
             }
             Ok(Job::Deleted(range)) => {
                 deleted.add(range);
