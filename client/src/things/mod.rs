@@ -21,6 +21,7 @@ mod worker;
 pub use heronry_xmpp::xep::iot::{
     Field, NodeRef, Selection, TagValue, Tags, Value,
     provisioning::{Action, Question, Rule, Scope},
+    rights::{AnyRule, Rights, Standing},
     search::{Found, FoundThing, Search},
     sensor_data::Readout,
 };

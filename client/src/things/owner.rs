@@ -9,6 +9,7 @@ use heronry_xmpp::{
         self, Generation, Interface, NodeRef, Tags,
         provisioning::{Question, Rule},
         registry::{self, Notice},
+        rights::{AnyRule, Rights},
         search::{CURSOR, Found, FoundThing, Page, Search},
     },
     xml::Element,
@@ -188,6 +189,23 @@ impl Owner {
             rules.children().map(Rule::parse).collect()
         })
         .await
+    }
+
+    /// As [`set_rule`](Self::set_rule), also for a role that the domain lets owners name.
+    pub async fn set_any_rule(&self, rule: &AnyRule) -> Result<(), RequestError> {
+        self.change(rule.to_element(Generation::Xep)).await
+    }
+
+    /// As [`rules`](Self::rules), with those for roles and with the rights that the domain's policy gives.
+    pub async fn rights(&self, thing: &BareJid, node: &NodeRef) -> Result<Rights, RequestError> {
+        self.query(about("getRules", thing, node).with_attr("all", "true"), Rights::parse)
+            .await
+    }
+
+    /// Deletes the rule that has the same thing, node, action and callers. `item-not-found`: there is none.
+    pub async fn delete_rule(&self, like: &AnyRule) -> Result<(), RequestError> {
+        let request = about("deleteRule", &like.rule.thing, &like.rule.node);
+        self.change(request.with_child(like.to_element(Generation::Xep))).await
     }
 
     /// Deletes all rules and questions of a thing.

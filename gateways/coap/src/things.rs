@@ -79,6 +79,7 @@ async fn answer(session: &Session, request: &Request, path: &[&str]) -> Result<O
         (Get, ["things", jid, "rules"]) => Some(thing(jid)?.rules().await?),
         (Post, ["things", jid, "rules"]) => thing(jid)?.set_rule(body).await.map(|()| None)?,
         (Delete, ["things", jid, "rules"]) => thing(jid)?.delete_rules().await.map(|()| None)?,
+        (Delete, ["things", jid, "rules", action, who]) => thing(jid)?.delete_rule(action, who).await.map(|()| None)?,
         (_, ["questions"]) => return Err(Failure::method("GET")),
         (_, ["things"]) => return Err(Failure::method("GET or POST")),
         (_, ["things", _]) => return Err(Failure::method("GET, PUT or DELETE")),

@@ -2,6 +2,7 @@
 //!
 //! `openapi.json` describes the API, `docs/gateways/http.md` is its manual.
 
+mod commands;
 mod config;
 mod cors;
 mod devices;
@@ -90,11 +91,14 @@ fn router(api: Api) -> Router {
         .route("/v1/queues/{stream}/{consumer}/{verb}", post(records::settle))
         .route("/v1/inbox/{receipt}", delete(inbox::accept))
         .route("/v1/messages/{*jid}", post(devices::send))
+        .route("/v1/commands", get(commands::list).post(commands::send))
+        .route("/v1/commands/{jid}/{id}", get(commands::show).delete(commands::cancel))
         .route("/v1/things", get(things::list).post(things::register))
         .route("/v1/things/{jid}", thing.post(things::post))
         .route("/v1/things/{jid}/commands/{name}", post(things::execute))
         .route("/v1/things/{jid}/state", get(things::state).patch(things::update_state))
         .route("/v1/things/{jid}/rules", rules)
+        .route("/v1/things/{jid}/rules/{action}/{who}", delete(things::delete_rule))
         .route("/v1/questions", get(things::questions))
         .route("/v1/webhooks", get(webhooks::list))
         .route(

@@ -107,6 +107,15 @@ pub(crate) async fn delete_rules(Caller(session): Caller, Path(jid): Path<String
     Ok(StatusCode::NO_CONTENT)
 }
 
+pub(crate) async fn delete_rule(
+    Caller(session): Caller,
+    Path((jid, action, who)): Path<(String, String, String)>,
+    uri: Uri,
+) -> Answer<StatusCode> {
+    thing(&session, &jid, &uri)?.delete_rule(&action, &who).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 /// The thing of a request whose only parameter is `node`.
 fn thing<'a>(session: &'a Session, jid: &str, uri: &Uri) -> Answer<Thing<'a>> {
     let query = Query::of(uri, &["node"])?;

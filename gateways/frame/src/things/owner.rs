@@ -121,16 +121,27 @@ impl<'a> Thing<'a> {
         Ok(owner.disown_node(&self.jid.to_bare(), &self.node).await?)
     }
 
-    /// Its owner's rules.
+    /// Its owner's rules, and the rights that the domain's policy gives.
     pub async fn rules(&self) -> Result<Json, Error> {
-        let listed = self.session.things().rules(&self.jid.to_bare(), &self.node).await?;
-        Ok(json!({"rules": listed.iter().map(rules::of_rule).collect::<Vec<_>>()}))
+        let rights = self.session.things().rights(&self.jid.to_bare(), &self.node).await?;
+        let mut json = json!({"rules": rights.rules.iter().map(rules::of_rule).collect::<Vec<_>>()});
+        if !rights.standing.is_empty() {
+            json["standing"] = rights.standing.iter().map(rules::of_standing).collect();
+        }
+        Ok(json)
     }
 
     /// Sets a rule, in place of the one for the same action and callers.
     pub async fn set_rule(&self, body: &[u8]) -> Result<(), Error> {
         let rule = rules::rule(self.session, self.jid.to_bare(), self.node.clone(), body)?;
-        Ok(self.session.things().set_rule(&rule).await?)
+        Ok(self.session.things().set_any_rule(&rule).await?)
+    }
+
+    /// Deletes the rule for this action and these callers.
+    pub async fn delete_rule(&self, action: &str, who: &str) -> Result<(), Error> {
+        let like = json!({"action": action, "who": who, "allow": false}).to_string();
+        let like = rules::rule(self.session, self.jid.to_bare(), self.node.clone(), like.as_bytes())?;
+        Ok(self.session.things().delete_rule(&like).await?)
     }
 
     /// Deletes all its rules and questions.

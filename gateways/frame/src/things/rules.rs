@@ -2,7 +2,7 @@
 
 use heronry_client::{
     jid::BareJid,
-    things::{Action, NodeRef, Question, Rule, Scope, Selection},
+    things::{Action, AnyRule, NodeRef, Question, Rule, Scope, Selection, Standing},
 };
 use heronry_xmpp::xep::iot::{FieldTypes, TokenKind};
 use serde::Deserialize;
@@ -37,7 +37,7 @@ struct Members {
     types: Option<Vec<String>>,
 }
 
-pub(super) fn rule(session: &Session, thing: BareJid, node: NodeRef, body: &[u8]) -> Result<Rule, Error> {
+pub(super) fn rule(session: &Session, thing: BareJid, node: NodeRef, body: &[u8]) -> Result<AnyRule, Error> {
     let members: Members = parse(body)?;
     let action = Action::ALL
         .into_iter()
@@ -60,19 +60,28 @@ pub(super) fn rule(session: &Session, thing: BareJid, node: NodeRef, body: &[u8]
         partial.types = partial.types.or(*types);
     }
     check(&partial.names).and_then(|()| check(&[&members.who]))?;
-    Ok(Rule {
+    let role = members.who.strip_prefix("role:").map(str::to_owned);
+    let scope = if role.is_some() {
+        Scope::All
+    } else {
+        scope(session, &members.who)?
+    };
+    let rule = Rule {
         node,
         partial: Some(partial).filter(|partial| *partial != Selection::default()),
-        ..Rule::new(thing, action, scope(session, &members.who)?, members.allow)
-    })
+        ..Rule::new(thing, action, scope, members.allow)
+    };
+    Ok(AnyRule { rule, role })
 }
 
-pub(super) fn of_rule(rule: &Rule) -> Json {
+pub(super) fn of_rule(AnyRule { rule, role }: &AnyRule) -> Json {
     let who = match &rule.scope {
         Scope::Caller(caller) => caller.to_string(),
         Scope::Token(kind, token) => format!("{}{token}", TOKENS[*kind as usize]),
         Scope::Domain(of) => format!("*@{}", of.domain()),
-        Scope::All => "*".to_owned(),
+        Scope::All => role
+            .as_ref()
+            .map_or_else(|| "*".to_owned(), |role| format!("role:{role}")),
     };
     let action = ACTIONS[rule.action as usize];
     let mut json = json!({"node": rule.node.id, "action": action, "who": who, "allow": rule.allow});
@@ -85,6 +94,23 @@ pub(super) fn of_rule(rule: &Rule) -> Json {
         json["types"] = allowed.map(|(name, _)| *name).collect();
     }
     json
+}
+
+pub(super) fn of_standing(standing: &Standing) -> Json {
+    let who = |who: &String| {
+        if who.contains(['@', ':']) {
+            who.clone()
+        } else {
+            format!("*@{who}")
+        }
+    };
+    json!({
+        "action": ACTIONS[standing.action as usize],
+        "who": who(&standing.who),
+        "except_who": standing.except_who.iter().map(who).collect::<Vec<_>>(),
+        "allow": standing.allow,
+        "despite_owner": standing.despite_owner,
+    })
 }
 
 pub(super) fn of_question(question: &Question) -> Json {

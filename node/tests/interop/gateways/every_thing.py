@@ -274,6 +274,18 @@ def check_a_things_life_with_each_request_at_another_process(bench: Bench) -> No
     juliet(204, "DELETE", f"{ROMEO}/rules")
     assert events(here) == [] and call.result()
 
+    (policy := bench.directory / "policy.toml").write_text('rule = [{who = "role:care", allow = "read", things = "*"}]')
+    node.command("policy", "apply", str(policy))
+    node.command("user", "set", "nurse", "--role", "care")
+    rule = {"action": "read", "who": "role:care", "allow": False}
+    juliet(204, "POST", f"{ROMEO}/rules", rule)
+    standing = rule | {"allow": True, "except_who": [], "despite_owner": False}
+    assert juliet(200, "GET", f"{ROMEO}/rules").json() == {"rules": [rule | {"node": ""}], "standing": [standing]}
+    nurse(403, "GET", ROMEO)
+    for api, status in [(nurse, 404), (juliet, 204), (juliet, 404)]:
+        api(status, "DELETE", f"{ROMEO}/rules/read/role:care")
+    nurse(200, "GET", ROMEO)
+
     nurse(404, "DELETE", ROMEO)
     juliet(204, "DELETE", ROMEO)
     assert stream.next() == {"type": "thing", "event": "disowned"} and events(here) == [{"event": "disowned"}]

@@ -12,6 +12,7 @@ mod field;
 pub mod json;
 pub mod provisioning;
 pub mod registry;
+pub mod rights;
 pub mod search;
 mod selection;
 pub mod sensor_data;
