@@ -6,8 +6,10 @@
 //! - `changes` and `checks`: what the first shard makes of a change of a catalog; `catalog`: how all shards take it;
 //! - `retention` deletes records by age and by size, and `sizes` tells it what the other shards have;
 //! - `reading` and `figures` answer operators and sinks, and `leases` gives each sink to one runner;
+//! - `index` finds the records of one publisher;
 //! - `lookup` tells readers the attributes of accounts and Sparkplug's births, and `births` is how they ask for those;
 //! - `consumers`: positions and dead letters, beside the parts; `members`: those that take records, beside their sessions;
+//! - `erasing` leaves blanks in place of the records of an erased account;
 //! - `xmpp` is the service `streams.DOMAIN`.
 
 mod births;
@@ -15,7 +17,9 @@ mod catalog;
 mod changes;
 mod checks;
 mod consumers;
+mod erasing;
 mod figures;
+mod index;
 mod leases;
 mod lookup;
 pub mod members;
@@ -33,8 +37,11 @@ pub use leases::has_sinks;
 pub use reading::WAIT_MAX;
 pub use service::StreamsService;
 
+use std::collections::BTreeMap;
+
 use heronry_broker_engine::engine::Effect;
 use heronry_broker_engine::engine::ServiceTask;
+use heronry_broker_engine::engine::streams::PartId;
 
 /// A leader's state of streams, beside that of the engine.
 #[derive(Debug, Default)]
@@ -42,6 +49,7 @@ pub struct Streams {
     retention: retention::Retention,
     sizes: sizes::Reports,
     readers: reading::Readers,
+    index: BTreeMap<PartId, index::Progress>,
     leases: leases::Leases,
     consumers: consumers::Consumers,
     /// The members of consumers whose sessions are in this shard.
@@ -54,6 +62,10 @@ pub struct Streams {
 pub enum Task {
     /// A scan has read a page.
     Read(Box<reading::Reading>),
+    /// A scan has made the next rows of a part's index.
+    Index(Box<index::Round>),
+    /// These are committed, or that scan has failed.
+    Indexed(PartId, Option<index::Progress>),
     /// A scan has read the next records of a consumer in a part, or has failed.
     Backlog(consumers::CursorId, Option<Box<consumers::BacklogPage>>),
     /// The row of a consumer in a part is committed, with this position.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::consumers::Consumers;
 use super::{Streams, Task, xmpp};
+use heronry_broker_engine::browse::Browse;
 use heronry_broker_engine::config::Subdomain;
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::streams::PartId;
@@ -121,6 +122,8 @@ impl Service for StreamsService<'_> {
     fn perform(&mut self, task: Task, io: &mut Io<'_>) {
         match task {
             Task::Read(reading) => self.page_is_read(reading, io),
+            Task::Index(round) => self.round_is_read(*round, io),
+            Task::Indexed(part, progress) => self.round_has_ended(part, progress, io),
             Task::Backlog(cursor, page) => self.backlog_is_read(cursor, page, io),
             Task::Saved(cursor, position) => self.position_is_saved(cursor, position, io),
             Task::Changed(stream) => self.members_follow(&stream.0, &stream.1, io),
@@ -147,6 +150,10 @@ impl Service for StreamsService<'_> {
         None
     }
 
+    fn browse(&mut self, ticket: u64, request: &Browse, io: &mut Io<'_>) -> bool {
+        matches!(request, Browse::Erase(request) if self.erase(ticket, request, io))
+    }
+
     fn specs() -> impl Iterator<Item = &'static Spec> {
         std::iter::once(&queueing::SPEC)
     }
@@ -169,6 +176,7 @@ impl Service for StreamsService<'_> {
     }
 
     fn domain_removed(&mut self, domain: &str, _: u16, budget: &mut usize, io: &mut Io<'_>) -> Result<bool, RowsError> {
+        self.forget_erasures(domain, io)?;
         Ok(self.remove_streams_of(domain, budget, io))
     }
 
@@ -178,8 +186,10 @@ impl Service for StreamsService<'_> {
         rows: &mut Vec<&(Key, Value)>,
         io: &mut Io<'_>,
     ) -> Result<(), NotRestored> {
+        super::erasing::restore(transaction, rows);
         // Positions are read again from the restored rows.
         self.streams.consumers = Consumers::default();
+        self.streams.index.clear();
         self.restore_streams(transaction, rows, io).ok_or(NotRestored::Damaged)
     }
 }

@@ -103,6 +103,7 @@ impl PubsubService<'_> {
             }
             Browse::Clear(topic) => self.change_topic(ticket, topic, Change::Clear, io),
             Browse::Delete(topic) => self.change_topic(ticket, topic, Change::Delete, io),
+            Browse::Erase(request) => return self.erase(ticket, request, io),
             _ => return false,
         }
         if !was_watched && self.pubsub.topics.watches.is_active() {

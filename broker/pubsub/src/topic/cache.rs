@@ -112,6 +112,15 @@ impl Cache {
         Some(unstored)
     }
 
+    /// Forgets the last messages that pass the test.
+    pub(super) fn drop_unstored(&mut self, test: impl Fn(&Publish) -> bool) {
+        let dropped = self
+            .entries
+            .values_mut()
+            .filter_map(|entry| entry.unstored.take_if(|(it, _)| test(it)));
+        self.bytes -= dropped.map(|(publish, _)| publish.encoded_len()).sum::<usize>();
+    }
+
     /// Evicts the topics before this one in the order of names. Unlike LRU, that keeps some hits when a large fleet
     /// publishes round-robin.
     fn make_room(&mut self, topic: &str, bytes_max: usize) {

@@ -9,7 +9,7 @@
 //! `states` has the retained values that say whether devices are connected, and `bridging` takes what sinks bring in.
 //! `credit` bounds QoS 0, and `rows` has the stored forms.
 //! `usage` removes the topics that nobody needs, and `things` has those of things and their shadows.
-//! `screening` keeps all other publishes off those.
+//! `screening` keeps all other publishes off those, and `erasing` removes the values of an erased account.
 //! `browsing` answers operators, with `level` for the tree of topics and `watch` for live views and rates.
 
 pub(crate) mod access;
@@ -17,6 +17,7 @@ mod bridging;
 mod browsing;
 mod cache;
 pub mod credit;
+mod erasing;
 mod explaining;
 mod formats;
 mod group;

@@ -30,7 +30,7 @@ const UNANSWERED_MAX: usize = 1024;
 pub(super) struct Parked {
     from: ShardId,
     call: u64,
-    publish: Publish,
+    pub(super) publish: Publish,
     since: Duration,
 }
 

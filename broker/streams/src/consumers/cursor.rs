@@ -242,6 +242,7 @@ impl Cursor {
                 let stored = part.record(rows, at)?;
                 self.ledger.remove(at);
                 match stored {
+                    Some(stored) if stored.record.is_erased() => self.is_dirty = true,
                     Some(Stored { record, .. }) => {
                         budget.spend(&record);
                         self.give(holder, record, entry, now);

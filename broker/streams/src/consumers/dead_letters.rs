@@ -5,6 +5,7 @@ use super::super::StreamsService;
 use super::CursorId;
 use heronry_broker_engine::engine::streams::Part;
 use heronry_broker_engine::engine::{Engine, Event, Io, OPERATOR_RESOURCE, Output, Transaction};
+use heronry_broker_engine::erasure::PROPERTY_ORIGINAL_PUBLISHER;
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::peer::{EffectBody, Publish};
 use heronry_broker_engine::link::streams::{
@@ -141,11 +142,17 @@ fn message_of(consumer: &Consumer, record: &Record, properties: &Properties, rea
         [id, user(PROPERTY_REASON, reason)].into_iter().collect()
     } else {
         message.payload = record.message.payload.clone();
-        let names = [PROPERTY_ORIGINAL_ID, PROPERTY_ORIGINAL_TOPIC, PROPERTY_REASON];
+        let names = [
+            PROPERTY_ORIGINAL_ID,
+            PROPERTY_ORIGINAL_TOPIC,
+            PROPERTY_ORIGINAL_PUBLISHER,
+            PROPERTY_REASON,
+        ];
         let is_own = |it: &Property| matches!(it, Property::User(name, _) if names.contains(&name.as_str()));
         let own = [
             id,
             user(PROPERTY_ORIGINAL_TOPIC, &record.message.topic),
+            user(PROPERTY_ORIGINAL_PUBLISHER, &record.publisher),
             user(PROPERTY_REASON, reason),
         ];
         properties.iter().filter(|it| !is_own(it)).chain(own).collect()

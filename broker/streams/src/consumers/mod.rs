@@ -58,6 +58,15 @@ pub(crate) struct Consumers {
     grace_ends: Option<Duration>,
 }
 
+impl Consumers {
+    /// Forgets the records that cursors have read ahead, as some may be erased.
+    pub(super) fn drop_backlogs(&mut self) {
+        for cursor in self.cursors.values_mut() {
+            cursor.backlog.records.clear();
+        }
+    }
+}
+
 impl StreamsService<'_> {
     pub(super) fn begin_consumers(&mut self, io: &Io<'_>) {
         // No connection outlives the process of a lone node.

@@ -11,6 +11,7 @@ use sha2::{Digest as _, Sha256};
 use super::rows::{part_in, part_key, time_in};
 use super::{Entry, PartId};
 use crate::engine::{Config, Engine, Io, Transaction};
+use crate::erasure::Erasure;
 use crate::levels;
 use crate::link::ShardId;
 use crate::link::streams::{DataMessage, LastBirth, Stream};
@@ -59,6 +60,9 @@ struct Noted {
     /// Empty once it is sealed.
     #[prost(bytes = "bytes", tag = "5")]
     payload: Value,
+    /// For erasures. Empty in the rows of programs before feature level 23.
+    #[prost(string, tag = "6")]
+    topic: String,
 }
 
 #[derive(Clone, prost::Message)]
@@ -109,6 +113,7 @@ impl Engine {
             publisher: entry.publisher.to_owned(),
             home: Some(home).filter(|home| self.config.shard_of(home) == self.id),
             payload: entry.message.payload.clone(),
+            topic: entry.message.topic.clone(),
             ..Noted::default()
         };
         for stream in self
@@ -223,6 +228,27 @@ impl BirthRows {
     pub fn payload(self, rows: &dyn Rows, at: u64) -> Result<Value, RowsError> {
         let row = rows.row(&self.key(Row::Payload, &[], Some(at)))?.unwrap_or_default();
         Ok(row.slice(SUBJECT_BYTES.min(row.len())..))
+    }
+
+    /// The prefix of the rows that name the publishers of births.
+    pub fn publishers(self) -> Key {
+        self.key(Row::Noted, &[], None)
+    }
+
+    /// The writes that leave the birth in such a row without publisher and payload, if the erasure takes it.
+    pub fn erased(self, (key, row): (&Key, &Value), erasure: &Erasure) -> Option<[Write; 2]> {
+        let mut noted = Noted::decode(row.clone())
+            .ok()
+            .filter(|it| erasure.takes(&it.publisher, &it.topic, Default::default))?;
+        let subject = key.strip_prefix(&self.publishers()[..])?.get(..SUBJECT_BYTES)?;
+        (noted.publisher, noted.topic, noted.home) = (String::new(), String::new(), None);
+        Some([
+            Write::Put(key.clone(), noted.encode_to_vec().into()),
+            Write::Put(
+                self.key(Row::Payload, &[], time_in(key)),
+                Value::copy_from_slice(subject),
+            ),
+        ])
     }
 
     fn add(

@@ -67,6 +67,22 @@ impl Stored {
     }
 }
 
+/// The publisher in a record's row, where it is the first field.
+pub(super) fn publisher_in(row: &[u8]) -> Option<&[u8]> {
+    let mut rest = row.get(HEADER_BYTES..)?.strip_prefix(b"\x1a")?;
+    let bytes = prost::decode_length_delimiter(&mut rest).ok()?;
+    rest.get(..bytes)
+}
+
+/// The row of a record after its [erasure](Record::is_erased). It keeps the running counts.
+pub fn erased(row: &[u8]) -> Option<Value> {
+    let blank = Record {
+        dead_letter: Some(Box::default()),
+        ..Record::default()
+    };
+    Some([row.get(..HEADER_BYTES)?, &blank.encode_to_vec()].concat().into())
+}
+
 /// The key of a row that belongs to a part. The rows of a table with [`OnRestore::WithPart`] have such keys: they are
 /// deleted with their stream, and restored to the shard that has their part then.
 pub fn part_key(table: Table, shard: ShardId, id: PartId, rest: &[u8]) -> Key {
@@ -84,7 +100,7 @@ pub fn part_in(key: &[u8]) -> Option<PartId> {
 }
 
 /// The time in the key of a record, or of its entry in the index of dead letters.
-pub(crate) fn time_in(key: &[u8]) -> Option<u64> {
+pub fn time_in(key: &[u8]) -> Option<u64> {
     key.last_chunk().copied().map(u64::from_be_bytes)
 }
 

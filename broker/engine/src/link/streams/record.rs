@@ -44,6 +44,11 @@ pub struct Record {
 }
 
 impl Record {
+    /// Whether it is the blank that an erasure has left. Readers pass over it as over a dead letter.
+    pub fn is_erased(&self) -> bool {
+        self.dead_letter.as_ref().is_some_and(|why| why.original_at == 0)
+    }
+
     /// Its id.
     pub fn id(&self) -> RecordId {
         RecordId {
