@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{Config, Io, Output};
-use heronry_broker_engine::identity::LoginGrant;
+use heronry_broker_engine::identity::{Identity, LoginGrant};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::admission::{Admission, Admitted, Refusal};
 use heronry_xmpp::jid::BareJid;
@@ -155,7 +155,13 @@ impl Outside {
                 enters_admins: true,
                 ..Admission::default()
             }),
-            (None, Some(verified)) => Step::Ask(verified.admission.clone()),
+            (None, Some(verified)) => Step::Ask(Admission {
+                given: Some(Box::new(Identity {
+                    roles: verified.grant.identity.roles.clone(),
+                    ..Identity::default()
+                })),
+                ..verified.admission.clone()
+            }),
             (None, None) => Step::Done(Err(Condition::TemporaryAuthFailure)),
         }
     }

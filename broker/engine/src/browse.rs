@@ -48,6 +48,9 @@ pub enum Browse {
     /// [`Browsed::rollouts`], or a page of [`Browsed::rollout_devices`]. Not below feature level 16.
     #[prost(message, tag = "105")]
     Rollouts(rollouts::Request),
+    /// One of [`Browsed::commands`], or a page of them. Not below feature level 23.
+    #[prost(message, tag = "400")]
+    Commands(crate::commands::Request),
     /// A page of [`Browsed::rooms`].
     #[prost(message, tag = "11")]
     Rooms(Search),
@@ -64,6 +67,16 @@ pub enum Browse {
     /// [`Browsed::refusal`] says why. Not below feature level 14.
     #[prost(message, tag = "310")]
     Bridged(Bridged),
+    /// A slice of the work by which all shards learn who has some roles: [`Browsed::next`]. As the next two, not below
+    /// feature level 23.
+    #[prost(message, tag = "120")]
+    ShareRoles(crate::policy::RoleSharing),
+    /// Registers the first of some things, at least one: [`Browsed::registered`].
+    #[prost(message, tag = "121")]
+    Register(Registrations),
+    /// A step of an erasure.
+    #[prost(message, tag = "122")]
+    Erase(crate::erasure::Erasing),
 }
 
 /// The messages of one [`Bridged`] that a shard looks at.
@@ -86,7 +99,7 @@ pub struct Browsing {
     /// `None` if the request is of a newer version.
     #[prost(
         oneof = "Browse",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 109, 105, 11, 12, 13, 14, 310"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 120, 121, 122, 109, 105, 400, 11, 12, 13, 14, 310"
     )]
     pub what: Option<Browse>,
 }
@@ -214,6 +227,51 @@ pub struct Errand {
     pub repeat: bool,
 }
 
+/// Things of an import, for the shard of their accounts. No account is among them twice.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Registrations {
+    /// In the order of the answer.
+    #[prost(message, repeated, tag = "1")]
+    pub things: Vec<Registration>,
+    /// The number of the generation in which they count as registered and claimed.
+    #[prost(uint32, tag = "2")]
+    pub generation: u32,
+    /// Nothing is written, and only the accounts that do not exist are refused.
+    #[prost(bool, tag = "3")]
+    pub is_check: bool,
+}
+
+/// A thing of an import.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Registration {
+    /// Its account.
+    #[prost(string, tag = "1")]
+    pub address: String,
+    /// With its `KEY`, if it has one.
+    #[prost(message, repeated, tag = "2")]
+    pub tags: Vec<Tag>,
+    /// The profile by which it is bridged.
+    #[prost(string, optional, tag = "3")]
+    pub profile: Option<String>,
+    /// Its name in the topics of that.
+    #[prost(string, optional, tag = "4")]
+    pub name: Option<String>,
+    /// The bare JID that gets it.
+    #[prost(string, optional, tag = "5")]
+    pub owner: Option<String>,
+}
+
+/// The result of a [`Registration`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Registered {
+    /// It had an owner, and has kept its tags.
+    #[prost(bool, tag = "1")]
+    pub is_kept: bool,
+    /// Why nothing has changed.
+    #[prost(string, optional, tag = "2")]
+    pub refusal: Option<String>,
+}
+
 /// The end of a room.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Destruction {
@@ -249,6 +307,9 @@ pub struct Browsed {
     /// Things of a rollout.
     #[prost(message, repeated, tag = "106")]
     pub rollout_devices: Vec<rollouts::Device>,
+    /// Commands for devices.
+    #[prost(message, repeated, tag = "400")]
+    pub commands: Vec<crate::commands::Command>,
     /// Rooms, whether they are public or not.
     #[prost(message, repeated, tag = "5")]
     pub rooms: Vec<Room>,
@@ -270,6 +331,9 @@ pub struct Browsed {
     /// For each bridged message, why it is refused for good; empty if it is published.
     #[prost(string, repeated, tag = "310")]
     pub outcomes: Vec<String>,
+    /// For the first things of an import.
+    #[prost(message, repeated, tag = "121")]
+    pub registered: Vec<Registered>,
 }
 
 /// A name in the tree of topics, as far as one shard knows it.

@@ -166,6 +166,7 @@ impl Request {
             (Some(SensorData), _, "cancel") | (Some(Events), _, "unsubscribe") => read::cancel,
             (_, pubsub::NS, "pubsub") => sox::request,
             (_, NS_HERONRY, "state") => state::request,
+            (_, NS_HERONRY, "commands") if !is_get => super::commands::accounts::request,
             (_, location::NS, "locationquery") if is_get => location::of_thing,
             (_, NS_HERONRY, "teds") if is_get => teds::read,
             (_, disco::NS_INFO, "query") if is_get => info::describe,
@@ -234,6 +235,7 @@ impl Request {
                 Ok(Route::Sweep(owned_things, rules::reset_each))
             }
             (Rules, Set, "clearCache" | "deleteRules") => owned(rules::reset),
+            (Rules, Set, "deleteRule") => owned(rules::delete),
             (Rules, Get, "getRules") => owned(rules::list),
             (Rules, Get, "getDevices") => Ok(Route::List(search::owned)),
             (Rules, Get, "getQuestions") if self.payload.attr("jid").is_some() => owned(questions::of_thing),

@@ -57,6 +57,20 @@ impl Engine {
         self.finish(transaction, io);
     }
 
+    /// As [`Self::answer_browse`], once all shards have done this one's durable effects.
+    pub fn answer_browse_when_known(
+        &mut self,
+        mut transaction: Transaction,
+        ticket: u64,
+        found: Browsed,
+        io: &mut Io<'_>,
+    ) {
+        let [answer, late] =
+            [administered(Ok(found)), Administered::Unavailable].map(|it| Effect::Administered(ticket, it));
+        self.answer_after_all_effects(&mut transaction, answer, late, io);
+        self.finish(transaction, io);
+    }
+
     /// Answers with what `slice` adds to `found`, in as many slices as it needs.
     pub fn browse_in_slices(
         &mut self,

@@ -92,6 +92,7 @@ mod results;
 mod resumptions;
 mod revocations;
 pub mod rights;
+mod roles;
 mod router;
 mod routine;
 mod rules;

@@ -11,7 +11,7 @@ use prost::Message;
 
 use super::{Administered, Effect, Engine, Io, Transaction};
 use crate::link::{Durable, ShardId};
-use crate::policy::{Kept, OwnersEffect, ThingAccess};
+use crate::policy::{HeldRoles, Kept, OwnersEffect, ThingAccess};
 use crate::rows::{EvaluationRows, for_each_row};
 use crate::tables::{Table, account_key, shard_key};
 use heronry_rows::{Key, Rows, RowsError, Value};
@@ -146,7 +146,7 @@ impl Engine {
         if !things.is_empty() {
             let effect = OwnersEffect {
                 things,
-                are_taken_over: false,
+                ..OwnersEffect::default()
             };
             self.announce_owners(&mut transaction, effect, io);
             let last = self.all_shards().map(|shard| (shard, self.last_durable(shard, io)));
@@ -188,6 +188,9 @@ impl Engine {
             }
         }
         transaction.writes.extend(rows.into_last_writes());
+        for held in &effect.holders {
+            self.copy_roles(transaction, held, io);
+        }
     }
 
     /// Ends the rights to a removed account as a thing, and all that it has or has given as an owner or a caller. The shards
@@ -202,6 +205,11 @@ impl Engine {
             };
             self.owners_arrive(transaction, &of_one(without_owner), io);
         }
+        let without_roles = HeldRoles {
+            account: account.to_string(),
+            ..HeldRoles::default()
+        };
+        self.copy_roles(transaction, &without_roles, io);
         if is_named {
             self.sharing.changes += 1;
             transaction.delete(named);
@@ -275,7 +283,7 @@ impl Engine {
 fn of_one(access: ThingAccess) -> OwnersEffect {
     OwnersEffect {
         things: vec![access],
-        are_taken_over: false,
+        ..OwnersEffect::default()
     }
 }
 

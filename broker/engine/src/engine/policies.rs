@@ -7,7 +7,7 @@ use prost::Message as _;
 use super::hooks::Nodes as _;
 use super::{Administered, Effect, Hooks, Io, Router, Transaction};
 use crate::levels;
-use crate::policy::{PolicyRequest, PolicyRow, RuleRow};
+use crate::policy::{PolicyRequest, PolicyRow, RuleRow, SharedRoles};
 use crate::rows::for_each_row;
 use crate::tables::{Table, shard_key};
 use heronry_rows::{Key, RowsError, Value};
@@ -35,6 +35,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn administer_policy(&mut self, ticket: u64, request: PolicyRequest, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         let level = match request.policy.as_ref().map_or(&[][..], |policy| &policy.rules[..]) {
+            _ if request.policy.iter().any(|policy| !policy.standing.is_empty()) => levels::STANDING,
             _ if request.policy.iter().any(|policy| policy.payloads.is_some()) => levels::PAYLOAD_FORMATS,
             _ if request.policy.as_ref().is_some_and(|policy| policy.catalogue.is_some()) => levels::LABELS,
             [] => levels::POLICIES,
@@ -64,6 +65,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn drop_policy(&mut self, transaction: &mut Transaction, domain: &str) {
         transaction.delete(self.policy_key(domain));
         self.engine.unshare_owners(transaction, domain);
+        transaction.delete(SharedRoles::key(self.engine.own_slot(), domain));
         Arc::make_mut(&mut self.engine.config).policies.remove(domain);
     }
 
@@ -95,6 +97,7 @@ impl<H: Hooks> Router<'_, H> {
                     held.text == row.text
                         && held.topics == row.topics
                         && held.rules == row.rules
+                        && held.standing == row.standing
                         && held.catalogue == row.catalogue
                         && held.payloads == row.payloads
                 });

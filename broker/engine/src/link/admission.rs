@@ -19,6 +19,9 @@ pub struct Admission {
     /// Whether the account may have a password.
     #[prost(bool, tag = "5")]
     pub enters_passwords: bool,
+    /// The roles that the login gives, which the edge adds; `None` if it only asks whether the account exists.
+    #[prost(message, optional, boxed, tag = "20")]
+    pub given: Option<Box<crate::identity::Identity>>,
 }
 
 /// The answer to an [`Admission`]. An account that was made is committed.

@@ -6,6 +6,7 @@
 //! `rules` decides about a `subject` by a `trie` of the rules' `template`s, and `overlap` about a filter. `asking` finds
 //! the rules that govern a topic or a message, and `trial` has operators' questions and the counts of a dry run.
 //! `things` has the rules that follow the `owners` of things, and `grants` the topics that contracts pass on.
+//! `standing` has the rules that give rights to things.
 //! `labels` has the catalogue of security labels, and `formats` the readers of payloads.
 //! By `interning`, all shards of a process share the index of the rules.
 
@@ -18,6 +19,7 @@ mod overlap;
 mod owners;
 mod rows;
 mod rules;
+mod standing;
 mod subject;
 mod template;
 #[cfg(test)]
@@ -47,11 +49,13 @@ pub use self::rows::{
     CatalogueRow, LabelRow, PartyKind, PartyRow, PolicyRequest, PolicyRow, RuleRow, TopicLabelsRow, TopicsRow,
 };
 pub use self::rules::{Rules, Verdict};
+pub use self::standing::{HeldRoles, RoleSharing, SharedRoles, StandingRow, StandingRule};
 pub use self::subject::{Action, Subject};
 pub use self::template::{InvalidTemplate, Part, Placeholder, literal, parts};
 pub use self::things::names_one_thing;
 pub use self::trial::{Explanation, Question, Refusal, RulesAnswer, RulesQuery, RulesRequest, Tally, Trial};
 use crate::config::Config;
+use crate::devices::conditions::Conditions;
 use crate::link::ShardId;
 use crate::topic_index::Index;
 
@@ -75,6 +79,7 @@ pub struct Policy {
     topics: Index<Entry>,
     shortest_expiry: Option<Duration>,
     rules: Option<Arc<Rules>>,
+    standing: Vec<StandingRule>,
     catalogue: Option<Arc<Catalogue>>,
     readers: Option<Arc<Readers>>,
     ignores_denied_publish: bool,
@@ -122,8 +127,13 @@ impl Policy {
             topics.set(&format!("/{}\0", entry.filter), Some(Entry { rank, settings }));
         }
         let expiries = row.topics.iter().filter_map(|entry| entry.expire_after_seconds);
+        let standing = row.standing.iter().map(|row| StandingRule {
+            conditions: Conditions::parse(&row.things).ok(),
+            row: row.clone(),
+        });
         Self {
             version: row.version,
+            standing: standing.collect(),
             topics,
             shortest_expiry: expiries.map(Duration::from_secs).filter(|after| *after != NEVER).min(),
             rules: interned.rules(domain, &row.rules),
@@ -228,6 +238,11 @@ impl Policies {
     /// The access rules that are in force in a domain.
     pub fn rules_of(&self, domain: &str) -> Option<&Rules> {
         self.of(domain)?.rules()
+    }
+
+    /// The rules with `things` of a domain.
+    pub fn standing_in(&self, domain: &str) -> &[StandingRule] {
+        self.of(domain).map_or(&[], |policy| &policy.standing)
     }
 
     /// Whether a domain's policy is [provisional](PolicyRow::is_provisional).

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 
-use super::Subject;
+use super::subject::Party;
+use super::{HeldRoles, Subject};
 use crate::config::Config;
 use crate::rows::{EvaluationRows, read_row};
 use crate::tables::{OwnSlot, Table, shard_key};
@@ -63,7 +64,7 @@ pub struct OwnerRule {
     /// Its [`Callers`].
     #[prost(enumeration = "Callers", tag = "2")]
     pub callers: i32,
-    /// The account or the domain.
+    /// The account, the role or the domain.
     #[prost(string, tag = "3")]
     pub name: String,
     /// Its [`Extent`].
@@ -74,7 +75,7 @@ pub struct OwnerRule {
     pub contract: String,
 }
 
-/// Whom an [`OwnerRule`] is for, in the order in which they decide. The numbers are on disk.
+/// Whom an [`OwnerRule`] is for. The numbers are on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum Callers {
     /// One account.
@@ -83,6 +84,8 @@ pub enum Callers {
     Domain = 1,
     /// Everybody.
     All = 2,
+    /// The accounts of the thing's domain that have a role. Not below feature level 23.
+    Role = 3,
 }
 
 /// How much an [`OwnerRule`] allows. The numbers are on disk.
@@ -107,6 +110,9 @@ pub struct OwnersEffect {
     /// They have just been claimed from a former owner, so a shard takes `since` from its own clock.
     #[prost(bool, tag = "2")]
     pub are_taken_over: bool,
+    /// Accounts whose shared roles have changed. Not below feature level 23.
+    #[prost(message, repeated, tag = "3")]
+    pub holders: Vec<HeldRoles>,
 }
 
 /// The kinds of rows in [`Table::ThingAccessCopy`]. The numbers are on disk.
@@ -120,6 +126,10 @@ pub(crate) enum Kept {
     Sharing = 2,
     /// (contract): it is in force. Its provider deletes this row itself, while the copies follow through the things.
     Contract = 3,
+    /// (account): its [`HeldRoles`].
+    Roles = 4,
+    /// (domain, role, account): it has that role.
+    Holder = 5,
 }
 
 impl Kept {
@@ -182,9 +192,16 @@ impl<'a> Owners<'a> {
     }
 
     /// Whether an account has a relation to a thing, which the policy's rule in this line asks.
-    pub(super) fn relate(&self, account: &str, relation: Relation, thing: &str, line: u32) -> bool {
+    pub(super) fn relate(&self, party: &Party<'_>, relation: Relation, thing: &str, line: u32) -> bool {
+        let account = party.account;
         let copy = self.copy(thing).filter(|copy| self.counts(&copy.access.owner, copy));
-        let rule = copy.as_ref().and_then(|copy| self.deciding(copy, account, relation));
+        let rule = copy.as_ref().and_then(|copy| {
+            let roles = self
+                .roles_at(copy, account)
+                .map(|it| it.of_session(party.identity))
+                .unwrap_or_default();
+            self.deciding(copy, (account, &roles), relation)
+        });
         let access = copy.as_ref().map(|copy| &copy.access);
         if let Some(finding) = self.finding {
             let fact = access.map_or_else(
@@ -200,16 +217,30 @@ impl<'a> Owners<'a> {
     pub fn lets_read(&self, account: &str, thing: &str) -> bool {
         let copy = self.copy(thing).filter(|copy| self.counts(&copy.access.owner, copy));
         copy.is_some_and(|copy| {
-            let rule = self.deciding(&copy, account, Relation::Reader);
+            let roles = self.roles_at(&copy, account).unwrap_or_default();
+            let rule = self.deciding(&copy, (account, &roles), Relation::Reader);
             copy.access.owner == account || rule.is_some_and(|rule| rule.extent() != Extent::Nothing)
         })
     }
 
+    /// The roles of an account, if the rules of a copy ask for any.
+    fn roles_at(&self, copy: &CopyRow, account: &str) -> Option<HeldRoles> {
+        let matter = copy.access.rules.iter().any(|rule| rule.callers() == Callers::Role)
+            && Subject::at(account, None).domain() == Subject::at(&copy.access.thing, None).domain();
+        let held = matter.then(|| read_row(self.rows, &HeldRoles::key(self.slot, account)).ok()?);
+        held.map(Option::unwrap_or_default)
+    }
+
     /// The rule or contract of a copy that holds for an account.
-    fn deciding<'c>(&self, copy: &'c CopyRow, account: &str, relation: Relation) -> Option<&'c OwnerRule> {
+    fn deciding<'c>(
+        &self,
+        copy: &'c CopyRow,
+        (account, roles): (&str, &HeldRoles),
+        relation: Relation,
+    ) -> Option<&'c OwnerRule> {
         let is_in_force =
             |id: &str| self.has_contracts && matches!(self.rows.row(&Kept::Contract.key(self.slot, id)), Ok(Some(_)));
-        let rule = copy.access.deciding(account, relation, is_in_force);
+        let rule = copy.access.deciding((account, roles), relation, is_in_force);
         rule.filter(|rule| !rule.names_account() || self.counts(account, copy))
     }
 
@@ -286,18 +317,32 @@ impl ThingAccess {
 
     /// A contract, or else the rule with the narrowest callers. One that restricts a node goes before one for the whole thing, whose topics
     /// have the values of all nodes.
-    fn deciding(&self, account: &str, relation: Relation, is_in_force: impl Fn(&str) -> bool) -> Option<&OwnerRule> {
+    fn deciding(
+        &self,
+        (account, roles): (&str, &HeldRoles),
+        relation: Relation,
+        is_in_force: impl Fn(&str) -> bool,
+    ) -> Option<&OwnerRule> {
         let applies = |rule: &&OwnerRule| {
             let is_for_caller = match rule.callers() {
                 Callers::Account => rule.name == account,
                 Callers::Domain => rule.name == Subject::at(account, None).domain(),
                 Callers::All => true,
+                Callers::Role => roles.iter().any(|role| *role == rule.name),
             };
             is_for_caller && relation != Relation::Owner && rule.is_for_control == (relation == Relation::Controller)
         };
         let applying = self.rules.iter().filter(applies);
         let applying = applying.filter(|rule| rule.contract.is_empty() || is_in_force(&rule.contract));
-        applying.min_by_key(|rule| (rule.contract.is_empty(), rule.callers, rule.allows_everything()))
+        let order = [Callers::Account, Callers::Role, Callers::Domain, Callers::All];
+        let breadth = |rule: &OwnerRule| order.iter().position(|it| *it == rule.callers());
+        let leniency = |rule: &OwnerRule| {
+            (
+                rule.allows_everything(),
+                rule.callers() == Callers::Role && rule.extent() != Extent::Nothing,
+            )
+        };
+        applying.min_by_key(|rule| (rule.contract.is_empty(), breadth(rule), leniency(rule)))
     }
 
     fn in_words(&self, account: &str, relation: Relation, rule: Option<&OwnerRule>) -> String {
@@ -318,6 +363,7 @@ impl ThingAccess {
             Callers::Account => rule.name.clone(),
             Callers::Domain => format!("the domain {}", rule.name),
             Callers::All => "everybody".to_owned(),
+            Callers::Role => format!("the role {}", rule.name),
         };
         let effect = match rule.extent() {
             Extent::Nothing => format!("forbids {whom} to {verb} {thing}"),

@@ -2,7 +2,7 @@
 
 use heronry_payload::Definitions;
 
-use super::Action;
+use super::{Action, StandingRow};
 
 /// A domain's policy as shards store it. Shards read only the entries, so none of them parses the text.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -16,7 +16,7 @@ pub struct PolicyRow {
     /// The entries of `[[topics]]`, from the most specific filter on.
     #[prost(message, repeated, tag = "3")]
     pub topics: Vec<TopicsRow>,
-    /// The entries of `[[rule]]`, in the order of the file. From feature level 12 on.
+    /// The entries of `[[rule]]` without `things`, in the order of the file. From feature level 12 on.
     #[prost(message, repeated, tag = "100")]
     pub rules: Vec<RuleRow>,
     /// `denied_publish = "ignore"`: MQTT 3.1.1 clients get an acknowledgement for a publish that rules refuse.
@@ -32,9 +32,20 @@ pub struct PolicyRow {
     /// The formats of topics, and the domain's schemas, which the file does not have. From feature level 22 on.
     #[prost(message, optional, tag = "300")]
     pub payloads: Option<Definitions>,
+    /// The entries of `[[rule]]` with `things`. As the next, from feature level 23 on.
+    #[prost(message, repeated, tag = "400")]
+    pub standing: Vec<StandingRow>,
+    /// The roles that they name, and those of `roles_for_owners`. They are [shared](super::SharedRoles) before it is applied.
+    #[prost(string, repeated, tag = "401")]
+    pub thing_roles: Vec<String>,
 }
 
 impl PolicyRow {
+    /// The entries of `[[rule]]`.
+    pub fn rule_count(&self) -> usize {
+        self.rules.len() + self.standing.len()
+    }
+
     /// A policy that has not been applied: a file's text, and its entries in any order.
     pub fn new(text: &str, mut topics: Vec<TopicsRow>) -> Self {
         topics.sort_by_cached_key(|entry| breadth(&entry.filter));

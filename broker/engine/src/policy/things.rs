@@ -104,7 +104,7 @@ impl Rules {
                 let at_end = |mark| self.entry_for(mark, &party, Some(topic));
                 let entry = self.trie.find(filters, topic, &party, &at_end)?;
                 let thing = || local_account(name, &self.domain).ok();
-                let holds = is_assumed || owners.relate(party.account, relation, thing()?.as_str(), entry.line);
+                let holds = is_assumed || owners.relate(&party, relation, thing()?.as_str(), entry.line);
                 holds.then_some(entry)
             })
         })
@@ -118,7 +118,7 @@ impl Rules {
             thing.name?;
             self.find_relation(parent, |relation, end| {
                 let entry = self.entry_for(self.trie.mark(end), sender, None)?;
-                let holds = owners.relate(account.account, relation, thing.account, entry.line);
+                let holds = owners.relate(account, relation, thing.account, entry.line);
                 holds.then_some(entry)
             })
         };

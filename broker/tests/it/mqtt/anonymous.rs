@@ -19,7 +19,7 @@ impl World {
         number
     }
 
-    fn anonymous(&mut self, id: &str, connect: Connect) -> usize {
+    pub(super) fn anonymous(&mut self, id: &str, connect: Connect) -> usize {
         let client_id = id.into();
         let client = self.stranger(Anonymous::WithoutCredentials, Connect { client_id, ..connect });
         assert_eq!(self.reason(client), Reason::SUCCESS);

@@ -433,3 +433,85 @@ fn auth_with_anything_but_a_token_of_the_account_ends_the_connection() {
         assert!(!broker.is_open(conn));
     }
 }
+
+#[test]
+fn the_role_of_a_token_gives_standing_to_its_own_session() {
+    use crate::mqtt::standing::{browsing, for_backends};
+    use heronry_broker::{browse::Browse, policy::RoleSharing};
+
+    let mut broker = broker();
+    broker.administer(browsing(Browse::ShareRoles(RoleSharing {
+        domain: "example.org".to_owned(),
+        roles: vec!["backend".to_owned()],
+        is_complete: true,
+        ..RoleSharing::default()
+    })));
+    broker.administer(Administer::Policy(PolicyRequest {
+        domain: "example.org".to_owned(),
+        policy: Some(PolicyRow {
+            standing: vec![for_backends()],
+            ..PolicyRow::default()
+        }),
+        ..PolicyRequest::default()
+    }));
+    let [pump, viewer, backend] = ["eyJ.pump.pump", "eyJ.ann.viewer", "eyJ.ann.backend"].map(|token| {
+        connect(
+            &mut broker,
+            Connect {
+                client_id: token.into(),
+                ..by_method(token)
+            },
+        )
+        .0
+    });
+    let publish = |topic, payload| Packet::Publish(crate::mqtt::message(topic, payload, 0));
+    send(
+        &mut broker,
+        pump,
+        &publish("$things/register", r#"{"tags": {"KEY": "k"}}"#),
+    );
+    let filters = vec![(
+        "$aws/things/pump/shadow/update/delta".into(),
+        SubscriptionOptions::default(),
+    )];
+    send(
+        &mut broker,
+        pump,
+        &Packet::Subscribe(Subscribe {
+            id: 1,
+            filters,
+            ..Subscribe::default()
+        }),
+    );
+    let deltas = [viewer, backend].map(|conn| {
+        send(
+            &mut broker,
+            conn,
+            &publish(
+                "$aws/things/pump/shadow/update",
+                r#"{"state": {"desired": {"On": true}}}"#,
+            ),
+        );
+        received(&mut broker, pump).len()
+    });
+    assert_eq!(deltas, [0, 1]);
+
+    connect(&mut broker, by_method("eyJ.ann.viewer"));
+    let filters = vec![(
+        "$aws/things/pump/shadow/get/accepted".into(),
+        SubscriptionOptions::default(),
+    )];
+    send(
+        &mut broker,
+        backend,
+        &Packet::Subscribe(Subscribe {
+            id: 1,
+            filters,
+            ..Subscribe::default()
+        }),
+    );
+    assert_eq!(
+        send(&mut broker, backend, &publish("$aws/things/pump/shadow/get", "")).len(),
+        1
+    );
+}

@@ -345,9 +345,10 @@ fn readers(cx: &Evaluation<'_>, node: &NodeRef) -> Result<Vec<Readers>> {
     };
     let rules = RulesRow::of(cx, &record.node)?;
     let grantees = crate::provisioning::contracts::grantees(cx, &record)?;
+    let (by_role, are_all) = provisioning::standing::named_readers(cx, rules.roles(Action::Read))?;
     let named = rules
         .callers()
-        .chain(grantees.iter().map(String::as_str))
+        .chain(grantees.iter().chain(&by_role).map(String::as_str))
         .chain([&*record.owner, cx.home.as_str()]);
     let named = named.filter_map(|account| BareJid::parse(account).ok());
     let named: BTreeSet<BareJid> = named.filter(|account| account.domain() == cx.home.domain()).collect();
@@ -366,7 +367,7 @@ fn readers(cx: &Evaluation<'_>, node: &NodeRef) -> Result<Vec<Readers>> {
     // All accounts that no rule names have the rights of any one of them.
     let accounts =
         (0..=named.len()).filter_map(|number| BareJid::new(Some(&number.to_string()), cx.home.domain()).ok());
-    for account in accounts.filter(|account| !named.contains(account)).take(1) {
+    for account in accounts.filter(|account| are_all && !named.contains(account)).take(1) {
         all.extend(state::rights(cx, Action::Read, node, &account)?.map(|rights| Readers {
             rights,
             are_listed: false,

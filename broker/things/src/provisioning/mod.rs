@@ -1,9 +1,10 @@
-//! Decision support (XEP-0324): what a caller may do with a thing, by its owner's rules and contracts. Devices ask for it, and the
-//! bridge asks itself.
+//! Decision support (XEP-0324): what a caller may do with a thing, by its owner's rules, its contracts and the
+//! caller's standing. Devices ask for it, and the bridge asks itself.
 
 pub(super) mod contracts;
 pub(super) mod questions;
 pub(super) mod rules;
+pub(super) mod standing;
 pub(super) mod tokens;
 
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ use heronry_xmpp::stanza::{ErrorType, StanzaError};
 use heronry_xmpp::xep::iot::provisioning::{Action, Query};
 use heronry_xmpp::xep::iot::{FieldTypes, NodeRef, Selection, flag};
 use rules::{RulesRow, StoredRule};
+use standing::Standing;
 
 /// Nodes of one query that owners are asked about. The others' turn comes when the caller asks again.
 const QUESTIONS_AT_ONCE: usize = 8;
@@ -76,6 +78,7 @@ pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
         // A device prepares for an outage (`docs/decisions/0051-serverless.md`). No caller waits, so the owner is not
         // asked; and no contract has the empty id, so rules alone decide and no use is counted.
         let by_rules = reduce(cx, &query, &mut Vec::new(), Some(&mut Some(Chosen::default())))?;
+        let by_rules = if may_lapse(cx, &query)? { None } else { by_rules };
         return Ok(Reply::Decision(query.decision(request.generation, by_rules.as_ref())));
     }
     let mut decision = query.decision(request.generation, decide(cx, &query)?.as_ref());
@@ -85,7 +88,24 @@ pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
             decision.set_attr("once", "true");
         }
     }
+    if may_lapse(cx, &query)? {
+        decision.set_attr("once", "true");
+    }
     Ok(Reply::Decision(decision))
+}
+
+/// Whether a decision depends on the policy or on a role. No device is told when those change, so none may keep it.
+fn may_lapse(cx: &Evaluation<'_>, query: &Query) -> Result<bool> {
+    let has_standing = standing::of(cx, query)? != Standing::None;
+    for node in nodes(query) {
+        let record = RecordRow::governing(cx, node)?.unwrap_or_default();
+        if record.owner != query.caller.as_str()
+            && (has_standing || RulesRow::of(cx, &record.node)?.roles(query.action).next().is_some())
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Challenges a token that the decision depends on; says whether there is one. The request is evaluated again
@@ -121,10 +141,11 @@ pub(super) fn allowed(cx: &Evaluation<'_>, query: &Query) -> Result<Option<Selec
 }
 
 /// Whether all of a gateway's request is allowed, which cannot be reduced. An account that is no thing has no owner to ask.
-pub(super) fn allows_whole(cx: &Evaluation<'_>, request: &DeviceRequest) -> Result<bool> {
+pub(super) fn allows_whole(cx: &mut Evaluation<'_>, request: &DeviceRequest) -> Result<bool> {
     if RecordRow::of(cx, &DEVICE)?.is_none() {
         return Ok(true);
     }
+    standing::note_session(cx, &request.requester, request.identity.as_deref())?;
     let query = Query {
         action: if request.is_command {
             Action::Control
@@ -164,10 +185,16 @@ pub(super) fn lasting_rights_at(cx: &Evaluation<'_>, query: &Query, node: &NodeR
     ))
 }
 
-/// Whether the caller may do this with all names, at the device and at each node that its rules govern.
+/// Whether the caller may do this with all names, at the device and at each node that its rules govern. A standing also
+/// yields to the owners of single nodes.
 pub(super) fn is_unrestricted(cx: &Evaluation<'_>, query: &Query) -> Result<bool> {
-    let rules = RulesRow::of(cx, &DEVICE)?;
-    for node in std::iter::once(&DEVICE).chain(rules.nodes_for(query)) {
+    let rules = RulesRow::for_caller(cx, &DEVICE, &query.caller)?;
+    let of_nodes = match standing::of(cx, query)? {
+        Standing::UnlessOwnerObjects => cx.all::<RulesRow>("", cx.limits.nodes_max + 1)?,
+        _ => Vec::new(),
+    };
+    let all = of_nodes.iter().map(|(_, rules)| rules).chain([&rules]);
+    for node in std::iter::once(&DEVICE).chain(all.flat_map(|rules| rules.nodes_for(query))) {
         if rights_at(cx, query, node)?.is_none_or(|rights| !rights.names.is_empty()) {
             return Ok(false);
         }
@@ -327,12 +354,18 @@ fn verdict(cx: &Evaluation<'_>, query: &Query, node: &NodeRef, choice: Option<&O
         return Ok(everything_if(true));
     }
     let Some(record) = RecordRow::governing(cx, node)?.filter(|record| !record.owner.is_empty()) else {
-        return Ok(Verdict::Denied);
+        return Ok(everything_if(standing::of(cx, query)? != Standing::None));
     };
     if record.owner == caller {
         return Ok(everything_if(true));
     }
-    let rule = RulesRow::of(cx, &record.node)?.deciding(query, node, &cx.proofs);
+    let rules = RulesRow::for_caller(cx, &record.node, &query.caller)?;
+    match standing::of(cx, query)? {
+        Standing::DespiteOwner => return Ok(everything_if(true)),
+        Standing::UnlessOwnerObjects if !rules.object_to(query, node) => return Ok(everything_if(true)),
+        _ => {}
+    }
+    let rule = rules.deciding(query, node, &cx.proofs);
     let is_proven = |rule: &StoredRule| rule.certificate.is_empty() || cx.proofs.proven.contains(&rule.subject);
     let by_rule = rule
         .as_ref()

@@ -107,12 +107,12 @@ pub(super) fn ask(cx: &mut Evaluation<'_>, query: &Query, node: &NodeRef, record
 pub(super) fn close(
     cx: &mut Evaluation<'_>,
     record: &NodeRef,
-    is_decided: impl Fn(&Query) -> bool,
+    is_decided: impl Fn(&Evaluation<'_>, &Query) -> bool,
 ) -> Result<BTreeSet<BareJid>> {
     let mut callers = BTreeSet::new();
     for (key, row) in cx.all::<QuestionRow>(node_key(record), QUESTIONS)? {
         let query = row.question()?.query;
-        if is_decided(&query) {
+        if is_decided(cx, &query) {
             cx.delete::<QuestionRow>(&key)?;
             callers.insert(query.caller);
         }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::questions;
 use super::tokens::{self, Proofs};
+use super::{questions, standing};
 use crate::evaluation::{Evaluation, Reply};
 use crate::index::IndexTerm;
 use crate::registry::RecordRow;
@@ -11,13 +11,14 @@ use crate::route::Request;
 use crate::row::{Row, node_key, stored_generation};
 use crate::{Result, notices};
 use heronry_broker_engine::engine::Config;
-use heronry_broker_engine::policy::{Callers, Extent, OwnerRule};
+use heronry_broker_engine::policy::{Callers, Extent, OwnerRule, SharedRoles};
 use heronry_broker_engine::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::provisioning::{Action, Query, Rule, Scope};
-use heronry_xmpp::xep::iot::{FieldTypes, Interface, NodeRef, Selection, TokenKind};
+use heronry_xmpp::xep::iot::rights::AnyRule;
+use heronry_xmpp::xep::iot::{self, FieldTypes, Interface, NodeRef, Selection, TokenKind};
 use heronry_xmpp::xml::Element;
 
 /// The rules of one record, by its node: a decision reads one row.
@@ -27,13 +28,15 @@ pub(crate) struct RulesRow {
     rules: Vec<StoredRule>,
 }
 
-/// The kinds of [`Scope`], in the order in which they decide. The numbers are on disk.
+/// The kinds of callers that a rule is for. The numbers are on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub(super) enum ScopeKind {
     Caller = 0,
     Token = 1,
     Domain = 2,
     All = 3,
+    /// Not below feature level 23.
+    Role = 4,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -46,7 +49,7 @@ pub(super) struct StoredRule {
     action: u32,
     #[prost(enumeration = "ScopeKind", tag = "3")]
     scope: i32,
-    /// The account, token or domain.
+    /// The account, token, role or domain.
     #[prost(string, tag = "4")]
     pub(super) subject: String,
     /// A [`TokenKind`].
@@ -66,12 +69,14 @@ pub(super) struct StoredRule {
 }
 
 impl StoredRule {
-    fn new(rule: &Rule) -> Self {
+    fn new(AnyRule { rule, role }: &AnyRule) -> Self {
         let (scope, subject, token_kind) = match &rule.scope {
             Scope::Caller(caller) => (ScopeKind::Caller, caller.as_str(), 0),
             Scope::Token(kind, token) => (ScopeKind::Token, token.as_str(), *kind as u32),
             Scope::Domain(of) => (ScopeKind::Domain, of.domain(), 0),
-            Scope::All => (ScopeKind::All, "", 0),
+            Scope::All => role
+                .as_deref()
+                .map_or((ScopeKind::All, "", 0), |role| (ScopeKind::Role, role, 0)),
         };
         let Selection { names, types, .. } = rule.partial.clone().unwrap_or_default();
         Self {
@@ -87,20 +92,22 @@ impl StoredRule {
         }
     }
 
-    fn to_rule(&self, thing: &BareJid) -> Option<Rule> {
+    fn to_rule(&self, thing: &BareJid) -> Option<AnyRule> {
         let scope = match self.scope() {
             ScopeKind::Caller => Scope::Caller(BareJid::parse(&self.subject).ok()?),
             ScopeKind::Token => Scope::Token(*TokenKind::ALL.get(self.token_kind as usize)?, self.subject.clone()),
             ScopeKind::Domain => Scope::Domain(BareJid::parse(&self.subject).ok()?),
-            ScopeKind::All => Scope::All,
+            ScopeKind::All | ScopeKind::Role => Scope::All,
         };
         let action = *Action::ALL.get(self.action as usize)?;
         let rule = Rule::new(thing.clone(), action, scope, self.allow);
-        Some(Rule {
+        let rule = Rule {
             node: self.node.clone(),
             partial: self.is_partial().then(|| self.rights()),
             ..rule
-        })
+        };
+        let role = (self.scope() == ScopeKind::Role).then(|| self.subject.clone());
+        Some(AnyRule { rule, role })
     }
 
     pub(super) fn rights(&self) -> Selection {
@@ -120,6 +127,23 @@ impl StoredRule {
         (&self.node, self.action, self.scope, &self.subject, self.token_kind)
     }
 
+    /// The least decides: the narrowest scope, then the rule for a node itself, then the strictest among roles and the most
+    /// forgiving among tokens (XEP-0324 §3.1.5).
+    fn rank(&self) -> impl Ord + use<> {
+        use ScopeKind::{All, Caller, Domain, Role, Token};
+        let breadth = [Caller, Token, Role, Domain, All]
+            .iter()
+            .position(|it| *it == self.scope());
+        let is_role = self.scope() == Role;
+        (
+            breadth,
+            self.node.is_device(),
+            self.allow == is_role,
+            self.is_partial() != is_role,
+        )
+    }
+
+    /// A rule for a role is taken to be [for the caller](RulesRow::for_caller).
     fn applies(&self, query: &Query, node: &NodeRef) -> bool {
         let is_its_token =
             |(kind, token): &(TokenKind, String)| *kind as u32 == self.token_kind && *token == self.subject;
@@ -127,7 +151,7 @@ impl StoredRule {
             ScopeKind::Caller => self.subject == query.caller.as_str(),
             ScopeKind::Token => query.selection.tokens.iter().any(is_its_token),
             ScopeKind::Domain => self.subject == query.caller.domain(),
-            ScopeKind::All => true,
+            ScopeKind::All | ScopeKind::Role => true,
         };
         is_for_caller && self.action == query.action as u32 && (self.node.is_device() || self.node == *node)
     }
@@ -141,7 +165,8 @@ impl Row for RulesRow {
     }
 
     fn forget(mut self, cx: &mut Evaluation<'_>, key: &Key, account: &BareJid) -> Result<()> {
-        self.rules.retain(|rule| rule.subject != account.as_str());
+        self.rules
+            .retain(|rule| rule.scope() == ScopeKind::Role || rule.subject != account.as_str());
         cx.put(key, &self)?;
         notices::clear_cache(cx)
     }
@@ -152,6 +177,37 @@ impl RulesRow {
         Ok(cx.get(&cx.key::<Self>(node_key(record)))?.unwrap_or_default())
     }
 
+    /// Without the rules for roles that a caller does not have.
+    pub(super) fn for_caller(cx: &Evaluation<'_>, record: &NodeRef, caller: &BareJid) -> Result<Self> {
+        let mut row = Self::of(cx, record)?;
+        if row.rules.iter().any(|rule| rule.scope() == ScopeKind::Role) {
+            let held = standing::roles_of(cx, caller)?;
+            row.rules
+                .retain(|rule| rule.scope() != ScopeKind::Role || held.iter().any(|role| *role == rule.subject));
+        }
+        Ok(row)
+    }
+
+    /// The roles that have a rule for an action.
+    pub(crate) fn roles(&self, action: Action) -> impl Iterator<Item = &str> {
+        let of_roles = self
+            .rules
+            .iter()
+            .filter(move |rule| rule.scope() == ScopeKind::Role && rule.action == action as u32);
+        of_roles.map(|rule| rule.subject.as_str())
+    }
+
+    /// Whether they deny a caller, or limit it by its account or its role. A few fields for a whole domain limit nobody.
+    pub(super) fn object_to(&self, query: &Query, node: &NodeRef) -> bool {
+        let counts = |rule: &&StoredRule| match rule.scope() {
+            ScopeKind::Token => false,
+            ScopeKind::Domain | ScopeKind::All if rule.allow && rule.is_partial() => false,
+            _ => rule.applies(query, node),
+        };
+        let deciding = self.rules.iter().filter(counts).min_by_key(|rule| rule.rank());
+        deciding.is_some_and(|rule| !rule.allow || rule.is_partial())
+    }
+
     /// The rules that bear on whole topics. No client proves a token there, and a right to one node is not enough.
     pub(crate) fn for_policy(&self) -> Vec<OwnerRule> {
         let for_policy = |rule: &StoredRule| {
@@ -160,6 +216,7 @@ impl RulesRow {
                 ScopeKind::Token => return None,
                 ScopeKind::Domain => Callers::Domain,
                 ScopeKind::All => Callers::All,
+                ScopeKind::Role => Callers::Role,
             };
             let extent = match (rule.node.is_device(), rule.allow, rule.is_partial()) {
                 (true, true, false) => Extent::Everything,
@@ -179,15 +236,14 @@ impl RulesRow {
         self.rules.iter().filter_map(for_policy).collect()
     }
 
-    /// The rule with the narrowest scope, then the one for this very node, then the most forgiving among tokens
-    /// (XEP-0324 §3.1.5).
+    /// The rule that decides, by its [rank](StoredRule::rank).
     pub(super) fn deciding(self, query: &Query, node: &NodeRef, proofs: &Proofs) -> Option<StoredRule> {
         let has_failed = |rule: &StoredRule| rule.scope() == ScopeKind::Token && proofs.failed.contains(&rule.subject);
         let applying = self
             .rules
             .into_iter()
             .filter(|rule| rule.applies(query, node) && !has_failed(rule));
-        applying.min_by_key(|rule| (rule.scope, rule.node.is_device(), !rule.allow, rule.is_partial()))
+        applying.min_by_key(StoredRule::rank)
     }
 
     /// The nodes that have a rule of their own for a query.
@@ -205,7 +261,7 @@ impl RulesRow {
 
 /// The look-up that a rule needs when it allows a token.
 pub(crate) fn certificate_request(request: &Request) -> Result<Option<Element>> {
-    let rule = Rule::parse(&request.payload)?;
+    let rule = AnyRule::parse(&request.payload)?.rule;
     let (Scope::Token(_, token), true) = (rule.scope, rule.allow) else {
         return Ok(None);
     };
@@ -237,13 +293,26 @@ pub(crate) fn set(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
 
 /// As [`set`], once the certificate of its token is known.
 pub(super) fn set_with(cx: &mut Evaluation<'_>, request: &Request, certificate: Option<Vec<u8>>) -> Result<Reply> {
-    let rule = Rule::parse(&request.payload)?;
+    let parsed = AnyRule::parse(&request.payload)?;
+    let (mut new, AnyRule { rule, role }) = (StoredRule::new(&parsed), parsed);
     let record = RecordRow::owned_by(RecordRow::governing(cx, &rule.node)?, &request.sender)?;
-    let mut new = StoredRule::new(&rule);
+    if let Some(role) = &role {
+        let shared = cx
+            .rows
+            .read::<SharedRoles>(&SharedRoles::key(cx.engine.own_slot(), cx.home.domain()))?;
+        if shared.is_none_or(|shared| shared.roles.get(role) != Some(&true)) {
+            let text =
+                format!("owners cannot name the role {role}: `roles_for_owners` in the domain's policy lacks it");
+            return Err(StanzaError::not_allowed().with_text(text));
+        }
+    }
     if new.allow && new.scope() == ScopeKind::Token {
         new.certificate = certificate.ok_or_else(StanzaError::item_not_found)?.into();
     }
-    let mut callers = questions::close(cx, &record.node, |query| new.applies(query, &super::nodes(query)[0]))?;
+    let mut callers = questions::close(cx, &record.node, |cx, query| {
+        let has = |role| standing::roles_of(cx, &query.caller).is_ok_and(|held| held.iter().any(|it| it == role));
+        role.as_ref().is_none_or(has) && new.applies(query, &super::nodes(query)[0])
+    })?;
     let mut row = RulesRow::of(cx, &record.node)?;
     match row.rules.iter().position(|old| old.identity() == new.identity()) {
         Some(place) => row.rules[place] = new,
@@ -264,12 +333,39 @@ pub(super) fn set_with(cx: &mut Evaluation<'_>, request: &Request, certificate: 
     Ok(Reply::Done)
 }
 
-/// An owner's `<getRules/>`.
+/// An owner's `<getRules/>`. Clients that know rules for roles and `<standing/>` ask for `all`. The thing itself may ask
+/// for that too, and gets only the latter.
 pub(crate) fn list(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
-    let row = RulesRow::of(cx, &named_record(cx, request)?.node)?;
+    let wants_all = iot::flag(&request.payload, "all")? == Some(true);
+    let row = match named_record(cx, request) {
+        Err(_) if wants_all && request.sender == cx.home => RulesRow::default(),
+        record => RulesRow::of(cx, &record?.node)?,
+    };
     let rules = row.rules.iter().filter_map(|rule| rule.to_rule(&cx.home));
+    let rules = rules.filter(|rule| wants_all || rule.role.is_none());
     let rules = rules.map(|rule| rule.to_element(request.generation));
-    Ok(Reply::With(request.element("rules").with_children(rules)))
+    let standing = if wants_all { standing::listed(cx)? } else { Vec::new() };
+    Ok(Reply::With(
+        request.element("rules").with_children(rules.chain(standing)),
+    ))
+}
+
+/// An owner's `<deleteRule/>`. Its child is a rule, whose node, action and callers name the one that goes.
+pub(crate) fn delete(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply> {
+    let child = request.payload.children().next();
+    let like = StoredRule::new(&AnyRule::parse(
+        child.ok_or_else(|| iot::malformed("<deleteRule/> has a rule"))?,
+    )?);
+    let record = RecordRow::owned_by(RecordRow::governing(cx, &like.node)?, &request.sender)?;
+    let mut row = RulesRow::of(cx, &record.node)?;
+    let is_it = |it: &mut StoredRule| {
+        (&it.node, it.action, it.scope, &it.subject) == (&like.node, like.action, like.scope, &like.subject)
+    };
+    if row.rules.extract_if(.., is_it).count() == 0 {
+        return Err(StanzaError::item_not_found().with_text("the owner has set no such rule"));
+    }
+    cx.store(node_key(&record.node), &row)?;
+    notices::clear_cache(cx).map(|()| Reply::Done)
 }
 
 /// An owner's `<clearCache/>` or `<deleteRules/>`.
@@ -290,7 +386,7 @@ pub(crate) fn reset_each(cx: &mut Evaluation<'_>, request: &Request, key: &Key) 
 /// Deletes the rules and questions of a record.
 pub(crate) fn delete_all(cx: &mut Evaluation<'_>, record: &NodeRef) -> Result<()> {
     cx.delete::<RulesRow>(&cx.key::<RulesRow>(node_key(record)))?;
-    questions::close(cx, record, |_| true)?;
+    questions::close(cx, record, |_, _| true)?;
     notices::clear_cache(cx)
 }
 

@@ -51,6 +51,9 @@ pub(crate) struct Proofs {
     /// Those that cannot.
     #[prost(string, repeated, tag = "5")]
     pub(super) refused: Vec<String>,
+    /// The roles of its session, if they are not those of its account's last login. Not below feature level 23.
+    #[prost(message, optional, tag = "6")]
+    pub(super) session: Option<heronry_broker_engine::policy::HeldRoles>,
 }
 
 /// A token, by its text; or an application for one, by its sequence number.

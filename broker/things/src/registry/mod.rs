@@ -18,7 +18,8 @@ use super::route::Request;
 use super::row::node_key;
 use super::shard::is_of_errand;
 use super::{Result, notices};
-use heronry_broker_engine::engine::Activity;
+use heronry_broker_engine::browse::Registration;
+use heronry_broker_engine::engine::{Activity, OPERATOR_RESOURCE};
 use heronry_broker_engine::rows::at_most;
 use heronry_broker_engine::rows::unreadable;
 use heronry_rows::Key;
@@ -93,7 +94,7 @@ pub(super) fn claim_terms(request: &Request) -> Result<Vec<IndexTerm>> {
 
 /// Refuses an account that has no record: it is no thing, and no owner could ever decide for it.
 pub(super) fn check_registered(cx: &Evaluation<'_>) -> Result<()> {
-    match cx.all::<RecordRow>("", 1)?.is_empty() {
+    match !cx.has_any::<RecordRow>(&[])? && cx.all::<RecordRow>("", 1)?.is_empty() {
         true => Err(StanzaError::registration_required().with_text("the thing is not in the registry")),
         false => Ok(()),
     }
@@ -113,18 +114,8 @@ pub(super) fn claim(cx: &mut Evaluation<'_>, request: &Request, key: &Key) -> Re
         return Ok(None);
     };
     if record.owner.is_empty() {
-        let device = cx.device()?;
-        if device.changed_hands != 0 || (device.has_released_node && !record.node.is_device()) {
-            // It may have been reported in the former owner's home.
-            TwinRow::delete(cx, &record.node)?;
-        }
-        record.owner = request.sender.as_str().to_owned();
-        record.claimed_in = request.generation as u32;
         record.public = iot::flag(&request.payload, "public")?.unwrap_or(true);
-        record.store(cx)?;
-        notices::of_registry(cx, &claimed(&record)?)?;
-        notices::clear_cache(cx)?;
-        cx.count(Activity::Registry("claimed"));
+        hand_over(cx, &mut record, request.sender.as_str(), request.generation)?;
     }
     let thing = Notice::Claimed {
         jid: cx.home.clone(),
@@ -132,6 +123,62 @@ pub(super) fn claim(cx: &mut Evaluation<'_>, request: &Request, key: &Key) -> Re
         public: true,
     };
     Ok((record.owner == request.sender.as_str()).then(|| thing.to_element(request.generation)))
+}
+
+/// Gives an unclaimed thing to an owner, and stores its record.
+fn hand_over(cx: &mut Evaluation<'_>, record: &mut RecordRow, owner: &str, generation: Generation) -> Result<()> {
+    let device = cx.device()?;
+    if device.changed_hands != 0 || (device.has_released_node && !record.node.is_device()) {
+        // It may have been reported in the former owner's home.
+        TwinRow::delete(cx, &record.node)?;
+    }
+    (record.owner, record.claimed_in) = (owner.to_owned(), generation as u32);
+    record.store(cx)?;
+    notices::of_registry(cx, &claimed(record)?)?;
+    cx.count(Activity::Registry("claimed"));
+    notices::clear_cache(cx)
+}
+
+/// Registers a thing of an import, and gives it its profile and its owner. Returns whether it had an owner, and so has
+/// kept its tags.
+pub(super) fn import(cx: &mut Evaluation<'_>, thing: &Registration, generation: Generation) -> Result<bool> {
+    let is_new = cx.device()?.resource.is_empty();
+    if is_new {
+        cx.change_device(|device| {
+            (device.resource, device.registers_in) = (format!("{OPERATOR_RESOURCE}/0"), generation as u32);
+        })?;
+    }
+    let mut record = RecordRow::default();
+    let former = RecordRow::of(cx, &record.node)?.unwrap_or_default().owner;
+    if former.is_empty() {
+        let tags = thing
+            .tags
+            .iter()
+            .map(|tag| match tag.value.parse().ok().filter(|_| tag.is_number) {
+                Some(number) => (tag.name.clone(), TagValue::Number(number)),
+                None => (tag.name.clone(), TagValue::Text(tag.value.clone())),
+            });
+        let tags: Tags = tags.collect();
+        if thing.owner.is_none() || tags.get(Tags::KEY).is_some() {
+            record.claim = record::digest(&tags);
+        }
+        record.merge(&tags);
+        at_most(cx.limits.tags_max, "tags", record.tags.len())?;
+        if !is_new {
+            notices::withdraw(cx, &record.node)?;
+        }
+        match &thing.owner {
+            Some(owner) => hand_over(cx, &mut record, owner, generation)?,
+            None => record.store(cx)?,
+        }
+        cx.count(Activity::Registry("registered"));
+    } else if thing.owner.as_ref().is_some_and(|owner| *owner != former) {
+        return Err(StanzaError::conflict().with_text(format!("{} belongs to {former} already", cx.home)));
+    }
+    if let Some(profile) = &thing.profile {
+        super::profiles::accept(cx, profile, thing.name.as_deref())?;
+    }
+    Ok(!former.is_empty())
 }
 
 /// §3.17: the thing has answered, or has not in time. Without its consent nothing changes.

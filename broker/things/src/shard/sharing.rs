@@ -6,6 +6,7 @@ use std::sync::Arc;
 use prost::Message as _;
 
 use crate::bridge::state;
+use crate::bridge::twin::TwinRow;
 use crate::evaluation::Evaluation;
 use crate::index::{By, IndexTerm};
 use crate::provisioning::contracts;
@@ -27,19 +28,20 @@ use heronry_xmpp::stanza::{IqType, Kind, Stanza};
 use heronry_xmpp::xep::iot::NodeRef;
 
 /// Bytes of one announcement to all shards together, which are rows of one batch.
-const ANNOUNCED_BYTES_MAX: usize = 512 << 10;
+pub(super) const ANNOUNCED_BYTES_MAX: usize = 512 << 10;
 
 /// Records that one tick looks at after their domain has become shared, and the bytes that it sends to each shard.
 const SLICE_RECORDS: usize = 512;
 const SLICE_BYTES: usize = 32 << 10;
 
 /// Requests that give or take rights. They wait for all shards even if they change nothing, as a repeated one does not.
-const ABOUT_RIGHTS: [&str; 6] = [
+const ABOUT_RIGHTS: [&str; 7] = [
     "mine",
     "disown",
     "unregister",
     "canReadRule",
     "canControlRule",
+    "deleteRule",
     "deleteRules",
 ];
 
@@ -56,7 +58,9 @@ pub(super) fn follow(cx: &mut Evaluation<'_>) -> Result<Option<OwnersEffect>> {
     {
         return Ok(None);
     }
-    state::prune(cx)?;
+    if cx.has_any::<TwinRow>(&[])? {
+        state::prune(cx)?;
+    }
     let key = record_key(cx);
     let [before, after]: [Option<RecordRow>; 2] = [read_row(cx.rows.before, &key)?, cx.get(&key)?];
     let [before, after] = [before, after].map(|record| record.unwrap_or_default().owner);
@@ -69,6 +73,7 @@ pub(super) fn follow(cx: &mut Evaluation<'_>) -> Result<Option<OwnersEffect>> {
     Ok(unannounced(cx)?.map(|access| OwnersEffect {
         things: vec![access],
         are_taken_over,
+        ..OwnersEffect::default()
     }))
 }
 
@@ -115,8 +120,10 @@ impl ThingsService<'_> {
         io: &mut Io<'_>,
     ) {
         let changes_rights = announcement.is_some();
-        if let Some(effect) = announcement {
-            self.engine.announce_owners(transaction, effect, io);
+        match (announcement, &mut self.things.imported) {
+            (Some(effect), Some(imported)) if !effect.are_taken_over => imported.extend(effect.things),
+            (Some(effect), _) => self.engine.announce_owners(transaction, effect, io),
+            (None, _) => {}
         }
         for stanza in stanzas {
             match changes_rights && stanza.kind == Kind::Iq(IqType::Result) {

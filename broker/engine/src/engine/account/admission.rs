@@ -3,7 +3,7 @@
 
 use super::management::{AccountRow, key};
 use super::registration::Registrar;
-use crate::engine::{Event, Hooks, Io, Output, Transaction};
+use crate::engine::{Effect, Event, Hooks, Io, Output, Transaction};
 use crate::identity::Identity;
 use crate::link::admission::{Admission, Admitted, Refusal};
 use crate::link::{Conn, EdgeId, ToEdge};
@@ -19,8 +19,21 @@ impl<H: Hooks> Registrar<'_, H> {
         };
         let mut transaction = Transaction::of(&account);
         let result = self.admitted_version(&mut transaction, &account, admission, io);
-        let answer = Box::new(Admitted::new(admission.account.clone(), result));
-        transaction.to_edge(edge, ToEdge::Admitted { conn, answer });
+        let answer = |result| {
+            let answer = Box::new(Admitted::new(admission.account.clone(), result));
+            Effect::Edge(edge, ToEdge::Admitted { conn, answer })
+        };
+        match transaction
+            .effects
+            .iter()
+            .any(|it| matches!(it, Effect::Durable { .. }))
+        {
+            // A shard that lags learns of the roles later, and keeps no client from logging in.
+            true => self
+                .engine
+                .answer_after_all_effects(&mut transaction, answer(result), answer(result), io),
+            false => transaction.cause(answer(result)),
+        }
         self.router().finish(transaction, io);
     }
 
@@ -43,10 +56,21 @@ impl<H: Hooks> Registrar<'_, H> {
         if !admission.enters_admins && (engine.config.administers_own(&jid) || engine.config.has_cluster_rights(&jid)) {
             return Err(Refusal::Administrator);
         }
+        let given = admission
+            .given
+            .as_ref()
+            .filter(|_| engine.feature_level >= crate::levels::STANDING);
         match engine.account(account, io) {
             Ok(Some(row)) if row.disabled => Err(Refusal::Disabled),
             Ok(Some(row)) if row.has_password() && !admission.enters_passwords => Err(Refusal::HasPassword),
-            Ok(Some(row)) => Ok(row.version),
+            Ok(Some(mut row)) => {
+                if let Some(given) = given.filter(|given| given.roles != row.login_roles) {
+                    row.login_roles.clone_from(&given.roles);
+                    engine.follow_roles(transaction, account.as_str(), &mut row, io);
+                    transaction.put(key(account), &row);
+                }
+                Ok(row.version)
+            }
             Ok(None) if !admission.creates => Err(Refusal::UnknownAccount),
             Ok(None) if engine.is_reserved(account, io) => Err(Refusal::Reserved),
             Ok(None) => {
@@ -55,7 +79,10 @@ impl<H: Hooks> Registrar<'_, H> {
                     name: admission.name.clone(),
                     ..Identity::default()
                 };
-                transaction.put(key(account), &AccountRow::new(at, at, &[]).with_identity(identity));
+                let mut row = AccountRow::new(at, at, &[]).with_identity(identity);
+                row.login_roles = given.map(|given| given.roles.clone()).unwrap_or_default();
+                engine.follow_roles(transaction, account.as_str(), &mut row, io);
+                transaction.put(key(account), &row);
                 io.out.push(Output::Count(Event::Account("made-at-login")));
                 Ok(at)
             }

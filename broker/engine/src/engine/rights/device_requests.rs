@@ -24,6 +24,8 @@ const FIELDS_MAX: usize = 64;
 pub struct DeviceRequest {
     /// The account that asks.
     pub requester: BareJid,
+    /// That of its session.
+    pub identity: crate::identity::SessionIdentity,
     /// The account that is to get the request.
     pub device: BareJid,
     /// Otherwise it is a read.
@@ -45,12 +47,13 @@ impl DeviceRequest {
             && is_account(&stanza.to)
     }
 
-    fn parse(stanza: &Stanza) -> Option<Self> {
+    fn parse(Forward { stanza, identity, .. }: &Forward) -> Option<Self> {
         let question = stanza.payload_element().ok()?;
         let fields = Vec::from_iter(question.children());
         let values = |attribute| fields.iter().map(move |field| field.attr(attribute).map(str::to_owned));
         let request = Self {
             requester: stanza.from.as_ref()?.to_bare(),
+            identity: identity.clone(),
             device: stanza.to.as_ref()?.to_bare(),
             is_command: match question.attr("action")? {
                 "read" => false,
@@ -69,7 +72,7 @@ impl<H: Hooks> Router<'_, H> {
     #[cold]
     pub(in crate::engine) fn answer_about_request(&mut self, forward: &Forward, io: &mut Io<'_>) -> Option<Stanza> {
         let stanza = &*forward.stanza;
-        let Some(request) = DeviceRequest::parse(stanza) else {
+        let Some(request) = DeviceRequest::parse(forward) else {
             return stanza.error(&StanzaError::bad_request());
         };
         let requester = Party::at(stanza.from.as_ref()?, forward.identity.as_deref());

@@ -53,6 +53,14 @@ impl MqttService<'_> {
         call: u64,
     ) {
         self.number_message(&mut question, &frame_ref, repeat);
+        if let Some(client) = self
+            .mqtt
+            .sessions
+            .client(&frame_ref.client)
+            .filter(|it| it.identity.grant().is_some())
+        {
+            question.identity = client.identity.clone();
+        }
         await_answer(self.engine, (home, question), Sent::Shadow(frame_ref, call));
     }
 

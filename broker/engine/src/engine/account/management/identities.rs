@@ -5,6 +5,7 @@ use super::row::key;
 use crate::engine::hooks::{ClientIndex, Clients};
 use crate::engine::{Hooks, Io, Router, Transaction};
 use crate::identity::{IdentityChange, SessionIdentity};
+use crate::policy::SharedRoles;
 use heronry_xmpp::jid::BareJid;
 
 impl<H: Hooks> Router<'_, H> {
@@ -15,7 +16,12 @@ impl<H: Hooks> Router<'_, H> {
         let result = match self.engine.account(account, io) {
             Ok(Some(row)) => match row.identity.clone().unwrap_or_default().changed(change) {
                 Ok(identity) => {
-                    let changed = row.clone().with_identity(identity);
+                    let mut changed = row.clone().with_identity(identity);
+                    changed
+                        .login_roles
+                        .retain(|role| !change.clear_roles && !change.remove_roles.contains(role));
+                    self.engine
+                        .follow_roles(&mut transaction, account.as_str(), &mut changed, io);
                     if changed != row {
                         transaction.put(key(account), &changed);
                         self.identify_sessions(&mut transaction, account, &changed, io);
@@ -30,14 +36,22 @@ impl<H: Hooks> Router<'_, H> {
                 Administered::Unavailable
             }
         };
-        let is_spread = self.is_spread(account, io);
+        let shared = SharedRoles::key(self.engine.own_slot(), account.domain());
+        let shared = self
+            .engine
+            .row_or_log::<SharedRoles>(&shared, io)
+            .unwrap_or_default()
+            .roles;
+        let mut named = change.add_roles.iter().chain(&change.remove_roles);
+        let is_shared = named.any(|role| shared.contains_key(role)) || (change.clear_roles && !shared.is_empty());
+        let is_spread = is_shared || self.is_spread(account, io);
         self.answer_operator(transaction, ticket, result, is_spread, io);
     }
 
-    /// Whether other shards act with the account's identity: they host its fleet, or its aggregators.
+    /// Whether other shards act with the account's identity: they host its fleet or its aggregators, or know its roles.
     pub(crate) fn is_spread(&self, account: &BareJid, io: &Io<'_>) -> bool {
         self.hooks.client_index().is_fleet(account.as_str())
-            || matches!(self.engine.account(account, io), Ok(Some(row)) if row.is_delegated)
+            || matches!(self.engine.account(account, io), Ok(Some(row)) if row.is_delegated || row.shared_roles.is_some())
     }
 
     /// Gives all sessions, clients and aggregators of an account the identity in the row that the transaction writes.

@@ -6,6 +6,7 @@ use super::row::{AccountRow, key};
 use super::{Account, Administered};
 use crate::engine::{Hooks, Io, Router, Transaction};
 use crate::identity::{Identity, IdentityChange};
+use crate::policy::HeldRoles;
 use heronry_rows::RowsError;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{OldHash, ScramKeys};
@@ -101,9 +102,10 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn import(&mut self, ticket: u64, accounts: &[ImportedAccount], existing: Existing, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         let mut seen = HashSet::with_capacity(accounts.len());
+        let mut holders = Vec::new();
         let imported = accounts.iter().map(|account| {
             if seen.insert(&account.jid) {
-                self.import_one(&mut transaction, account, existing, io)
+                self.import_one((&mut transaction, &mut holders), account, existing, io)
             } else {
                 Ok(Imported::Exists)
             }
@@ -118,6 +120,7 @@ impl<H: Hooks> Router<'_, H> {
         };
         let wrote = !transaction.writes.is_empty();
         let is_spread = existing == Existing::Replace && accounts.iter().any(|it| self.is_spread(&it.jid, io));
+        let is_spread = self.engine.announce_roles(&mut transaction, holders, io) || is_spread;
         if wrote {
             for account in accounts {
                 self.engine.pipeline.will_write(account.jid.as_str());
@@ -128,7 +131,7 @@ impl<H: Hooks> Router<'_, H> {
 
     fn import_one(
         &mut self,
-        transaction: &mut Transaction,
+        (transaction, holders): (&mut Transaction, &mut Vec<HeldRoles>),
         account: &ImportedAccount,
         existing: Existing,
         io: &mut Io<'_>,
@@ -152,6 +155,7 @@ impl<H: Hooks> Router<'_, H> {
         let mut row = row.with_identity(identity);
         let Some(former) = former else {
             let at = self.engine.stamp(io).0;
+            holders.extend(self.engine.changed_roles(account.jid.as_str(), &mut row, io));
             transaction.put(key(&account.jid), &account.password_for(row.created_at(at), at));
             return Ok(Imported::Created);
         };
@@ -164,6 +168,7 @@ impl<H: Hooks> Router<'_, H> {
                 if gets_password {
                     row = account.password_for(row, self.engine.stamp(io).0);
                 }
+                holders.extend(self.engine.changed_roles(account.jid.as_str(), &mut row, io));
                 transaction.put(key(&account.jid), &row);
                 if row.identity != former.identity {
                     self.identify_sessions(transaction, &account.jid, &row, io);
