@@ -1,4 +1,4 @@
-//! `heronry user add|set|show|list|delete|disable|enable|passwd|tokens|revoke|import|export`.
+//! `heronry user add|set|show|list|delete|erase|erasures|disable|enable|passwd|tokens|revoke|import|export`.
 
 use std::{
     io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _},
@@ -18,6 +18,7 @@ use serde_json::json;
 use super::{
     Failure,
     client::{self, Client},
+    erasure::{self, EraseArgs, ErasuresArgs},
     export::{self, ExportArgs},
     failure,
     identity::{self, IdentityArgs, SetArgs, ShowArgs},
@@ -40,12 +41,16 @@ pub(super) enum UserCommand {
     Show(ShowArgs),
     /// Print accounts, one a line
     List(ListArgs),
-    /// Remove accounts and all that is their own, and end their sessions
+    /// Remove accounts and end their sessions; what they have published to open topics and to streams stays
     Delete {
         /// The accounts, for example juliet@localhost
         #[arg(required = true, value_name = "JID")]
         jids: Vec<String>,
     },
+    /// Remove an account with its retained values, history, records, dead letters and twin
+    Erase(EraseArgs),
+    /// Print the erasures of a domain
+    Erasures(ErasuresArgs),
     /// End the sessions of accounts and let nobody log in to them; what they have stays
     Disable {
         /// The accounts, for example juliet@localhost
@@ -187,10 +192,16 @@ pub(super) fn run(command: UserCommand, loaded: &Loaded) -> Result<(), Failure> 
         UserCommand::Show(args) => identity::show(args, config)?,
         UserCommand::Import(args) => import::run(&args, config)?,
         UserCommand::Export(args) => export::run(args, config)?,
-        UserCommand::Delete { jids } => each(jids, "deleted", |jid| {
-            let request = UserDeleteRequest { jid };
-            client::call(config, Client::user_delete, request).map(drop)
-        })?,
+        UserCommand::Delete { jids } => {
+            each(jids, "deleted", |jid| {
+                client::call(config, Client::user_delete, UserDeleteRequest { jid }).map(drop)
+            })?;
+            super::note(
+                "retained values and history in open topics, records and dead letters stay: `heronry user erase` removes them",
+            );
+        }
+        UserCommand::Erase(args) => erasure::erase(args, config)?,
+        UserCommand::Erasures(args) => erasure::list(args, config)?,
         UserCommand::Disable { jids } => each(jids, "disabled", |jid| disable(jid, true, config))?,
         UserCommand::Enable { jids } => each(jids, "enabled", |jid| disable(jid, false, config))?,
         UserCommand::Tokens(args) => tokens(args, config)?,

@@ -139,6 +139,10 @@ pub struct Storage {
     /// The data directory. One process at a time uses it.
     #[schemars(with = "units::Path")]
     pub data: PathBuf,
+    /// The time within which this node's files lose what `heronry user erase` has removed. After erasures it rewrites all its
+    /// files, about twice in this time; half of it has to be enough for that. The same on all nodes.
+    #[serde(with = "units::Time")]
+    pub erase_within: std::time::Duration,
 }
 
 /// `[log]`: lines on standard error. They carry no stanza bodies and no secrets.
@@ -172,6 +176,7 @@ impl Default for Storage {
     fn default() -> Self {
         Self {
             data: PathBuf::from("./heronry-data"),
+            erase_within: std::time::Duration::from_secs(24 * 3600),
         }
     }
 }

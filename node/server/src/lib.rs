@@ -22,6 +22,7 @@ mod platform;
 pub mod rebuild;
 mod restore;
 mod routing;
+mod scrubbing;
 mod secret;
 mod settings;
 #[cfg(test)]

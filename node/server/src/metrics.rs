@@ -12,6 +12,12 @@ pub const METRICS: &[Metric] = &[
         "heronry_disk_size_bytes",
         "Bytes of the file system of the data directory",
     ),
+    Metric::counter(
+        "heronry_disk_scrubs_total",
+        "Attempts to rewrite this node's files after erasures",
+    )
+    .with(&[("result", "`done`, or `failed` and tried again")])
+    .each(&[&["done", "failed"]]),
 ];
 
 /// A file system's space, bytes.
@@ -27,4 +33,9 @@ pub(super) struct Space {
 pub(super) fn measured(space: Space) {
     metrics::gauge!("heronry_disk_free_bytes").set(space.free as f64);
     metrics::gauge!("heronry_disk_size_bytes").set(space.size as f64);
+}
+
+/// The files have been rewritten after an erasure, or not.
+pub(super) fn scrubbed(result: &'static str) {
+    metrics::counter!("heronry_disk_scrubs_total", "result" => result).increment(1);
 }

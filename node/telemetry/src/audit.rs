@@ -41,6 +41,7 @@ const ACTS: &[&str] = &[
     "change-domain",
     "remove-domain",
     "delete-account",
+    "erase-account",
     "disable-account",
     "enable-account",
     "set-password",
@@ -70,6 +71,7 @@ const ACTS: &[&str] = &[
     "set-thing",
     "desire-state",
     "set-thing-rule",
+    "delete-thing-rule",
     "clear-thing-rules",
     "hide-thing",
     "disown-thing",
@@ -79,6 +81,10 @@ const ACTS: &[&str] = &[
     "resume-rollout",
     "cancel-rollout",
     "remove-rollout",
+    "retry-rollout",
+    "close-rollout",
+    "send-command",
+    "cancel-command",
     "rotate-trust-key",
     "apply-for-identity",
     "approve-identity",
@@ -109,11 +115,11 @@ pub const METRICS: &[Metric] = &[Metric::counter(
 )
 .with(&[(
     "act",
-    "`report-spam`, `report-abuse` (XEP-0377); `refuse-label` (XEP-0258); `add-account`, `delete-account`, `disable-account`, `enable-account`, `set-password`, \
+    "`report-spam`, `report-abuse` (XEP-0377); `refuse-label` (XEP-0258); `add-account`, `delete-account`, `erase-account`, `disable-account`, `enable-account`, `set-password`, \
      `set-identity`, `revoke-tokens`, `end-sessions`, `drop-messages`, `log-filter`, `stop`, `read-roster`, `read-account`, `list-accounts`, `announce`, `import-accounts`, `export-accounts`, `ban-address`, `unban-address`, \
      `apply-policy`, `dry-run-policy`, `add-schema`, `remove-schema`, `add-domain`, `change-domain`, `remove-domain`, `import-retained`, `publish`, `clear-topic`, `delete-topic`, `watch-topics`, `destroy-room`, `backup`, `restore`, `cluster`, \
-     `add-thing`, `import-things`, `tag-thing`, `try-claim`, `claim-thing`, `read-thing`, `set-thing`, `desire-state`, `set-thing-rule`, `clear-thing-rules`, `hide-thing`, `disown-thing`, `remove-thing`, \
-     `add-rollout`, `pause-rollout`, `resume-rollout`, `cancel-rollout`, `remove-rollout`, \
+     `add-thing`, `import-things`, `tag-thing`, `try-claim`, `claim-thing`, `read-thing`, `set-thing`, `desire-state`, `set-thing-rule`, `delete-thing-rule`, `clear-thing-rules`, `hide-thing`, `disown-thing`, `remove-thing`, \
+     `add-rollout`, `pause-rollout`, `resume-rollout`, `cancel-rollout`, `remove-rollout`, `retry-rollout`, `close-rollout`, `send-command`, `cancel-command`, \
      `rotate-trust-key`, `apply-for-identity`, `approve-identity`, `reject-identity`, `obsolete-identity`, `declare-compromised`, \
      `put-template`, `delete-template`, `propose-contract`, `sign-contract`, `end-contract`, \
      `add-api-key`, `remove-api-key`, `log-in`, `log-out`",

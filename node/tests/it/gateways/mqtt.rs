@@ -4,6 +4,7 @@
 mod bridging;
 mod browsing;
 mod devices;
+mod erasure;
 mod events;
 mod quotas;
 mod sites;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::process::Ended;
 
-fn run(place: &Place, line: &str) -> Ended {
+pub(super) fn run(place: &Place, line: &str) -> Ended {
     place.run(&line.split(' ').collect::<Vec<_>>())
 }
 
@@ -16,7 +16,7 @@ fn shown(place: &Place) -> Value {
     serde_json::from_str(&run(place, "domain show localhost --json").ok().stdout).unwrap()
 }
 
-fn mosquitto(place: &Place, program: &str, user: &str, line: &str) -> Ended {
+pub(super) fn mosquitto(place: &Place, program: &str, user: &str, line: &str) -> Ended {
     let mut command = Command::new(program);
     command.args(["-h", &place.ip.to_string(), "-u", user, "-P", "wherefore"]);
     ended(command.args(line.split(' ')).output().unwrap())

@@ -1,0 +1,14 @@
+//! Operations on erasures.
+
+use super::{Json, Page, Paging, Parameters, declare};
+use crate::{erasures::*, things::rollouts::OfDomain};
+
+declare! {
+    "POST /erasures" erase_account(new: Json<NewErasure>) -> Json<Erased>,
+        Administrator in domain, "Erase an account with what it has published"
+        .details("Its retained values, history, records, dead letters and twin are unreadable with the answer. After \
+            status 503 the request is to be repeated.");
+    "GET /erasures" list_erasures(of: Parameters<OfDomain>, paging: Paging) -> Page<Erasure>,
+        Administrator in domain, "List the erasures of a domain"
+        .details("Repeat those that are later than a backup after you have restored it.");
+}

@@ -1,0 +1,98 @@
+//! `heronry user erase` and `erasures`.
+
+use clap::Args;
+use heronry_node_admin::{
+    Time, calls,
+    erasures::{Erased, NewErasure},
+    things::rollouts::OfDomain,
+};
+use heronry_node_config::Config;
+use serde_json::json;
+
+use super::{Failure, client, domain::confirm, note, operate::utc, printable, say, thing::table};
+
+#[derive(Debug, Args)]
+pub(super) struct EraseArgs {
+    /// The account, which may be deleted already
+    #[arg(value_name = "JID")]
+    account: String,
+    /// Also erase what others have published to these topics, such as 'customers/anna/#'; may be repeated
+    #[arg(long, value_name = "FILTER")]
+    topics: Vec<String>,
+    /// Do not ask
+    #[arg(long)]
+    yes: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ErasuresArgs {
+    /// The domain [default: the first]
+    #[arg(long, default_value = "", hide_default_value = true)]
+    domain: String,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
+    let EraseArgs { account, topics, .. } = args;
+    if !args.yes {
+        let others = String::from_iter(
+            topics
+                .iter()
+                .map(|filter| [", and all that anybody has published to ", filter].concat()),
+        );
+        confirm(
+            &account,
+            &format!("this erases {account} for good, with all that it has published{others}"),
+        )?;
+    }
+    let erased = client::operate_for_long(config, calls::erase_account(&NewErasure { account, topics }))?;
+    if args.json {
+        say(json!(erased));
+        return Ok(());
+    }
+    let Erased { erasure, removed, .. } = &erased;
+    if !erased.account_existed {
+        note(format!("there was no account {}", erasure.account));
+    }
+    say(format!(
+        "{} erased, with {} retained values, {} values of history, {} records and {} dead letters",
+        erasure.account, removed.retained_values, removed.history, removed.records, removed.dead_letters
+    ));
+    say(format!(
+        "unreadable now, and off the disks by {}\nnot reached:",
+        time(erasure.off_disks_by)
+    ));
+    for place in &erased.not_reached {
+        say(format!("  {}", printable(place)));
+    }
+    Ok(())
+}
+
+pub(super) fn list(ErasuresArgs { domain, json }: ErasuresArgs, config: &Config) -> Result<(), Failure> {
+    let of = OfDomain { domain };
+    let mut all = client::list(config, |page| calls::list_erasures(&of, page))?;
+    all.sort_by_key(|erasure| erasure.erased_at);
+    if json {
+        say(json!(all));
+        return Ok(());
+    }
+    let rows = all.into_iter().map(|it| {
+        [
+            time(Some(it.erased_at)),
+            it.account,
+            time(it.off_disks_by),
+            it.topics.join(" "),
+        ]
+    });
+    say(table("erased account off-disks-by topics", rows));
+    Ok(())
+}
+
+fn time(time: Option<Time>) -> String {
+    time.map_or_else(|| "unfinished".to_owned(), |time| utc(time.0))
+}
