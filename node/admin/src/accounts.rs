@@ -70,7 +70,7 @@ impl AdminService {
         Ok(sums)
     }
 
-    /// Removes an account with all that it has.
+    /// Removes an account. What it has published stays.
     pub(super) async fn delete_account(&self, request: UserDeleteRequest) -> Result<UserDeleteReply, Status> {
         let account = self.known_account(&request.jid).await?;
         self.require_right_to_enter(&account)?;

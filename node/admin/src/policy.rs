@@ -129,9 +129,10 @@ impl AdminService {
     async fn try_policy_change(&self, domain: String, change: PolicyChange) -> Result<PolicyApplyReply, Status> {
         let (mut policy, follows) = self.changed_policy(&domain, &change).await?;
         self.share_owners(&domain, &policy.rules).await?;
+        self.share_roles(&domain, &policy.thing_roles).await?;
         // Rules open private topics, which must wait until no shard is without rules.
         policy.is_provisional = !self.config().pubsub.open_topics;
-        let (topics, rules) = (policy.topics.len() as u64, policy.rules.len() as u64);
+        let (topics, rules) = (policy.topics.len() as u64, policy.rule_count() as u64);
         let labels = labels_of(&policy);
         let former_labels = match labels.is_empty() {
             true => Vec::new(),

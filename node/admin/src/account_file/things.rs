@@ -1,4 +1,4 @@
-//! Things as CSV with a header: `jid`, optionally `password`, `profile` and `profile_name`, and a column for each tag.
+//! Things as CSV with a header: `jid`, optionally `password`, `owner`, `profile` and `profile_name`, and a column for each tag.
 //! Encodings, separators and passwords are those of a file with [accounts](super).
 
 use std::io::Read;
@@ -14,13 +14,14 @@ use super::{
 use crate::things::tag_name;
 
 /// The columns that are no tags.
-const OWN_COLUMNS: [&str; 4] = ["jid", "password", "profile", "profile_name"];
+const OWN_COLUMNS: [&str; 5] = ["jid", "password", "owner", "profile", "profile_name"];
 
 /// What a line says.
 pub(crate) struct Thing {
     pub(crate) jid: String,
     pub(crate) password: Option<String>,
     pub(crate) tags: Tags,
+    pub(crate) owner: Option<String>,
     /// Its profile, and its name in the topics of that.
     pub(crate) profile: (Option<String>, Option<String>),
 }
@@ -78,7 +79,7 @@ impl Things {
             columns.push(Column { place, name, is_number });
         }
         match named.iter().len() {
-            0 => Err(wrong("it has no column for a tag, such as SN or KEY")),
+            0 if !file.header.has("owner") => Err(wrong("it has no column for a tag, such as SN or KEY")),
             _ => Ok(Self { file, columns }),
         }
     }
@@ -141,16 +142,18 @@ impl Things {
             let added = value.and_then(|value| tags.insert(&column.name, value));
             added.map_err(|error| error.text.unwrap_or_default())?;
         }
-        if tags.iter().len() == 0 {
-            return Err("it has no tag".to_owned());
-        }
         let password = file.has_passwords().then(|| file.password(line, &cells)).transpose()?;
         let mut optional = |column: &str| -> Result<Option<String>, String> {
             let value = file.header.has(column).then(|| file.value(line, &cells, column));
             Ok(value.transpose()?.filter(|value| !value.is_empty()))
         };
         let profile = (optional("profile")?, optional("profile_name")?);
+        let owner = optional("owner")?;
+        if tags.iter().len() == 0 && owner.is_none() {
+            return Err("it has no tag".to_owned());
+        }
         Ok(Thing {
+            owner,
             profile,
             jid: file.value(line, &cells, "jid")?,
             password: password.filter(|password| !password.is_empty()),

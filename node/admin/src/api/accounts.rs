@@ -35,7 +35,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .details("What the body does not name stays. Sessions go on, and have the change with the answer."),
         Operation::new("DELETE /accounts/{account}", "delete_account", Operator, delete, "Delete an account")
             .grpc(&["UserDelete"])
-            .details("Its sessions end, and all that is its own is deleted."),
+            .details("Its sessions end. What it has published to open topics and to streams stays: see `POST /erasures`."),
         Operation::new("PUT /accounts/{account}/password", "set_password", Operator, set_password, "Set a password")
             .grpc(&["UserPasswd"])
             .details("The sessions of the account end."),

@@ -13,7 +13,7 @@ declare! {
     "POST /thing-imports" import_things(how: Parameters<ThingImport>, file: Csv) -> Events<ThingImportProgress>,
         Operator in domain, "Register a batch of things"
         .grpc(&["ThingImport"])
-        .details("The body is CSV of 48 MiB at most, with a header such as `jid,SN,KEY`. If a line cannot be used, \
+        .details("The body is CSV of 48 MiB at most, with a header such as `jid,SN,KEY,owner`. If a line cannot be used, \
             nothing is imported. Events tell the progress; the one with `done` has the sums. The import ends when \
             the caller hangs up, and may be repeated.")
         .body_bytes_max(FILE_BYTES_MAX);
@@ -45,6 +45,9 @@ declare! {
         Operator in domain, "Set a rule of a thing";
     "DELETE /things/{address}/rules" clear_thing_rules(thing: Parameters<Acting>),
         Operator in domain, "Delete a thing's rules and questions";
+    "DELETE /things/{address}/rules/{action}/{who}"
+        delete_thing_rule(thing: Parameters<Acting>, rule: Parameters<ThingRuleName>),
+        Operator in domain, "Delete one rule of a thing";
     "POST /things/{address}/hide" hide_thing(thing: Parameters<Acting>),
         Operator in domain, "Take a thing out of searches";
     "POST /things/{address}/disown" disown_thing(thing: Parameters<Acting>),

@@ -3,6 +3,7 @@
 mod formats;
 mod labels;
 mod rules;
+mod standing;
 mod warnings;
 
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use toml::de::{DeTable, DeValue};
 
 use heronry_broker::link::address::ID_BYTES_MAX;
 use heronry_broker::mqtt::is_private;
-use heronry_broker::policy::{PolicyRow, RuleRow, TopicsRow};
+use heronry_broker::policy::{PolicyRow, RuleRow, StandingRow, TopicsRow};
 use heronry_gateway::units::duration;
 
 pub use self::warnings::warnings;
@@ -26,7 +27,7 @@ const TOPICS_MAX: usize = 10_000;
 /// The largest sum of the [sizes](rules::size) of all rules. A shard indexes them in one step.
 const RULES_SIZE_MAX: usize = 2_000_000;
 
-const FILE_KEYS: [&str; 4] = ["rule", "topics", "denied_publish", "label"];
+const FILE_KEYS: [&str; 5] = ["rule", "topics", "denied_publish", "label", "roles_for_owners"];
 
 const TOPICS_KEYS: [&str; 8] = [
     "filter",
@@ -93,8 +94,11 @@ fn policy(text: &str, keep_max: u32) -> Result<PolicyRow, Problem> {
     }
     let file = &document(text)?;
     only_keys(file, &FILE_KEYS)?;
+    let (rules, standing) = all_rules(text, file)?;
     let policy = PolicyRow {
-        rules: all_rules(text, file)?,
+        rules,
+        thing_roles: standing::roles(file, &standing)?,
+        standing,
         ignores_denied_publish: file.get("denied_publish").map_or(Ok(false), ignores)?,
         ..PolicyRow::new(text, all_topics(text, file, keep_max)?)
     };
@@ -135,11 +139,16 @@ pub(crate) fn tables<'f, 't>(file: &'f DeTable<'t>, key: &str) -> Result<Vec<(us
     Ok(tables)
 }
 
-fn all_rules(text: &str, file: &DeTable<'_>) -> Result<Vec<RuleRow>, Problem> {
+fn all_rules(text: &str, file: &DeTable<'_>) -> Result<(Vec<RuleRow>, Vec<StandingRow>), Problem> {
+    let mut of_things = Vec::new();
     let (mut all, mut size, mut offset, mut line) = (Vec::new(), 0, 0, 1);
     for (start, table) in tables(file, "rule")? {
         line += line_at(&text[offset..], start - offset) - 1;
         offset = start;
+        if table.get("things").is_some() {
+            standing::add(&mut of_things, table, start, line as u32)?;
+            continue;
+        }
         let rule = rules::rule(table, start, line as u32)?;
         size += rules::size(&rule);
         if size > RULES_SIZE_MAX {
@@ -148,7 +157,7 @@ fn all_rules(text: &str, file: &DeTable<'_>) -> Result<Vec<RuleRow>, Problem> {
         }
         all.push(rule);
     }
-    Ok(all)
+    Ok((all, of_things))
 }
 
 fn ignores(value: &Value<'_>) -> Result<bool, Problem> {
@@ -260,7 +269,9 @@ fn only_keys(table: &DeTable<'_>, known: &[&str]) -> Result<(), Problem> {
         }
         _ if name == "domain" => "a file with `[[domain]]` is for `heronry apply`".to_owned(),
         _ if name == "label" && known == TOPICS_KEYS => "did you mean `default_label`?".to_owned(),
-        _ if name == "denied_publish" || name == "label" => "it belongs at the top, before the first entry".to_owned(),
+        _ if matches!(&*name, "denied_publish" | "label" | "roles_for_owners") => {
+            "it belongs at the top, before the first entry".to_owned()
+        }
         _ if TOPICS_KEYS.contains(&name.as_str()) => "it belongs below `[[topics]]`".to_owned(),
         _ if rules::KEYS.contains(&name.as_str()) => "it belongs below `[[rule]]`".to_owned(),
         Some(nearest) => format!("did you mean `{nearest}`?"),

@@ -10,7 +10,17 @@ use heronry_xmpp::jid::BareJid;
 
 use super::{Problem, Value, filter_problem, nearest, only_keys, shortened, wrong};
 
-pub(super) const KEYS: [&str; 7] = ["who", "allow", "deny", "topics", "to", "except_who", "except_topics"];
+pub(super) const KEYS: [&str; 9] = [
+    "who",
+    "allow",
+    "deny",
+    "topics",
+    "to",
+    "except_who",
+    "except_topics",
+    "things",
+    "despite_owner",
+];
 
 const PLACEHOLDERS: &str = "there are `${account}`, `${client}`, `${thing}`, `${attribute.NAME}` and `${claim.NAME}`";
 
@@ -35,6 +45,7 @@ pub(super) fn rule(table: &DeTable<'_>, start: usize, line: u32) -> Result<RuleR
         () if row.who.is_empty() => "has no `who`: `who = [\"*\"]` is every account of the domain",
         () if row.actions.is_empty() => "has neither `allow` nor `deny`",
         () if row.denies && table.get("allow").is_some() => "has both `allow` and `deny`: write a rule for each",
+        () if table.get("despite_owner").is_some() => "has `despite_owner`, which is only for a rule with `things`",
         () if has_message && row.to.is_empty() => "names `message` and has no `to`, which lists the recipients",
         () if has_others && row.topics.is_empty() => "has no `topics`: `topics = [\"#\"]` is all of them",
         () if !has_message && !row.to.is_empty() => "has `to`, which is only for `message`",
@@ -115,7 +126,7 @@ fn is_within<T>(some: &[T], others: &[T], key: fn(&T) -> (i32, &String)) -> bool
 }
 
 /// The entries of a key, which has a list of texts or a single one. There are none if the key is missing.
-fn list<T>(table: &DeTable<'_>, key: &str, read: fn(&str) -> Result<T, String>) -> Result<Vec<T>, Problem> {
+pub(super) fn list<T>(table: &DeTable<'_>, key: &str, read: fn(&str) -> Result<T, String>) -> Result<Vec<T>, Problem> {
     let Some(value) = table.get(key) else {
         return Ok(Vec::new());
     };
@@ -126,7 +137,7 @@ fn list<T>(table: &DeTable<'_>, key: &str, read: fn(&str) -> Result<T, String>) 
     };
     match value.get_ref().as_array() {
         Some(values) if !values.is_empty() => values.iter().map(entry).collect(),
-        Some(_) if key.starts_with("except_") => Ok(Vec::new()),
+        Some(_) if key.starts_with("except_") || key == "roles_for_owners" => Ok(Vec::new()),
         Some(_) => Err(wrong(value, format!("`{key}` is empty, so the rule can never match"))),
         None => Ok(vec![entry(value)?]),
     }
@@ -139,7 +150,8 @@ fn action(word: &str) -> Result<i32, String> {
     let (word, names) = (shortened(word), Action::ALL.map(Action::name));
     // mosquitto's words are near in meaning only.
     let meant = match word.as_str() {
-        "read" => Some("subscribe"),
+        "read" => return Err("\"read\" needs `things`; for topics, did you mean \"subscribe\"?".to_owned()),
+        "control" => return Err("\"control\" needs `things`: `things = [\"*\"]` is all of them".to_owned()),
         "write" => Some("publish"),
         _ => nearest(&word, &names),
     };
@@ -157,7 +169,7 @@ fn filter(template: &str) -> Result<String, String> {
 }
 
 /// An entry of `who`.
-fn party(entry: &str) -> Result<PartyRow, String> {
+pub(super) fn party(entry: &str) -> Result<PartyRow, String> {
     let entry = entry.trim();
     let invalid = |problem: &dyn std::fmt::Display| format!("{:?} names nobody: {problem}", shortened(entry));
     // The name of a local account as it stands, whatever else it would mean here.

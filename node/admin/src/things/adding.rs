@@ -84,10 +84,12 @@ pub(super) struct Registration {
     pub(super) account: BareJid,
     /// The name of the account as it is spelled.
     name: String,
-    password: Option<String>,
+    pub(super) password: Option<String>,
     pub(super) tags: Tags,
+    /// The account that an import gives it to.
+    pub(super) owner: Option<BareJid>,
     /// The request that chooses its profile.
-    bridge: Option<Element>,
+    pub(super) bridge: Option<Element>,
 }
 
 /// What has come of a registration.
@@ -105,7 +107,8 @@ impl AdminService {
             let key = format!("{:016x}{:016x}", random()?, random()?);
             tags.insert(Tags::KEY, key.as_str()).map_err(refused)?;
         }
-        let registration = self.registration(&thing.address, thing.password, tags, (thing.profile, thing.name))?;
+        let registration =
+            self.registration(&thing.address, thing.password, tags, (thing.profile, thing.name), None)?;
         let (account, tags) = (&registration.account, &registration.tags);
         let service = service_of(account.domain())?;
         let claimant = match &thing.owner {
@@ -167,6 +170,7 @@ impl AdminService {
         password: Option<String>,
         tags: Tags,
         (profile, name_in_topics): (Option<String>, Option<String>),
+        owner: Option<&str>,
     ) -> Result<Registration, Status> {
         let account = self.account(address)?;
         self.require_right_to_enter(&account)?;
@@ -178,7 +182,7 @@ impl AdminService {
         if tags.iter().len() - usize::from(has_key) > tags_max {
             return Err(Status::invalid_argument(format!("a thing has {tags_max} tags at most")));
         }
-        if !has_key && self.generation() != Generation::Xep {
+        if !has_key && owner.is_none() && self.generation() != Generation::Xep {
             return Err(Status::invalid_argument("a registration needs the tag KEY"));
         }
         // Only cores need the profiles.
@@ -205,6 +209,7 @@ impl AdminService {
             (None, Some(_)) => return Err(Status::invalid_argument("a name in topics needs a profile")),
         };
         Ok(Registration {
+            owner: owner.map(|owner| self.account(owner)).transpose()?,
             bridge,
             account,
             name,
@@ -253,19 +258,24 @@ impl AdminService {
 
     /// Whether the account is new.
     async fn make_account(&self, registration: &Registration) -> Result<bool, Status> {
+        let account = self.account_for(registration).await?;
+        let results = patiently(|| self.broker().user_import([account.clone()].into(), Existing::Keep)).await?;
+        Ok(results.first() == Some(&Imported::Created))
+    }
+
+    /// The account that a thing gets if it has none.
+    pub(super) async fn account_for(&self, registration: &Registration) -> Result<ImportedAccount, Status> {
         let keys = match registration.password.clone() {
             Some(password) => self.keys(Some(Credentials::Password(password))).await?,
             None => Vec::new(),
         };
-        let account = ImportedAccount {
+        Ok(ImportedAccount {
             jid: registration.account.clone(),
             keys,
             old_hash: None,
             name: registration.name.clone(),
             change: IdentityChange::default(),
-        };
-        let results = patiently(|| self.broker().user_import([account.clone()].into(), Existing::Keep)).await?;
-        Ok(results.first() == Some(&Imported::Created))
+        })
     }
 
     async fn existing_account(&self, text: &str) -> Result<BareJid, Status> {

@@ -11,11 +11,12 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
+use heronry_xmpp::{jid::BareJid, xep::iot::Tags};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tonic::{Code, Status};
+use tonic::Status;
 
-use super::adding::{Registered, Registration};
+use super::adding::Registration;
 use crate::{
     account_file::{self, Blanks, Reading, things::Things},
     service::{AdminService, Replies},
@@ -24,11 +25,11 @@ use crate::{
 /// The largest file. It has half a million things with a few tags.
 pub const FILE_BYTES_MAX: usize = 48 << 20;
 
-/// Things whose registration is under way; the shards commit them together.
-const AT_ONCE: usize = 128;
+/// Things of a batch, after which the progress is reported.
+const BATCH: usize = 4096;
 
-/// Things between two reports of progress.
-const REPORTED_EVERY: usize = 256;
+/// As how many of them one with a password counts, whose keys may have to be derived.
+const PASSWORD_WEIGHT: usize = 16;
 
 /// Refused lines that are named; the others are only counted.
 const NAMED_MAX: u64 = 1000;
@@ -56,8 +57,11 @@ pub struct ThingImportProgress {
     pub things: u64,
     /// The tags that its header names.
     pub tags: Vec<String>,
-    /// Things that wait for a claim with the tags of their line.
+    /// Things that have got the tags of their line.
     pub registered: u64,
+    /// Those of them that have got its owner. The others wait for a claim.
+    #[serde(default)]
+    pub claimed: u64,
     /// Things that have an owner, and have kept their tags.
     pub kept: u64,
     /// Accounts that were made.
@@ -110,25 +114,41 @@ impl AdminService {
         let open = || Things::new(Cursor::new(file.clone()), reading).map_err(Status::invalid_argument);
         let (admin, things) = (self.clone(), open()?);
         let checked = tokio::task::spawn_blocking(move || admin.check_things(things)).await;
-        let mut progress =
+        let (mut progress, owners) =
             checked.map_err(|error| Status::internal(format!("the file was not checked: {error}")))??;
+        let absent = self.absent_accounts(owners.keys().collect()).await?;
+        let mut lines = Vec::from_iter(
+            absent
+                .into_iter()
+                .flat_map(|owner| owners[owner].iter().map(move |line| (*line, owner))),
+        );
+        lines.sort_unstable();
+        for (line, owner) in lines {
+            progress.things -= 1;
+            progress.refuse(line, format!("there is no account {owner}: add the owners first"));
+        }
         if how.check || progress.refused > 0 || progress.things == 0 {
             progress.done = true;
             return Ok(stream::iter([Ok(progress)]).boxed());
         }
         self.audit("import-things", self.caller().domain.as_deref().unwrap_or("*"));
         progress.has_begun = true;
-        let (admin, mut things) = (self.clone(), open()?);
-        let lines = std::iter::from_fn(move || {
-            let line = admin.next_thing(&mut things).ok()??;
-            Some(admin.clone().register_line(line))
-        });
-        let steps = stream::iter(lines).buffer_unordered(AT_ONCE).chunks(REPORTED_EVERY);
-        Ok(steps.map(move |results| progress.add(results)).boxed())
+        let steps = stream::try_unfold(
+            (self.clone(), open()?, progress),
+            |(admin, things, mut progress)| async move {
+                if progress.done {
+                    return Ok(None);
+                }
+                let things = admin.import_batch(things, &mut progress).await?;
+                Ok(Some((progress.clone(), (admin, things, progress))))
+            },
+        );
+        Ok(steps.boxed())
     }
 
-    fn check_things(&self, mut things: Things) -> Result<ThingImportProgress, Status> {
-        let mut progress = ThingImportProgress::default();
+    /// Also returns the lines of each owner.
+    fn check_things(&self, mut things: Things) -> Result<(ThingImportProgress, HashMap<BareJid, Vec<u64>>), Status> {
+        let (mut progress, mut owners) = (ThingImportProgress::default(), HashMap::<_, Vec<_>>::new());
         let (hasher, mut accounts, mut labels) = (RandomState::new(), HashMap::new(), HashMap::new());
         while let Some((line, thing)) = self.next_thing(&mut things)? {
             let checked = thing.map_err(|error| error.message().to_owned()).and_then(|thing| {
@@ -137,21 +157,29 @@ impl AdminService {
                 if first != line {
                     return Err(format!("{account} is in line {first} already"));
                 }
+                if thing.owner.is_some() && thing.tags.get(Tags::KEY).is_none() {
+                    return Ok(thing.owner);
+                }
                 let label = hasher.hash_one((account.domain(), thing.tags.to_uri(None)));
                 match *labels.entry(label).or_insert(line) {
-                    first if first == line => Ok(()),
+                    first if first == line => Ok(thing.owner),
                     first => Err(format!(
                         "line {first} has the same tags, so one label would claim either"
                     )),
                 }
             });
             match checked {
-                Ok(()) => progress.things += 1,
+                Ok(owner) => {
+                    progress.things += 1;
+                    if let Some(owner) = owner {
+                        owners.entry(owner).or_default().push(line);
+                    }
+                }
                 Err(reason) => progress.refuse(line, reason),
             }
         }
         (progress.tags, progress.guessed_encoding_at) = (things.tag_names(), things.guessed());
-        Ok(progress)
+        Ok((progress, owners))
     }
 
     fn next_thing(&self, things: &mut Things) -> Result<Option<Line>, Status> {
@@ -159,38 +187,55 @@ impl AdminService {
             return Ok(None);
         };
         let thing = thing.map_err(Status::invalid_argument);
-        let registration =
-            thing.and_then(|thing| self.registration(&thing.jid, thing.password, thing.tags, thing.profile));
+        let registration = thing.and_then(|thing| {
+            self.registration(
+                &thing.jid,
+                thing.password,
+                thing.tags,
+                thing.profile,
+                thing.owner.as_deref(),
+            )
+        });
         Ok(Some((line, registration)))
     }
 
-    async fn register_line(self, (line, thing): Line) -> (u64, Result<Registered, Status>) {
-        match thing {
-            Ok(thing) => (line, self.register(&thing).await),
-            Err(error) => (line, Err(error)),
+    /// Registers the next things of a file, and adds them to the sums. A cluster that does not answer ends the import.
+    async fn import_batch(&self, mut file: Things, progress: &mut ThingImportProgress) -> Result<Things, Status> {
+        let admin = self.clone();
+        let read = tokio::task::spawn_blocking(move || {
+            let (mut lines, mut things, mut weight) = (Vec::new(), Vec::new(), 0);
+            while weight < BATCH
+                && let Some((line, thing)) = admin.next_thing(&mut file)?
+            {
+                let thing = thing?;
+                weight += if thing.password.is_some() { PASSWORD_WEIGHT } else { 1 };
+                lines.push(line);
+                things.push(thing);
+            }
+            Ok::<_, Status>((file, lines, things))
+        });
+        let (file, lines, things) = read
+            .await
+            .map_err(|error| Status::internal(format!("the file was not read: {error}")))??;
+        let batch = self.register_batch(&things).await?;
+        progress.refusals.clear();
+        progress.accounts_created += batch.accounts_created;
+        for ((line, thing), result) in lines.into_iter().zip(things).zip(batch.results) {
+            match result.refusal {
+                Some(reason) => progress.refuse(line, reason),
+                None if result.is_kept => progress.kept += 1,
+                None => {
+                    progress.registered += 1;
+                    progress.claimed += u64::from(thing.owner.is_some());
+                }
+            }
         }
+        progress.done = progress.registered + progress.kept + progress.refused >= progress.things;
+        Ok(file)
     }
 }
 
 impl ThingImportProgress {
-    /// Adds to the sums, and gives their event. A cluster that does not answer ends the import.
-    fn add(&mut self, results: Vec<(u64, Result<Registered, Status>)>) -> Result<Self, Status> {
-        self.refusals.clear();
-        for (line, result) in results {
-            match result {
-                Ok(Registered { is_account_new, owner }) => {
-                    self.accounts_created += u64::from(is_account_new);
-                    self.kept += u64::from(owner.is_some());
-                    self.registered += u64::from(owner.is_none());
-                }
-                Err(error) if error.code() == Code::Unavailable => return Err(error),
-                Err(error) => self.refuse(line, error.message().to_owned()),
-            }
-        }
-        self.done = self.registered + self.kept + self.refused == self.things;
-        Ok(self.clone())
-    }
-
     fn refuse(&mut self, line: u64, reason: String) {
         self.refused += 1;
         if self.refused <= NAMED_MAX {

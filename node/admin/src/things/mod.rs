@@ -3,9 +3,11 @@
 //! Each act is an errand (`errands.rs`).
 
 mod adding;
+mod batches;
 mod import;
 mod owning;
 mod registry;
+mod rollout_jobs;
 pub mod rollouts;
 mod rules;
 mod values;
@@ -133,7 +135,7 @@ impl AdminService {
             record => record?,
         };
         let owner = BareJid::parse(&record.owner);
-        let owner = owner.map_err(|_| Status::failed_precondition(format!("{thing} has no owner: claim it first")))?;
+        let owner = owner.map_err(|_| Status::failed_precondition(format!("{thing} has no owner: claim it first, or act as an account to which a rule with `things` gives the right")))?;
         self.caller().require_domain(owner.domain())?;
         match self.serves(owner.domain()) {
             true => Ok(owner),
@@ -150,7 +152,9 @@ impl AdminService {
             .run_errand(account, &service_of(thing.domain())?, type_, payload)
             .await?;
         outcome.result.map_err(|error| match error.condition {
-            Condition::ItemNotFound => Status::not_found(format!("{account} owns no such thing at {thing}")),
+            Condition::ItemNotFound if error.text.is_none() => {
+                Status::not_found(format!("{account} owns no such thing at {thing}"))
+            }
             _ => refused(error),
         })
     }
@@ -165,9 +169,9 @@ impl AdminService {
         let twin = iot::twin::twin_of(thing).ok_or_else(|| Status::not_found(format!("{thing} has no twin")))?;
         let Outcome { result, messages } = self.run_errand(account, &twin, type_, payload).await?;
         let result = result.map_err(|error| match error.condition {
-            Condition::Forbidden => {
-                Status::failed_precondition(format!("no rule of the owner of {thing} allows {account} that"))
-            }
+            Condition::Forbidden => Status::failed_precondition(format!(
+                "no rule of the owner of {thing} allows {account} that, and no rule with `things`"
+            )),
             _ => refused(error),
         })?;
         Ok((result, messages))

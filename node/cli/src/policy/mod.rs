@@ -101,7 +101,7 @@ fn check(file: &Path, domain: Option<String>, config: &Config) -> Result<(), Fai
     let domain = BareJid::new(None, &domain).map_err(|_| Failure::usage(format!("{domain:?} is no domain")))?;
     policy_file::check_domain(&policy, domain.domain()).map_err(|error| invalid(file, error))?;
     warn(file, &policy, domain.domain(), config);
-    let entries = entries(policy.rules.len() as u64, policy.topics.len() as u64);
+    let entries = entries(policy.rule_count() as u64, policy.topics.len() as u64);
     say(format_args!("{} is a valid policy: {entries}", name(file)));
     Ok(())
 }

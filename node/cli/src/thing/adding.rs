@@ -62,7 +62,7 @@ pub(crate) struct TagArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// CSV with a header: jid, a column for each tag, and password, profile and profile_name if wanted; - is standard input
+    /// CSV with a header: jid, a column for each tag, and password, owner, profile and profile_name if wanted; - is standard input
     file: PathBuf,
     /// Only have the broker check the file
     #[arg(long)]
@@ -174,10 +174,17 @@ pub(super) fn import(args: ImportArgs, config: &Config) -> Result<(), Failure> {
     let connection = Connection::open(config, None)?;
     check_file_size(&file).map_err(Failure::refused)?;
     let (bar, mut sums) = (progress::bar(Some(1)), ThingImportProgress::default());
+    let mut tenths = 0;
     let imported = connection.follow(calls::import_things(&how, &file.into()), |event| {
         sums = event;
         bar.set_length(sums.things);
         bar.set_position(sums.registered + sums.kept);
+        // Without a terminal there is no bar.
+        let (done, all) = (sums.registered + sums.kept + sums.refused, sums.things);
+        if bar.is_hidden() && sums.has_begun && done < all && done * 10 / all > tenths {
+            tenths = done * 10 / all;
+            note(format!("{done} of {all} things"));
+        }
         for refusal in &sums.refusals {
             bar.suspend(|| say(printable(&format!("line {}: {}", refusal.line, refusal.reason))));
         }
@@ -199,12 +206,18 @@ fn report(sums: &ThingImportProgress, is_check: bool) -> Result<(), Failure> {
         return Err(Failure::refused(sentence));
     }
     let tags = printable(&sums.tags.join(", "));
-    say(format!("{} things with the tags {tags}", sums.things));
+    match tags.is_empty() {
+        true => say(format!("{} things without tags", sums.things)),
+        false => say(format!("{} things with the tags {tags}", sums.things)),
+    }
     if !is_check {
         let created = sums.accounts_created;
         say(format!(
             "{registered} registered, {kept} claimed already, {created} accounts created"
         ));
+        if sums.claimed > 0 {
+            say(format!("{} given to their owners", sums.claimed));
+        }
     }
     match refused {
         0 => Ok(()),

@@ -37,7 +37,7 @@ pub(super) enum ThingCommand {
     Read(values::ReadArgs),
     /// Control a thing, or change its desired state, for example: heronry thing set lamp On=true
     Set(values::SetArgs),
-    /// Set a rule of a thing's owner, for example: heronry thing rule lamp allow read romeo@localhost
+    /// Set or delete a rule of a thing's owner, for example: heronry thing rule lamp allow read romeo@localhost
     Rule(rules::RuleArgs),
     /// Print the rules and open questions of a thing, or delete them
     Rules(rules::RulesArgs),

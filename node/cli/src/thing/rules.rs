@@ -3,7 +3,7 @@
 use clap::{Args, ValueEnum};
 use heronry_node_admin::{
     calls,
-    things::{Acting, NewThingRule, OfOwner, Question, ThingAction},
+    things::{Acting, NewThingRule, OfOwner, Question, ThingAction, ThingRuleName},
 };
 use heronry_node_config::Config;
 use serde_json::json;
@@ -15,11 +15,11 @@ use crate::{Failure, client, printable, say};
 pub(crate) struct RuleArgs {
     #[command(flatten)]
     thing: ActingArgs,
-    /// Whether they may
+    /// Whether they may, or that their rule is deleted
     verdict: Verdict,
     /// What the rule is about
     action: ThingAction,
-    /// An account, a domain, or '*' for all callers
+    /// An account, role:NAME, a domain, or '*' for all callers
     who: String,
     /// Allow only this field or parameter; may be repeated
     #[arg(long = "field", value_name = "NAME")]
@@ -30,6 +30,8 @@ pub(crate) struct RuleArgs {
 enum Verdict {
     Allow,
     Deny,
+    #[value(alias = "remove")]
+    Delete,
 }
 
 #[derive(Debug, Args)]
@@ -58,6 +60,9 @@ pub(crate) struct QuestionsArgs {
 }
 
 pub(super) fn set(args: RuleArgs, config: &Config) -> Result<(), Failure> {
+    if args.verdict == Verdict::Delete {
+        return delete(args, config);
+    }
     let (thing, allow) = (Acting::from(args.thing), args.verdict == Verdict::Allow);
     let (may, action) = (if allow { "may" } else { "may not" }, args.action.name());
     let only = if args.fields.is_empty() { "" } else { ", but only " };
@@ -74,6 +79,24 @@ pub(super) fn set(args: RuleArgs, config: &Config) -> Result<(), Failure> {
         fields: args.fields,
     };
     client::operate_for_long(config, calls::set_thing_rule(&thing, &rule))?;
+    say(printable(&done));
+    Ok(())
+}
+
+fn delete(args: RuleArgs, config: &Config) -> Result<(), Failure> {
+    if !args.fields.is_empty() {
+        return Err(Failure::usage("a rule is deleted as a whole: leave out --field"));
+    }
+    let (acting, action, who) = (Acting::from(args.thing), args.action, args.who);
+    let done = format!(
+        "{} has no rule any more that says whether {who} may {} it",
+        acting.address,
+        action.name()
+    );
+    client::operate_for_long(
+        config,
+        calls::delete_thing_rule(&acting, &ThingRuleName { action, who }),
+    )?;
     say(printable(&done));
     Ok(())
 }
@@ -100,6 +123,28 @@ pub(super) fn show(args: RulesArgs, config: &Config) -> Result<(), Failure> {
         ]
     });
     say(table("rule action who fields node", rows));
+    if !found.standing.is_empty() {
+        let rows = found.standing.into_iter().map(|it| {
+            let verdict = if it.allow { "allow" } else { "deny" };
+            let except = it.except_who.iter().map(|who| [" except ", who].concat());
+            let holds = if it.despite_owner || !it.allow {
+                "always"
+            } else {
+                "unless the owner denies"
+            };
+            [
+                verdict.to_owned(),
+                it.action.name().to_owned(),
+                it.who + &String::from_iter(except),
+                it.line.to_string(),
+                holds.to_owned(),
+            ]
+        });
+        say(format!(
+            "\nby the domain's policy:\n{}",
+            table("rule action who line holds", rows)
+        ));
+    }
     if !found.questions.is_empty() {
         say(format!("\nopen questions:\n{}", question_table(found.questions)));
     }

@@ -70,9 +70,9 @@ pub const METRICS: &[Metric] = &[
             "`appended`, `left-out` (QoS 0, a will or an event for which a full stream had no room), `repeated` (sent \
              again by a device, and not appended again), `read` (by operators and sinks); \
              deleted as `expired` (`max_age`), `dropped` (`max_bytes`) or `consumed` (`max_bytes`, \
-             after all consumers had them)",
+             after all consumers had them); `erased`",
         )])
-        .each(&[&["appended", "left-out", "repeated", "read", "expired", "dropped", "consumed"]]),
+        .each(&[&["appended", "left-out", "repeated", "read", "expired", "dropped", "consumed", "erased"]]),
     Metric::counter("heronry_consumed_records_total", "Records of consumers")
         .with(&[(
             "what",

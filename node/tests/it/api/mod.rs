@@ -1,8 +1,10 @@
 //! The admin API of a running broker, as curl sees it.
 
+mod commands;
 mod frame;
 mod grpc;
 mod routes;
+mod standing;
 mod streams;
 mod things;
 mod trust;

@@ -269,7 +269,8 @@ fn a_thing_that_never_connects_keeps_its_label_is_tagged_disowned_and_not_waited
     run(&place, "thing disown lamp").ok();
     assert!(said(&place, "thing add lamp")["label"].is_string());
     run(&place, "thing remove lamp").ok();
-    assert_eq!(said(&place, "rollout wait v3")["jobs"]["cancelled"], 1);
+    refused(&place, "rollout wait v3", "no device has succeeded");
+    assert_eq!(said(&place, "rollout show v3")["jobs"]["cancelled"], 1);
 }
 
 #[test]
@@ -358,11 +359,8 @@ fn what_would_not_do_as_it_reads_is_refused() {
     )
     .ok();
     for (line, advice) in [
-        ("thing rule pump deny control role:guest", "cannot name a role"),
-        ("rollout add a FIRMWARE<1.9.0 --document {}", "1.10 is before 1.9"),
-        ("rollout add a FIRMWARE>=v1.9 --document {}", "1.10 is before 1.9"),
-        ("rollout add a FIRMWARE<2 --document {}", "1.10 is before 1.9"),
-        ("rollout add a FW<=v9 --document {}", "1.10 is before 1.9"),
+        ("thing rule pump deny control role:", "is no role"),
+        ("rollout add a FIRMWARE<1.9 --document {}", "1.10 is before 1.9"),
         ("backup s3://bucket/monday", "no URL"),
         ("restore s3://bucket/monday", "no URL"),
     ] {
@@ -374,4 +372,10 @@ fn what_would_not_do_as_it_reads_is_refused() {
         "rollout add a FIRMWARE<>1.9.0 V<1.5 SN<500 VERSION<2026-01 --document {}",
     )
     .ok();
+    for (name, test, things) in [("b", "<1.9.0", 0), ("c", ">=v1.9", 1), ("d", "<2", 1)] {
+        run(&place, &format!("rollout add {name} FIRMWARE{test} --document {{}}")).ok();
+        let shown = || said(&place, &format!("rollout show {name}"));
+        crate::fleet::until("its search has ended", || shown()["searching"] == false);
+        assert_eq!(shown()["things"], things, "{test}");
+    }
 }

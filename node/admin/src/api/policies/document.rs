@@ -12,6 +12,9 @@ pub(super) struct PolicyDocument {
     /// What an MQTT 3.1.1 client gets for a denied publish: `disconnect` or `ignore`.
     #[serde(skip_serializing_if = "Option::is_none")]
     denied_publish: Option<String>,
+    /// The roles that owners of things can name in their rules, besides those of rules with `things`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    roles_for_owners: Option<Words>,
     /// The security labels, from the lowest on. An empty list removes those that the domain has.
     #[serde(skip_serializing_if = "Option::is_none")]
     label: Option<Vec<Object<SecurityLabel>>>,
@@ -29,7 +32,7 @@ pub(super) struct PolicyDocument {
 struct AccessRule {
     /// Its subjects: accounts, `role:NAME`, `*` and the like.
     who: Words,
-    /// Actions: `publish`, `subscribe`, `retain`, `message`.
+    /// Actions: `publish`, `subscribe`, `retain`, `message`; with `things`: `read`, `control`.
     #[serde(skip_serializing_if = "Option::is_none")]
     allow: Option<Words>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,6 +47,12 @@ struct AccessRule {
     except_who: Option<Words>,
     #[serde(skip_serializing_if = "Option::is_none")]
     except_topics: Option<Words>,
+    /// `*`, or the conditions that a thing has to meet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    things: Option<Words>,
+    /// Whether a rule with `things` holds against the rules of owners.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    despite_owner: Option<bool>,
 }
 
 /// The settings of the topics that a filter matches.

@@ -209,7 +209,7 @@ fn checked(
     let warnings = policy_file::warnings(&policy, |of| of != domain && admin.config().may_be_local_name(of));
     let checked = CheckedPolicy {
         warnings: warnings.iter().take(WARNINGS_MAX).map(|doubt| located(doubt)).collect(),
-        rules: policy.rules.len(),
+        rules: policy.rule_count(),
         topics: policy.topics.len(),
         domain,
     };
