@@ -13,6 +13,7 @@
 
 use std::fmt::Write as _;
 use std::process::Command;
+use std::time::Duration;
 use std::{env, fs};
 
 use base64::Engine as _;
@@ -71,6 +72,11 @@ const RULES: [Shape; 3] = [
 /// At the end the two with QoS 1 come again, four times. Each of these features may add so many per cent to them.
 const FEATURE_ADDS_MAX: f64 = 15.0;
 const FEATURE_COUNTS: usize = 8;
+
+/// The last counts are those of the ticks which index a run of records by publisher, so many rounds of so many. For each record
+/// that may be so many per cent of a recorded publish.
+const INDEXED: (u32, u32) = (16, 1024);
+const INDEX_ADDS_MAX: f64 = 10.0;
 
 /// 200 bytes, and a schema that says something about each of their fields.
 const STATE: &str = concat!(
@@ -140,6 +146,10 @@ fn instructions_per_operation_do_not_grow() {
 /// Compares the pairs of counts at the end, which are in the order of [`workload`].
 fn check_features(plain: &[f64], counts: &[f64]) {
     let [recorded, unique, unchecked, checked] = [0, 2, 4, 6].map(|at| &counts[at..]);
+    let indexing = counts[FEATURE_COUNTS..].iter().sum::<f64>() * f64::from(REPETITIONS);
+    let added = 100.0 * indexing / f64::from(INDEXED.0 * INDEXED.1) / recorded[1];
+    println!("the index by publisher adds {added:.2} % to a recorded mqtt-qos1-keep-0");
+    assert!(added <= INDEX_ADDS_MAX, "the index adds more than {INDEX_ADDS_MAX} %");
     let mut most = 0.0_f64;
     for (feature, without, with) in [
         ("a stream", plain, recorded),
@@ -190,7 +200,7 @@ fn count() -> Vec<f64> {
     };
     take(&file);
     let of_dump = |dump| number_after("totals:", &take(&format!("{file}.{dump}"))) / f64::from(REPETITIONS);
-    (1..=OPERATIONS.len() + RULES.len() + FEATURE_COUNTS)
+    (1..=OPERATIONS.len() + RULES.len() + FEATURE_COUNTS + INDEXED.0 as usize)
         .map(of_dump)
         .collect()
 }
@@ -230,6 +240,27 @@ fn workload() {
     let (mut broker, clients) = lone_with_clients();
     count_qos_1(&mut broker, clients, STATE, None);
     count_schema();
+    count_index(&text);
+}
+
+/// Counts whole ticks, since a publish itself does nothing for the index.
+fn count_index(text: &str) {
+    let (mut broker, [client, _]) = lone_with_stream(None);
+    apply(&mut broker, keeping_nothing());
+    let publishes = encoded(&Packet::Publish(Publish {
+        topic: "plant/2".into(),
+        payload: text.to_owned().into(),
+        ..Publish::default()
+    }))
+    .repeat(16);
+    for _ in 0..INDEXED.0 {
+        (0..INDEXED.1 / 16).for_each(|_| broker.write(client, &publishes));
+        let mut left = Duration::from_millis(500);
+        counted(&mut || broker.pass(std::mem::take(&mut left)));
+    }
+    let keys = broker.rows_of_shard();
+    let index = keys.iter().filter(|key| Table::of_key(key) == Some(Table::StreamIndex));
+    assert_eq!(index.count(), 512, "the rows of a run");
 }
 
 fn count_schema() {
@@ -260,9 +291,8 @@ fn count_schema() {
     assert!(broker.read(clients[1]).is_empty(), "the schema is not in force");
 }
 
-fn count_stream(text: &str, unique: Option<Unique>) {
+fn lone_with_stream(unique: Option<Unique>) -> (Lone, [Conn; 2]) {
     let (mut broker, clients) = lone_with_clients();
-    let digests = unique.as_ref().map(|_| Table::StreamDigest);
     let stream = Stream {
         name: "plant".into(),
         topics: vec!["plant/#".into()],
@@ -273,6 +303,12 @@ fn count_stream(text: &str, unique: Option<Unique>) {
         domain: "example.org".into(),
         what: Some(What::Change(Box::new(Change::PutStream(stream).into()))),
     })));
+    (broker, clients)
+}
+
+fn count_stream(text: &str, unique: Option<Unique>) {
+    let digests = unique.as_ref().map(|_| Table::StreamDigest);
+    let (mut broker, clients) = lone_with_stream(unique);
     count_qos_1(&mut broker, clients, text, None);
     let keys = broker.rows_of_shard();
     for table in digests.into_iter().chain([Table::StreamRecord]) {

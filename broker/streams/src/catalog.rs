@@ -131,6 +131,7 @@ impl StreamsService<'_> {
             .change_catalog(transaction, domain, Change::RemoveStream(name.to_owned()));
         self.end_readers_of(transaction, id, name);
         self.forget_sizes(id);
+        self.streams.index.retain(|part, _| part.stream != id);
         self.streams.retention.forget(id);
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::checks::{self, no_stream};
 use super::service::answer;
-use super::{StreamsService, Task};
+use super::{StreamsService, Task, index};
 use heronry_broker_engine::engine::scans::Errand;
 use heronry_broker_engine::engine::streams::{Part, PartId, Stored};
 use heronry_broker_engine::engine::{Effect, Event, Io, Output, Transaction};
@@ -95,6 +95,10 @@ impl StreamsService<'_> {
             Ok(part) => part,
             Err(refusal) => return self.engine.defer(asker.answer(&read, Some(refusal.into()))),
         };
+        if !read.publisher.is_empty() {
+            // A part that has not changed since an upgrade has no index yet.
+            self.index(part.id, io);
+        }
         let (through, wait) = match read.after {
             u64::MAX => (part.committed.at, Duration::ZERO),
             after => (after, Duration::from_millis(read.wait.into()).min(WAIT_MAX)),
@@ -248,13 +252,36 @@ impl Reading {
         Ok(())
     }
 
+    fn read_of_publisher(&mut self, rows: &dyn Rows, limit: usize) -> Result<(), RowsError> {
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        let take = |Stored { record, .. }| {
+            if self.wants(&record) {
+                bytes += prost::Message::encoded_len(&record);
+                records.push(record);
+            }
+            records.len() < limit && bytes < self.bytes
+        };
+        let (part, publisher) = (&self.part, &self.read.publisher);
+        if self.read.before > 0 {
+            let next = index::records_before(part, rows, publisher, self.read.before, take)?;
+            (self.page.through, self.page.has_more) = (next.unwrap_or_default(), next.is_some());
+        } else {
+            self.page.through = index::records_after(part, rows, publisher, self.page.through, take)?;
+        }
+        self.page.records = records;
+        Ok(())
+    }
+
     fn wants(&self, record: &Record) -> bool {
         let is_of_kind = match (&self.read.dead_letters, &record.dead_letter) {
             (Some(consumer), Some(why)) => consumer.is_empty() || *consumer == why.consumer,
             (wanted, why) => wanted.is_none() && why.is_none(),
         };
         let (filters, name) = (&self.read.topics, &record.message.topic);
-        is_of_kind && (filters.is_empty() || filters.iter().any(|filter| topic::matches(filter, name)))
+        let is_of_publisher = self.read.publisher.is_empty() || index::is_of(&record.publisher, &self.read.publisher);
+        is_of_kind
+            && is_of_publisher
+            && (filters.is_empty() || filters.iter().any(|filter| topic::matches(filter, name)))
     }
 }
 
@@ -264,6 +291,9 @@ impl Errand for Reading {
             0 => usize::MAX,
             limit => limit as usize,
         };
+        if !self.read.publisher.is_empty() && self.read.dead_letters.is_none() {
+            return self.read_of_publisher(rows, limit);
+        }
         if self.read.before > 0 {
             return self.read_back(rows, limit);
         }

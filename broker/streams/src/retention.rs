@@ -74,6 +74,9 @@ impl StreamsService<'_> {
             } else if !ids.contains(&id) {
                 ids.push(id);
                 cuts += self.retain_stream(id, io);
+                for part in Vec::from_iter(self.engine.parts().of(id).map(|part| part.id)) {
+                    self.index(part, io);
+                }
             }
         }
         self.share_sizes(&ids, io);

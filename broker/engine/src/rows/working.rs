@@ -18,7 +18,11 @@ impl WorkingRows {
     /// Makes a write visible to later evaluations; `batch` numbers never decrease. The records of streams are read
     /// only once they are applied, so their writes and range deletions pass by, and leave all caches as they are.
     pub fn write(&mut self, batch: u64, write: &Write) {
-        const PASSING: [u8; 2] = [Table::StreamRecord as u8, Table::StreamDeadLetter as u8];
+        const PASSING: [u8; 3] = [
+            Table::StreamRecord as u8,
+            Table::StreamIndex as u8,
+            Table::StreamDeadLetter as u8,
+        ];
         if !write.key().get(2).is_some_and(|table| PASSING.contains(table)) {
             self.in_flight.write(batch, write);
         }

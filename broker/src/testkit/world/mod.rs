@@ -418,7 +418,10 @@ impl World {
             }
             Event::Scan(shard) => {
                 if let Some(mut scan) = self.hosts[shard].scan.take() {
-                    scan.read(&self.hosts[shard].disk);
+                    let host = &mut self.hosts[shard];
+                    let rows = heronry_broker_engine::rows::Counted::new(&host.disk);
+                    scan.read(&rows);
+                    host.rows_scanned += rows.read();
                     self.with_shard(shard, |shard, io| shard.scanned(Some(scan), io));
                 }
             }

@@ -29,6 +29,7 @@ pub(super) struct Host {
     pub(super) applied: VecDeque<BatchNo>,
     pub(super) actors: Actors,
     pub(super) scan: Option<Box<Scan>>,
+    pub(super) rows_scanned: usize,
     /// Nobody leads: somebody will.
     pub(super) vacant: bool,
     /// There is no quorum until then.
@@ -53,6 +54,11 @@ impl Host {
 }
 
 impl World {
+    /// The rows that all scans have read so far.
+    pub fn rows_read_by_scans(&self) -> usize {
+        self.hosts.iter().map(|host| host.rows_scanned).sum()
+    }
+
     /// Whether a shard waits for a scan.
     pub fn is_scanning(&self) -> bool {
         self.hosts.iter().any(|host| host.scan.is_some())
@@ -87,6 +93,7 @@ impl World {
             applied: VecDeque::new(),
             actors: Actors::default(),
             scan: None,
+            rows_scanned: 0,
             vacant: true,
             powerless: Duration::ZERO,
             clock: 0,

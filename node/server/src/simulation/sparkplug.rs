@@ -206,7 +206,20 @@ async fn publish(link: &mut Link, id: u16, topic: &str, payload: Vec<u8>) -> io:
     }
 }
 
+/// All records. The index by publisher has to find the same.
 fn records(stream: &Stream, of_part: impl Fn(u32, What) -> Answer) -> Vec<Record> {
+    let all = records_of(stream, "", &of_part);
+    for publisher in std::collections::BTreeSet::from_iter(all.iter().map(|it| &it.publisher)) {
+        let own = Vec::from_iter(all.iter().filter(|it| it.publisher == *publisher).cloned());
+        let mut found = records_of(stream, publisher, &of_part);
+        // One may have been under way.
+        found.retain(|it| all.iter().any(|known| known.part == it.part && known.at >= it.at));
+        assert_eq!(found, own, "{publisher}");
+    }
+    all
+}
+
+fn records_of(stream: &Stream, publisher: &str, of_part: &impl Fn(u32, What) -> Answer) -> Vec<Record> {
     let mut records = Vec::new();
     for part in 0..stream.parts {
         let mut next = Some(0);
@@ -215,6 +228,7 @@ fn records(stream: &Stream, of_part: impl Fn(u32, What) -> Answer) -> Vec<Record
                 stream: stream.name.clone(),
                 part,
                 after,
+                publisher: publisher.to_owned(),
                 ..Read::default()
             };
             let page = of_part(part, What::Read(read)).page.expect("a page");

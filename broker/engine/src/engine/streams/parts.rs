@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use super::rows::{Mark, Stored, part_key, time_in};
+use super::rows::{Mark, Stored, part_key, publisher_in, time_in};
 use crate::engine::{BatchNo, Transaction};
 use crate::link::ShardId;
 use crate::link::streams::Stream;
@@ -93,6 +93,26 @@ impl Part {
     pub fn read(&self, rows: &dyn Rows, after: u64, limit: usize) -> Result<Vec<Stored>, RowsError> {
         let found = self.scan(rows, Table::StreamRecord, after, limit)?;
         found.iter().map(|(key, row)| Stored::of_row(key, row)).collect()
+    }
+
+    /// As [`Self::read`], but it decodes only the mark and the publisher of each.
+    pub fn each_publisher(
+        &self,
+        rows: &dyn Rows,
+        after: u64,
+        limit: usize,
+        take: &mut dyn FnMut(Mark, &[u8]),
+    ) -> Result<(), RowsError> {
+        for (key, row) in &self.scan(rows, Table::StreamRecord, after, limit)? {
+            let mark = Mark::of_row(key, row).ok_or_else(|| damaged_row(key))?;
+            take(mark, publisher_in(row).unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    /// The key of one of its rows.
+    pub fn key_with(&self, table: Table, rest: &[u8]) -> Key {
+        part_key(table, self.shard, self.id, rest)
     }
 
     /// As [`Self::read`], for dead letters only.
