@@ -6,6 +6,7 @@ import { repeat } from "./lib/live.js";
 import { current } from "./lib/router.js";
 import { adopt, caller } from "./lib/session.js";
 import { login, RETURN_KEY } from "./pages/login.js";
+import { SAMPLES_KEY } from "./pages/overview.js";
 import { shell } from "./shell.js";
 import { closeDialogs, toasts } from "./ui/dialog.js";
 import { notice } from "./ui/parts.js";
@@ -63,7 +64,10 @@ function begin() {
 function enter(session, remark) {
   const lifetime = nextScreen();
   addEventListener("hashchange", () => current().page === "login" && begin(), { signal: lifetime });
-  if (!session.caller) return login(root, session.logins, remark, enter);
+  if (!session.caller) {
+    localStorage.removeItem(SAMPLES_KEY);
+    return login(root, session.logins, remark, enter);
+  }
 
   adopt(session.caller, session.csrf_token);
   let isLeaving = false;

@@ -1,7 +1,7 @@
 // What surrounds the pages: the navigation, the user, and the notice that the node is lost. It opens the page of each address.
 
 import { call, connection } from "./lib/api.js";
-import { h, show } from "./lib/dom.js";
+import { h, show, update } from "./lib/dom.js";
 import { clock, words } from "./lib/format.js";
 import { repeat } from "./lib/live.js";
 import { current, href } from "./lib/router.js";
@@ -16,6 +16,7 @@ import { devices } from "./pages/devices.js";
 import { domains } from "./pages/domains.js";
 import { federation } from "./pages/federation.js";
 import { keys } from "./pages/keys.js";
+import { node } from "./pages/node.js";
 import { overview } from "./pages/overview.js";
 import { rollouts } from "./pages/rollouts.js";
 import { rooms } from "./pages/rooms.js";
@@ -40,9 +41,19 @@ import { switchTheme } from "./ui/theme.js";
  * @property {[group: string, label: string, icon: IconName]} [entry] Its place in the navigation.
  * @property {string} [below] The page whose entry stands for it.
  * @property {() => boolean} [isAllowed]
+ * @property {(signal: AbortSignal) => Promise<boolean>} [isUsed] Without that, it has an entry only while it is open.
  */
 
 const seesCluster = () => mayInCluster("reader");
+
+/** @param {AbortSignal} signal */
+const hasRooms = (signal) =>
+  call("GET /rooms", { params: { limit: 1 }, signal }).then(({ items, next }) => items.length > 0 || Boolean(next));
+
+/** @param {AbortSignal} signal */
+const federates = async (signal) =>
+  (seesCluster() && "federation.enabled" in (await call("GET /configuration", { signal })).keys) ||
+  (await call("GET /federation", { params: { limit: 1 }, signal })).items.length > 0;
 
 /** @type {Record<string, Page>} */
 const PAGES = {
@@ -55,7 +66,7 @@ const PAGES = {
   schemas: { open: schemas, entry: ["Fleet", "Schemas", "list"] },
   things: { open: things, entry: ["Fleet", "Things", "place"] },
   rollouts: { open: rollouts, entry: ["Fleet", "Rollouts", "upload"] },
-  rooms: { open: rooms, entry: ["Fleet", "Rooms", "room"] },
+  rooms: { open: rooms, entry: ["Fleet", "Rooms", "room"], isUsed: hasRooms },
   accounts: { open: accounts, entry: ["Security", "Accounts", "account"] },
   access: { open: access, entry: ["Security", "Access", "shield"] },
   trust: { open: trust, entry: ["Security", "Trust", "contract"] },
@@ -63,8 +74,9 @@ const PAGES = {
   bans: { open: bans, entry: ["Security", "Bans", "ban"], isAllowed: seesCluster },
   audit: { open: audit, entry: ["Security", "Audit", "list"] },
   cluster: { open: cluster, entry: ["System", "Cluster", "cluster"], isAllowed: seesCluster },
+  node: { open: node, entry: ["System", "This node", "server"], isAllowed: seesCluster },
   domains: { open: domains, entry: ["System", "Domains", "domain"] },
-  federation: { open: federation, entry: ["System", "Federation", "globe"] },
+  federation: { open: federation, entry: ["System", "Federation", "globe"], isUsed: federates },
 };
 
 /** How often a node that is lost is asked whether it is back. */
@@ -81,6 +93,15 @@ export function shell(root, lifetime, logOut) {
   const toggle = iconButton("menu", "Menu", () => (toggle.ariaExpanded = String(toggle.ariaExpanded === "false")));
   const focusTitle = () => content.querySelector("h1")?.focus();
   let visit = new AbortController();
+  /** @type {Set<string>} */
+  const used = new Set();
+
+  /** A page that has been used keeps its entry. @param {AbortSignal} signal */
+  async function findUsed(signal) {
+    for (const [name, { isUsed }] of Object.entries(PAGES))
+      if (!used.has(name) && (await isUsed?.(signal).catch(() => false))) used.add(name);
+    update(nav, entries(used));
+  }
 
   function open() {
     const { page, query } = current();
@@ -90,7 +111,7 @@ export function shell(root, lifetime, logOut) {
     visit = new AbortController();
     closeDialogs();
     toggle.ariaExpanded = "false";
-    show(nav, entries(found?.below ?? page));
+    show(nav, entries(used));
     if (!found) show(content, nowhere("No such page", "The console has no page at this address."));
     else if (found.isAllowed?.() === false)
       show(content, nowhere("Not for your role", `${caller.name} has no right to see this page.`));
@@ -142,12 +163,14 @@ export function shell(root, lifetime, logOut) {
   addEventListener("keydown", focusSearch, { signal: lifetime });
   lifetime.addEventListener("abort", () => visit.abort());
   open();
+  repeat(lifetime, 30_000, findUsed);
 }
 
-/** The navigation, with the pages that the user may see. @param {string} openPage */
-function entries(openPage) {
-  const shown = Object.entries(PAGES).flatMap(([page, { entry, isAllowed }]) =>
-    entry && isAllowed?.() !== false ? [{ page, entry }] : [],
+/** The navigation, with the pages that the user may see. @param {Set<string>} used */
+function entries(used) {
+  const openPage = PAGES[current().page]?.below ?? current().page;
+  const shown = Object.entries(PAGES).flatMap(([page, { entry, isAllowed, isUsed }]) =>
+    entry && isAllowed?.() !== false && (!isUsed || used.has(page) || page === openPage) ? [{ page, entry }] : [],
   );
   return shown.map(({ page, entry: [group, label, name] }, index) => [
     group && group !== shown[index - 1].entry[0] && h("p", {}, group),

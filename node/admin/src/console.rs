@@ -69,6 +69,9 @@ static FILES: &[File] = files![
     "pages/cluster.js",
     "pages/contracts.js",
     "pages/device-actions.js",
+    "pages/device-commands.js",
+    "pages/device-readings.js",
+    "pages/device-selection.js",
     "pages/device.js",
     "pages/devices.js",
     "pages/domains.js",
@@ -76,6 +79,7 @@ static FILES: &[File] = files![
     "pages/identities.js",
     "pages/keys.js",
     "pages/login.js",
+    "pages/node.js",
     "pages/overview.js",
     "pages/rollouts.js",
     "pages/rooms.js",
@@ -104,6 +108,7 @@ static FILES: &[File] = files![
     "ui/theme.js",
     "ui/topology.js",
     "ui/view.js",
+    "world.svg",
 ];
 
 /// The page at `/`, and the other files below `/console/`.

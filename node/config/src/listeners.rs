@@ -54,8 +54,8 @@ impl Config {
             .any(|(_, begins, _)| matches!(begins, Begins::Clear | Begins::Tls | Begins::Server { .. }))
     }
 
-    /// All TCP listeners of the node.
-    fn listeners(&self) -> Vec<(&'static str, SocketAddr)> {
+    /// All TCP listeners of the node, each with its key.
+    pub fn listeners(&self) -> Vec<(&'static str, SocketAddr)> {
         let mut all = vec![("admin.listen", self.admin.listen)];
         if self.roles.contains(&Role::Edge) {
             all.extend(self.edge_listeners().map(|(key, _, address)| (key, address)));

@@ -7,6 +7,10 @@ import { repeat } from "./live.js";
 /** How long a node may take to begin its answer to a reading. */
 const PATIENCE_MILLISECONDS = 15_000;
 
+/** The same for one that may read the whole fleet. */
+const SCANS = /^GET \/devices(\/count)?$/;
+const SCAN_PATIENCE_MILLISECONDS = 60_000;
+
 /** The pause before a stream that has ended is opened again. */
 const REOPEN_MILLISECONDS = 1500;
 
@@ -49,6 +53,18 @@ export async function call(route, input) {
   const response = await send(route, input);
   const text = await response.text().catch(lost(input?.signal));
   return JSON.parse(text || "null");
+}
+
+/**
+ * Has the browser save the answer of a request that no link can make.
+ * @param {Route} route
+ * @param {string} name Of the file.
+ * @param {AbortSignal} signal
+ */
+export async function download(route, name, signal) {
+  const href = URL.createObjectURL(await (await send(route, { signal })).blob().catch(lost(signal)));
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
 
 /**
@@ -138,7 +154,8 @@ async function send(route, { params, body, signal } = {}) {
         : ["application/json", JSON.stringify(body)];
   const headers = { ...connection.headers, ...(body !== undefined && { "content-type": type }) };
   const late = new AbortController();
-  const timer = method === "GET" ? setTimeout(() => late.abort(), PATIENCE_MILLISECONDS) : 0;
+  const patience = SCANS.test(route) ? SCAN_PATIENCE_MILLISECONDS : PATIENCE_MILLISECONDS;
+  const timer = method === "GET" ? setTimeout(() => late.abort(), patience) : 0;
   const signals = AbortSignal.any(signal ? [signal, late.signal] : [late.signal]);
   const response = await fetch(address(route, params), {
     method,

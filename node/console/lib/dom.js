@@ -60,6 +60,7 @@ function adapt(present, wanted) {
   for (const name of present.getAttributeNames()) if (!wanted.hasAttribute(name)) present.removeAttribute(name);
   for (const { name, value } of wanted.attributes)
     if (present.getAttribute(name) !== value) present.setAttribute(name, value);
+  if (present instanceof HTMLInputElement) present.checked = wanted.hasAttribute("checked");
   Reflect.set(present, "onclick", Reflect.get(wanted, "onclick"));
   update(present, [...wanted.childNodes]);
 }

@@ -2,6 +2,8 @@
 
 const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const DIGITS = new Intl.NumberFormat("en", { maximumSignificantDigits: 6 });
+const DAY = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short", hour: "2-digit", minute: "2-digit" });
 const CLOCK = new Intl.DateTimeFormat("en", { timeStyle: "medium", hourCycle: "h23" });
 const DATE = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "medium" });
 
@@ -10,6 +12,15 @@ export const count = (value) => WHOLE.format(value);
 
 /** `1.23M`. @param {number} value */
 export const short = (value) => SHORT.format(Math.abs(value) < 0.005 ? 0 : value);
+
+/** `1,234.57`. @param {number} value */
+export const digits = (value) => DIGITS.format(value);
+
+/** `31 Dec, 23:59`, in the browser's time zone. @param {number} time */
+export const day = (time) => DAY.format(time);
+
+/** Seconds since then, at least one. @param {string} time */
+export const age = (time) => Math.max(1, Math.round((Date.now() - Date.parse(time)) / 1000));
 
 /** `12.5/s`. @param {number} value */
 export const rate = (value) => `${short(value < 100 ? Math.round(value * 10) / 10 : value)}/s`;

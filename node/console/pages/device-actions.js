@@ -1,9 +1,10 @@
 // What an operator can do to a device or its account. Each action asks first.
 
 import { call } from "../lib/api.js";
-import { counted, readable } from "../lib/format.js";
-import { ask, reveal, toast } from "../ui/dialog.js";
-import { field, names, pairs, textArea } from "../ui/form.js";
+import { count, counted, date, readable, sentence, words } from "../lib/format.js";
+import { ask, reveal, tell, toast } from "../ui/dialog.js";
+import { field, lines, names, pairs, textArea } from "../ui/form.js";
+import { facts, notice } from "../ui/parts.js";
 
 /** @typedef {() => void} Done Called after a success. */
 /** @typedef {{ roles: string[], attributes: Record<string, string> }} Identity */
@@ -73,7 +74,7 @@ export function newPassword(account, done) {
     verb: "Set the password",
     destructive: true,
     async run({ password }) {
-      const made = password ? "" : randomPassword();
+      const made = password ? "" : randomText();
       await call("PUT /accounts/{account}/password", { params: { account }, body: { password: password || made } });
       return made ? () => showPassword(account, made) : `${readable(account)} has a new password.`;
     },
@@ -92,7 +93,7 @@ export function addAccount(done) {
     ],
     verb: "Create",
     async run({ jid, password, roles, attributes }) {
-      const made = password ? "" : randomPassword();
+      const made = password ? "" : randomText();
       const body = { jid: jid.trim(), password: password || made, roles: names(roles), attributes: pairs(attributes) };
       const { jid: account, warnings = [] } = await call("POST /accounts", { body });
       for (const warning of warnings) toast(warning);
@@ -140,10 +141,60 @@ export function editIdentity(account, before, done) {
 export function deleteAccount(account, done) {
   ask({
     title: `Delete ${readable(account)}?`,
-    about: "Its sessions end, and all that is its own is deleted. This cannot be undone.",
+    about:
+      "Its sessions end, and the account is deleted for good. What it has published stays in topics and streams: Erase removes that too.",
     verb: "Delete",
     destructive: true,
     run: () => call("DELETE /accounts/{account}", { params: { account } }).then(() => `Deleted ${readable(account)}.`),
+    done,
+  });
+}
+
+/**
+ * @param {string} account
+ * @param {Done} done
+ */
+export function erase(account, done) {
+  const name = readable(account).replace(/@[^@]*$/, "");
+  ask({
+    title: `Erase ${readable(account)}?`,
+    about:
+      "The account is deleted with its retained values, history, records, dead letters and twin. This cannot be undone.",
+    fields: [
+      textArea("Also these topics (optional)", "topics", {
+        rows: 2,
+        hint: "MQTT filters, one a line, whoever has published there.",
+      }),
+      field("Type its name to confirm", "name", { required: true }),
+    ],
+    verb: "Erase",
+    destructive: true,
+    async run(values) {
+      if (![name, readable(account)].includes(values.name.trim())) throw new Error(`that is not ${name}`);
+      const it = await call("POST /erasures", { body: { account, topics: lines(values.topics) } });
+      const removed = Object.entries(it.removed ?? {}).map(([what, number]) => [words(what), count(number)]);
+      return () =>
+        tell(
+          `${readable(account)} is erased`,
+          facts({ ...Object.fromEntries(removed), "Off the disks by": it.off_disks_by && date(it.off_disks_by) }),
+          it.not_reached.length > 0 && notice("warn", "Not reached", it.not_reached.map(sentence).join("\n")),
+        );
+    },
+    done,
+  });
+}
+
+/**
+ * @param {{ device: string, id: string }} body
+ * @param {Done} done
+ */
+export function revoke(body, done) {
+  ask({
+    title: "Revoke this certificate?",
+    about: "Its connections end, and it logs in at no node of the cluster.",
+    verb: "Revoke",
+    destructive: true,
+    run: () => call("POST /certificates/revoked", { body }).then(() => "The certificate is revoked."),
     done,
   });
 }
@@ -157,15 +208,15 @@ const passwordField = () =>
 
 /** @param {Identity} identity */
 function identityFields({ roles, attributes }) {
-  const lines = Object.entries(attributes).map((pair) => pair.join("="));
+  const written = Object.entries(attributes).map((pair) => pair.join("="));
   return [
     field("Roles", "roles", { value: roles.join(", "), hint: "Separated by commas." }),
-    textArea("Attributes", "attributes", { value: lines.join("\n"), rows: 3, hint: "One name=value in each line." }),
+    textArea("Attributes", "attributes", { value: written.join("\n"), rows: 3, hint: "One name=value in each line." }),
   ];
 }
 
 /** 128 random bits. */
-const randomPassword = () =>
+export const randomText = () =>
   Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 
 /** @type {(account: string, password: string) => void} */

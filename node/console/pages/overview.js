@@ -1,4 +1,4 @@
-// Health in words, and live plots. Nodes keep no history, so the plots have what this tab has seen.
+// Health in words, and live plots. Nodes keep no history, so the plots have what this browser has seen.
 
 import { call } from "../lib/api.js";
 import { h } from "../lib/dom.js";
@@ -32,10 +32,35 @@ const TONES = /** @type {const} */ ({ healthy: "good", degraded: "warn", unavail
 /** The samples of the latest scope. They outlive a visit to another page. */
 let seen = { scope: "", samples: /** @type {Sample[]} */ ([]) };
 
+/** Where a further tab finds them. They are written when the page is hidden or left. */
+export const SAMPLES_KEY = "heronry-overview";
+
+/** @param {string} scope */
+function storedSamples(scope) {
+  try {
+    const stored = JSON.parse(localStorage.getItem(SAMPLES_KEY) ?? "{}");
+    return stored.scope === scope ? stored.samples : [];
+  } catch {
+    return [];
+  }
+}
+
+function storeSamples() {
+  try {
+    localStorage.setItem(SAMPLES_KEY, JSON.stringify(seen));
+  } catch {
+    // The next tab begins with empty plots.
+  }
+}
+
 /** @param {Visit} visit */
 export function overview({ query, signal }) {
   const scope = `${caller.name} ${query.domain}`;
-  if (seen.scope !== scope) seen = { scope, samples: [] };
+  if (seen.scope !== scope) seen = { scope, samples: storedSamples(scope) };
+  document.addEventListener("visibilitychange", () => document.hidden && storeSamples(), { signal });
+  signal.addEventListener("abort", storeSamples);
+  /** They are counted once, when no device is connected. @type {number | undefined} */
+  let accounts;
   const seesRefusals = mayInCluster("reader") && !query.domain;
   const stuck = stuckSinks(signal, query.domain);
   const connections = plot(signal, "connections", short, { leastRange: 4 });
@@ -72,6 +97,7 @@ export function overview({ query, signal }) {
     );
     latency.show(latencies(samples), from, now);
     refusals.show(refused(samples), from, now);
+    if (isIdle(sample) && sample.health === "healthy") accounts ??= await countAccounts(query.domain, signal);
     return sample;
   }
 
@@ -82,7 +108,8 @@ export function overview({ query, signal }) {
       domainPicker(signal, query.domain, (domain) => go("overview", { domain }), { withAll: true }),
     ),
     stuck,
-    view(signal, EVERY_MILLISECONDS, load, (sample) => [health(sample, !stuck.hidden), totals(sample)]).element,
+    view(signal, EVERY_MILLISECONDS, load, (sample) => [health(sample, !stuck.hidden, accounts), totals(sample)])
+      .element,
     h(
       "div",
       { class: "columns" },
@@ -105,15 +132,29 @@ export function overview({ query, signal }) {
 /**
  * @param {Sample} sample
  * @param {boolean} hasStuckSinks
+ * @param {number | undefined} accounts
  */
-function health({ health, summary, problems, nodes, silent_nodes: silent, connections }, hasStuckSinks) {
-  const isEmpty = Object.values(connections).every((value) => value === 0);
+function health(sample, hasStuckSinks, accounts) {
+  const { health, summary, problems, nodes, silent_nodes: silent } = sample;
+  const isEmpty = health === "healthy" && isIdle(sample);
   return h(
     "div",
-    { role: "status" },
+    { role: "status", class: "stack" },
+    isEmpty &&
+      !!accounts &&
+      notice(
+        "warn",
+        "No device is connected",
+        h(
+          "p",
+          {},
+          `The broker has ${counted(accounts, "account")}. `,
+          link("See when they were last heard", href("devices", { sort: "-last_contact" })),
+        ),
+      ),
     notice(
       TONES[health],
-      health === "healthy" && hasStuckSinks ? "The broker itself works." : summary,
+      health === "healthy" && (hasStuckSinks || (isEmpty && accounts)) ? "The broker itself works." : summary,
       problems.map((problem) => h("p", {}, sentence(problem))),
       h(
         "p",
@@ -122,12 +163,22 @@ function health({ health, summary, problems, nodes, silent_nodes: silent, connec
           ? `The figures lack ${silent.length} of ${counted(nodes, "node")}. `
           : `${nodes === 1 ? "The broker is a single node" : `All ${nodes} nodes answer`}. `,
         health !== "healthy" && mayInCluster("reader") && link("See the cluster", href("cluster")),
-        health === "healthy" &&
+        accounts === 0 &&
           isEmpty && ["No device is connected yet. Each needs ", link("an account", href("accounts")), "."],
       ),
     ),
   );
 }
+
+/** @param {Sample} sample */
+const isIdle = ({ connections }) => Object.values(connections).every((value) => value === 0);
+
+/** @type {(domain: string | undefined, signal: AbortSignal) => Promise<number | undefined>} */
+const countAccounts = (domain, signal) =>
+  call("GET /account-count", { params: { domain }, signal }).then(
+    ({ accounts }) => accounts,
+    () => undefined,
+  );
 
 /** @param {Sample} sample */
 function totals(sample) {

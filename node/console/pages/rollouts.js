@@ -1,13 +1,13 @@
-// The rollouts of a domain, and one rollout with its progress and its things.
+// The rollouts of a domain, and one rollout with its progress and its devices.
 
 import { call } from "../lib/api.js";
-import { h } from "../lib/dom.js";
+import { h, show } from "../lib/dom.js";
 import { count, counted, duration, words } from "../lib/format.js";
 import { go, href } from "../lib/router.js";
-import { may } from "../lib/session.js";
+import { caller, may } from "../lib/session.js";
 import { ask } from "../ui/dialog.js";
 import { domainPicker } from "../ui/domains.js";
-import { field, picker, textArea } from "../ui/form.js";
+import { choice, field, lines, picker, textArea } from "../ui/form.js";
 import { ago, button, card, code, empty, facts, figures, head, link, muted, notice, state } from "../ui/parts.js";
 import { pagedTable } from "../ui/table.js";
 import { view } from "../ui/view.js";
@@ -19,11 +19,11 @@ import { view } from "../ui/view.js";
 /** @typedef {Schema<"Rollout">} Rollout */
 /** @typedef {{ name: string, domain?: string }} Name */
 
-/** The states of a thing in a rollout; from `succeeded` on they are results. */
+/** The states of a device in a rollout; from `succeeded` on they are results. */
 const STATES = /** @type {const} */ (["queued", "sent", "running", "succeeded", "failed", "timed_out", "cancelled"]);
 const RESULTS = STATES.slice(3);
 
-/** Of rollouts and of their things. @type {Record<string, Tone | undefined>} */
+/** Of rollouts and of their devices. @type {Record<string, Tone | undefined>} */
 const TONES = {
   running: "info",
   paused: "warn",
@@ -49,13 +49,13 @@ export function rollouts({ query, signal }) {
       ["Made", ({ created }) => ago(created), "wide"],
     ],
     empty: () =>
-      empty("upload", "There are no rollouts", "A rollout sends an update to the things that a search finds."),
+      empty("upload", "There are no rollouts", "A rollout sends an update to the devices that a search finds."),
   });
   const actions = [
     domainPicker(signal, query.domain, (domain) => list.filter(query, { domain })),
     may("operator") && button("Add a rollout", () => add(query.domain), { kind: "primary", icon: "plus" }),
   ];
-  return [head("Rollouts", "Updates and other jobs on their way to many things.", actions), card({}, list.element)];
+  return [head("Rollouts", "Updates and other jobs on their way to many devices.", actions), card({}, list.element)];
 }
 
 /**
@@ -73,36 +73,50 @@ function rollout(lifetime, name, query) {
     (it) => [
       it.state === "stopped" &&
         notice("bad", "It has stopped itself", `${it.pace.stop_at_percent} % or more of its results were failures.`),
+      it.state === "failed" &&
+        notice("bad", "It has ended without a success", it.things === 0 && "No device has met its conditions."),
       figures([
-        ["Things", count(it.things), it.searching && "More are being found"],
+        [
+          "Devices",
+          count(it.things),
+          it.searching ? "More are being found" : it.open && "Open for those that match later",
+        ],
         ["Queued", count(sum(it, ["queued"])), it.asleep > 0 && `${count(it.asleep)} asleep`],
         ["Under way", count(sum(it, ["sent", "running"]))],
         ["Succeeded", count(sum(it, ["succeeded"]))],
-        ["Failed", count(sum(it, ["failed", "timed_out"])), `${count(sum(it, ["timed_out"]))} timed out`],
+        [
+          "Failed",
+          count(sum(it, ["failed", "timed_out"])),
+          `${count(sum(it, ["timed_out"]))} timed out${it.retrying ? `, ${count(it.retrying)} to be tried again` : ""}`,
+        ],
       ]),
       card(
-        { title: "Rollout", actions: may("operator") && steering(params, it.state, details.refresh) },
+        { title: "Rollout", actions: may("operator") && steering(params, it, details.refresh) },
         facts({
           State: badgeOf(it),
           Progress: progress(it),
-          Target: it.target.length > 0 ? code(it.target.join(" ")) : "Every thing",
+          Target: it.target.length > 0 ? code(it.target.join(" ")) : "Every device",
           Rate: `${count(it.rate)} a minute`,
           "Time-out": duration(it.pace.timeout),
           "Stops at": `${it.pace.stop_at_percent} % failures among ${counted(it.pace.stop_after, "result")} or more`,
-          Document: code(JSON.stringify(it.document)),
+          Retries: it.retries ? `${it.retries}, each after ${duration(it.retry_after ?? 0)}` : "None",
+          ...(it.command
+            ? { Topic: code(it.command.topic), Payload: code(it.command.payload) }
+            : { [it.desired ? "Desired state" : "Document"]: code(JSON.stringify(it.desired ?? it.document)) }),
+          "Success when": it.success?.length ? code(it.success.join(" ")) : "The device confirms it",
         }),
       ),
     ],
   );
   const things = pagedTable(lifetime, {
-    label: "Things",
+    label: "Devices",
     every: 2000,
     load(page, signal) {
       const state = STATES.find((name) => name === query.state);
       return call("GET /rollouts/{name}/things", { params: { ...page, ...params, state }, signal });
     },
     columns: [
-      ["Thing", ({ address }) => link(address, href("things", { address }))],
+      ["Device", ({ address }) => link(address, href("device", { device: address }))],
       ["State", badgeOf],
       ["Detail", ({ detail }) => detail],
       ["Since", ({ since }) => ago(since), "wide"],
@@ -118,30 +132,38 @@ function rollout(lifetime, name, query) {
   return [
     head(name, "", may("operator") && button("Remove", () => remove(params), { kind: "danger" }), back),
     details.element,
-    card({ title: "Things", actions: filter }, things.element),
+    card({ title: "Devices", actions: filter }, things.element),
   ];
 }
 
 /** @param {string | undefined} domain */
-function add(domain) {
+export function add(domain, conditions = "") {
   /** @type {(label: string, name: string, value: string, hint: string) => HTMLElement} */
   const number = (label, name, value, hint) =>
     field(label, name, { type: "number", min: 1, value, hint, required: value !== "" });
   ask({
-    title: "Add a rollout",
-    about: "It begins paused, so you see which things it has found before any gets the job.",
+    title: `Add a rollout to ${domain || caller.domain || "the first domain"}`,
+    about: "It begins paused, so you see which devices it has found before any gets the job.",
     fields: [
       field("Name", "name", { required: true, placeholder: "lamps-2" }),
       textArea("Target", "target", {
         rows: 2,
-        placeholder: "MODEL=lamp\nV<2",
-        hint: "One condition in each line. Without any: every thing.",
+        value: conditions,
+        placeholder: "tag.MODEL=lamp\nreported.version<v2.1",
+        hint: "One condition in each line. Without any: every device.",
       }),
-      textArea("Job", "job", { required: true, rows: 2, hint: "The URL of a package, or any document in JSON." }),
-      number("Things a minute", "rate", "60", "At first."),
-      number("Double after (optional)", "double", "", "The rate doubles with every so many successes."),
-      number("Time-out", "timeout", "60", "Minutes that each thing has."),
-      number("Stop at", "stop", "10", "The percentage of failures that stops it."),
+      jobFields(),
+      textArea("Success when (optional)", "success", { rows: 1, placeholder: "reported.version>=v2.1" }),
+      h(
+        "div",
+        { class: "fields top" },
+        number("Devices a minute", "rate", "60", "At first."),
+        number("Double after (optional)", "double", "", "So many successes double the rate."),
+        number("Time-out", "timeout", "60", "Minutes that each device has."),
+        number("Stop at", "stop", "10", "This percentage of failures."),
+        number("Retries (optional)", "retries", "", "For a device that fails or times out."),
+      ),
+      field("Stay open for devices that match later", "open", { type: "checkbox" }),
     ],
     verb: "Add",
     async run(values) {
@@ -151,22 +173,58 @@ function add(domain) {
         timeout: 60 * Number(values.timeout),
         stop_at_percent: Number(values.stop),
       };
-      const target = values.target
-        .split("\n")
-        .map((line) => line.trim())
-        .filter(Boolean);
-      const body = { name: values.name.trim(), target, ...jobOf(values.job.trim()), pace, paused: true };
+      const body = {
+        name: values.name.trim(),
+        target: lines(values.target),
+        ...jobOf(values),
+        success: lines(values.success),
+        retries: Number(values.retries),
+        open: Boolean(values.open),
+        pace,
+        paused: true,
+      };
       const { name } = await call("POST /rollouts", { params: { domain }, body });
       go("rollouts", { name, domain: domain ?? "" });
     },
   });
 }
 
+/** The choice of a kind of job, and the fields of the chosen one. */
+function jobFields() {
+  /** @type {Record<string, HTMLElement[]>} */
+  const kinds = {
+    "Package or document": [
+      textArea("Job", "job", { required: true, rows: 2, hint: "The URL of a package, or any document in JSON." }),
+    ],
+    Command: [
+      field("Topic", "topic", { required: true, placeholder: "pumps/${name}/update" }),
+      textArea("Payload", "payload", { rows: 2 }),
+      field("Answer topic (optional)", "answer"),
+    ],
+    "Desired state": [textArea("State", "desired", { required: true, rows: 2, placeholder: '{"version": "2.1.0"}' })],
+    "Tasmota firmware": [
+      field("URL", "url", { required: true, type: "url" }),
+      field("Version", "version", { required: true }),
+    ],
+  };
+  const kind = choice(
+    "Kind of job",
+    "kind",
+    Object.keys(kinds).map((name) => [name, name]),
+  );
+  const fields = h("div", { class: "stack" }, Object.values(kinds)[0]);
+  return [h("div", { onchange: (event) => show(fields, kinds[event.target.value]) }, kind), fields];
+}
+
 /**
- * @param {string} text
- * @throws {Error} When it is neither a URL nor JSON.
+ * @param {import("../ui/form.js").Values} values
+ * @throws {Error} When a job is neither a URL nor JSON.
  */
-function jobOf(text) {
+function jobOf({ topic, payload, answer, desired, url, version, job }) {
+  if (topic) return { command: { topic: topic.trim(), payload, answer_topic: answer.trim() || undefined } };
+  if (desired) return { desired: JSON.parse(desired) };
+  if (url) return { tasmota: { url, version: version.trim() } };
+  const text = job.trim();
   if (text.startsWith("{")) return { document: JSON.parse(text) };
   if (!URL.canParse(text)) throw new Error("the job is neither a URL nor an object in JSON");
   return { package: { file_name: new URL(text).pathname.split("/").pop() || text, url: text } };
@@ -174,11 +232,12 @@ function jobOf(text) {
 
 /**
  * @param {Name} params
- * @param {string} now The rollout's state.
+ * @param {Rollout} rollout
  * @param {() => void} done
  */
-function steering(params, now, done) {
-  /** @type {(verb: "pause" | "resume" | "cancel", label: string, about: string) => HTMLElement} */
+function steering(params, rollout, done) {
+  const now = rollout.state;
+  /** @type {(verb: "pause" | "resume" | "cancel" | "retry" | "close", label: string, about: string) => HTMLElement} */
   const order = (verb, label, about) => {
     const run = () => call(`POST /rollouts/{name}/${verb}`, { params }).then((it) => `${it.name} is ${it.state}.`);
     const question = {
@@ -193,9 +252,15 @@ function steering(params, now, done) {
   };
   const rests = ["paused", "stopped"].includes(now);
   return [
-    now === "running" && order("pause", "Pause", "Things that have the job go on with it."),
-    rests && order("resume", "Resume", "Its queued things get the job at its rate."),
-    (rests || now === "running") && order("cancel", "Cancel the rollout", "No further thing gets the job."),
+    now === "running" && order("pause", "Pause", "Devices that have the job go on with it."),
+    rests && order("resume", "Resume", "Its queued devices get the job at its rate."),
+    sum(rollout, ["failed", "timed_out"]) > 0 &&
+      now !== "cancelled" &&
+      order("retry", "Retry", "The devices that have failed or timed out are queued again."),
+    rollout.open &&
+      now !== "cancelled" &&
+      order("close", "Close", "It takes no further devices, and ends with those that it has."),
+    (rests || now === "running") && order("cancel", "Cancel the rollout", "No further device gets the job."),
   ];
 }
 
@@ -203,7 +268,7 @@ function steering(params, now, done) {
 const remove = (params) =>
   ask({
     title: `Remove ${params.name}?`,
-    about: "The states of its things are deleted, and no further thing gets the job.",
+    about: "The states of its devices are deleted, and no further device gets the job.",
     verb: "Remove",
     destructive: true,
     run: () => call("DELETE /rollouts/{name}", { params }).then(() => `Removed ${params.name}.`),
@@ -214,7 +279,7 @@ const remove = (params) =>
 const sum = ({ jobs }, states) => states.reduce((total, name) => total + (jobs[name] ?? 0), 0);
 
 /** @param {{ state: string }} it */
-const badgeOf = (it) => state(words(it.state), TONES[it.state] ?? "plain");
+export const badgeOf = (it) => state(words(it.state), TONES[it.state] ?? "plain");
 
 /** @param {Rollout} it */
 const progress = (it) => [

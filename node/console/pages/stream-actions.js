@@ -5,7 +5,7 @@ import { h } from "../lib/dom.js";
 import { counted, sentence } from "../lib/format.js";
 import { go } from "../lib/router.js";
 import { ask, tell } from "../ui/dialog.js";
-import { choice, field, textArea } from "../ui/form.js";
+import { choice, field, lines, textArea } from "../ui/form.js";
 import { code, notice } from "../ui/parts.js";
 import { table } from "../ui/table.js";
 
@@ -17,12 +17,39 @@ import { table } from "../ui/table.js";
 
 const PLACES = "beginning, end, a duration ago such as 1h, a time such as 2030-01-31T12:00:00Z, or a record’s id.";
 
-/** The filters of a field, one a line: a topic may have commas and blanks. @param {string} text */
-const filters = (text) =>
-  text
-    .split("\n")
-    .map((line) => line.trim())
-    .filter(Boolean);
+/** A setting of a target, or one item of it. A column is written as its flag has it. @param {any} value */
+export function setting(value) {
+  if (typeof value.from === "string")
+    return `${[value.name, value.type, value.optional && "optional"].filter(Boolean).join(":")}=${value.from}`;
+  return typeof value === "string" ? value : JSON.stringify(value);
+}
+
+/** The reverse, for a column. The broker checks its type. @param {string} line */
+function columnOf(line) {
+  const [, left = line, from = line] = /^([^=]*)=(.*)$/.exec(line) ?? [];
+  const [name, ...marks] = left.split(":").map((word) => word.trim());
+  const type = /** @type {Schema<"SinkColumnType"> | undefined} */ (marks.find((mark) => mark !== "optional"));
+  return { name, from: from.trim(), type, optional: marks.includes("optional") };
+}
+
+/** @param {Sink} [sink] */
+const rowFields = (sink) => [
+  textArea("Columns (optional)", "columns", {
+    rows: 3,
+    value: sink?.columns?.map(setting).join("\n"),
+    placeholder: "time\ncelsius:float=/temperature",
+    hint: "One NAME:TYPE=FROM in each line.",
+  }),
+  textArea("Conditions (optional)", "where", {
+    rows: 2,
+    value: sink?.where?.join("\n"),
+    placeholder: "/temperature > 30",
+    hint: "One in each line. A record that fails one is skipped.",
+  }),
+];
+
+/** @param {Values} values */
+const rowSettings = ({ columns, where }) => ({ columns: lines(columns).map(columnOf), where: lines(where) });
 
 /** @param {Stream} [stream] */
 const streamFields = (stream) => [
@@ -58,7 +85,7 @@ const streamFields = (stream) => [
 
 /** @param {Values} values */
 const streamSettings = ({ topics, max_age: age, max_bytes: size, when_full: full, ...unique }) => ({
-  topics: filters(topics),
+  topics: lines(topics),
   max_age: age.trim() || "forever",
   max_bytes: size.trim() || "unlimited",
   when_full: /** @type {"drop-oldest" | "refuse"} */ (full),
@@ -75,7 +102,7 @@ const readerFields = () => [
 const readerSettings = ({ name, start, topics }) => ({
   name: name.trim(),
   start: start.trim(),
-  topics: filters(topics),
+  topics: lines(topics),
 });
 
 /**
@@ -166,20 +193,38 @@ export function addConsumer({ domain, name: stream }, done) {
 export function addSink({ domain, name: stream }, done) {
   ask({
     title: `Add a sink to ${stream}`,
-    about: "Columns, certificates and secrets from files are set with the command heronry sink change.",
+    about: "Certificates and secrets from files are set with the command heronry sink change.",
     fields: [
       field("Name", "name", { required: true, placeholder: "database" }),
       field("Target", "to", { required: true, placeholder: "postgres://iot@db.example.org/iot" }),
       field("Password (optional)", "password", { type: "password", autocomplete: "new-password" }),
       readerFields(),
+      rowFields(),
     ],
     verb: "Add",
     async run(values) {
       const password = values.password ? { value: values.password } : undefined;
-      const body = { ...readerSettings(values), stream, to: values.to.trim(), password };
+      const body = { ...readerSettings(values), ...rowSettings(values), stream, to: values.to.trim(), password };
       await call("POST /sinks", { params: { domain }, body });
       return `Added ${body.name}.`;
     },
+    done,
+  });
+}
+
+/**
+ * @param {Sink} found
+ * @param {() => void} done
+ */
+export function editSink(found, done) {
+  const params = { domain: found.domain, sink: found.name };
+  ask({
+    title: `Edit ${found.name}`,
+    about: "It holds for the records that are not written yet.",
+    fields: rowFields(found),
+    verb: "Save",
+    run: (values) =>
+      call("PATCH /sinks/{sink}", { params, body: rowSettings(values) }).then(() => `Changed ${found.name}.`),
     done,
   });
 }

@@ -2,11 +2,12 @@
 
 import { call } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { bytes, count, counted, date, duration, readable, sentence, words } from "../lib/format.js";
-import { go, href } from "../lib/router.js";
+import { age, bytes, count, counted, date, duration, readable, sentence, words } from "../lib/format.js";
+import { go, href, remember } from "../lib/router.js";
 import { may } from "../lib/session.js";
 import { tell } from "../ui/dialog.js";
 import { domainPicker } from "../ui/domains.js";
+import { field, form, submitButton } from "../ui/form.js";
 import {
   ago,
   badges,
@@ -27,7 +28,7 @@ import { table } from "../ui/table.js";
 import { view } from "../ui/view.js";
 import * as actions from "./stream-actions.js";
 
-/** @import { Visit } from "../lib/router.js" */
+/** @import { Query, Visit } from "../lib/router.js" */
 /** @import { Schema } from "../types.js" */
 /** @import { Column } from "../ui/table.js" */
 /** @typedef {Schema<"Stream">} Stream */
@@ -55,7 +56,7 @@ const sinkLink = ({ domain, name }) => link(name, href("streams", { domain, sink
 export function streams({ query, signal }) {
   if (query.sink) return sinkPage(signal, query.domain, query.sink);
   if (query.stream && query.consumer) return consumerPage(signal, query.domain, query.stream, query.consumer);
-  if (query.stream) return streamPage(signal, query.domain, query.stream);
+  if (query.stream) return streamPage(signal, query.domain, query.stream, query);
   const params = { domain: query.domain, limit: LIMIT };
   const lists = view(
     signal,
@@ -119,8 +120,9 @@ export function stuckSinks(lifetime, domain) {
  * @param {AbortSignal} lifetime
  * @param {string | undefined} domain
  * @param {string} stream
+ * @param {Query} query
  */
-function streamPage(lifetime, domain, stream) {
+function streamPage(lifetime, domain, stream, query) {
   const details = view(
     lifetime,
     EVERY_MILLISECONDS,
@@ -175,7 +177,7 @@ function streamPage(lifetime, domain, stream) {
   return [
     head(stream, "A stream.", undefined, ALL),
     details.element,
-    records(lifetime, { stream, domain }),
+    records(lifetime, { stream, domain }, query),
     records(lifetime, { stream, domain, dead_letters: true }),
   ];
 }
@@ -238,6 +240,7 @@ function sinkPage(lifetime, domain, sink) {
     (found) => {
       /** @type {import("../lib/dom.js").Content} */
       const buttons = may("administrator") && [
+        button("Edit", () => actions.editSink(found, details.refresh)),
         button("Test", () => actions.testSink(found)),
         button(found.paused ? "Resume" : "Pause", () => actions.pauseSink(found, details.refresh)),
         found.dead_letters > 0 && button("Retry", () => actions.retrySink(found, details.refresh)),
@@ -246,7 +249,7 @@ function sinkPage(lifetime, domain, sink) {
       ];
       const target = Object.entries(found)
         .filter(([key]) => !SINK_STATE.split(" ").includes(key))
-        .map(([key, value]) => [words(key), [value].flat().map((item) => h("div", {}, code(setting(item))))]);
+        .map(([key, value]) => [words(key), [value].flat().map((item) => h("div", {}, code(actions.setting(item))))]);
       return [
         found.problem &&
           notice(
@@ -269,27 +272,71 @@ function sinkPage(lifetime, domain, sink) {
  * The latest records of a stream, or its dead letters. They are read again only on demand, so that they hold still.
  * @param {AbortSignal} lifetime
  * @param {{ stream: string, domain?: string, dead_letters?: boolean, consumer?: string }} params
+ * @param {Query} [query] With that, they can be filtered.
  */
-function records(lifetime, params) {
+function records(lifetime, params, query) {
   const isDead = Boolean(params.dead_letters || params.consumer);
-  const title = isDead ? "Latest dead letters" : "Latest records";
+  const title = isDead ? "Latest dead letters" : "Records";
+  /** Where the page begins, if it is not the first. @type {string | undefined} */
+  let next;
+  /** @param {string} [position] */
+  function turn(position) {
+    next = position;
+    list.refresh();
+  }
   const list = view(
     lifetime,
     Infinity,
-    (signal) => call("GET /streams/{stream}/records", { params: { ...params, last: LATEST }, signal }),
-    ({ records }) =>
+    (signal) => {
+      const { topic = "", publisher, from } = query ?? {};
+      const place = from ? { from: next ?? from, limit: LATEST } : { last: LATEST };
+      return call("GET /streams/{stream}/records", {
+        params: { ...params, ...place, publisher, topics: [topic] },
+        signal,
+      });
+    },
+    ({ records, position, has_more: hasMore }) => [
       records.length === 0
-        ? muted(isDead ? "No record has been given up." : "Nothing has been published to its topics yet.")
-        : table(title, records.toReversed(), [
+        ? muted(isDead ? "No record has been given up." : hasMore ? "None was found so far." : "There are none.")
+        : table(title, query?.from ? records : records.toReversed(), [
             ["Topic", ({ topic }) => code(topic)],
-            ["Time", ({ time }) => ago(time), "wide"],
+            ["Time", ({ time }) => (query?.from ? date(time) : ago(time)), "wide"],
             isDead && ["Reason", ({ dead_letter: why }) => why && `${why.consumer}: ${why.reason}`],
-            !isDead && ["Publisher", ({ publisher }) => readable(publisher), "wide"],
+            !isDead && [
+              "Publisher",
+              ({ publisher }) =>
+                publisher.includes("@") ? link(readable(publisher), href("device", { device: publisher })) : publisher,
+              "wide",
+            ],
             ["Payload", preview, isDead ? "wide" : undefined],
             ["Details", (record) => button("Show", () => showRecord(record), { of: record.id }), "actions"],
           ]),
+      query?.from &&
+        hasMore &&
+        h(
+          "div",
+          { class: "row" },
+          button("Later records", () => turn(position)),
+        ),
+    ],
   );
-  return card({ title, actions: button("Refresh", list.refresh) }, list.element);
+  const filters =
+    query &&
+    form(
+      ({ topic, publisher, from }) => {
+        remember(Object.assign(query, { topic, publisher: publisher.trim(), from: from.trim() }));
+        turn();
+      },
+      h(
+        "div",
+        { class: "fields" },
+        field("Topic filter", "topic", { value: query.topic, placeholder: "plant/+/state" }),
+        field("Device", "publisher", { value: query.publisher }),
+        field("From", "from", { value: query.from, placeholder: "2h, or 2030-01-31T12:00:00Z" }),
+        submitButton("Filter", ""),
+      ),
+    );
+  return card({ title, actions: button("Refresh", list.refresh) }, filters, list.element);
 }
 
 /** @param {Schema<"StreamRecord">} record */
@@ -387,13 +434,3 @@ function source({ domain, stream, name, topics, dead_letter_topic: dead }) {
 }
 
 const incomplete = () => notice("warn", "", "Some shards do not answer, so the figures lack their parts.");
-
-/** Seconds since then, at least one. @param {string} time */
-const age = (time) => Math.max(1, Math.round((Date.now() - Date.parse(time)) / 1000));
-
-/** A setting of a target, or one item of it. A column is written as its flag has it. @param {any} value */
-function setting(value) {
-  if (typeof value.from === "string")
-    return `${[value.name, value.type, value.optional && "optional"].filter(Boolean).join(":")}=${value.from}`;
-  return typeof value === "string" ? value : JSON.stringify(value);
-}

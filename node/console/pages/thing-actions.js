@@ -17,12 +17,12 @@ import { table } from "../ui/table.js";
 const NUMBERS = ["V", "LAT", "LON", "ALT"];
 
 /** @param {Done} done */
-export function add(done) {
+export function add(done, account = "") {
   ask({
     title: "Add a thing",
     about: "Its account is made if there is none. It waits for a claim, unless you name an owner.",
     fields: [
-      field("Account", "address", { required: true, placeholder: "lamp@example.org" }),
+      field("Account", "address", { required: true, value: account, placeholder: "lamp@example.org" }),
       textArea("Tags", "tags", {
         rows: 3,
         placeholder: "SN=1042\nKEY=7f3a9c1e55d2",
@@ -61,7 +61,7 @@ export function importFile(changed) {
     title: "Import things",
     about: [
       "The first line names the columns, such as ",
-      code("jid,SN,KEY"),
+      code("jid,SN,KEY,owner"),
       ". A file with a mistake changes nothing.",
     ],
     fields: [picked, progress],
@@ -208,7 +208,7 @@ export function setRule(thing, { allow = true, action, who }, done) {
     title: `A rule for ${thing.address}`,
     about: "It replaces the rule for the same callers and action, and holds at once.",
     fields: [
-      field("Who", "who", { required: true, value: who, hint: "An account, a domain, or * for everybody." }),
+      field("Who", "who", { required: true, value: who, hint: "An account, role:NAME, a domain, or * for everybody." }),
       choice(
         "Decision",
         "allow",
@@ -241,11 +241,24 @@ export function setRule(thing, { allow = true, action, who }, done) {
   });
 }
 
+/** @type {(thing: Name, rule: Schema<"ThingRules">["rules"][number], done: Done) => void} */
+export const deleteRule = (thing, { who, action, node }, done) =>
+  ask({
+    title: `Delete the rule for ${who} to ${action}?`,
+    verb: "Delete",
+    destructive: true,
+    run: () =>
+      call("DELETE /things/{address}/rules/{action}/{who}", {
+        params: { ...thing, node: node ?? undefined, who, action },
+      }).then(() => "The rule is deleted."),
+    done,
+  });
+
 /** @type {(thing: Name, done: Done) => void} */
 export const clearRules = (params, done) =>
   ask({
     title: `Delete the rules of ${params.address}?`,
-    about: "Its open questions go too. Then only its owner may read and control it.",
+    about: "Its open questions go too. Rights from the policy stay.",
     verb: "Delete",
     destructive: true,
     run: () => call("DELETE /things/{address}/rules", { params }).then(() => "The rules are deleted."),
@@ -295,7 +308,12 @@ function report(sums, refusals) {
     isRefused ? "Nothing was imported" : "The import is done",
     isRefused
       ? muted(`${counted(refused, "line")} cannot be used.`)
-      : facts({ Registered: count(registered), "Claimed already": count(kept), "New accounts": count(created) }),
+      : facts({
+          Registered: count(registered),
+          "Given an owner": count(sums.claimed ?? 0),
+          "Claimed already": count(kept),
+          "New accounts": count(created),
+        }),
     guessed !== null && notice("warn", "", `Line ${guessed} is not UTF-8, so the file was read as Windows-1252.`),
     refusals.length > 0 &&
       table(

@@ -1,4 +1,4 @@
-// The things of the registry on a map and in a list, those of an owner, and one thing with its twin and its rules.
+// The things of the registry on a map and in a list, those of an owner, and the cards of one thing for its device's page.
 
 import { call, Problem } from "../lib/api.js";
 import { h } from "../lib/dom.js";
@@ -10,8 +10,7 @@ import { map } from "../ui/map.js";
 import { ago, badge, button, card, code, empty, facts, head, link, muted } from "../ui/parts.js";
 import { pagedTable, table } from "../ui/table.js";
 import { view } from "../ui/view.js";
-import { disconnect, send } from "./device-actions.js";
-import { presence } from "./devices.js";
+import { device } from "./device.js";
 import * as act from "./thing-actions.js";
 
 /** @import { Query, Visit } from "../lib/router.js" */
@@ -28,7 +27,15 @@ const QUESTIONS = "Requests that were refused, because no rule decides them";
 
 /** @param {Visit} visit */
 export function things({ query, signal }) {
-  if (query.address) return thing(signal, query.address, query);
+  const { address, node } = query;
+  if (address && !node) return device({ query, signal });
+  if (address) {
+    const back = { label: address, href: href("device", { device: address }) };
+    return [
+      head(nameOf({ address, node }), "A node behind a concentrator.", undefined, back),
+      thingCards(signal, address, query),
+    ];
+  }
   if (query.owner) return owned(signal, query.owner);
   const list = pagedTable(signal, {
     label: "Things",
@@ -120,20 +127,22 @@ function owned(lifetime, owner) {
 }
 
 /**
+ * The cards of a thing, and its map.
  * @param {AbortSignal} lifetime
  * @param {string} address
  * @param {Query} behind What names a node behind a concentrator.
  */
-function thing(lifetime, address, { node, source, partition }) {
+export function thingCards(lifetime, address, { node, source, partition }) {
   const picture = map(lifetime);
   const mapCard = card({ title: "Position" }, picture.element);
   mapCard.hidden = true;
   const params = { address, node, source, partition };
   async function load(/** @type {AbortSignal} */ signal) {
-    const thing = await call("GET /things/{address}", { params, signal });
+    const thing = await call("GET /things/{address}", { params, signal }).catch(unlessRefused);
+    if (!thing) return {};
     // Nobody acts here for an owner of another server, and a user of one domain for none of another.
     const ownerDomain = thing.owner?.split("@").pop();
-    const isOurs = thing.owner && (!caller.domain || caller.domain === ownerDomain);
+    const isOurs = !thing.owner || !caller.domain || caller.domain === ownerDomain;
     const [state, access] = await Promise.all([
       call("GET /things/{address}/state", { params, signal }).catch(unlessRefused),
       isOurs ? call("GET /things/{address}/rules", { params, signal }).catch(unlessRefused) : undefined,
@@ -143,7 +152,14 @@ function thing(lifetime, address, { node, source, partition }) {
   /** @type {View} */
   const details = view(lifetime, 5000, load, ({ thing, state, access }) => {
     const acts = Boolean(access) && may("operator");
-    mapCard.hidden = !thing.position;
+    mapCard.hidden = !thing?.position;
+    if (!thing) {
+      const actions = may("operator") && !node && button("Register it", () => act.add(details.refresh, address));
+      return card(
+        { title: "Twin", actions },
+        muted("It is not in the registry of things, so it has no twin, tags or owner."),
+      );
+    }
     picture.show(placeOf(thing));
     const tags = Object.entries(thing.tags).map(([name, value]) => [name, String(value)]);
     return [
@@ -153,17 +169,16 @@ function thing(lifetime, address, { node, source, partition }) {
         card(
           {
             title: "Thing",
-            actions: acts && [
-              thing.public && button("Hide", () => act.hide(params, details.refresh)),
-              button("Disown", () => act.disown(params, details.refresh), { kind: "danger" }),
+            actions: [
+              acts && thing.owner && thing.public && button("Hide", () => act.hide(params, details.refresh)),
+              acts && thing.owner && button("Disown", () => act.disown(params, details.refresh), { kind: "danger" }),
+              may("operator") && button("Remove", () => act.remove(params), { kind: "danger" }),
             ],
           },
           facts({
-            State: presence(thing.connected),
-            Device: link(address, href("device", { device: address })),
             Owner: ownerOf(thing),
             "Found by searches": thing.public ? "Yes" : "No",
-            Position: thing.position && coordinates(thing.position),
+            Position: thing.position && [coordinates(thing.position), " · ", streetMap(thing.position)],
           }),
         ),
         card(
@@ -194,20 +209,34 @@ function thing(lifetime, address, { node, source, partition }) {
             ]),
       ),
       state && desiredCard(state, acts && (() => act.desire(params, state.desired, details.refresh))),
-      access && accessCards(params, access, details.refresh),
+      access && thing.owner && accessCards(params, access, details.refresh),
+      access && standingCard(access),
     ];
   });
-  const actions = may("operator") && [
-    button("Send a message", () => send(address), { icon: "send" }),
-    button("Disconnect", () => disconnect(address, details.refresh)),
-    button("Remove", () => act.remove(params), { kind: "danger" }),
-  ];
-  return [
-    head(nameOf({ address, node }), "", actions, { label: "Things", href: href("things") }),
-    details.element,
-    mapCard,
-  ];
+  return [details.element, mapCard];
 }
+
+/** @param {Schema<"ThingRules">} access */
+const standingCard = ({ standing = [] }) =>
+  standing.length > 0 &&
+  card(
+    { title: "Rights from the policy", about: "They hold whoever owns it" },
+    table("Rights from the policy", standing, [
+      [
+        "Who",
+        ({ who, except_who: except }) => [
+          [who].flat().join(", "),
+          except.length > 0 && muted(` except ${except.join(", ")}`),
+        ],
+      ],
+      ["Decision", ({ allow }) => (allow ? badge("allow", "good") : badge("deny", "bad"))],
+      [
+        "Action",
+        ({ action, despite_owner: isDespite }) => [action, isDespite && muted(" · even if its owner denies it")],
+      ],
+      ["Line", ({ line }) => line, "number wide"],
+    ]),
+  );
 
 /**
  * @param {Schema<"TwinState">} state
@@ -239,7 +268,7 @@ function desiredCard({ reported, desired, delta, version }, edit) {
  * @param {Schema<"ThingRules">} access
  * @param {() => void} changed
  */
-function accessCards(thing, { rules, questions }, changed) {
+function accessCards(thing, { rules, questions, standing = [] }, changed) {
   const actions = may("operator") && [
     rules.length + questions.length > 0 && button("Delete all", () => act.clearRules(thing, changed)),
     button("Add a rule", () => act.setRule(thing, {}, changed), { icon: "plus" }),
@@ -248,12 +277,20 @@ function accessCards(thing, { rules, questions }, changed) {
     card(
       { title: "Rules", about: "Who else may read and control it", actions },
       rules.length === 0
-        ? muted("There are none, so only its owner may.")
+        ? muted(standing.length > 0 ? "Its owner has made none." : "There are none, so only its owner may.")
         : table("Rules", rules, [
             ["Who", ({ who }) => (who === "*" ? "Everybody" : who)],
             ["Decision", ({ allow }) => (allow ? badge("allow", "good") : badge("deny", "bad"))],
             ["Action", ({ action, node }) => [action, node && muted(` · ${node}`)]],
             ["Fields", (rule) => [fieldsOf(rule), rule.limits_types && muted(" of some types")], "wide"],
+            may("operator") && [
+              "Actions",
+              (rule) =>
+                button("Delete", () => act.deleteRule(thing, rule, changed), {
+                  of: `the rule for ${rule.who} to ${rule.action}`,
+                }),
+              "actions",
+            ],
           ]),
     ),
     questions.length > 0 &&
@@ -301,7 +338,8 @@ const description = ({ tags }) => [tags.NAME, tags.CLASS, tags.MAN, tags.MODEL].
 const nameOf = ({ address, node }) => (node ? `${address} · ${node}` : address);
 
 /** @param {Schema<"ThingName">} thing */
-const addressOf = ({ address, node, source, partition }) => href("things", { address, node, source, partition });
+const addressOf = ({ address, node, source, partition }) =>
+  node ? href("things", { address, node, source, partition }) : href("device", { device: address });
 
 /** @param {Thing} thing */
 const placeOf = (thing) =>
@@ -309,3 +347,11 @@ const placeOf = (thing) =>
 
 /** @param {Schema<"Position">} position */
 const coordinates = ({ latitude, longitude }) => `${latitude.toFixed(5)}, ${longitude.toFixed(5)}`;
+
+/** @param {Schema<"Position">} position */
+const streetMap = ({ latitude, longitude }) =>
+  h(
+    "a",
+    { href: `https://www.openstreetmap.org/?mlat=${latitude}&mlon=${longitude}`, target: "_blank" },
+    "OpenStreetMap",
+  );

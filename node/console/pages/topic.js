@@ -2,7 +2,7 @@
 
 import { call, follow, unlessMissing } from "../lib/api.js";
 import { h, show, update } from "../lib/dom.js";
-import { bytes, clock, count, date, protocol, rate, readable } from "../lib/format.js";
+import { bytes, clock, count, date, digits, protocol, rate, readable } from "../lib/format.js";
 import { batched } from "../lib/live.js";
 import { href } from "../lib/router.js";
 import { may } from "../lib/session.js";
@@ -10,7 +10,7 @@ import { ask } from "../ui/dialog.js";
 import { choice, field, picker, textArea } from "../ui/form.js";
 import { ago, button, card, code, empty, facts, link, muted } from "../ui/parts.js";
 import { numbers, payload, preview } from "../ui/payload.js";
-import { plot } from "../ui/plot.js";
+import { plot, withGaps } from "../ui/plot.js";
 import { streamState } from "../ui/stream.js";
 import { pagedTable, table } from "../ui/table.js";
 import { view } from "../ui/view.js";
@@ -22,8 +22,6 @@ import { presence } from "./devices.js";
 
 /** The messages that are kept for the plot, and those of them that are listed. */
 const [KEPT, LISTED] = [600, 50];
-
-const DIGITS = new Intl.NumberFormat("en", { maximumSignificantDigits: 6 });
 
 /**
  * @param {AbortSignal} lifetime
@@ -170,7 +168,7 @@ function messages(lifetime, params) {
   /** The newest first. @type {{ message: Message, at: number, numbers: Map<string, number> }[]} */
   let kept = [];
   let [offered, plotted] = [/** @type {string[]} */ ([]), ""];
-  const curve = plot(lifetime, `the numbers of ${params.topic}`, (value) => DIGITS.format(value), { fromZero: false });
+  const curve = plot(lifetime, `the numbers of ${params.topic}`, digits, { fromZero: false });
   const [choices, list, stream] = [h("div", { class: "toolbar" }), h("div"), streamState()];
   const numeric = card({ title: "Numbers", actions: choices }, curve.element);
   numeric.hidden = true;
@@ -196,7 +194,11 @@ function messages(lifetime, params) {
       .flatMap(({ at, numbers }) => (numbers.has(plotted) ? [/** @type {Point} */ ([at, numbers.get(plotted)])] : []))
       .reverse();
     const end = kept[0]?.at ?? Date.now();
-    curve.show([{ name: plotted || "Value", points }], Math.min(points[0]?.[0] ?? end, end - 10_000), end);
+    curve.show(
+      [{ name: plotted || "Value", points: withGaps(points) }],
+      Math.min(points[0]?.[0] ?? end, end - 10_000),
+      end,
+    );
     update(
       list,
       kept.length === 0

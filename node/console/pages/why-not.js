@@ -80,19 +80,7 @@ function answer({ outcome, verdict, device, incidents, silent_nodes: silent, top
         ),
       ),
     ),
-    card(
-      { title: "Refusals and disconnects", about: "The latest few, the newest first" },
-      incidents.length === 0
-        ? muted("None is recorded for this device.")
-        : table("Incidents", incidents, [
-            ["When", ({ last }) => ago(last)],
-            ["Kind", ({ kind }) => badge(words(kind), KINDS[kind]), "wide"],
-            ["What happened", ({ text }) => text],
-            ["From", (incident) => incident.remote_address, "wide"],
-          ]),
-      silent.length > 0 &&
-        notice("warn", "", `The records of ${counted(silent.length, "node")} are missing, for lack of an answer.`),
-    ),
+    incidentCard(incidents, silent),
     topic &&
       h(
         "div",
@@ -119,6 +107,26 @@ function answer({ outcome, verdict, device, incidents, silent_nodes: silent, top
         ),
       ),
   ];
+}
+
+/**
+ * @param {Schema<"Incident">[]} incidents
+ * @param {string[]} silent The nodes that have not answered.
+ */
+export function incidentCard(incidents, silent) {
+  return card(
+    { title: "Refusals and disconnects", about: "The latest few, the newest first" },
+    incidents.length === 0
+      ? muted("None is recorded for this device.")
+      : table("Incidents", incidents, [
+          ["When", ({ last }) => ago(last)],
+          ["Kind", ({ kind }) => badge(words(kind), KINDS[kind]), "wide"],
+          ["What happened", ({ text }) => text],
+          ["From", (incident) => incident.remote_address, "wide"],
+        ]),
+    silent.length > 0 &&
+      notice("warn", "", `The records of ${counted(silent.length, "node")} are missing, for lack of an answer.`),
+  );
 }
 
 /**

@@ -142,17 +142,23 @@ export const submitButton = (label, kind = "primary") => h("button", { class: `b
 /** The names in a field, which commas or white space separate. @param {string} text */
 export const names = (text) => text.split(/[\s,]+/).filter(Boolean);
 
+/** The lines of a field that are not empty, without the blanks around them. @param {string} text */
+export const lines = (text) =>
+  text
+    .split("\n")
+    .map((line) => line.trim())
+    .filter(Boolean);
+
 /**
  * The lines `name=value` of a field.
  * @param {string} text
  * @throws {Error} For a line without `=`.
  */
 export function pairs(text) {
-  const lines = text.split("\n").filter((line) => line.trim());
   return Object.fromEntries(
-    lines.map((line) => {
+    lines(text).map((line) => {
       const at = line.indexOf("=");
-      if (at < 1) throw new Error(`“${line.trim()}” is not of the form name=value`);
+      if (at < 1) throw new Error(`“${line}” is not of the form name=value`);
       return [line.slice(0, at).trim(), line.slice(at + 1).trim()];
     }),
   );

@@ -28,6 +28,8 @@ const PATHS = {
   info: `${RING}M12 11v5.5M12 7.7v.1`,
   plus: "M12 5v14M5 12h14",
   minus: "M5 12h14",
+  close: "M7 7l10 10M17 7 7 17",
+  server: "M4 4h16v7H4zM4 13h16v7H4zM8 7.5h.1M8 16.5h.1",
   fit: "M4 9V4h5M15 4h5v5M20 15v5h-5M9 20H4v-5",
   send: "M21 3 3 10l7.5 3.5L14 21zM21 3 10.5 13.5",
   upload: "M12 15V4M7.5 8.5 12 4l4.5 4.5M4 15v5h16v-5",

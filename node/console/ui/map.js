@@ -1,4 +1,4 @@
-// A plain map: places on a grid of latitudes and longitudes. It has no tiles, which would come from elsewhere.
+// A plain map: places on a grid of degrees, with the outlines of countries. It has no tiles, which would come from elsewhere.
 
 import { h, svg, update } from "../lib/dom.js";
 import { iconButton } from "./parts.js";
@@ -10,6 +10,15 @@ const METRES_PER_DEGREE = 111_320;
 
 /** Degrees of latitude for each pixel: from about a decimetre to the whole world. */
 const [FINEST, COARSEST] = [1e-6, 1.2];
+
+/** The outlines are good to some 20 km. At a finer scale than this they would mislead, and are shown in an inset. */
+const OUTLINES_FINEST = 0.008;
+
+/** The inset's width and height, and its degrees for each pixel. */
+const INSET = [150, 110, 0.14];
+
+/** The path of the outlines, which is loaded for the first map that has places. @type {Promise<string> | undefined} */
+let world;
 
 /** With more places, their names would cover each other. */
 const LABELS_MAX = 20;
@@ -27,6 +36,7 @@ export function map(lifetime) {
   let places = [];
   /** @type {ReturnType<typeof enclosing> | undefined} */
   let chosen;
+  let outlines = "";
 
   function frame() {
     const { width, height } = picture.getBoundingClientRect();
@@ -67,10 +77,30 @@ export function map(lifetime) {
       places.map((place) =>
         svg("text", { class: "label", x: x(place.longitude) + 10, y: y(place.latitude) + 4 }, place.name),
       );
+    /** @type {(width: number, height: number, degrees: number) => SVGElement} */
+    const land = (width, height, degrees) =>
+      svg("path", {
+        class: "land",
+        d: outlines,
+        transform: `translate(${width / 2} ${height / 2}) scale(${0.1 / degrees / stretch} ${0.1 / degrees}) translate(${-10 * longitude} ${10 * latitude})`,
+      });
+    const [across, down, coarse] = INSET;
+    const inset =
+      degrees < OUTLINES_FINEST &&
+      svg(
+        "svg",
+        { x: width - across - 10, y: height - down - 26, width: across, height: down },
+        svg("rect", { class: "sea", width: across, height: down }),
+        land(across, down, coarse),
+        svg("rect", { class: "scale", width: across, height: down }),
+        svg("circle", { class: "here", cx: across / 2, cy: down / 2, r: 4 }),
+      );
     update(
       picture,
+      !inset && [svg("rect", { class: "sea", width, height }), land(width, height, degrees)],
       meridians,
       parallels,
+      inset,
       labels,
       dots,
       svg("path", { class: "scale", d: `M12 16v5h${length}v-5` }),
@@ -121,6 +151,15 @@ export function map(lifetime) {
       places = all;
       picture.ariaLabel = `Map of ${all.length} positions`;
       draw();
+      if (outlines || all.length === 0) return;
+      world ??= fetch("console/world.svg").then(async (answer) => / d="([^"]*)/.exec(await answer.text())?.[1] ?? "");
+      world.then(
+        (path) => {
+          outlines = path;
+          draw();
+        },
+        () => (world = undefined),
+      );
     },
   };
 }

@@ -11,9 +11,9 @@ import { view } from "./view.js";
 
 /**
  * A heading, what a row has below it, and its kind: `number` is aligned right, `wide` is left out on a phone, and
- * `actions` has buttons and no visible heading. A column that is `false` is left out.
+ * `actions` and `box` have buttons or a checkbox, and no visible heading. A column that is `false` is left out.
  * @template Row
- * @typedef {[heading: string, cell: (row: Row) => Content, kind?: "number" | "wide" | "number wide" | "actions"] | false} Column
+ * @typedef {[heading: string, cell: (row: Row) => Content, kind?: "number" | "wide" | "number wide" | "actions" | "box"] | false} Column
  */
 
 /**
@@ -26,7 +26,11 @@ import { view } from "./view.js";
 export function table(label, rows, columns, { tall } = {}) {
   const shown = columns.filter((column) => column !== false);
   const headings = shown.map(([heading, , kind]) =>
-    h("th", { scope: "col", class: kind }, kind === "actions" ? h("span", { class: "unseen" }, heading) : heading),
+    h(
+      "th",
+      { scope: "col", class: kind },
+      kind === "actions" || kind === "box" ? h("span", { class: "unseen" }, heading) : heading,
+    ),
   );
   const cells = (/** @type {Row} */ row) =>
     shown.map(([, cell, kind]) =>

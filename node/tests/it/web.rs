@@ -79,6 +79,11 @@ fn console_handles_streams_consumers_and_sinks() {
 }
 
 #[test]
+fn console_finds_charts_commands_and_erases_devices() {
+    checks_of("console.py", "devices", 7);
+}
+
+#[test]
 fn console_claims_reads_and_controls_things() {
     checks_of("console.py", "things", 7);
 }

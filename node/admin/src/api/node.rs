@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
-use super::{Json, Operation, Problem};
+use super::{Json, Operation, Problem, Time};
 use crate::{
     Role::{Administrator, Operator, Reader},
     domains::to_the_end,
@@ -40,6 +40,22 @@ pub(super) fn operations() -> Vec<Operation> {
 struct Configuration {
     /// The keys that differ from their defaults, with their values as TOML and without secrets.
     keys: BTreeMap<String, String>,
+    /// The addresses at which it listens, by their keys.
+    listeners: BTreeMap<&'static str, Vec<String>>,
+    /// The SASL mechanisms for passwords.
+    mechanisms: Vec<config::Mechanism>,
+    certificates: Option<NodeCertificates>,
+}
+
+/// The certificates that a node shows to clients at present.
+#[derive(Serialize, JsonSchema)]
+struct NodeCertificates {
+    /// When the first of them ends.
+    expires: Time,
+    /// When the first of the lists in `tls.client_crl` ends.
+    revocation_lists_expire: Option<Time>,
+    /// What an operator should know about them, a sentence each.
+    warnings: Vec<String>,
 }
 
 /// What a node logs.
@@ -69,7 +85,22 @@ async fn status(admin: AdminService) -> Result<Json<NodeStatus>, Problem> {
 
 async fn configuration(admin: AdminService) -> Result<Json<Configuration>, Problem> {
     let keys = config::without_secrets(admin.config());
-    Ok(Json(Configuration { keys }))
+    let mut listeners = BTreeMap::<_, Vec<_>>::new();
+    for (key, address) in admin.config().listeners() {
+        listeners.entry(key).or_default().push(address.to_string());
+    }
+    let time = |seconds: i64| Time::of_seconds(seconds.try_into().unwrap_or(0));
+    let shown = admin.broker().certificates().map(|tls| tls.current());
+    Ok(Json(Configuration {
+        keys,
+        listeners,
+        mechanisms: admin.config().auth.mechanisms.clone(),
+        certificates: shown.map(|shown| NodeCertificates {
+            expires: time(shown.not_after),
+            revocation_lists_expire: shown.revocation_lists_good_until.map(time),
+            warnings: shown.warnings.clone(),
+        }),
+    }))
 }
 
 async fn log(admin: AdminService) -> Result<Json<LogFilter>, Problem> {

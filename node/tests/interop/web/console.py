@@ -58,6 +58,10 @@ def check_streams(bench: Bench) -> None:
     drive(bench, "streams.mjs", single(bench))
 
 
+def check_devices(bench: Bench) -> None:
+    drive(bench, "devices.mjs", single(bench))
+
+
 def check_things(bench: Bench) -> None:
     drive(bench, "things.mjs", single(bench))
 

@@ -14,6 +14,8 @@ const ACTIONS = [
   ["operator", false, "things", { address: "juliet@localhost" }, "Remove"],
   ["operator", false, "rooms", { address: "hall@conference.localhost" }, "Destroy"],
   ["operator", false, "accounts", {}, "Import"],
+  ["operator", false, "devices", {}, "Select this page"],
+  ["administrator", true, "node", {}, "Download a backup"],
   ["operator", true, "bans", {}, "Ban networks"],
   ["administrator", false, "access", {}, "Apply"],
   ["administrator", false, "keys", {}, "New API key"],
@@ -36,7 +38,7 @@ async function logOut() {
 
 await run({
   async a_link_logs_in_once() {
-    await user.sees("Everything works.");
+    await user.sees("The broker itself works.");
     assert.doesNotMatch(page.url(), /link/);
     await logOut();
     await page.goto(setting.link);

@@ -15,7 +15,9 @@ const PAGES = [
     "plant/7/command",
     "plant/7/gone",
     "machine",
-    "MQTT over TCP",
+    "MQTT 5.0 over TCP",
+    "No stream has records of it",
+    "secret/plans",
     MARKUP,
   ],
   [
@@ -40,6 +42,7 @@ const PAGES = [
   ["bans", {}, "192.0.2.0/24"],
   ["audit", {}, "Apply policy"],
   ["cluster", {}, "Every node answers"],
+  ["node", {}, "gateway.mqtt.listen", "SCRAM-SHA-256", "The first ends", "Backups"],
   ["domains", {}, "localhost"],
   ["domains", { domain: "localhost" }, "No quota"],
   ["federation", {}, "No streams with other servers"],
@@ -60,7 +63,9 @@ await run({
   },
 
   async empty_pages_say_what_to_do() {
-    await user.sees("No device is connected yet");
+    await user.sees("No device is connected");
+    await user.sees(/The broker has \d+ accounts/);
+    assert.doesNotMatch(await page.getByRole("navigation").innerText(), /Rooms|Federation/);
     for (const [name, advice] of Object.entries({
       topics: "with its first publish",
       rooms: "by joining it",
@@ -104,7 +109,7 @@ await run({
     await page.waitForURL(/ALERT/);
     await user.settled();
     await user.misses("pump-7");
-    while (!(await focused()).includes(MARKUP)) await page.keyboard.press("Tab");
+    while ((await focused()) !== `<script>@localhost/${MARKUP}`) await page.keyboard.press("Tab");
     await page.keyboard.press("Enter");
     await user.sees(`Session ${MARKUP}`);
 

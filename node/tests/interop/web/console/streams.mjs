@@ -59,7 +59,15 @@ await run({
   },
 
   async a_sink_shows_its_dead_letters_and_why_it_waits() {
-    await api("PATCH", "/sinks/hook", { columns: [{ name: "bar", from: "/bar" }] });
+    await user.follow("hook");
+    await user.does(
+      "Edit",
+      { "Columns (optional)": "time\nbar:float=/bar", "Conditions (optional)": "/bar > 1" },
+      "Save",
+    );
+    await user.sees("/bar > 1");
+    await user.does("Edit", { "Conditions (optional)": "" }, "Save");
+    await user.misses("/bar > 1");
     await api("POST", "/sinks/hook/seek", { to: "beginning" });
     await until(async () => (await api("GET", "/sinks/hook")).dead_letters === 1);
     status = 503;

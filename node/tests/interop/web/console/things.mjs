@@ -78,6 +78,12 @@ await run({
     assert.deepEqual(orders, []);
     await user.does("Control", { Values: "On=false", "As (optional)": "romeo" }, "Set");
     assert.match(orders.pop(), /value='false'/);
+    await user.does("Add a rule", { Who: "role:service" }, "Save");
+    await user.does("Delete the rule for role:service to read", {}, "Delete");
+    assert.deepEqual(
+      (await api("GET", "/things/lamp/rules")).rules.map(({ who }) => who),
+      ["romeo@localhost"],
+    );
     await user.does("Delete all", {}, "Delete");
     await user.sees("only its owner may");
   },
