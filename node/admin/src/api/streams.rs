@@ -27,7 +27,7 @@ pub(super) fn streams() -> Vec<Operation> {
         Operation::new("DELETE /streams/{stream}", "remove_stream", Administrator, remove_stream, "Remove a stream")
             .details("Its records and consumers are deleted. One that has a sink is refused."),
     ];
-    all.map(Operation::checks_domain).into_iter().chain(super::records::operations()).collect()
+    all.map(Operation::checks_domain).into_iter().chain(super::records::operations()).chain(super::series::operations()).collect()
 }
 
 #[rustfmt::skip]

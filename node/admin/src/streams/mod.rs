@@ -7,6 +7,7 @@ pub(super) mod changes;
 mod decoded;
 mod metrics;
 mod reading;
+mod series;
 mod settings;
 mod sink_control;
 mod sinks;
@@ -31,6 +32,7 @@ pub use self::{
     changes::Edit,
     metrics::METRICS,
     reading::{Reading, Selection},
+    series::{Chart, SeriesQuery},
     settings::{ConsumerSettings, StreamSettings},
     sinks::{Sample, SinkSettings, SinkTrial},
     survey::{ConsumerState, Progress, SinkState, StreamState, Survey},

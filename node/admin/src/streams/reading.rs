@@ -7,6 +7,7 @@ use futures::{
     future::{BoxFuture, try_join_all},
     stream::{self, FuturesUnordered},
 };
+use heronry_broker::identity;
 use heronry_broker::link::streams::{Page, Position, Read, Record, RecordId, Start, Stream, What};
 use prost::Message as _;
 use schemars::JsonSchema;
@@ -16,6 +17,7 @@ use tonic::{Code, Status};
 use super::{changes::stream_in, missing, settings::start};
 use crate::{
     Role,
+    policy_file::shortened,
     service::{AdminService, Replies},
 };
 
@@ -44,6 +46,9 @@ pub struct Selection {
     /// Only the records whose topic matches one of these MQTT filters
     #[arg(long, value_name = "FILTER", num_args = 1..)]
     pub topics: Vec<String>,
+    /// Only the records of this device: an account, or ACCOUNT/CLIENT
+    #[arg(long, value_name = "DEVICE")]
+    pub publisher: Option<String>,
     /// The dead letters of all consumers and sinks, in place of the records
     #[arg(long)]
     pub dead_letters: bool,
@@ -181,7 +186,18 @@ impl AdminService {
             return Err(missing("consumer", name));
         }
         read.topics.clone_from(&selection.topics);
+        if let Some(text) = &selection.publisher {
+            read.publisher = self.publisher(text, &domain)?;
+        }
         Ok((domain, stream, read))
+    }
+
+    /// A publisher as records have it. A name is of the stream's domain, and its account need not exist any more.
+    fn publisher(&self, text: &str, domain: &str) -> Result<String, Status> {
+        let (name, resource) = self.split_resource(text);
+        let account = identity::account_of(name, domain);
+        let invalid = |error| Status::invalid_argument(format!("{:?} is no device: {error}", shortened(text)));
+        Ok(format!("{}{resource}", account.map_err(invalid)?))
     }
 
     /// The ids of the last records that a request selects, the oldest first.

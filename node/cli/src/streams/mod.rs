@@ -2,6 +2,7 @@
 
 mod consumer;
 mod reading;
+mod series;
 mod sink;
 mod stream;
 mod target;

@@ -2,14 +2,14 @@
 
 use bytesize::ByteSize;
 use clap::Subcommand;
-use heronry_node_admin::streams::{Edit, StreamSettings, StreamState};
+use heronry_node_admin::streams::{Edit, SeriesQuery, StreamSettings, StreamState};
 use heronry_node_config::Config;
 use serde_json::json;
 
 use super::{
     All, One, Row, consumer,
     reading::{self, ReadArgs},
-    sink, table, text,
+    series, sink, table, text,
 };
 use crate::{Failure, domain::confirm, policy::counted, say};
 
@@ -55,6 +55,14 @@ pub(crate) enum StreamCommand {
     Read(ReadArgs),
     /// Print records as they arrive, by default from now on
     Tail(ReadArgs),
+    /// Print the numbers that a device has published, summed up in steps of time
+    Series {
+        #[command(flatten)]
+        query: SeriesQuery,
+        /// Print JSON, as the API has it
+        #[arg(long)]
+        json: bool,
+    },
 }
 
 pub(crate) fn run(command: StreamCommand, config: &Config) -> Result<(), Failure> {
@@ -91,6 +99,7 @@ pub(crate) fn run(command: StreamCommand, config: &Config) -> Result<(), Failure
             one.remove(&name, Edit::RemoveStream { name: name.clone() }, config)
         }
         StreamCommand::Read(args) => reading::run(args, false, config),
+        StreamCommand::Series { query, json } => series::run(&query, json, config),
         StreamCommand::Tail(args) => reading::run(args, true, config),
     }
 }
