@@ -72,10 +72,21 @@ impl Broker {
     pub(super) async fn add_account(&self, account: &str, role: &str, site: &str) -> anyhow::Result<()> {
         let attributes = json!({ "site": site });
         let new = json!({ "jid": account, "password": self.password, "roles": [role], "attributes": attributes });
-        match self.request("accounts", JSON, &new.to_string()).await? {
+        self.make("accounts", &new).await
+    }
+
+    /// Makes something, unless an earlier run has made it or, as with a claim, used it up.
+    pub(super) async fn make(&self, path: &str, new: &Value) -> anyhow::Result<()> {
+        match self.request("POST", path, JSON, &new.to_string()).await? {
             (200..300 | 409, _) => Ok(()),
-            (_, problem) => bail!("{account} cannot be added: {}", problem["detail"]),
+            (404, _) if path == "thing-claims" => Ok(()),
+            (_, problem) => bail!("the broker refuses /api/v1/{path}: {}", problem["detail"]),
         }
+    }
+
+    /// Whether the broker has this list, and nothing in it.
+    pub(super) async fn lists_nothing(&self, path: &str) -> anyhow::Result<bool> {
+        Ok(self.request("GET", path, JSON, "").await?.1["items"] == json!([]))
     }
 
     /// Bans a network for an hour.
@@ -85,16 +96,16 @@ impl Broker {
     }
 
     async fn post(&self, path: &str, media_type: &str, body: &str) -> anyhow::Result<Value> {
-        let (status, answer) = self.request(path, media_type, body).await?;
+        let (status, answer) = self.request("POST", path, media_type, body).await?;
         ensure!(status < 300, "the broker refuses /api/v1/{path}: {}", answer["detail"]);
         Ok(answer)
     }
 
-    /// The status of a POST, and its JSON if it has any. With HTTP/1.0 the answer ends with the connection.
-    async fn request(&self, path: &str, media_type: &str, body: &str) -> anyhow::Result<(u16, Value)> {
+    /// The status of a request, and its JSON if it has any. With HTTP/1.0 the answer ends with the connection.
+    async fn request(&self, method: &str, path: &str, media_type: &str, body: &str) -> anyhow::Result<(u16, Value)> {
         let Self { admin, token, .. } = self;
         let request = format!(
-            "POST /api/v1/{path} HTTP/1.0\r\nHost: {admin}\r\nAuthorization: Bearer {token}\r\n\
+            "{method} /api/v1/{path} HTTP/1.0\r\nHost: {admin}\r\nAuthorization: Bearer {token}\r\n\
              Content-Type: {media_type}\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );

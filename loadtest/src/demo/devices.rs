@@ -1,11 +1,11 @@
 //! The MQTT clients of the demo: pumps, meters, a valve and their backend, some of them with a fault.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, ops::RangeInclusive, time::Duration};
 
 use anyhow::Context as _;
 use heronry_client::connection::Transport;
 use heronry_mqtt::{Ack, Connect, Outcome, Packet, Publish, QoS, Subscribe, SubscriptionOptions, Will};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{DEVICE_ROLE, swinging};
@@ -20,11 +20,14 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The time from one round of a client's values to the next.
 const ROUND: Duration = Duration::from_secs(2);
 
-const SITES: [&str; 2] = ["south", "north"];
+pub(super) const SITES: [&str; 2] = ["south", "north"];
+
+/// The numbers of the first domain's pumps.
+pub(super) const PUMPS: RangeInclusive<u32> = 1..=6;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// Publishes a number and a JSON object, both retained, and takes commands.
+    /// Publishes a number and a JSON object, both retained, reports to its twin, and answers commands.
     Pump,
     /// A pump whose link breaks again and again, which causes its will.
     FlakyPump,
@@ -48,6 +51,9 @@ pub(super) struct Device {
     domain: String,
     password: String,
     server: SocketAddr,
+    firmware: &'static str,
+    /// Those that it has got and not answered.
+    commands: Vec<bytes::Bytes>,
 }
 
 impl Device {
@@ -72,6 +78,8 @@ impl Device {
                 domain: domain.to_owned(),
                 password: password.to_owned(),
                 server,
+                firmware: if number < 3 { "1.9.0" } else { "2.0.4" },
+                commands: Vec::new(),
             })
         });
         group.collect()
@@ -89,7 +97,7 @@ impl Device {
     }
 
     /// The first connection; `None` for the device that is meant to be refused.
-    pub(super) async fn begin(&self) -> anyhow::Result<Option<Client>> {
+    pub(super) async fn begin(&mut self) -> anyhow::Result<Option<Client>> {
         match self.connect().await {
             Err(_) if self.kind == Kind::LockedMeter => Ok(None),
             connected => connected
@@ -99,7 +107,7 @@ impl Device {
     }
 
     /// Works, and comes back after each end of its connection, also one that an operator has caused.
-    pub(super) async fn live(self, mut connection: Option<Client>) {
+    pub(super) async fn live(mut self, mut connection: Option<Client>) {
         let pause = match self.kind {
             Kind::Valve => 60,
             Kind::FlakyPump | Kind::LockedMeter => 15,
@@ -115,7 +123,7 @@ impl Device {
         }
     }
 
-    async fn connect(&self) -> anyhow::Result<Client> {
+    async fn connect(&mut self) -> anyhow::Result<Client> {
         let password = match self.kind {
             Kind::LockedMeter => "forgotten",
             _ => &self.password,
@@ -149,12 +157,18 @@ impl Device {
             filters: vec![(filter.into(), options)],
             ..Subscribe::default()
         }));
-        publish(&mut client, retained(self.topic("status"), "online")).await?;
+        self.publish(&mut client, retained(self.topic("status"), "online"))
+            .await?;
+        if self.is_pump() {
+            let thing = json!({ "tags": pump_tags(&self.name, self.number) });
+            self.publish(&mut client, passing("$things/register".to_owned(), thing))
+                .await?;
+        }
         Ok(client)
     }
 
     /// Publishes round after round, until the connection ends or is meant to.
-    async fn work(&self, mut client: Client) -> anyhow::Result<()> {
+    async fn work(&mut self, mut client: Client) -> anyhow::Result<()> {
         let rounds = match self.kind {
             Kind::Valve => 1,
             Kind::FlakyPump => 10,
@@ -163,14 +177,19 @@ impl Device {
         for round in 0..rounds {
             let next = Instant::now() + ROUND;
             for value in self.values(round) {
-                publish(&mut client, value).await?;
+                self.publish(&mut client, value).await?;
+            }
+            for command in std::mem::take(&mut self.commands) {
+                let answer = self.obey(&command);
+                self.publish(&mut client, passing(self.topic("answer"), answer)).await?;
             }
             while let Ok(packets) = timeout_at(next, client.read()).await {
-                acknowledge(&mut client, &packets?).await?;
+                self.acknowledge(&mut client, &packets?).await?;
             }
         }
         if self.kind == Kind::Valve {
-            publish(&mut client, retained(self.topic("status"), "asleep")).await?;
+            self.publish(&mut client, retained(self.topic("status"), "asleep"))
+                .await?;
             client.queue(&Packet::Disconnect(Outcome::default()));
         }
         Ok(client.flush().await?)
@@ -186,9 +205,11 @@ impl Device {
         match self.kind {
             Kind::Pump | Kind::FlakyPump => {
                 let state = json!({ "running": true, "rpm": around(1450.0) as u32, "celsius": around(52.0) });
+                let report = json!({ "version": self.firmware, "battery": 100 - 14 * self.number });
                 vec![
                     retained(self.topic("pressure"), around(4.2)),
                     retained(self.topic("state"), state),
+                    passing("$things/report".to_owned(), report),
                 ]
             }
             Kind::Meter | Kind::LockedMeter => vec![flow(self.topic("flow"))],
@@ -196,13 +217,52 @@ impl Device {
             Kind::Valve => vec![retained(self.topic("position"), around(60.0).round())],
             Kind::Backend if round.is_multiple_of(5) => {
                 let command = json!({ "open_percent": around(60.0) as u32 });
-                vec![Publish {
-                    retain: false,
-                    ..retained(format!("plant/{}/valve-1/command", self.site), command)
-                }]
+                vec![passing(format!("plant/{}/valve-1/command", self.site), command)]
             }
             Kind::Backend => Vec::new(),
         }
+    }
+
+    fn is_pump(&self) -> bool {
+        matches!(self.kind, Kind::Pump | Kind::FlakyPump)
+    }
+
+    /// Carries a command out, and returns the answer.
+    fn obey(&mut self, command: &[u8]) -> &'static str {
+        match command {
+            b"log" => "06:00 started; 06:02 pressure reached; no faults",
+            b"update" => {
+                self.firmware = "2.1.0";
+                "updating"
+            }
+            _ => "unknown: try log or update",
+        }
+    }
+
+    /// Sends a message, and waits for the acknowledgement that its QoS asks for.
+    async fn publish(&mut self, client: &mut Client, message: Publish) -> anyhow::Result<()> {
+        let mut is_done = message.qos == QoS::AtMostOnce;
+        client.queue(&Packet::Publish(message));
+        client.flush().await?;
+        while !is_done {
+            let packets = timeout(PATIENCE, client.read()).await.context("no acknowledgement")??;
+            is_done = packets.iter().any(|packet| matches!(packet, Packet::PubAck(_)));
+            self.acknowledge(client, &packets).await?;
+        }
+        Ok(())
+    }
+
+    async fn acknowledge(&mut self, client: &mut Client, packets: &[Packet]) -> std::io::Result<()> {
+        for packet in packets {
+            let Packet::Publish(message) = packet else { continue };
+            if message.qos == QoS::AtLeastOnce {
+                client.queue(&Packet::PubAck(Ack::new(message.id)));
+            }
+            if self.is_pump() {
+                self.commands.push(message.payload.clone());
+            }
+        }
+        client.flush().await
     }
 
     fn topic(&self, leaf: &str) -> String {
@@ -222,26 +282,16 @@ fn retained(topic: String, value: impl ToString) -> Publish {
     }
 }
 
-/// Sends a message, and waits for the acknowledgement that its QoS asks for.
-async fn publish(client: &mut Client, message: Publish) -> anyhow::Result<()> {
-    let mut is_done = message.qos == QoS::AtMostOnce;
-    client.queue(&Packet::Publish(message));
-    client.flush().await?;
-    while !is_done {
-        let packets = timeout(PATIENCE, client.read()).await.context("no acknowledgement")??;
-        is_done = packets.iter().any(|packet| matches!(packet, Packet::PubAck(_)));
-        acknowledge(client, &packets).await?;
+/// The same, not retained.
+fn passing(topic: String, value: impl ToString) -> Publish {
+    Publish {
+        retain: false,
+        ..retained(topic, value)
     }
-    Ok(())
 }
 
-async fn acknowledge(client: &mut Client, packets: &[Packet]) -> std::io::Result<()> {
-    for packet in packets {
-        if let Packet::Publish(message) = packet
-            && message.qos == QoS::AtLeastOnce
-        {
-            client.queue(&Packet::PubAck(Ack::new(message.id)));
-        }
-    }
-    client.flush().await
+/// What a pump registers with, and is claimed by.
+pub(super) fn pump_tags(name: &str, number: u32) -> Value {
+    let model = if number < 5 { "P-200" } else { "P-450" };
+    json!({ "CLASS": "pump", "MODEL": model, "KEY": format!("demo-{name}") })
 }

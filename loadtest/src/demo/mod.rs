@@ -1,10 +1,11 @@
 //! Demo: a small waterworks, with which a broker of `heronry run --try` has something to show (`docs/first-steps.md`).
 //!
 //! `broker` makes its accounts and its policy through the admin API, `devices` are its MQTT clients, and `staff` its
-//! XMPP clients and things.
+//! XMPP clients and things. `maker` records, commands and updates them.
 
 mod broker;
 mod devices;
+mod maker;
 mod staff;
 
 use std::{path::PathBuf, time::Duration};
@@ -71,7 +72,7 @@ pub struct Demo(JoinSet<()>);
 /// Those of [`Demo::start`].
 pub async fn run(options: &DemoOptions) -> anyhow::Result<()> {
     let _demo = Demo::start(options).await?;
-    println!("The fleet is running: look at it in the console. Ctrl-C ends it; its accounts and topics stay.");
+    println!("The fleet is running: look at it in the console. Ctrl-C ends it; its accounts, topics and streams stay.");
     sleep(options.time.unwrap_or(Duration::MAX)).await;
     Ok(())
 }
@@ -97,9 +98,14 @@ impl Demo {
             .add(&format!("[[domain]]\nname = '{TENANT}'\nisolated = true\n{quotas}"))
             .await?;
         broker.ban("192.0.2.0/24").await?;
+        maker::prepare(&broker).await?;
         demo.connect_devices(&broker).await?;
         let staff = Staff::connect(&broker).await.context("connecting the XMPP clients")?;
         demo.0.spawn(staff.work());
+        if broker.mqtt.is_some() {
+            maker::run_fleet(&broker).await?;
+        }
+        maker::share(&broker).await?;
         Ok(demo)
     }
 
@@ -110,7 +116,7 @@ impl Demo {
         };
         let devices = Device::all(server, &broker.domain, &broker.password);
         let count = devices.len();
-        for device in devices {
+        for mut device in devices {
             broker
                 .add_account(&device.account(), device.role(), device.site)
                 .await?;

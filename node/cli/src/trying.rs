@@ -64,6 +64,7 @@ struct Demo {
 
 impl Trying {
     /// Adds the listeners that can be had to a configuration, at the admin port's address if that is one of loopback.
+    /// It also switches the trust provider on, unless the configuration decides that.
     pub(super) fn new(loaded: &mut Loaded) -> Self {
         let ip = Some(loaded.config.admin.listen.ip()).filter(|ip| ip.is_loopback());
         let ip = ip.unwrap_or_else(|| Ipv4Addr::LOCALHOST.into());
@@ -73,6 +74,7 @@ impl Trying {
                 trying.notes.extend(extra.add_to(loaded, (ip, extra.port).into()).err());
             }
         }
+        loaded.config.trust.enabled |= loaded.source("trust.enabled") == Source::Default;
         trying
     }
 

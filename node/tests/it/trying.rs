@@ -100,6 +100,21 @@ async fn the_demo_fills_the_broker_and_can_be_started_again() {
         ("pubsub items plant/north/pump-1/state --retained --raw", "\"rpm\""),
         ("pubsub items plant/south/meter-2/flow --raw", "."),
         ("pubsub items river/gauge-1", "Level"),
+        (
+            "stream series plant --publisher pump-1@localhost --field rpm",
+            "plant/north/pump-1/state",
+        ),
+        ("stream series reports --publisher gauge-1@localhost", "Level"),
+        (
+            "stream read plant --publisher pump-2/pump-2 --last 1",
+            "plant/south/pump-2/",
+        ),
+        ("command list pump-1@localhost --json", "no faults"),
+        ("command list meter-12@localhost", "waiting"),
+        ("device list --where reported.version>=v2.1", "pump-"),
+        ("rollout list", "pumps-south"),
+        ("schema list", "pump-state"),
+        ("trust contract list", "proposed"),
         ("policy explain meter-11 publish plant/east/meter-11/flow", "denied"),
     ] {
         let words = Vec::from_iter(command.split(' '));
