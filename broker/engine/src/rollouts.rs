@@ -1,9 +1,12 @@
 //! Rollouts as operators ask about them (`docs/guides/rollouts.md`).
 //!
-//! These types are also the wire format between nodes, and parts of rows. They need feature level 16. Times are the
-//! shard's microseconds.
+//! These types are also the wire format between nodes, and parts of rows. They need [a feature level](Request::level).
+//! Times are the shard's microseconds.
 
 use bytes::Bytes;
+
+use crate::commands::Order;
+use crate::levels;
 
 /// The highest rate, in things a minute.
 pub const RATE_MAX: u32 = 30_000;
@@ -18,8 +21,21 @@ pub struct Request {
     #[prost(string, tag = "2")]
     pub name: String,
     /// `None` if the request is of a newer version.
-    #[prost(oneof = "What", tags = "3, 4, 5, 6, 7")]
+    #[prost(oneof = "What", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
     pub what: Option<What>,
+}
+
+impl Request {
+    /// The feature level from which all nodes understand it.
+    pub const fn level(&self) -> u32 {
+        match &self.what {
+            Some(What::Create(plan)) if plan.search.is_empty() || plan.task.is_some() || plan.persistence.is_some() => {
+                levels::ROLLOUT_TASKS
+            }
+            Some(What::Retry(()) | What::Close(()) | What::Jobs(_)) => levels::ROLLOUT_TASKS,
+            _ => levels::EVERY_THING,
+        }
+    }
 }
 
 /// What a [`Request`] wants.
@@ -40,12 +56,21 @@ pub enum What {
     /// A page of its devices.
     #[prost(message, tag = "7")]
     Devices(DevicePage),
+    /// Queues the devices again that have failed or timed out.
+    #[prost(message, tag = "8")]
+    Retry(()),
+    /// An open rollout begins no further search.
+    #[prost(message, tag = "9")]
+    Close(()),
+    /// The states of the device with this bare JID in all rollouts.
+    #[prost(string, tag = "10")]
+    Jobs(String),
 }
 
 /// A new rollout.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Plan {
-    /// A JSON object; empty if there is a package.
+    /// A JSON object; empty if there is a package, or the task has the job.
     #[prost(string, tag = "1")]
     pub document: String,
     /// The package that makes the document.
@@ -54,7 +79,7 @@ pub struct Plan {
     /// The conditions of its search as the operator has written them.
     #[prost(string, repeated, tag = "3")]
     pub target: Vec<String>,
-    /// The `<search/>` (XEP-0347 §3.15) with these conditions.
+    /// The `<search/>` (XEP-0347 §3.15) with these conditions, which counts below feature level 23; empty if there is none.
     #[prost(bytes = "bytes", tag = "6")]
     pub search: Bytes,
     /// How it proceeds.
@@ -63,6 +88,45 @@ pub struct Plan {
     /// It only searches until it is resumed.
     #[prost(bool, tag = "5")]
     pub is_paused: bool,
+    /// What devices that know no documents get, and what counts as their success.
+    #[prost(message, optional, tag = "7")]
+    pub task: Option<Task>,
+    /// Without it, it searches once and tries each device once.
+    #[prost(message, optional, tag = "8")]
+    pub persistence: Option<Persistence>,
+}
+
+/// What a job has besides a document, or in its place. Not below feature level 23.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Task {
+    /// The command that each device gets. It reaches accounts that are no things, too.
+    #[prost(message, optional, tag = "1")]
+    pub command: Option<Order>,
+    /// A JSON object with the values that each twin desires while it has the job; may be empty.
+    #[prost(string, tag = "2")]
+    pub desired: String,
+    /// Conditions that a device all meets when it has succeeded. Without any, its answer decides, or that it has
+    /// reported the desired values.
+    #[prost(string, repeated, tag = "3")]
+    pub success: Vec<String>,
+    /// Only things with this profile take the command, which first has them report the texts that the conditions name;
+    /// may be empty.
+    #[prost(string, tag = "4")]
+    pub profile: String,
+}
+
+/// How a rollout goes on after its first search and a device's first try. Not below feature level 23.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Persistence {
+    /// It searches again and again, and does not finish.
+    #[prost(bool, tag = "1")]
+    pub is_open: bool,
+    /// How often a device gets the job again after a failure or a time-out.
+    #[prost(uint32, tag = "2")]
+    pub retries: u32,
+    /// How long after that it is queued again.
+    #[prost(uint32, tag = "3")]
+    pub retry_after_seconds: u32,
 }
 
 /// A software package.
@@ -123,12 +187,25 @@ pub enum State {
     Cancelled = 4,
     /// Its rows are being deleted.
     Deleting = 5,
+    /// It has come to its end, and no thing has succeeded. Not below feature level 23.
+    Failed = 6,
 }
 
 impl State {
+    /// The names of all, in the order of their numbers.
+    pub const NAMES: [&str; 7] = [
+        "running",
+        "paused",
+        "stopped",
+        "finished",
+        "cancelled",
+        "deleting",
+        "failed",
+    ];
+
     /// As operators read it.
     pub const fn name(self) -> &'static str {
-        ["running", "paused", "stopped", "finished", "cancelled", "deleting"][self as usize]
+        Self::NAMES[self as usize]
     }
 }
 
@@ -227,6 +304,15 @@ pub struct Rollout {
     /// What things get, as JSON; empty in a list.
     #[prost(string, tag = "10")]
     pub document: String,
+    /// As in its [`Plan`]; none in a list.
+    #[prost(message, optional, tag = "11")]
+    pub task: Option<Task>,
+    /// As in its [`Plan`], until it is closed.
+    #[prost(message, optional, tag = "12")]
+    pub persistence: Option<Persistence>,
+    /// The things that have failed or timed out, and will be queued again.
+    #[prost(uint64, tag = "13")]
+    pub retrying: u64,
 }
 
 /// A thing in a rollout.
@@ -244,4 +330,10 @@ pub struct Device {
     /// What the thing or the service says about it.
     #[prost(string, tag = "4")]
     pub detail: String,
+    /// The name of the rollout.
+    #[prost(string, tag = "5")]
+    pub rollout: String,
+    /// How often it was queued again after a failure or a time-out.
+    #[prost(uint32, tag = "6")]
+    pub retries: u32,
 }

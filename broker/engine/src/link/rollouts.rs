@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::rollouts::DeviceState;
+use crate::rollouts::{DeviceState, Task};
 use heronry_xmpp::jid;
 
 /// A step of one rollout.
@@ -19,7 +19,7 @@ pub struct RolloutEffect {
     #[prost(uint64, tag = "3")]
     pub created: u64,
     /// `None` if it is of a kind that this version does not know.
-    #[prost(oneof = "Step", tags = "4, 5, 6, 7, 8")]
+    #[prost(oneof = "Step", tags = "4, 5, 6, 7, 8, 9")]
     pub step: Option<Step>,
 }
 
@@ -41,12 +41,29 @@ pub enum Step {
     /// From a thing.
     #[prost(message, tag = "8")]
     Report(Report),
+    /// As [`Self::Offer`], for a job with a task. Not below feature level 23.
+    #[prost(message, tag = "9")]
+    Assign(Box<Assignment>),
+}
+
+/// The job of a thing whose turn has come.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Assignment {
+    /// Empty if the task has the job.
+    #[prost(string, tag = "1")]
+    pub document: String,
+    /// That of the rollout.
+    #[prost(message, required, tag = "2")]
+    pub task: Task,
+    /// The thing has had the job before.
+    #[prost(bool, tag = "3")]
+    pub is_retry: bool,
 }
 
 /// Asks a shard for the next things that match a rollout.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Search {
-    /// A `<search/>`.
+    /// A `<search/>`; empty if `conditions` count.
     #[prost(bytes = "bytes", tag = "1")]
     pub query: Bytes,
     /// The beginning of a key, which has at least the slot.
@@ -55,6 +72,12 @@ pub struct Search {
     /// The things after which the slice ends, about. Older programs neither set nor read it.
     #[prost(uint32, tag = "3")]
     pub count: u32,
+    /// As the operator has written them. As the next, not below feature level 23.
+    #[prost(string, repeated, tag = "4")]
+    pub conditions: Vec<String>,
+    /// It also finds accounts that are no things.
+    #[prost(bool, tag = "5")]
+    pub takes_accounts: bool,
 }
 
 /// The answer to a [`Search`].

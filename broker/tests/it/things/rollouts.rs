@@ -11,7 +11,7 @@ use heronry_broker::tables::Table;
 use heronry_broker::testkit::Fault;
 use heronry_broker::testkit::conversation::How;
 
-const NAME: &str = "v2";
+pub(crate) const NAME: &str = "v2";
 const TABLES: [Table; 4] = [
     Table::Rollout,
     Table::RolloutDocument,
@@ -73,7 +73,7 @@ fn home(world: &World) -> usize {
 }
 
 /// An operator's request; the error is its refusal, or `unknown`.
-fn request(world: &mut World, name: &str, what: What) -> Result<Browsed, String> {
+pub(crate) fn request(world: &mut World, name: &str, what: What) -> Result<Browsed, String> {
     let (domain, name, what) = ("example.org".to_owned(), name.to_owned(), Some(what));
     let what = Some(Browse::Rollouts(Request { domain, name, what }));
     let shard = home(world);
@@ -91,11 +91,11 @@ pub(crate) fn create(world: &mut World, plan: Plan) {
     request(world, NAME, What::Create(Box::new(plan))).unwrap();
 }
 
-fn change(world: &mut World, state: State) {
+pub(crate) fn change(world: &mut World, state: State) {
     request(world, NAME, What::Become(state.into())).unwrap();
 }
 
-fn show(world: &mut World) -> Rollout {
+pub(crate) fn show(world: &mut World) -> Rollout {
     request(world, NAME, What::Show(())).unwrap().rollouts.remove(0)
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn progress(world: &mut World) -> String {
 }
 
 /// Address and detail of the devices in a state, from pages of two.
-fn devices(world: &mut World, state: Option<DeviceState>) -> Vec<(String, String)> {
+pub(crate) fn devices(world: &mut World, state: Option<DeviceState>) -> Vec<(String, String)> {
     let (mut all, mut next) = (Vec::new(), Some(bytes::Bytes::new()));
     while let Some(from) = next {
         let (state, limit) = (state.map(i32::from), 2);
@@ -402,6 +402,22 @@ fn a_removed_account_leaves_nothing_and_is_not_waited_for() {
         (&*progress(&mut world), rows(&world)),
         ("finished: 1 succeeded", [1, 1, 1, 0])
     );
+}
+
+#[test]
+fn a_rollout_from_before_conditions_goes_on_when_the_level_is_raised() {
+    let mut world = fleet(1, 2);
+    world.set_level(22);
+    world.disconnect(&full("lamp0"));
+    create(&mut world, plan(FAST));
+    assert_eq!(jobs_within(&mut world, 2), ["lamp1"]);
+    world.set_level(23);
+    world.disconnect(&full("lamp1"));
+    (0..2).for_each(|number| wake(&mut world, &lamp(number)));
+    let things = jobs_within(&mut world, 2);
+    tell(&mut world, &things, "succeeded");
+    jobs_within(&mut world, 1);
+    assert_eq!(progress(&mut world), "finished: 2 succeeded");
 }
 
 #[test]

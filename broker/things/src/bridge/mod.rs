@@ -7,6 +7,7 @@ pub(super) mod commanded;
 pub(super) mod control;
 mod document;
 pub(super) mod gateway;
+pub(super) mod job_state;
 pub(super) mod json;
 pub(super) mod read;
 pub(super) mod reports;

@@ -16,6 +16,7 @@ use crate::calls::{CallRow, Purpose};
 use crate::evaluation::{Evaluation, Reply};
 use crate::index::IndexTerm;
 use crate::registry::{NODE_BYTES_MAX, RecordRow};
+use crate::rollouts::jobs;
 use crate::route::{Request, service_of};
 use crate::{Result, provisioning};
 use heronry_broker_engine::engine::Activity;
@@ -158,6 +159,12 @@ pub(super) fn apply(
     twin.version += 1;
     changes.version = twin.version;
     twin.store(cx)?;
+    // A report that ends a job takes its desired values along. The rest of them would be a new delta.
+    if !fields.is_empty() && !twin.desired.is_empty() {
+        jobs::follow(cx)?;
+        twin = TwinRow::of(cx, &twin.node)?.unwrap_or(twin);
+        changes.version = twin.version;
+    }
     let after = of(cx, &twin)?;
     if twin.is_shadow || !changes.desired.is_empty() {
         shadow::announce(cx, &twin.node, [before, changes, &after], asker)?;

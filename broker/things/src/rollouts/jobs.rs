@@ -1,25 +1,36 @@
 //! Jobs: the part of a rollout that is at a thing's home, from its turn to its result.
+//!
+//! A document is a command of its own kind in the device's [line](crate::commands::line). Other jobs are
+//! [tasks](super::tasks).
 
 use serde_json::{Map, Value as Json, json};
 
-use super::send;
-use crate::Result;
+pub(crate) use super::tasks::{command_changed, follow, is_interim, may_send};
+use super::{send, tasks};
 use crate::bridge::json::announce;
+use crate::bridge::{gateway, job_state};
+use crate::commands::line::LineRow;
 use crate::evaluation::{Evaluation, Reply};
 use crate::index::IndexTerm;
-use crate::registry::RecordRow;
 use crate::route::{Request, service_of};
 use crate::row::Row;
-use heronry_broker_engine::link::rollouts::{Phase, Report, Step};
-use heronry_broker_engine::rows::unreadable;
+use crate::{Limits, Result, commands};
+use heronry_broker_engine::commands::{Command, Kind, Order, State};
+use heronry_broker_engine::levels;
+use heronry_broker_engine::link::rollouts::{Assignment, Phase, Report, Step};
+use heronry_broker_engine::rows::{Quota, unreadable};
 use heronry_broker_engine::tables::Table;
+use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{ErrorType, IqType, Stanza, StanzaError};
-use heronry_xmpp::xep::iot::{self, NS_HERONRY, NodeRef};
+use heronry_xmpp::xep::iot::{self, NS_HERONRY};
 use heronry_xmpp::xml::{Element, are_chars};
 
 /// What the id of the iq with a job begins with.
 pub(crate) const IQ_ID: &str = "job:";
+
+/// The group of the jobs that reports and tags concern.
+pub(super) const WATCHING: &[u8] = b"watching";
 
 const LEFT: &str = "the thing has left the registry";
 
@@ -30,10 +41,10 @@ const DETAIL_BYTES_MAX: usize = 256;
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct JobRow {
     #[prost(string, tag = "1")]
-    rollout: String,
+    pub(super) rollout: String,
     #[prost(uint64, tag = "2")]
     created: u64,
-    /// `None`: the thing was asleep at its turn, and the rollout wants to know when it returns.
+    /// Its document, once it [has had its turn](Self::has_turn).
     #[prost(string, optional, tag = "3")]
     document: Option<String>,
     /// The XMPP session that was given it last.
@@ -42,6 +53,32 @@ pub(crate) struct JobRow {
     /// The thing has said that it works on it.
     #[prost(bool, tag = "5")]
     is_running: bool,
+    /// When it has had its turn, or 0. As the following, not below feature level 23.
+    #[prost(uint64, tag = "6")]
+    began: u64,
+    /// Its document waits behind another command.
+    #[prost(bool, tag = "7")]
+    is_held: bool,
+    /// The id of its command, if it has one.
+    #[prost(string, tag = "8")]
+    pub(super) command: String,
+    /// This and the next are those of its task.
+    #[prost(string, tag = "9")]
+    pub(super) desired: String,
+    #[prost(string, repeated, tag = "10")]
+    pub(super) success: Vec<String>,
+    /// It has asked for another turn.
+    #[prost(bool, tag = "11")]
+    pub(super) has_woken: bool,
+    /// See [`Self::next_look`].
+    #[prost(uint64, optional, tag = "12")]
+    looks_at: Option<u64>,
+    /// When a document that was held has been sent.
+    #[prost(uint64, tag = "13")]
+    released: u64,
+    /// The thing's next report tells whether it has needed the job.
+    #[prost(bool, tag = "14")]
+    pub(super) is_need_unknown: bool,
 }
 
 impl Row for JobRow {
@@ -49,30 +86,133 @@ impl Row for JobRow {
 
     /// Things wake only in a shard that has an index.
     fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
-        vec![IndexTerm::mention(home.as_str())]
+        let look = self.looks_at.map(IndexTerm::deadline);
+        look.into_iter().chain([IndexTerm::mention(home.as_str())]).collect()
+    }
+
+    /// They are counted so that a report needs no scan for them.
+    fn quota(&self, _: &Limits) -> Option<Quota> {
+        (!self.success.is_empty() || !self.desired.is_empty()).then(|| Quota::new("jobs", WATCHING, usize::MAX))
+    }
+
+    fn expire(mut self, cx: &mut Evaluation<'_>, key: &Key) -> Result<()> {
+        self.looks_at = self.next_look(cx)?;
+        match self.is_achieved(cx)? {
+            true => self.report(cx, Phase::Succeeded, ""),
+            false => cx.put(key, &self),
+        }
     }
 }
 
 impl JobRow {
-    fn named(cx: &Evaluation<'_>, rollout: &str) -> Result<Option<Self>> {
+    pub(super) fn named(cx: &Evaluation<'_>, rollout: &str) -> Result<Option<Self>> {
         cx.get(&cx.key::<Self>(rollout))
     }
 
-    /// Gives the thing its document, unless this XMPP session has had it. Returns whether the thing is awake.
-    fn give(&mut self, cx: &mut Evaluation<'_>, document: &str) -> Result<bool> {
-        if cx.speaks_json()? {
-            return Ok(announce(cx, &self.event(document)?));
+    pub(super) fn all(cx: &Evaluation<'_>) -> Result<Vec<Self>> {
+        Ok(cx
+            .all::<Self>("", cx.limits.rollouts_max)?
+            .into_iter()
+            .map(|(_, job)| job)
+            .collect())
+    }
+
+    /// Otherwise the thing was asleep at its turn, and the rollout wants to know when it returns.
+    pub(super) const fn has_turn(&self) -> bool {
+        self.began > 0 || self.document.is_some()
+    }
+
+    /// The thing has returned. If it has slept through its turn it asks for another, so that the rate and the state of the
+    /// rollout hold.
+    pub(super) fn wake(mut self, cx: &mut Evaluation<'_>) -> Result<()> {
+        if self.has_turn() || self.has_woken {
+            return Ok(());
         }
-        let Some(thing) = cx.awake()? else {
-            return Ok(false);
+        self.has_woken = true;
+        self.report(cx, Phase::Woken, "")
+    }
+
+    /// Takes its turn, and tells the rollout what has come of that.
+    fn begin(
+        mut self,
+        cx: &mut Evaluation<'_>,
+        Assignment {
+            document,
+            task,
+            is_retry,
+        }: &Assignment,
+    ) -> Result<()> {
+        if cx.engine.is_departing(cx.home.as_str()) || (task.command.is_none() && !tasks::is_thing(cx)?) {
+            return self.report(cx, Phase::Cancelled, LEFT);
+        }
+        if !task.profile.is_empty() {
+            if cx.device()?.choice().is_none_or(|it| it.profile != task.profile) {
+                return self.report(cx, Phase::Cancelled, &format!("its profile is not {}", task.profile));
+            }
+            self.is_need_unknown = !self.has_values(cx)?;
+        }
+        if self.is_achieved(cx)? {
+            // A success without the job would speed the rollout up, and hide its failures.
+            return match *is_retry || self.has_turn() {
+                true => self.report(cx, Phase::Succeeded, ""),
+                false => self.report(cx, Phase::Cancelled, tasks::NEEDLESS),
+            };
+        }
+        let is_awake = match &task.command {
+            // The rollout is from an earlier moment of a backup.
+            _ if self.has_turn() => true,
+            Some(order) => self.order(cx, order)?,
+            None if document.is_empty() => self.desire(cx)?,
+            None if cx.has_profile()? => {
+                return self.report(
+                    cx,
+                    Phase::Cancelled,
+                    "a thing with a profile takes a command, and no document",
+                );
+            }
+            None => self.line_up(cx, document)?,
         };
-        if self.session != thing.id.to_bytes() {
-            self.session = thing.id.to_bytes().to_vec();
-            let job = Element::new("job", NS_HERONRY).with_attr("id", &self.rollout);
-            let id = format!("{IQ_ID}{}", self.rollout);
-            cx.send(&thing.full, Stanza::iq(IqType::Set, id, Some(&job.with_text(document))));
+        self.has_woken = false;
+        if !is_awake {
+            return self.report(cx, Phase::Asleep, "asleep");
+        }
+        if cx.engine.feature_level() >= levels::ROLLOUT_TASKS {
+            (self.began, self.looks_at) = (cx.now, self.next_look(cx)?);
+        }
+        self.report(cx, Phase::Sent, "")
+    }
+
+    /// Puts a document into the thing's line, unless the thing sleeps. Returns whether it is awake.
+    fn line_up(&mut self, cx: &mut Evaluation<'_>, document: &str) -> Result<bool> {
+        if !is_awake(cx)? {
+            return Ok(false);
+        }
+        (self.document, self.is_held) = (Some(document.to_owned()), commands::is_held(cx, &self.id())?);
+        if !self.is_held {
+            self.give(cx)?;
         }
         Ok(true)
+    }
+
+    /// That of its document as a command, and of the iq with that.
+    fn id(&self) -> String {
+        format!("{IQ_ID}{}", self.rollout)
+    }
+
+    /// Gives a thing that is awake its document, unless this XMPP session has had it.
+    fn give(&mut self, cx: &mut Evaluation<'_>) -> Result<()> {
+        let document = self.document.as_deref().unwrap_or_default();
+        if cx.speaks_json()? {
+            announce(cx, &self.event(document)?);
+        } else if let Some(thing) = cx.awake()?.filter(|thing| self.session != thing.id.to_bytes()) {
+            self.session = thing.id.to_bytes().to_vec();
+            let job = Element::new("job", NS_HERONRY).with_attr("id", &self.rollout);
+            cx.send(
+                &thing.full,
+                Stanza::iq(IqType::Set, self.id(), Some(&job.with_text(document))),
+            );
+        }
+        Ok(())
     }
 
     fn event(&self, document: &str) -> Result<Json> {
@@ -81,7 +221,7 @@ impl JobRow {
     }
 
     /// Tells the rollout, and keeps the row as long as the rollout waits for more.
-    fn report(&self, cx: &mut Evaluation<'_>, phase: Phase, detail: &str) -> Result<()> {
+    pub(super) fn report(&self, cx: &mut Evaluation<'_>, phase: Phase, detail: &str) -> Result<()> {
         let service = service_of(&cx.home).ok_or_else(StanzaError::internal_server_error)?;
         let report = Report {
             thing: cx.home.as_str().to_owned(),
@@ -96,72 +236,132 @@ impl JobRow {
         );
         match phase {
             Phase::Asleep | Phase::Sent | Phase::Running => cx.store(&self.rollout, self),
-            _ => cx.delete::<Self>(&cx.key::<Self>(&self.rollout)),
+            Phase::Woken if !self.command.is_empty() || !self.desired.is_empty() => cx.store(&self.rollout, self),
+            _ => self.end(cx),
+        }
+    }
+
+    /// Deletes it, with what it has put into the line or the twin.
+    fn end(&self, cx: &mut Evaluation<'_>) -> Result<()> {
+        cx.delete::<Self>(&cx.key::<Self>(&self.rollout))?;
+        if self.document.is_some() && LineRow::of(cx)?.is_some() {
+            commands::stir(cx)
+        } else if self.has_turn() && !self.desired.is_empty() {
+            job_state::retract(cx, &self.desired)
+        } else {
+            commands::withdraw(cx, &self.command)
         }
     }
 }
 
-/// The thing's turn has come.
-pub(super) fn offered(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64), document: &str) -> Result<()> {
-    let mut job = JobRow {
+/// Whether the thing would get a document now.
+fn is_awake(cx: &Evaluation<'_>) -> Result<bool> {
+    match cx.speaks_json()? {
+        true => Ok(cx.hears_json() || gateway::is_awake(cx)),
+        false => Ok(cx.awake()?.is_some()),
+    }
+}
+
+/// The thing's turn has come. A job that cannot begin, as with a full line or twin, has failed.
+pub(super) fn offered(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64), assignment: &Assignment) -> Result<()> {
+    let known = JobRow::named(cx, rollout)?.filter(|job| job.created == created);
+    let job = known.unwrap_or_else(|| JobRow {
         rollout: rollout.to_owned(),
         created,
+        desired: assignment.task.desired.clone(),
+        success: assignment.task.success.clone(),
         ..JobRow::default()
-    };
-    if cx.engine.is_departing(cx.home.as_str()) || RecordRow::of(cx, &NodeRef::default())?.is_none() {
-        return job.report(cx, Phase::Cancelled, LEFT);
-    }
-    if cx.has_profile()? {
-        return job.report(cx, Phase::Cancelled, "a thing with a profile takes no jobs");
-    }
-    if !job.give(cx, document)? {
-        return job.report(cx, Phase::Asleep, "asleep");
-    }
-    job.document = Some(document.to_owned());
-    job.report(cx, Phase::Sent, "")
+    });
+    job.clone().begin(cx, assignment).or_else(|error| {
+        cx.start_over();
+        job.report(
+            cx,
+            Phase::Failed,
+            error.text.as_deref().unwrap_or_else(|| error.condition.name()),
+        )
+    })
 }
 
 pub(super) fn withdrawn(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64)) -> Result<()> {
     match JobRow::named(cx, rollout)? {
-        Some(job) if job.created == created => cx.delete::<JobRow>(&cx.key::<JobRow>(rollout)),
+        Some(job) if job.created == created => job.end(cx),
         _ => Ok(()),
     }
 }
 
 /// The thing leaves the registry.
 pub(crate) fn cancel_all(cx: &mut Evaluation<'_>) -> Result<()> {
-    let jobs = cx.all::<JobRow>("", cx.limits.rollouts_max)?;
-    jobs.iter()
-        .try_for_each(|(_, job)| job.report(cx, Phase::Cancelled, LEFT))
+    JobRow::all(cx)?
+        .iter()
+        .try_for_each(|job| job.report(cx, Phase::Cancelled, LEFT))
 }
 
-/// The rollouts that wait for the thing.
-pub(crate) fn open(cx: &Evaluation<'_>) -> Result<Vec<String>> {
-    let jobs = cx.all::<JobRow>("", cx.limits.rollouts_max)?.into_iter();
-    Ok(jobs.map(|(_, job)| job.rollout).collect())
+/// An operator cancels a document as a command.
+pub(crate) fn cancel(cx: &mut Evaluation<'_>, rollout: &str) -> Result<()> {
+    JobRow::named(cx, rollout)?.map_or(Ok(()), |job| {
+        job.report(cx, Phase::Cancelled, "its command was cancelled")
+    })
 }
 
-/// The thing has returned. It gets an unfinished job again; for one that it has slept through it asks for a turn, so
-/// that the rate and the state of the rollout hold.
-pub(crate) fn resume(cx: &mut Evaluation<'_>, rollout: &str) -> Result<()> {
-    let Some(mut job) = JobRow::named(cx, rollout)? else {
+/// The documents in the thing's line.
+pub(crate) fn commands(cx: &Evaluation<'_>) -> Result<Vec<Command>> {
+    let command = |job: JobRow| {
+        Some(Command {
+            device: cx.home.to_string(),
+            id: job.id(),
+            kind: Kind::Job.into(),
+            order: Order {
+                payload: job.document?.into(),
+                ..Order::default()
+            },
+            state: if job.is_held { State::Waiting } else { State::Sent }.into(),
+            created: job.began,
+            sent: if job.is_held { 0 } else { job.began.max(job.released) },
+            attempts: (!job.is_held).into(),
+            rollout: job.rollout,
+            ..Command::default()
+        })
+    };
+    Ok(JobRow::all(cx)?.into_iter().filter_map(command).collect())
+}
+
+/// No other command holds a document: the thing gets it if it has not yet, or again if it has returned.
+pub(crate) fn offer(cx: &mut Evaluation<'_>, rollout: &str, has_returned: bool) -> Result<()> {
+    let job = JobRow::named(cx, rollout)?.filter(|job| job.document.is_some() && (job.is_held || has_returned));
+    let (Some(mut job), true) = (job, is_awake(cx)?) else {
         return Ok(());
     };
-    let Some(document) = job.document.clone() else {
-        return job.report(cx, Phase::Woken, "");
-    };
-    job.give(cx, &document)?;
+    if job.is_held {
+        (job.is_held, job.released) = (false, cx.now);
+    }
+    job.give(cx)?;
     cx.store(rollout, &job)
+}
+
+/// The thing has returned, and asks for the turns that it has slept through. A command does so when it [could be
+/// sent](may_send).
+pub(crate) fn resume(cx: &mut Evaluation<'_>) -> Result<()> {
+    for job in JobRow::all(cx)? {
+        if job.command.is_empty() && (!job.desired.is_empty() || is_awake(cx)?) {
+            job.wake(cx)?;
+        }
+    }
+    Ok(())
 }
 
 /// As [`resume`], for a thing that asks a gateway. Returns the event of each unfinished job, and whether the thing has
 /// yet to begin that.
 pub(crate) fn fetch(cx: &mut Evaluation<'_>) -> Result<Vec<(Json, bool)>> {
     let mut events = Vec::new();
-    for (_, job) in cx.all::<JobRow>("", cx.limits.rollouts_max)? {
+    for job in JobRow::all(cx)? {
         match &job.document {
-            Some(document) => events.push((job.event(document)?, !job.is_running)),
-            None => job.report(cx, Phase::Woken, "")?,
+            Some(_) if job.is_held && commands::is_held(cx, &job.id())? => {}
+            Some(document) => {
+                offer(cx, &job.rollout, false)?;
+                events.push((job.event(document)?, !job.is_running));
+            }
+            None if job.command.is_empty() => job.wake(cx)?,
+            None => {}
         }
     }
     Ok(events)
@@ -201,8 +401,13 @@ fn tell(cx: &mut Evaluation<'_>, rollout: &str, state: &str, detail: &str) -> Re
         "failed" => Phase::Failed,
         _ => return Err(iot::malformed("the state of a job is running, succeeded or failed")),
     };
-    let job = JobRow::named(cx, rollout)?.filter(|job| job.document.is_some());
+    let job = JobRow::named(cx, rollout)?.filter(|job| job.document.is_some() && !job.is_held);
     let job = job.ok_or_else(|| StanzaError::item_not_found().with_text("the thing has no such job, or it is over"))?;
+    let phase = if phase == Phase::Succeeded {
+        job.when_done(cx)?
+    } else {
+        phase
+    };
     JobRow {
         is_running: true,
         ..job

@@ -1,5 +1,7 @@
 //! Members of a rollout: a row for each thing, and a queue in the index for each phase.
 
+use std::time::Duration;
+
 use prost::Message as _;
 
 use super::RolloutRow;
@@ -9,7 +11,7 @@ use crate::index::{By, IndexTerm};
 use crate::row::Row;
 use heronry_broker_engine::engine::Activity;
 use heronry_broker_engine::link::rollouts::{Phase, Step};
-use heronry_broker_engine::rollouts::{Device, DeviceState};
+use heronry_broker_engine::rollouts::{Device, DeviceState, State};
 use heronry_broker_engine::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
@@ -30,11 +32,14 @@ pub(crate) struct MemberRow {
     /// When it has last changed, which is its place in the queue of its phase.
     #[prost(uint64, tag = "4")]
     pub(super) since: u64,
-    /// When its job times out.
+    /// When its job times out or, after a failure, when it is queued again.
     #[prost(uint64, optional, tag = "5")]
     deadline: Option<u64>,
     #[prost(string, tag = "6")]
     detail: String,
+    /// How often it was queued again. Not below feature level 23.
+    #[prost(uint32, tag = "7")]
+    pub(super) retries: u32,
 }
 
 /// The members of one phase.
@@ -60,8 +65,11 @@ impl Row for MemberRow {
         let Some(mut rollout) = RolloutRow::named(cx, &self.rollout)? else {
             return cx.delete::<Self>(key);
         };
-        if self.phase() < Phase::Sent {
-            // It was restored.
+        if self.awaits_retry() && rollout.state() == State::Cancelled {
+            rollout.retrying = rollout.retrying.saturating_sub(1);
+            cx.put(key, &Self { deadline: None, ..self })?;
+        } else if self.awaits_retry() || self.phase() < Phase::Sent {
+            // The second was restored.
             rollout.shift(cx, self, Phase::Found, "")?;
         } else {
             rollout.send(cx, &self.thing, Step::Withdraw(()));
@@ -97,7 +105,13 @@ impl MemberRow {
             address: self.thing,
             since: self.since,
             detail: self.detail,
+            rollout: self.rollout,
+            retries: self.retries,
         }
+    }
+
+    fn awaits_retry(&self) -> bool {
+        !self.phase().is_open() && self.deadline.is_some()
     }
 
     fn key(cx: &Evaluation<'_>, rollout: &str, thing: &str) -> Key {
@@ -137,10 +151,16 @@ impl RolloutRow {
             self.judge(cx, phase != Phase::Succeeded);
         }
         let running = old.deadline.filter(|_| old.phase() >= Phase::Sent);
-        let deadline = running.unwrap_or_else(|| cx.after(self.timeout()));
+        let deadline = match phase {
+            Phase::Sent | Phase::Running => Some(running.unwrap_or_else(|| cx.after(self.timeout()))),
+            Phase::Failed | Phase::TimedOut => (self.persistence.filter(|it| old.retries < it.retries))
+                .map(|it| cx.after(Duration::from_secs(it.retry_after_seconds.into()))),
+            _ => None,
+        };
         let member = MemberRow {
             phase: phase.into(),
-            deadline: matches!(phase, Phase::Sent | Phase::Running).then_some(deadline),
+            deadline,
+            retries: old.retries.saturating_add((!old.phase().is_open()).into()),
             detail: detail.to_owned(),
             ..old
         };
@@ -184,6 +204,7 @@ impl RolloutRow {
     }
 
     fn enqueue(&mut self, cx: &mut Evaluation<'_>, mut member: MemberRow) -> Result<()> {
+        self.retrying += u64::from(member.awaits_retry());
         let queue = self.queue(member.phase());
         queue.length += 1;
         // The clock of a restored cluster may be behind.
@@ -192,6 +213,7 @@ impl RolloutRow {
     }
 
     fn leave(&mut self, member: &MemberRow) {
+        self.retrying = self.retrying.saturating_sub(member.awaits_retry().into());
         let queue = self.queue(member.phase());
         queue.length = queue.length.saturating_sub(1);
     }

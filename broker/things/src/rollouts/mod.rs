@@ -2,13 +2,14 @@
 //! (docs/decisions/0048-rollouts.md).
 //!
 //! A rollout and a row for each of its `members` are at the service's home, which alone decides who gets the job. The
-//! `search` and the `jobs` of things are in other shards, and speak with it in durable effects. `requests` are those of
-//! operators.
+//! `search` and the `jobs` of things are in other shards, and speak with it in durable effects. `tasks` are the jobs
+//! of devices that cannot be changed, and `requests` are those of operators.
 
 pub(super) mod jobs;
 pub(super) mod members;
 pub(super) mod requests;
 mod search;
+mod tasks;
 
 use std::time::Duration;
 
@@ -20,8 +21,9 @@ use super::index::IndexTerm;
 use super::row::Row;
 use super::{Limits, Result};
 use heronry_broker_engine::engine::Activity;
-use heronry_broker_engine::link::rollouts::{Found, Phase, Report, RolloutEffect, Search, Step};
-use heronry_broker_engine::rollouts::{Pace, RATE_MAX, State};
+use heronry_broker_engine::levels;
+use heronry_broker_engine::link::rollouts::{Assignment, Found, Phase, Report, RolloutEffect, Search, Step};
+use heronry_broker_engine::rollouts::{Pace, Persistence, RATE_MAX, State, Task};
 use heronry_broker_engine::rows::Quota;
 use heronry_broker_engine::tables::Table;
 use heronry_rows::{Key, Value};
@@ -40,6 +42,12 @@ const OFFERS_MAX: u64 = 256;
 /// Microseconds of its rate that a rollout makes up for in one turn.
 const ALLOWANCE: u64 = 500_000;
 
+/// Where a search begins: the first slot.
+const BEGINNING: Bytes = Bytes::from_static(&[0, 0]);
+
+/// An open rollout rests between two searches: at least so long, and so many times as long as the last one took.
+const REST: (Duration, u32) = (Duration::from_secs(60), 9);
+
 /// A rollout, by its name.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct RolloutRow {
@@ -49,7 +57,7 @@ pub(super) struct RolloutRow {
     created: u64,
     #[prost(string, repeated, tag = "3")]
     target: Vec<String>,
-    /// The `<search/>` with these conditions.
+    /// The `<search/>` with these conditions, if it was made below feature level 23.
     #[prost(bytes = "bytes", tag = "13")]
     query: Bytes,
     #[prost(message, required, tag = "4")]
@@ -80,6 +88,21 @@ pub(super) struct RolloutRow {
     /// The failures and time-outs among them.
     #[prost(uint64, tag = "12")]
     failures: u64,
+    /// As the following, not below feature level 23.
+    #[prost(message, optional, tag = "15")]
+    persistence: Option<Persistence>,
+    /// Its job reaches accounts that are no things.
+    #[prost(bool, tag = "16")]
+    takes_accounts: bool,
+    /// While it is open: when its search has begun, or when the next one does.
+    #[prost(uint64, tag = "17")]
+    searches_at: u64,
+    /// The members that wait for their retry.
+    #[prost(uint64, tag = "18")]
+    retrying: u64,
+    /// An operator has all failures queued again. It offers nothing meanwhile, so that none is queued twice.
+    #[prost(bool, tag = "19")]
+    is_requeueing: bool,
 }
 
 /// The document of a rollout, by its name. It is apart from the row that every report changes.
@@ -87,6 +110,8 @@ pub(super) struct RolloutRow {
 pub(super) struct DocumentRow {
     #[prost(string, tag = "1")]
     json: String,
+    #[prost(message, optional, tag = "2")]
+    task: Option<Task>,
 }
 
 impl Row for DocumentRow {
@@ -117,21 +142,45 @@ impl RolloutRow {
     /// Does a slice of its work.
     fn turn(mut self, cx: &mut Evaluation<'_>) -> Result<()> {
         self.deadline = None;
+        if self.next_search().is_some_and(|at| at <= cx.now) {
+            (self.search, self.searches_at, self.asked_at) = (Some(BEGINNING), cx.now, cx.now);
+        }
         self.ask(cx);
-        match self.state() {
-            State::Running => self.offer(cx, SLICE as u64)?,
-            State::Cancelled | State::Deleting => self.sweep(cx)?,
-            State::Paused | State::Stopped | State::Finished => {}
+        self.sweep(cx)?;
+        if self.may_offer() {
+            self.offer(cx, SLICE as u64)?;
         }
         self.save(cx)
+    }
+
+    fn is_open(&self) -> bool {
+        self.persistence.is_some_and(|it| it.is_open)
+    }
+
+    fn next_search(&self) -> Option<u64> {
+        (self.is_open() && self.search.is_none() && self.state() == State::Running).then_some(self.searches_at)
+    }
+
+    fn may_offer(&self) -> bool {
+        self.state() == State::Running && !self.is_requeueing
     }
 
     /// Asks for the next slice of its search.
     fn ask(&mut self, cx: &mut Evaluation<'_>) {
         if let Some(from) = self.search.clone().filter(|_| !self.is_asked) {
-            let (service, query) = (cx.home.clone(), self.query.clone());
-            let count = window(cx, self.asked_at.max(self.created)) as u32;
-            self.send(cx, service.as_str(), Step::Search(Search { query, from, count }));
+            let search = Search {
+                query: self.query.clone(),
+                from,
+                count: window(cx, self.asked_at.max(self.created)) as u32,
+                conditions: if self.query.is_empty() {
+                    self.target.clone()
+                } else {
+                    Vec::new()
+                },
+                takes_accounts: self.takes_accounts,
+            };
+            let service = cx.home.clone();
+            self.send(cx, service.as_str(), Step::Search(search));
             (self.is_asked, self.asked_at) = (true, cx.now);
         }
     }
@@ -144,6 +193,10 @@ impl RolloutRow {
             self.admit(cx, thing)?;
         }
         (self.search, self.is_asked) = (found.next.clone(), false);
+        if self.is_open() && self.search.is_none() {
+            let taken = Duration::from_micros(cx.now.saturating_sub(self.searches_at));
+            self.searches_at = cx.after(REST.0.max(taken * REST.1));
+        }
         if !cx.engine.is_draining() {
             self.ask(cx);
         }
@@ -158,23 +211,37 @@ impl RolloutRow {
         };
         let count = (1 + passed / self.interval()).min(self.room()).min(count);
         let document: DocumentRow = cx.existing(&cx.key::<DocumentRow>(&self.name))?;
-        for member in self.take(cx, &[Phase::Woken, Phase::Found], count as usize, document.json.len())? {
-            self.send(cx, &member.thing, Step::Offer(document.json.clone()));
+        for member in self.take(
+            cx,
+            &[Phase::Woken, Phase::Found],
+            count as usize,
+            document.encoded_len(),
+        )? {
+            let step = match document.task.clone() {
+                Some(task) => Step::Assign(Box::new(Assignment {
+                    document: document.json.clone(),
+                    task,
+                    is_retry: member.retries > 0,
+                })),
+                None => Step::Offer(document.json.clone()),
+            };
+            self.send(cx, &member.thing, step);
             self.shift(cx, member, Phase::Offered, "")?;
             self.due += self.interval();
         }
         Ok(())
     }
 
-    /// Cancels or deletes a slice of its members.
+    /// Cancels, deletes or queues again a slice of its members.
     fn sweep(&mut self, cx: &mut Evaluation<'_>) -> Result<()> {
         for member in self.take(cx, self.swept(), SLICE_MAX, 0)? {
-            if (Phase::Offered..=Phase::Running).contains(&member.phase()) {
+            if member.phase().is_open() && member.phase() != Phase::Found {
                 self.send(cx, &member.thing, Step::Withdraw(()));
             }
             match self.state() {
                 State::Deleting => self.dismiss(cx, &member)?,
-                _ => self.shift(cx, member, Phase::Cancelled, "")?,
+                State::Cancelled => self.shift(cx, member, Phase::Cancelled, "")?,
+                _ => self.shift(cx, member, Phase::Found, "")?,
             }
         }
         Ok(())
@@ -185,6 +252,7 @@ impl RolloutRow {
         match self.state() {
             State::Cancelled => &[Phase::Woken, Phase::Found, Phase::Asleep],
             State::Deleting => &Phase::ALL,
+            _ if self.is_requeueing => &[Phase::Failed, Phase::TimedOut],
             _ => &[],
         }
     }
@@ -202,7 +270,7 @@ impl RolloutRow {
         // The answer to an offer brings the next one, so the offers under way grow with each turn until they carry the rate.
         // Sleeping things use none of it, and would let them grow without end.
         let is_due = report.phase() != Phase::Asleep || self.count(&[Phase::Offered]) < window;
-        if was_offered && is_due && self.state() == State::Running && !cx.engine.is_draining() {
+        if was_offered && is_due && self.may_offer() && !cx.engine.is_draining() {
             self.offer(cx, 1)?;
         }
         Ok(())
@@ -255,14 +323,18 @@ impl RolloutRow {
             cx.delete::<DocumentRow>(&cx.key::<DocumentRow>(&self.name))?;
             return cx.delete::<Self>(&cx.key::<Self>(&self.name));
         }
-        if self.state() == State::Running && self.search.is_none() && self.count(Phase::OPEN) == 0 {
-            self.enter(cx, State::Finished);
+        self.is_requeueing &= self.count(self.swept()) > 0;
+        if self.may_offer() && !self.is_open() && self.search.is_none() && self.count(Phase::OPEN) + self.retrying == 0
+        {
+            let has_failed = self.count(&[Phase::Succeeded]) == 0 && cx.engine.feature_level() >= levels::ROLLOUT_TASKS;
+            self.enter(cx, if has_failed { State::Failed } else { State::Finished });
         }
-        let may_offer = self.state() == State::Running && self.room() > 0;
+        let may_offer = self.may_offer() && self.room() > 0;
         let next = match (self.search.is_some() && !self.is_asked) || self.count(self.swept()) > 0 {
             true => Some(0),
             false => (may_offer && self.count(&[Phase::Woken, Phase::Found]) > 0).then_some(self.due),
         };
+        let next = next.into_iter().chain(self.next_search()).min();
         // Never in this tick, and never later than it was: reports must not put the turn off.
         self.deadline = next.map(|at| at.max(cx.now + 1).min(self.deadline.unwrap_or(u64::MAX)));
         cx.store(&self.name, &self)
@@ -306,7 +378,14 @@ pub(super) fn arrives(cx: &mut Evaluation<'_>, effect: &RolloutEffect) -> Result
                 rollout.save(cx)?;
             }
         }
-        Some(Step::Offer(document)) => jobs::offered(cx, id, document)?,
+        Some(Step::Offer(document)) => {
+            let assignment = Assignment {
+                document: document.clone(),
+                ..Assignment::default()
+            };
+            jobs::offered(cx, id, &assignment)?;
+        }
+        Some(Step::Assign(assignment)) => jobs::offered(cx, id, assignment)?,
         Some(Step::Withdraw(())) => jobs::withdrawn(cx, id)?,
         Some(Step::Report(report)) => {
             let member = MemberRow::of(cx, &effect.name, &report.thing)?.filter(|member| member.phase().is_open());

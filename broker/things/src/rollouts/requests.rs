@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::members::{MemberRow, members_term};
-use super::{DocumentRow, RolloutRow};
+use super::{BEGINNING, DocumentRow, RolloutRow, tasks};
 use crate::evaluation::Evaluation;
 use crate::registry::search::matchers;
 use crate::row::stored_element;
@@ -11,8 +11,9 @@ use crate::updates::PackageRow;
 use crate::{Limits, Result};
 use heronry_broker_engine::browse::Browsed;
 use heronry_broker_engine::engine::browsing::PAGE_BYTES;
+use heronry_broker_engine::levels;
 use heronry_broker_engine::link::rollouts::Phase;
-use heronry_broker_engine::rollouts::{DevicePage, DeviceState, Pace, Plan, RATE_MAX, Rollout, State};
+use heronry_broker_engine::rollouts::{Device, DevicePage, DeviceState, Plan, RATE_MAX, Rollout, State};
 use heronry_broker_engine::rows::at_most;
 use heronry_broker_engine::rows::{read_row, unreadable};
 use heronry_rows::Rows;
@@ -22,7 +23,10 @@ use heronry_xmpp::xml::are_chars;
 
 /// Bytes of a rollout's name, and of all its conditions.
 const NAME_BYTES_MAX: usize = 64;
-const TARGET_BYTES_MAX: usize = 2048;
+pub(super) const TARGET_BYTES_MAX: usize = 2048;
+
+/// Retries of one device that a rollout makes by itself.
+const RETRIES_MAX: u32 = 100;
 
 /// Devices in one page.
 const PAGE_MAX: usize = 1000;
@@ -41,16 +45,29 @@ pub fn check_rollout(name: &str, plan: &Plan, limits: &Limits) -> std::result::R
     }
     let bytes = plan.target.iter().map(String::len).sum();
     at_most(TARGET_BYTES_MAX, "bytes of conditions", bytes)?;
-    matchers("", &stored_element(&plan.search)?, limits)?;
-    check_pace(plan.pace, limits)?;
-    match (&plan.package, plan.document.is_empty()) {
-        (Some(package), true) => PackageRow::described(package).map(drop),
-        (None, false) => compact(&plan.document, limits).map(drop),
-        _ => Err(malformed("a rollout has either a package or a document")),
+    tasks::target(&plan.target)?;
+    if !plan.search.is_empty() {
+        matchers("", &stored_element(&plan.search)?, limits)?;
+    }
+    check_numbers(plan, limits)?;
+    let task = plan.task.clone().unwrap_or_default();
+    tasks::check(&task, limits)?;
+    match (
+        &plan.package,
+        !plan.document.is_empty(),
+        task.command.is_some(),
+        !task.desired.is_empty(),
+    ) {
+        (Some(package), false, false, false) => PackageRow::described(package).map(drop),
+        (None, true, false, false) => compact(&plan.document, limits).map(drop),
+        (None, false, true, false) | (None, false, false, true) => Ok(()),
+        _ => Err(malformed(
+            "a rollout has one job: either a package or a document, a command or a desired state",
+        )),
     }
 }
 
-fn check_pace(pace: Pace, limits: &Limits) -> Result<()> {
+fn check_numbers(Plan { pace, persistence, .. }: &Plan, limits: &Limits) -> Result<()> {
     let timeout_max = u32::try_from(limits.lifetime_max.as_secs()).unwrap_or(u32::MAX);
     for (what, value, min, max) in [
         ("the rate", Some(pace.rate), 1, RATE_MAX),
@@ -69,6 +86,18 @@ fn check_pace(pace: Pace, limits: &Limits) -> Result<()> {
             Some(pace.stop_after),
             1,
             u32::MAX,
+        ),
+        (
+            "the number of retries",
+            persistence.map(|it| it.retries),
+            0,
+            RETRIES_MAX,
+        ),
+        (
+            "the seconds before a retry",
+            persistence.map(|it| it.retry_after_seconds),
+            1,
+            timeout_max,
         ),
     ] {
         if value.is_some_and(|value| !(min..=max).contains(&value)) {
@@ -98,19 +127,35 @@ pub(crate) fn create(cx: &mut Evaluation<'_>, name: &str, plan: &Plan) -> Result
         Some(package) => PackageRow::job_document(cx, package)?,
         None => plan.document.clone(),
     };
-    let json = compact(&json, cx.limits)?;
+    let json = if json.is_empty() {
+        json
+    } else {
+        compact(&json, cx.limits)?
+    };
+    let (task, has_conditions) = (plan.task.clone(), cx.engine.feature_level() >= levels::ROLLOUT_TASKS);
     let mut rollout = RolloutRow {
         name: name.to_owned(),
         created: cx.now,
         target: plan.target.clone(),
-        query: plan.search.clone(),
+        query: if has_conditions {
+            Bytes::new()
+        } else {
+            plan.search.clone()
+        },
         pace: plan.pace,
-        search: Some(Bytes::from_static(&[0, 0])),
+        search: Some(BEGINNING),
+        persistence: plan.persistence,
+        takes_accounts: task
+            .as_ref()
+            .is_some_and(|task| task.command.is_some() && task.profile.is_empty()),
+        searches_at: plan.persistence.map_or(0, |_| cx.now),
         ..RolloutRow::default()
     };
     rollout.enter(cx, if plan.is_paused { State::Paused } else { State::Running });
     // Waiting would not make room.
-    let stored = cx.store(name, &DocumentRow { json }).and_then(|()| rollout.turn(cx));
+    let stored = cx
+        .store(name, &DocumentRow { json, task })
+        .and_then(|()| rollout.turn(cx));
     stored.map_err(|error| error.with_type(ErrorType::Cancel))?;
     show(cx, name)
 }
@@ -124,8 +169,8 @@ pub(crate) fn change(cx: &mut Evaluation<'_>, name: &str, state: State) -> Resul
         (Stopped, Paused) => return show(cx, name),
         (Running, Paused) | (Paused, Running) => {}
         (Stopped, Running) => (rollout.results, rollout.failures) = (0, 0),
-        (Running | Paused | Stopped, Cancelled) | (_, Deleting) => rollout.search = None,
-        (old, _) => return Err(StanzaError::not_allowed().with_text(format!("{name} is {}", old.name()))),
+        (Running | Paused | Stopped, Cancelled) | (_, Deleting) => (rollout.search, rollout.persistence) = (None, None),
+        (old, _) => return Err(is_over(name, old)),
     }
     rollout.enter(cx, state);
     rollout.turn(cx)?;
@@ -135,16 +180,55 @@ pub(crate) fn change(cx: &mut Evaluation<'_>, name: &str, state: State) -> Resul
     }
 }
 
+/// Queues the failures again, and forgives them. A rollout that an operator has paused stays so.
+pub(crate) fn retry(cx: &mut Evaluation<'_>, name: &str) -> Result<Vec<Rollout>> {
+    let mut rollout: RolloutRow = cx.existing(&cx.key::<RolloutRow>(name))?;
+    match rollout.state() {
+        state @ (State::Cancelled | State::Deleting) => return Err(is_over(name, state)),
+        _ if rollout.count(&[Phase::Failed, Phase::TimedOut]) == 0 => return show(cx, name),
+        State::Running | State::Paused => {}
+        State::Stopped | State::Finished | State::Failed => rollout.enter(cx, State::Running),
+    }
+    (rollout.is_requeueing, rollout.results, rollout.failures) = (true, 0, 0);
+    rollout.turn(cx)?;
+    show(cx, name)
+}
+
+/// A search that is under way goes on to its end.
+pub(crate) fn close(cx: &mut Evaluation<'_>, name: &str) -> Result<Vec<Rollout>> {
+    let mut rollout: RolloutRow = cx.existing(&cx.key::<RolloutRow>(name))?;
+    if let Some(persistence) = &mut rollout.persistence {
+        persistence.is_open = false;
+        rollout.turn(cx)?;
+    }
+    show(cx, name)
+}
+
+fn is_over(name: &str, state: State) -> StanzaError {
+    StanzaError::not_allowed().with_text(format!("{name} is {}", state.name()))
+}
+
+/// The states of a device in the rollouts that have found it.
+pub(crate) fn jobs_of(cx: &Evaluation<'_>, device: &str) -> Result<Vec<Device>> {
+    let members = list(cx)?
+        .into_iter()
+        .filter_map(|rollout| MemberRow::of(cx, &rollout.name, device).transpose());
+    members.map(|member| member.map(MemberRow::into_device)).collect()
+}
+
 pub(crate) fn show(cx: &Evaluation<'_>, name: &str) -> Result<Vec<Rollout>> {
     let rollout: RolloutRow = cx.existing(&cx.key::<RolloutRow>(name))?;
     let document: DocumentRow = cx.existing(&cx.key::<DocumentRow>(name))?;
-    Ok(vec![rollout.into_view(document.json)])
+    Ok(vec![rollout.into_view(document)])
 }
 
 pub(crate) fn list(cx: &Evaluation<'_>) -> Result<Vec<Rollout>> {
     // The limit may have been lowered.
     let rows = cx.all::<RolloutRow>("", cx.limits.rollouts_max.max(PAGE_MAX))?;
-    Ok(rows.into_iter().map(|(_, row)| row.into_view(String::new())).collect())
+    Ok(rows
+        .into_iter()
+        .map(|(_, row)| row.into_view(DocumentRow::default()))
+        .collect())
 }
 
 /// What reads a page of devices beside the shard's thread. Its cursor is a place in the index without the shard's own
@@ -180,18 +264,25 @@ pub(crate) fn devices(
 }
 
 impl RolloutRow {
-    fn into_view(self, document: String) -> Rollout {
+    fn into_view(self, document: DocumentRow) -> Rollout {
         Rollout {
             is_searching: self.search.is_some(),
             rate: self.rate(),
             counts: DeviceState::ALL.map(|state| self.count(&Phase::of(state))).into(),
             asleep: self.count(&[Phase::Asleep]),
+            retrying: match self.state() {
+                State::Cancelled | State::Deleting => 0,
+                _ if self.is_requeueing => self.count(self.swept()),
+                _ => self.retrying,
+            },
             name: self.name,
             created: self.created,
             state: self.state,
             target: self.target,
             pace: self.pace,
-            document,
+            persistence: self.persistence,
+            document: document.json,
+            task: document.task,
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Search of a rollout. Only public things are in the index of tags, so it reads the records, slot by slot.
+//! Search of a rollout. It reads the records of things, or the accounts, slot by slot.
 
 use bytes::Bytes;
 
+use super::tasks::target;
 use super::{SLICE, SLICE_MAX};
 use crate::evaluation::Evaluation;
 use crate::index::after;
@@ -9,13 +10,16 @@ use crate::registry::RecordRow;
 use crate::registry::search::matchers;
 use crate::route::domain_of;
 use crate::row::{home_of, stored_element};
-use crate::{Limits, Result};
+use crate::{Limits, Result, find};
 use heronry_broker_engine::link::rollouts::{Found, Search, slot_of};
 use heronry_broker_engine::rows::decode;
 use heronry_broker_engine::tables::{SHARD_SLOTS, Table, key};
 
 /// Records or empty slots that a slice reads: for each thing that it may find, and in all.
 const READ_MAX: (usize, usize) = (16, 512);
+
+/// As how many of them a device counts whose conditions are tested: they read further rows, each by its key.
+const TESTED: usize = 4;
 
 /// Bytes of addresses after which a slice ends.
 const FOUND_BYTES: usize = 16 << 10;
@@ -28,7 +32,16 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
         tags_max: usize::MAX,
         ..cx.limits.clone()
     };
-    let conditions = matchers(domain, &stored_element(&search.query)?, &limits)?;
+    let of_tags = match search.query.is_empty() {
+        true => Vec::new(),
+        false => matchers(domain, &stored_element(&search.query)?, &limits)?,
+    };
+    let conditions = target(&search.conditions)?;
+    let table = if search.takes_accounts {
+        Table::Account
+    } else {
+        Table::ThingRecord
+    };
     let slots = cx.engine.config().map.slots_of(cx.engine.id());
     let count = Some(search.count as usize)
         .filter(|count| (1..SLICE_MAX).contains(count))
@@ -37,16 +50,21 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
     let (mut from, mut things, mut read, mut bytes) = (search.from.clone(), Vec::new(), 0, 0);
     while slots.contains(&slot_of(&from)) && read < read_max && things.len() < count && bytes < FOUND_BYTES {
         let slot = slot_of(&from);
-        let records = cx.scan(&key(slot, Table::ThingRecord, &[]), &from, SLICE)?;
-        read += records.len().max(1);
+        let records = cx.scan(&key(slot, table, &[]), &from, SLICE)?;
+        read += (records.len() * if conditions.is_empty() { 1 } else { TESTED }).max(1);
         from = match records.get(SLICE - 1) {
             Some((last, _)) => after(last),
             None => Bytes::copy_from_slice(&(slot + 1).to_be_bytes()),
         };
         for (place, row) in records {
-            let (thing, record) = (home_of(&place)?, decode::<RecordRow>(row)?);
-            let is_met = conditions.iter().all(|condition| condition.matches(domain, &record));
-            if is_met && thing.domain() == domain && record.node.is_device() {
+            let thing = home_of(&place)?;
+            let record = (!search.takes_accounts).then(|| decode::<RecordRow>(row)).transpose()?;
+            let fits =
+                |record: RecordRow| record.node.is_device() && of_tags.iter().all(|tag| tag.matches(domain, &record));
+            if thing.domain() == domain
+                && record.is_none_or(fits)
+                && (conditions.is_empty() || find::account_meets(cx, &thing, &conditions)?)
+            {
                 bytes += thing.as_str().len();
                 things.push(thing.as_str().to_owned());
             }

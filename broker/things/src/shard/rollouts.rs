@@ -24,13 +24,8 @@ impl ThingsService<'_> {
 
     /// A thing has returned.
     pub(super) fn resume_jobs(&mut self, thing: &BareJid, io: &mut Io<'_>) {
-        for rollout in self
-            .transact_at_home(thing, io, |cx| jobs::open(cx))
-            .unwrap_or_default()
-        {
-            if let Err(error) = self.transact_at_home(thing, io, |cx| jobs::resume(cx, &rollout)) {
-                tracing::error!(%error, rollout, "a job that waits for a thing cannot be sent");
-            }
+        if let Err(error) = self.transact_at_home(thing, io, jobs::resume) {
+            tracing::error!(%error, "a thing cannot ask for its turn in a rollout");
         }
     }
 
@@ -46,26 +41,36 @@ impl ThingsService<'_> {
         &mut self,
         transaction: &mut Transaction,
         ticket: u64,
-        Request { domain, name, what }: &Request,
+        request: &Request,
         io: &mut Io<'_>,
     ) -> Result<Option<Browsed>> {
+        let Request { domain, name, what } = request;
         let refusal = |text: &str| StanzaError::service_unavailable().with_text(text);
         let service = service_of(domain).filter(|service| Self::has(self.engine.config(), &service.into()));
         let service = service.ok_or_else(|| refusal("the domain has no things service"))?;
-        if self.engine.feature_level() < heronry_broker_engine::levels::EVERY_THING {
-            return Err(refusal("rollouts need feature level 16"));
+        if self.engine.feature_level() < request.level() {
+            return Err(refusal(&format!("that needs feature level {}", request.level())));
         }
         if let Some(What::Devices(page)) = what {
             let read = self.at_home(transaction, &service, io, |cx| requests::devices(cx, name, page))?;
             self.engine.browse_in_slices(ticket, Browsed::default(), io, read);
             return Ok(None);
         }
+        if let Some(What::Jobs(device)) = what {
+            let rollout_devices = self.at_home(transaction, &service, io, |cx| requests::jobs_of(cx, device))?;
+            return Ok(Some(Browsed {
+                rollout_devices,
+                ..Browsed::default()
+            }));
+        }
         let rollouts = self.at_home(transaction, &service, io, |cx| match what {
             Some(What::List(())) => requests::list(cx),
             Some(What::Show(())) => requests::show(cx, name),
             Some(What::Create(plan)) => requests::create(cx, name, plan),
             Some(What::Become(state)) => requests::change(cx, name, State::try_from(*state).map_err(unreadable)?),
-            Some(What::Devices(_)) | None => Err(StanzaError::feature_not_implemented()),
+            Some(What::Retry(())) => requests::retry(cx, name),
+            Some(What::Close(())) => requests::close(cx, name),
+            Some(What::Devices(_) | What::Jobs(_)) | None => Err(StanzaError::feature_not_implemented()),
         })?;
         Ok(Some(Browsed {
             rollouts,

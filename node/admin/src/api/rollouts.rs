@@ -24,6 +24,14 @@ declare! {
     "POST /rollouts/{name}/cancel" cancel_rollout(which: Parameters<RolloutName>) -> Json<Rollout>,
         Operator in domain, "Cancel a rollout"
         .details("No further thing gets the job. Those that have it may still tell their results.");
+    "POST /rollouts/{name}/retry" retry_rollout(which: Parameters<RolloutName>) -> Json<Rollout>,
+        Operator in domain, "Give the job again to the things that have failed or timed out"
+        .details("The rollout runs again, unless it is paused, and counts its failures anew.");
+    "POST /rollouts/{name}/close" close_rollout(which: Parameters<RolloutName>) -> Json<Rollout>,
+        Operator in domain, "Close an open rollout"
+        .details("It begins no further search, and ends when its things have results.");
+    "GET /devices/jobs" list_device_jobs(of: Parameters<JobsOf>, paging: Paging) -> Page<Job>,
+        Reader in domain, "List the states of a device in all rollouts";
     "DELETE /rollouts/{name}" remove_rollout(which: Parameters<RolloutName>),
         Operator in domain, "Remove a rollout"
         .details("A large one has the state `deleting` for a while.");

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use heronry_broker::{
     browse::{Browse, Browsed},
-    rollouts::{self as shard, DevicePage, DeviceState, Plan, Request, State, What},
+    devices::conditions::{Conditions, Field},
+    rollouts::{self as shard, DevicePage, DeviceState, Persistence, Plan, Request, State, What},
     things::check_rollout,
 };
 use heronry_node_control::Target;
@@ -18,12 +20,16 @@ use serde_json::{Map, Value, json};
 use tonic::Status;
 
 use super::owning::{orders_versions, search};
+pub use super::rollout_jobs::{RolloutCommand, TasmotaUpdate};
 use crate::{
     Role,
     api::{Page, Paging, Time},
     errands::{refused, service_of, unreadable},
     service::AdminService,
 };
+
+/// Seconds between a failure and its retry, unless a rollout has its own.
+const RETRY_AFTER: u32 = 600;
 
 /// The domain whose rollouts are meant.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
@@ -52,14 +58,22 @@ pub struct JobQuery {
     pub state: Option<JobState>,
 }
 
-/// A new rollout. It has either `package` or `document`.
+/// The device whose jobs are listed.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct JobsOf {
+    /// Its account.
+    #[schemars(example = &"lamp@example.org")]
+    pub device: String,
+}
+
+/// A new rollout. It has one of `package`, `document`, `command`, `desired` and `tasmota`.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRollout {
     /// Up to 64 letters, digits, `.`, `_` and `-`. Things get it as the id of their job.
     #[schemars(example = &"lamps-2")]
     pub name: String,
-    /// Conditions that the tags of a thing all meet, such as `MODEL=lamp` and `V<2`. An empty list means every thing.
+    /// Conditions that a device all meets, such as `MODEL=lamp` and `reported.version<v2.1`. An empty list means all.
     pub target: Vec<String>,
     /// The software that things install.
     pub package: Option<Package>,
@@ -71,6 +85,28 @@ pub struct NewRollout {
     /// It only finds its things until it is resumed.
     #[serde(default)]
     pub paused: bool,
+    /// A command for each device, also for accounts that are no things.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<RolloutCommand>,
+    /// Values that the twin or shadow of each thing desires while it has the job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub desired: Option<Map<String, Value>>,
+    /// The command and the conditions that update Tasmota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tasmota: Option<TasmotaUpdate>,
+    /// Conditions that a device all meets when it has succeeded. Without any, its answer decides, or that it has reported
+    /// all that is desired.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub success: Vec<String>,
+    /// It also takes devices that match later, until it is closed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub open: bool,
+    /// How often a device gets the job again after a failure or a time-out, up to 100.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retries: Option<u32>,
+    /// Seconds before it does. Without it: 600.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retry_after: Option<u32>,
 }
 
 /// A software package.
@@ -117,7 +153,7 @@ pub struct Pace {
 pub struct Rollout {
     /// Its name.
     pub name: String,
-    /// `running`, `paused`, `stopped` (by its failures), `finished`, `cancelled` or `deleting`.
+    /// `running`, `paused`, `stopped` (by its failures), `finished`, `failed` (no thing has succeeded), `cancelled` or `deleting`.
     pub state: String,
     /// When it was added.
     pub created: Time,
@@ -137,6 +173,25 @@ pub struct Rollout {
     pub asleep: u64,
     /// What things get; null in a list.
     pub document: Option<Map<String, Value>>,
+    /// The command that they get; likewise.
+    pub command: Option<RolloutCommand>,
+    /// The values that their twins desire; likewise.
+    pub desired: Option<Map<String, Value>>,
+    /// The conditions of a success; empty in a list.
+    #[serde(default)]
+    pub success: Vec<String>,
+    /// Whether it takes devices that match later.
+    #[serde(default)]
+    pub open: bool,
+    /// How often a thing gets the job again after a failure or a time-out.
+    #[serde(default)]
+    pub retries: u32,
+    /// Seconds before it does.
+    #[serde(default)]
+    pub retry_after: u32,
+    /// The things that have failed or timed out, and will be queued again.
+    #[serde(default)]
+    pub retrying: u64,
 }
 
 /// How far a thing is in a rollout.
@@ -166,6 +221,12 @@ pub struct Job {
     pub since: Time,
     /// What the thing or the broker says about it; may be empty.
     pub detail: String,
+    /// The rollout.
+    #[serde(default)]
+    pub rollout: String,
+    /// How often the thing was queued again after a failure or a time-out.
+    #[serde(default)]
+    pub retries: u32,
 }
 
 impl Pace {
@@ -201,19 +262,18 @@ impl AdminService {
     /// Makes a rollout, which begins at once unless it is paused.
     pub(crate) async fn add_rollout(&self, of: OfDomain, new: NewRollout) -> Result<Rollout, Status> {
         let domain = self.domain_for(&of.domain, Role::Reader)?;
-        if let Some(condition) = new.target.iter().find(|it| orders_versions(it)) {
-            return Err(Status::invalid_argument(format!(
-                "{condition:?} compares texts, by which 1.10 is before 1.9: name versions with =, <> or a mask such as 1.2.*"
-            )));
-        }
-        let query = search(&new.target)?.to_element(self.generation()).to_bytes();
-        Element::parse(query.clone(), &Limits::default())
-            .map_err(|error| Status::invalid_argument(format!("no tag meets such a condition: {error}")))?;
+        let persistence = Persistence {
+            is_open: new.open,
+            retries: new.retries.unwrap_or_default(),
+            retry_after_seconds: new.retry_after.unwrap_or(RETRY_AFTER),
+        };
         let plan = Plan {
+            task: new.task(&self.caller().name)?,
+            persistence: (persistence.is_open || persistence.retries > 0).then_some(persistence),
+            search: self.search_of_tags(&new.target).unwrap_or_default(),
             document: new.document.map(|it| json!(it).to_string()).unwrap_or_default(),
             package: new.package.map(Package::into_shard),
             target: new.target,
-            search: query,
             pace: new.pace.into(),
             is_paused: new.paused,
         };
@@ -245,6 +305,24 @@ impl AdminService {
         rollout.ok_or_else(unreadable)
     }
 
+    /// Queues the things again that have failed or timed out.
+    pub(crate) async fn retry_rollout(&self, which: RolloutName) -> Result<Rollout, Status> {
+        only(
+            self.ask_about_rollout(&which, Some("retry-rollout"), What::Retry(()))
+                .await?,
+        )
+        .ok_or_else(unreadable)
+    }
+
+    /// Has an open rollout take no further devices.
+    pub(crate) async fn close_rollout(&self, which: RolloutName) -> Result<Rollout, Status> {
+        only(
+            self.ask_about_rollout(&which, Some("close-rollout"), What::Close(()))
+                .await?,
+        )
+        .ok_or_else(unreadable)
+    }
+
     /// Removes a rollout, and gives it if that takes a while.
     pub(crate) async fn remove_rollout(&self, which: RolloutName) -> Result<Option<Rollout>, Status> {
         self.steer_rollout(&which, "remove-rollout", State::Deleting).await
@@ -264,13 +342,38 @@ impl AdminService {
             limit: u32::try_from(paging.limit).unwrap_or(u32::MAX),
         };
         let found = self.ask_about_rollout(&which, None, What::Devices(page)).await?;
-        let jobs = found.rollout_devices.into_iter().map(|device| Job {
-            state: device.state().name().to_owned(),
-            address: device.address,
-            since: Time(device.since),
-            detail: device.detail,
-        });
-        Ok(Page::new(jobs.collect(), found.next.map(Vec::from)))
+        Ok(Page::new(found.rollout_devices, found.next.map(Vec::from)).map(Job::from))
+    }
+
+    /// The states of a device, in the order of the names of their rollouts.
+    pub(crate) async fn list_device_jobs(&self, of: JobsOf, paging: Paging) -> Result<Page<Job>, Status> {
+        let device = self.known_account(&of.device).await?;
+        let all = RolloutName {
+            name: String::new(),
+            domain: device.domain().to_owned(),
+        };
+        let found = self
+            .ask_about_rollout(&all, None, What::Jobs(device.to_string()))
+            .await?;
+        Ok(paging
+            .cut(found.rollout_devices, |it| it.rollout.clone())?
+            .map(Job::from))
+    }
+
+    /// The `<search/>` that means the same as these conditions, if there is one. Below feature level 23 a rollout needs it.
+    fn search_of_tags(&self, target: &[String]) -> Option<Bytes> {
+        let are_tags = Conditions::parse_target(target)
+            .ok()?
+            .fields()
+            .all(|field| matches!(field, Field::Tag(_)));
+        let differs = |it: &String| it.trim_start().starts_with("tag.") || orders_versions(it);
+        if !are_tags || target.iter().any(differs) {
+            return None;
+        }
+        let query = search(target).ok()?.to_element(self.generation()).to_bytes();
+        Element::parse(query.clone(), &Limits::default())
+            .is_ok()
+            .then_some(query)
     }
 
     async fn steer_rollout(
@@ -334,7 +437,11 @@ impl From<Pace> for shard::Pace {
 }
 
 impl From<shard::Rollout> for Rollout {
-    fn from(rollout: shard::Rollout) -> Self {
+    fn from(mut rollout: shard::Rollout) -> Self {
+        let (task, persistence) = (
+            rollout.task.take().unwrap_or_default(),
+            rollout.persistence.unwrap_or_default(),
+        );
         let names = DeviceState::NAMES.into_iter().map(str::to_owned);
         Self {
             state: rollout.state().name().to_owned(),
@@ -356,6 +463,26 @@ impl From<shard::Rollout> for Rollout {
             jobs: names.zip(rollout.counts).collect(),
             asleep: rollout.asleep,
             document: serde_json::from_str(&rollout.document).ok(),
+            command: task.command.map(RolloutCommand::from),
+            desired: serde_json::from_str(&task.desired).ok(),
+            success: task.success,
+            open: persistence.is_open,
+            retries: persistence.retries,
+            retry_after: persistence.retry_after_seconds,
+            retrying: rollout.retrying,
+        }
+    }
+}
+
+impl From<shard::Device> for Job {
+    fn from(device: shard::Device) -> Self {
+        Self {
+            state: device.state().name().to_owned(),
+            address: device.address,
+            since: Time(device.since),
+            detail: device.detail,
+            rollout: device.rollout,
+            retries: device.retries,
         }
     }
 }

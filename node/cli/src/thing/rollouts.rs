@@ -6,7 +6,9 @@ use clap::{ArgGroup, Args, Subcommand};
 use heronry_broker::rollouts::DeviceState;
 use heronry_node_admin::{
     calls,
-    things::rollouts::{JobQuery, JobState, NewRollout, OfDomain, Pace, Package, Rollout, RolloutName},
+    things::rollouts::{
+        self, JobQuery, JobState, NewRollout, OfDomain, Pace, Package, Rollout, RolloutName, TasmotaUpdate,
+    },
 };
 use heronry_node_config::{Config, text_file};
 use heronry_xmpp::xep::iot::json as forms;
@@ -16,6 +18,7 @@ use super::table;
 use crate::{
     Failure,
     client::{self, Connection},
+    device_commands::seconds,
     printable, progress, say,
 };
 
@@ -33,7 +36,7 @@ pub(crate) enum RolloutCommand {
     List(Output),
     /// Print a rollout and its progress
     Show(Named),
-    /// Wait until a rollout is no longer running; the exit code is 12 unless it has finished
+    /// Wait until a rollout is no longer running, or an open one has nothing to do; the exit code is 12 unless it has succeeded
     Wait(Named),
     /// Print the things of a rollout, each with its state
     Things(ThingsArgs),
@@ -41,6 +44,10 @@ pub(crate) enum RolloutCommand {
     Pause(Named),
     /// Go on with a rollout that is paused, or has stopped itself
     Resume(Named),
+    /// Give the job again to the things that have failed or timed out
+    Retry(Named),
+    /// Have an open rollout take no further devices
+    Close(Named),
     /// Send no further jobs at all
     Cancel(Named),
     /// Delete a rollout with the states of its things
@@ -79,17 +86,20 @@ pub(crate) struct ThingsArgs {
 pub(crate) struct AddArgs {
     #[command(flatten)]
     rollout: Named,
-    /// Conditions that the tags of a thing all meet, such as MODEL=lamp, 'SN=10*' or 'V<2'
-    #[arg(value_name = "CONDITION", required_unless_present = "all")]
+    /// Conditions that a device all meets, as in `heronry device list`: MODEL=lamp, 'reported.version<v2.1'
+    #[arg(value_name = "CONDITION", required_unless_present_any = ["all", "conditions"])]
     target: Vec<String>,
-    /// Every thing of the domain
-    #[arg(long, conflicts_with = "target")]
+    /// One more such condition
+    #[arg(long = "where", value_name = "CONDITION")]
+    conditions: Vec<String>,
+    /// Every thing of the domain; with a command, every account
+    #[arg(long, conflicts_with_all = ["target", "conditions"])]
     all: bool,
     /// The software that things install; without --url, one that an administrator has announced
     #[arg(long, value_name = "NAME", group = "job")]
     package: Option<String>,
     /// Where things get the package
-    #[arg(long, conflicts_with_all = ["document", "file"])]
+    #[arg(long, conflicts_with_all = ["document", "file", "payload", "desired", "tasmota"])]
     url: Option<String>,
     /// What things check the package with
     #[arg(long, value_name = "TEXT", requires = "url")]
@@ -103,6 +113,39 @@ pub(crate) struct AddArgs {
     /// A file with such a document
     #[arg(long, group = "job")]
     file: Option<PathBuf>,
+    /// The job is a command with this payload. Here and in topics, ${name} is the device's name and ${id} the command's id
+    #[arg(long, group = "job")]
+    payload: Option<String>,
+    /// The topic of that command
+    #[arg(long, conflicts_with_all = ["package", "document", "file", "desired", "tasmota"])]
+    topic: Option<String>,
+    /// Where a device answers it that knows no Response Topic
+    #[arg(long, value_name = "FILTER", requires = "topic")]
+    answer_topic: Option<String>,
+    /// Where such an answer has the command's id, such as /id
+    #[arg(long, value_name = "POINTER", requires = "answer_topic")]
+    answer_pointer: Option<String>,
+    /// The job is this desired state of a twin or shadow
+    #[arg(long, value_name = "JSON", group = "job")]
+    desired: Option<String>,
+    /// The job is to install the firmware at this URL, for things with the profile tasmota
+    #[arg(long, value_name = "URL", group = "job", requires = "to")]
+    tasmota: Option<String>,
+    /// The version of that firmware
+    #[arg(long, value_name = "VERSION", conflicts_with_all = ["package", "document", "file", "desired", "payload"])]
+    to: Option<String>,
+    /// A device has succeeded when it meets this, such as 'reported.version>=v2.1'; may be repeated
+    #[arg(long, value_name = "CONDITION")]
+    success: Vec<String>,
+    /// Also take devices that match later, until `heronry rollout close`
+    #[arg(long)]
+    open: bool,
+    /// How often a device gets the job again after a failure or a time-out
+    #[arg(long, value_name = "N")]
+    retries: Option<u32>,
+    /// How long after it [default: 10m]
+    #[arg(long, value_name = "TIME", value_parser = seconds, requires = "retries")]
+    retry_after: Option<u32>,
     /// Things a minute at first
     #[arg(long, value_name = "N", default_value_t = Pace::DEFAULT.rate)]
     rate: u32,
@@ -116,8 +159,8 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "N")]
     at_once: Option<u32>,
     /// How long a thing has from when it is sent the job [default: 1h]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
-    timeout: Option<Duration>,
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    timeout: Option<u32>,
     /// Stop when this percentage of the results are failures and time-outs
     #[arg(long, value_name = "PERCENT", default_value_t = Pace::DEFAULT.stop_at_percent, value_parser = percentage)]
     stop_at: u32,
@@ -142,6 +185,8 @@ pub(crate) fn run(command: RolloutCommand, config: &Config) -> Result<(), Failur
         RolloutCommand::Show(named) => (calls::show_rollout(&named.which()), named),
         RolloutCommand::Pause(named) => (calls::pause_rollout(&named.which()), named),
         RolloutCommand::Resume(named) => (calls::resume_rollout(&named.which()), named),
+        RolloutCommand::Retry(named) => (calls::retry_rollout(&named.which()), named),
+        RolloutCommand::Close(named) => (calls::close_rollout(&named.which()), named),
         RolloutCommand::Cancel(named) => (calls::cancel_rollout(&named.which()), named),
     };
     named.print(Some(&client::operate_for_long(config, call)?));
@@ -179,10 +224,15 @@ impl AddArgs {
             signature: self.signature.clone().unwrap_or_default(),
             bytes: self.bytes.unwrap_or_default(),
         });
-        let seconds = |time: Duration| u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
+        let command = self.payload.clone().map(|payload| rollouts::RolloutCommand {
+            topic: self.topic.clone().unwrap_or_default(),
+            payload,
+            answer_topic: self.answer_topic.clone().unwrap_or_default(),
+            answer_pointer: self.answer_pointer.clone().unwrap_or_default(),
+        });
         Ok(NewRollout {
             name: self.rollout.name.clone(),
-            target: self.target.clone(),
+            target: [&self.target[..], &self.conditions[..]].concat(),
             package,
             document: self.document()?,
             pace: Pace {
@@ -190,11 +240,22 @@ impl AddArgs {
                 double_after: self.double_after,
                 rate_max: self.rate_max,
                 at_once: self.at_once,
-                timeout: self.timeout.map_or(Pace::DEFAULT.timeout, seconds),
+                timeout: self.timeout.unwrap_or(Pace::DEFAULT.timeout),
                 stop_at_percent: self.stop_at,
                 stop_after: self.stop_after,
             },
             paused: self.paused,
+            command,
+            desired: self.desired.as_deref().map(object).transpose()?,
+            tasmota: self
+                .tasmota
+                .clone()
+                .zip(self.to.clone())
+                .map(|(url, version)| TasmotaUpdate { url, version }),
+            success: self.success.clone(),
+            open: self.open,
+            retries: self.retries,
+            retry_after: self.retry_after,
         })
     }
 
@@ -209,9 +270,12 @@ impl AddArgs {
             .map(read)
             .transpose()?
             .or_else(|| self.document.clone());
-        let document = text.map(|text| forms::object(text.as_bytes())).transpose();
-        document.map_err(|error| Failure::usage(error.text.as_deref().unwrap_or_default()))
+        text.as_deref().map(object).transpose()
     }
+}
+
+fn object(text: &str) -> Result<Map<String, Value>, Failure> {
+    forms::object(text.as_bytes()).map_err(|error| Failure::usage(error.text.as_deref().unwrap_or_default()))
 }
 
 fn remove(named: &Named, config: &Config) -> Result<(), Failure> {
@@ -224,7 +288,7 @@ fn remove(named: &Named, config: &Config) -> Result<(), Failure> {
 
 fn list(output: &Output, config: &Config) -> Result<(), Failure> {
     let rollouts = client::list(config, |page| calls::list_rollouts(&output.of(), page))?;
-    let row = |it: &Rollout| [it.name.clone(), it.state.clone(), target(it), counts(it)];
+    let row = |it: &Rollout| [it.name.clone(), state(it), target(it), counts(it)];
     match output.json {
         true => say(json!(rollouts)),
         false => say(table("rollout state target things", rollouts.iter().map(row))),
@@ -237,12 +301,13 @@ fn wait(named: &Named, config: &Config) -> Result<(), Failure> {
     let rollout = Connection::open(config, None).and_then(|connection| {
         loop {
             let rollout = connection.operate(calls::show_rollout(&named.which()))?;
-            if rollout.state != "running" {
+            let unfinished = DeviceState::NAMES[..DeviceState::Succeeded as usize].iter();
+            let left = rollout.retrying + unfinished.filter_map(|state| rollout.jobs.get(*state)).sum::<u64>();
+            if rollout.state != "running" || (rollout.open && !rollout.searching && left == 0) {
                 return Ok(rollout);
             }
-            let open = DeviceState::NAMES[..DeviceState::Succeeded as usize].iter();
             bar.set_length(rollout.things);
-            bar.set_position(rollout.things - open.filter_map(|state| rollout.jobs.get(*state)).sum::<u64>());
+            bar.set_position(rollout.things.saturating_sub(left));
             std::thread::sleep(ASK_AGAIN);
         }
     });
@@ -250,7 +315,10 @@ fn wait(named: &Named, config: &Config) -> Result<(), Failure> {
     let rollout = rollout?;
     named.print(Some(&rollout));
     match rollout.state.as_str() {
-        "finished" => Ok(()),
+        "finished" | "running" if rollout.jobs.get("succeeded").is_some_and(|count| *count > 0) => Ok(()),
+        "finished" | "running" | "failed" => {
+            Err(Failure::refused(format!("no device has succeeded in {}", rollout.name)))
+        }
         state => Err(Failure::refused(format!("{} is {state}", rollout.name))),
     }
 }
@@ -271,14 +339,17 @@ fn things(ThingsArgs { rollout, state }: &ThingsArgs, config: &Config) -> Result
 }
 
 fn described(rollout: &Rollout) -> String {
-    let (Rollout { name, state, rate, .. }, pace) = (rollout, rollout.pace);
-    let advice = match state.as_str() {
-        "stopped" => format!(": too many things have failed; `heronry rollout resume {name}` goes on"),
-        _ => String::new(),
+    let (Rollout { name, rate, .. }, pace) = (rollout, rollout.pace);
+    let headline = match rollout.state.as_str() {
+        "stopped" => format!("{name} is stopped: too many things have failed; `heronry rollout resume {name}` goes on"),
+        "failed" if rollout.things == 0 => format!("{name} has failed: it has found no device"),
+        "failed" => format!("{name} has failed: `heronry rollout things {name}` says why no device has succeeded"),
+        _ => format!("{name} is {}", state(rollout)),
     };
-    let timeout = humantime::format_duration(Duration::from_secs(pace.timeout.into()));
-    let lines = [
-        format!("{name} is {state}{advice}"),
+    let [timeout, pause] =
+        [pace.timeout, rollout.retry_after].map(|it| humantime::format_duration(Duration::from_secs(it.into())));
+    let mut lines = vec![
+        headline,
         format!("target: {}", target(rollout)),
         format!("things: {}", counts(rollout)),
         format!("rate: {rate} a minute; each thing has {timeout}"),
@@ -286,9 +357,19 @@ fn described(rollout: &Rollout) -> String {
             "stops: at {} % failures among {} results or more",
             pace.stop_at_percent, pace.stop_after
         ),
-        format!("document: {}", json!(rollout.document)),
+        match (&rollout.command, &rollout.desired) {
+            (Some(command), _) => format!("command: {} {}", command.topic, command.payload),
+            (_, Some(desired)) => format!("desired: {}", json!(desired)),
+            _ => format!("document: {}", json!(rollout.document)),
+        },
     ];
-    lines.map(|line| printable(&line)).join("\n")
+    lines.extend((!rollout.success.is_empty()).then(|| format!("success: {}", rollout.success.join(" "))));
+    lines.extend((rollout.retries > 0).then(|| format!("retries: {}, each after {pause}", rollout.retries)));
+    Vec::from_iter(lines.iter().map(|line| printable(line))).join("\n")
+}
+
+fn state(rollout: &Rollout) -> String {
+    format!("{}{}", rollout.state, if rollout.open { " (open)" } else { "" })
 }
 
 fn target(rollout: &Rollout) -> String {
@@ -305,6 +386,7 @@ fn counts(rollout: &Rollout) -> String {
         count => Some(format!("{count} {state}")),
     };
     let mut counts = Vec::from_iter(DeviceState::NAMES.into_iter().filter_map(count));
+    counts.extend((rollout.retrying > 0).then(|| format!("{} of them to be retried", rollout.retrying)));
     counts.extend(rollout.searching.then(|| "still searching".to_owned()));
     match counts.is_empty() {
         true => "none".to_owned(),
