@@ -143,7 +143,7 @@ impl AdminService {
     }
 
     /// Asks shard after shard until the page is full or its time is over.
-    async fn search_shards<T>(
+    pub(super) async fn search_shards<T>(
         &self,
         wanted: &Wanted,
         from: Option<Position>,

@@ -1,6 +1,7 @@
 //! Things in JSON, the same in every gateway: what an [`owner`] or another caller asks, and what a [`device`] says and
 //! hears. All state is in the broker, so each request may reach another process.
 
+pub mod commands;
 pub mod device;
 pub mod owner;
 mod rules;
