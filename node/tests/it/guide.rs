@@ -21,7 +21,7 @@ use crate::process::{Broker, Ended, Place, ended};
 
 /// A fenced block whose language is followed by `tour`, and perhaps by the name of a file.
 #[derive(Debug, PartialEq)]
-enum Block {
+pub(crate) enum Block {
     /// ```` ```sh tour ````: typed into a shell.
     Shell(String),
     /// ```` ```python tour ````: typed into Python.
@@ -41,7 +41,7 @@ pub(crate) struct Followed {
 }
 
 /// The blocks of a page, in order.
-fn blocks(text: &str) -> Vec<Block> {
+pub(crate) fn blocks(text: &str) -> Vec<Block> {
     let block = |rest: &str| {
         let (language, rest) = rest.split_once('\n')?;
         let text = rest.split("\n```").next()?.to_owned();
@@ -105,7 +105,7 @@ pub(crate) fn follow(page: &Path) -> Followed {
     Followed { place, status, stopped }
 }
 
-fn page(name: &str) -> PathBuf {
+pub(crate) fn page(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides").join(name)
 }
 

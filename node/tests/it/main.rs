@@ -28,6 +28,7 @@ mod fake;
 mod faults;
 mod federation;
 mod fleet;
+mod fleet_guide;
 mod forward;
 mod full_disk;
 mod gateways;
