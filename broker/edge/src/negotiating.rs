@@ -316,7 +316,7 @@ impl Connection {
                     return self.switch_to_mqtt(&request, io);
                 }
                 stream::Output::Bind(request) => {
-                    let account = request.jid.bare();
+                    let account = Box::new(request.jid.bare());
                     let resource = Some(request.jid.resource().into());
                     let ask = ToShard::Bind {
                         conn: self.conn,

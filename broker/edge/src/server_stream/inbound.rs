@@ -96,7 +96,7 @@ impl Inbound {
         };
         io.out.push(Output::Shard(ToShard::Bind {
             conn: self.conn,
-            account: domain.clone(),
+            account: Box::new(domain.clone()),
             resource: None,
             version: 0,
             own: false,

@@ -75,8 +75,8 @@ pub enum ToShard {
     Bind {
         /// The authenticated connection.
         conn: Conn,
-        /// The authenticated account.
-        account: BareJid,
+        /// The authenticated account. In a box, since every message has the size of the largest.
+        account: Box<BareJid>,
         /// The resource asked for; the account chooses when absent (RFC 6120 §7.6).
         resource: Option<Box<str>>,
         /// The version of the credentials that were verified.

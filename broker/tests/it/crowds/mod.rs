@@ -198,7 +198,7 @@ impl Crowd {
         let version = self.account(name);
         self.send(ToShard::Bind {
             conn: Conn(conn),
-            account: jid(name),
+            account: Box::new(jid(name)),
             resource: Some("a".into()),
             version,
             own: false,

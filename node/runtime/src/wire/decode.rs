@@ -144,7 +144,7 @@ fn to_shard(message: proto::ToShard) -> Read<ToShard> {
         },
         Some(to_shard::Message::Bind(bind)) => ToShard::Bind {
             conn,
-            account: account(&bind.account)?,
+            account: Box::new(account(&bind.account)?),
             resource: bind.resource.map(Into::into),
             version: bind.version,
             enable: bind.enable.map(|enable| Enable {

@@ -290,7 +290,7 @@ fn to_shard() -> BoxedStrategy<ToShard> {
             .prop_map(|((conn, account, resource, version), (enable, carbons, own))| {
                 ToShard::Bind {
                     conn,
-                    account,
+                    account: Box::new(account),
                     resource: resource.map(Into::into),
                     version,
                     enable: enable.map(|(resume, max_seconds)| Enable { resume, max_seconds }),
