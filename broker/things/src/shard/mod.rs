@@ -570,9 +570,7 @@ impl Service for ThingsService<'_> {
         };
         let account = session.full.bare();
         let mut forward = session.frame_id(frame).forward(repeat, Arc::clone(&stanza));
-        if session.identity.grant().is_some() {
-            forward.identity = session.identity.clone();
-        }
+        forward.identity = session.identity.clone();
         if let Err(error) = self.send_to_things(account, forward, io) {
             count_refusal(&stanza, &error, io);
             self.engine.bounce(sender, frame, &stanza, error, io);

@@ -5,6 +5,7 @@ import json
 import subprocess
 from asyncio import to_thread
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from aiocoap import POST, Context, Message
@@ -12,11 +13,24 @@ from aiocoap.resource import Site
 from bench import PASSWORD, PATIENCE, Bench, Node, run, xmpp
 from coap_clients import login
 from coap_lwm2m import Value
+from curl import Api
 from every_thing import Coap, Http, broker
 from paho.mqtt import client as paho
 
 HERE = Path(__file__).parent
 WAIT = ["--wait", f"{PATIENCE}s"]
+
+POLICY = """
+[[rule]]
+who = ["role:backend"]
+allow = ["control"]
+things = ["*"]
+
+[[rule]]
+who = ["role:backend"]
+deny = ["publish"]
+topics = ["firmware"]
+"""
 
 THINGSBOARD = """
 import sys
@@ -67,6 +81,17 @@ def check_the_sdk_of_thingsboard_answers_at_its_own_topics(bench: Bench) -> None
     topics = ["--topic", "v1/devices/me/rpc/request/${id}", "--answer-topic", "v1/devices/me/rpc/response/${id}"]
     answered = command(node, "send", "romeo", *topics, "--payload", '{"method": "log"}', *WAIT)
     assert json.loads(answered["answer"]) == {"did": "log"}
+
+
+def check_a_rule_that_denies_a_role_a_topic_wins_over_its_standing(bench: Bench) -> None:
+    node, policy = broker(bench), Path(bench.enter_context(TemporaryDirectory())) / "policy.toml"
+    policy.write_text(POLICY)
+    node.command("user", "add", "nurse", "--password", PASSWORD, "--role", "backend")
+    node.command("policy", "apply", str(policy))
+    for topic, status in [("log", 201), ("firmware", 403)]:
+        Api(bench).as_user("nurse")(status, "POST", "/v1/commands", {"device": "romeo", "topic": topic, "payload": "x"})
+        done = node.attempt("command", "send", "romeo", "--as", "nurse", "--topic", topic, "--payload", "x")
+        assert (done.returncode == 0) == (status == 201), done.stderr
 
 
 def check_things_fetch_commands_over_http_and_coap(bench: Bench) -> None:

@@ -51,7 +51,7 @@ fn things_of_every_protocol_have_owners_of_every_protocol() {
 
 #[test]
 fn devices_of_every_protocol_answer_commands() {
-    checks("commands.py", 5);
+    checks("commands.py", 6);
 }
 
 #[test]

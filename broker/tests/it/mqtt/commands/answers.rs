@@ -41,7 +41,7 @@ fn a_device_with_3_1_1_answers_by_a_topic_and_a_pointer_and_its_publish_stays_or
             send(
                 &mut world,
                 order_with("${id}", |it| {
-                    (it.answer_topic, it.answer_pointer) = (filter.into(), pointer.into())
+                    (it.answer_topic, it.answer_pointer) = (filter.into(), pointer.into());
                 }),
             );
         }
@@ -80,13 +80,13 @@ fn an_answer_that_comes_early_twice_late_or_from_another_device_changes_nothing(
         let mut world = world();
         let (bob, cy) = (device(&mut world), world.client("cy/c"));
         let say = |world: &mut World, client, id: u32, payload| {
-            world.publish(client, message(&format!("{answers}{id}"), payload, 1))
+            world.publish(client, message(&format!("{answers}{id}"), payload, 1));
         };
         (0..3).for_each(|_| {
             drop(send(
                 &mut world,
                 order_with("a", |it| it.answer_topic = "done/${id}".into()),
-            ))
+            ));
         });
         say(&mut world, bob, 1, "first");
         world.sleep(31);
@@ -157,7 +157,7 @@ fn an_xmpp_device_gets_an_iq_when_it_is_available() {
 fn a_claimed_thing_with_a_profile_takes_commands_by_its_name_and_its_sets_wait_behind_them() {
     let (mut world, lamp) = crate::things::profiles::tasmota();
     let status = order_with("2", |it| {
-        (it.topic, it.answer_topic) = ("cmnd/${name}/Status".into(), "stat/${name}/+".into())
+        (it.topic, it.answer_topic) = ("cmnd/${name}/Status".into(), "stat/${name}/+".into());
     });
     ask(&mut world, "ann", What::Send(Box::new(status))).unwrap();
     let set = "<boolean name='On' value='true'/><wait xmlns='urn:heronry:things:0' seconds='600'/>";

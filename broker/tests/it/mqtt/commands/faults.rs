@@ -13,7 +13,7 @@ fn busy(seed: u64) -> (World, usize) {
         send(
             &mut world,
             order_with("${id}", |it| {
-                (it.answer_topic, it.timeout_millis) = ("done".into(), 3_600_000)
+                (it.answer_topic, it.timeout_millis) = ("done".into(), 3_600_000);
             }),
         );
     }
@@ -68,7 +68,7 @@ fn nor_while_shards_are_split() {
         let ((mut world, bob), mut got) = (busy(seed), Vec::new());
         let shards = 2 * world.map().shards();
         world.across_split((shards, seed), (8, seed % 2 == 1), |world, _| {
-            obey(world, bob, &mut got)
+            obey(world, bob, &mut got);
         });
         judge(&mut world, bob, got, seed);
     }

@@ -77,7 +77,7 @@ fn a_repeatable_command_lets_the_next_pass_and_comes_again_until_it_expires() {
     send(
         &mut world,
         order_with("a", |it| {
-            (it.is_repeatable, it.timeout_millis, it.lifetime_millis) = (true, 10_000, 60_000)
+            (it.is_repeatable, it.timeout_millis, it.lifetime_millis) = (true, 10_000, 60_000);
         }),
     );
     send(&mut world, order("b"));
@@ -167,7 +167,7 @@ fn a_repeat_and_another_command_are_never_under_way_together() {
     let bob = world.subscriber("bob/c", "do/#", 1);
     let without_id = |payload| {
         order_with(payload, |it| {
-            (it.answer_topic, it.is_repeatable) = ("done".into(), true)
+            (it.answer_topic, it.is_repeatable) = ("done".into(), true);
         })
     };
     send(&mut world, without_id("a"));
