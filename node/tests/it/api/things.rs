@@ -327,7 +327,7 @@ fn a_rollout_stops_at_failures_and_goes_on_when_it_is_resumed() {
             json!({"name": "a", "target": [], "document": {}, "pace": {"rate": 0}}),
             422,
         ),
-        (json!({"name": "a", "target": ["V!=1"], "document": {}}), 422),
+        (json!({"name": "a", "target": ["V==1"], "document": {}}), 422),
         (json!({"name": "a", "target": []}), 422),
         (json!({"name": "v2", "target": [], "document": {}}), 409),
     ] {
