@@ -205,6 +205,10 @@ impl Way {
         snapshot: Snapshot,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let failed = |error: String| StreamingError::Unreachable(unreachable_error(WireError(error)));
+        // Attempts for a node that stays away would keep the view, and with it deleted rows and the log, for ever.
+        if !self.peers.liveness.is_alive(self.to) {
+            return Err(failed("the node does not answer".to_owned()));
+        }
         let at_least = snapshot.meta.last_log_id;
         let (state, store, shard, me) = (
             Arc::clone(&self.state),
