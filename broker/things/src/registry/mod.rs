@@ -116,6 +116,7 @@ pub(super) fn claim(cx: &mut Evaluation<'_>, request: &Request, key: &Key) -> Re
     if record.owner.is_empty() {
         record.public = iot::flag(&request.payload, "public")?.unwrap_or(true);
         hand_over(cx, &mut record, request.sender.as_str(), request.generation)?;
+        tell_claimed(cx, &record)?;
     }
     let thing = Notice::Claimed {
         jid: cx.home.clone(),
@@ -134,8 +135,12 @@ fn hand_over(cx: &mut Evaluation<'_>, record: &mut RecordRow, owner: &str, gener
     }
     (record.owner, record.claimed_in) = (owner.to_owned(), generation as u32);
     record.store(cx)?;
-    notices::of_registry(cx, &claimed(record)?)?;
     cx.count(Activity::Registry("claimed"));
+    Ok(())
+}
+
+fn tell_claimed(cx: &mut Evaluation<'_>, record: &RecordRow) -> Result<()> {
+    notices::of_registry(cx, &claimed(record)?)?;
     notices::clear_cache(cx)
 }
 
@@ -170,6 +175,10 @@ pub(super) fn import(cx: &mut Evaluation<'_>, thing: &Registration, generation: 
         match &thing.owner {
             Some(owner) => hand_over(cx, &mut record, owner, generation)?,
             None => record.store(cx)?,
+        }
+        // A thing that was unknown learns of its owner when it registers.
+        if thing.owner.is_some() && !is_new {
+            tell_claimed(cx, &record)?;
         }
         cx.count(Activity::Registry("registered"));
     } else if thing.owner.as_ref().is_some_and(|owner| *owner != former) {
