@@ -59,7 +59,7 @@ pub(super) async fn share(broker: &Broker) -> anyhow::Result<()> {
     broker.make("api-keys", &key).await?;
     let contract = json!({
         "title": "River levels for the flood service",
-        "text": "The user reads the level at the intake, and passes it to nobody.",
+        "text": "The user reads the level at Basel, and passes it to nobody.",
         "parties": { "owner": account("ines"), "user": account("marek") },
         "grants": [{ "by": "owner", "to": "user", "action": "read", "things": [account("gauge-1")] }],
         "days": 30,

@@ -15,14 +15,14 @@ use tokio::time::sleep;
 
 use super::{broker::Broker, swinging};
 
-/// The place, latitude and longitude of each gauge. The last one waits for an owner.
+/// The place, latitude and longitude of each gauge along the Rhine. The last one waits for an owner.
 const GAUGES: [(&str, f64, f64); 6] = [
-    ("Intake", 51.902, 4.392),
-    ("Old lock", 51.917, 4.481),
-    ("Water tower", 51.908, 4.523),
-    ("North basin", 51.951, 4.462),
-    ("South basin", 51.874, 4.497),
-    ("Polder", 51.884, 4.431),
+    ("Basel", 47.559, 7.617),
+    ("Maxau", 49.039, 8.306),
+    ("Kaub", 50.085, 7.765),
+    ("Cologne", 50.937, 6.963),
+    ("Emmerich", 51.829, 6.246),
+    ("Rotterdam", 51.92, 4.5),
 ];
 
 /// Who is in the room. The first owns the gauges.

@@ -98,10 +98,10 @@ function sections(lifetime, { device, account, publisher }, query) {
   );
   return [
     chart,
-    thing,
     topics,
     account && [commands(lifetime, account), jobs(lifetime, account, domain)],
     incidents.element,
+    thing,
     place,
   ];
 }
@@ -152,7 +152,7 @@ function parts({ account, anonymous, sessions, has_more_sessions: hasMore, subsc
   return [
     h(
       "div",
-      { class: "split reverse" },
+      { class: "columns" },
       h(
         "div",
         { class: "stack" },
@@ -279,6 +279,7 @@ function accountCard(details, sessions, done) {
       Password: details.has_password ? "Set" : "None",
       "Last login": ago(details.last_login) ?? "Never",
       ...(!sessions.some((session) => session.online) && {
+        "Last contact": ago(details.last_contact),
         "Last connection": [details.last_protocol && protocol(details.last_protocol), details.last_address]
           .filter(Boolean)
           .join(" from "),

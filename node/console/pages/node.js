@@ -83,11 +83,11 @@ function logins({ mechanisms, keys }) {
   return card(
     { title: "Logins" },
     facts({
-      Passwords: badges(mechanisms),
+      Mechanisms: badges(mechanisms),
       Certificates: set(/^tls\.client_/),
       Tokens: set(/^auth\.jwt\./),
       "HTTP hook": set(/^auth\.http\./),
-      Anonymous: set(/^gateway\.mqtt\.anonymous/),
+      "Anonymous MQTT": set(/^gateway\.mqtt\.anonymous/),
       "Single sign-on": set(/^admin\.oidc\./),
     }),
   );

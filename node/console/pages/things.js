@@ -188,27 +188,31 @@ export function thingCards(lifetime, address, { node, source, partition }) {
             : facts(Object.fromEntries(tags)),
         ),
       ),
-      card(
-        {
-          title: "Twin",
-          about: "The last value of each field",
-          actions: acts && [
-            button("Read", () => act.read(params, details.refresh)),
-            button("Control", () => act.control(params, details.refresh), { kind: "primary" }),
-          ],
-        },
-        thing.twin.length === 0
-          ? muted("It has reported no value.")
-          : table("Twin", thing.twin, [
-              ["Field", ({ name, writable }) => [name, " ", writable && badge("writable")]],
-              [
-                "Value",
-                ({ value, unit, unknown }) => [unknown ? badge("unknown") : value, " ", muted(unknown ?? unit)],
-              ],
-              ["Reported", ({ at }) => ago(at)],
-            ]),
+      h(
+        "div",
+        { class: "columns" },
+        card(
+          {
+            title: "Twin",
+            about: "The last value of each field",
+            actions: acts && [
+              button("Read", () => act.read(params, details.refresh)),
+              button("Control", () => act.control(params, details.refresh), { kind: "primary" }),
+            ],
+          },
+          thing.twin.length === 0
+            ? muted("It has reported no value.")
+            : table("Twin", thing.twin, [
+                ["Field", ({ name, writable }) => [name, " ", writable && badge("writable")]],
+                [
+                  "Value",
+                  ({ value, unit, unknown }) => [unknown ? badge("unknown") : value, " ", muted(unknown ?? unit)],
+                ],
+                ["Reported", ({ at }) => ago(at)],
+              ]),
+        ),
+        state && desiredCard(state, acts && (() => act.desire(params, state.desired, details.refresh))),
       ),
-      state && desiredCard(state, acts && (() => act.desire(params, state.desired, details.refresh))),
       access && thing.owner && accessCards(params, access, details.refresh),
       access && standingCard(access),
     ];

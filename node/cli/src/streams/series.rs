@@ -25,7 +25,7 @@ pub(super) fn run(query: &SeriesQuery, is_json: bool, config: &Config) -> Result
     });
     match chart.series.is_empty() {
         true => note(format_args!(
-            "no such numbers are in {} of that time",
+            "the device has {} in that time, and no such number",
             counted(chart.records, "record")
         )),
         false => say(table("topic field time values min mean max after-gap", rows.collect())),

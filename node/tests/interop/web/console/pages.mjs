@@ -42,7 +42,7 @@ const PAGES = [
   ["bans", {}, "192.0.2.0/24"],
   ["audit", {}, "Apply policy"],
   ["cluster", {}, "Every node answers"],
-  ["node", {}, "gateway.mqtt.listen", "SCRAM-SHA-256", "The first ends", "Backups"],
+  ["node", {}, "gateway.mqtt.listen", "SCRAM-SHA-1", "The first ends", "Backups"],
   ["domains", {}, "localhost"],
   ["domains", { domain: "localhost" }, "No quota"],
   ["federation", {}, "No streams with other servers"],

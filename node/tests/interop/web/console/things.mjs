@@ -114,6 +114,9 @@ await run({
   async it_is_disowned_and_removed() {
     await user.does("Disown", {}, "Disown");
     await user.sees("Not claimed");
+    await api("PUT", "/domains/localhost/policy", '[[rule]]\nwho = ["role:maker"]\nallow = ["read"]\nthings = ["*"]');
+    await user.open("device", { device: "lamp@localhost" });
+    await user.sees("role:maker");
     await user.does("Remove", {}, "Remove");
     await user.sees("No things are registered");
   },
