@@ -29,6 +29,7 @@ impl Request {
                 levels::SINK_ROWS
             }
             Some(What::Lookup(_)) => levels::SINK_ROWS,
+            Some(What::Read(read)) if !read.publisher.is_empty() => levels::PUBLISHER_INDEX,
             _ => levels::STREAMS,
         }
     }
@@ -110,6 +111,9 @@ pub struct Read {
     /// In place of ordinary records, the dead letters of the consumer with this name, or of all if that is empty.
     #[prost(string, optional, tag = "7")]
     pub dead_letters: Option<String>,
+    /// Only the records of this account or full JID; empty: of all. Not below feature level 23.
+    #[prost(string, tag = "8")]
+    pub publisher: String,
     /// Unless this is 0, the read goes backwards from before this time, and `after` and `wait` are 0. Then the page has
     /// the latest record first, and [`Page::through`] is the next `before`.
     #[prost(uint64, tag = "290")]
