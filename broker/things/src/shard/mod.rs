@@ -191,7 +191,11 @@ impl ThingsService<'_> {
         let reply = self
             .at_home(&mut transaction, home, io, |cx| {
                 if errands::of_session(session).is_none() {
-                    super::provisioning::standing::note_session(cx, &request.sender, forward.identity.as_deref())?;
+                    let granted = forward
+                        .identity
+                        .as_deref()
+                        .filter(|_| forward.identity.grant().is_some());
+                    super::provisioning::standing::note_session(cx, &request.sender, granted)?;
                 }
                 cx.identity = forward.identity.clone();
                 counting(cx, request, handler)
