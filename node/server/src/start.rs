@@ -203,6 +203,12 @@ impl Node {
             let _ = tokio::time::timeout(AGREE_TIMEOUT, self.agreed.clone().wait_for(|agreed| *agreed)).await;
             let mut has_domains = self.broker.accounts.directory.is_known.subscribe();
             let _ = tokio::time::timeout(AGREE_TIMEOUT, has_domains.wait_for(|is_known| *is_known)).await;
+            let accounts = &self.broker.accounts;
+            if self.config.tls.client_ca.is_some() {
+                // The map that it has started with may be older than a revocation.
+                let reading = heronry_node_control::patiently(|| accounts.read_domains());
+                let _ = tokio::time::timeout(AGREE_TIMEOUT, reading).await;
+            }
             let opening = {
                 let mut running = self.running();
                 let running = running.as_mut().ok_or_else(stopped)?;

@@ -191,9 +191,9 @@ async fn a_revocation_reaches_other_nodes_and_outlasts_a_restart_and_a_restore()
     let _edge = edge.start();
     core.run(&["backup", &backup]).ok();
     copy.run(&["restore", &backup]).ok();
-    for place in [&core, &edge, &copy] {
-        assert!(session_at((place.ip, 5223).into(), &stolen).await.is_none());
-        assert!(session_at((place.ip, 5223).into(), &renewed).await.is_some());
+    for (name, place) in [("core", &core), ("edge", &edge), ("copy", &copy)] {
+        assert!(session_at((place.ip, 5223).into(), &stolen).await.is_none(), "{name}");
+        assert!(session_at((place.ip, 5223).into(), &renewed).await.is_some(), "{name}");
     }
 }
 
