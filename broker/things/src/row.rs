@@ -53,7 +53,7 @@ pub(super) struct Kind {
 }
 
 /// All kinds of rows.
-pub(super) static KINDS: [Kind; 22] = [
+pub(super) static KINDS: [Kind; 24] = [
     Kind::new::<registry::RecordRow>(),
     Kind::new::<registry::teds::TedsRow>(),
     Kind::new::<registry::distributed::SearchRow>(),
@@ -64,6 +64,8 @@ pub(super) static KINDS: [Kind; 22] = [
     Kind::new::<device::DeviceRow>(),
     Kind::new::<notices::NoticeRow>(),
     Kind::new::<calls::CallRow>(),
+    Kind::new::<super::commands::CommandRow>(),
+    Kind::new::<super::commands::line::LineRow>(),
     Kind::new::<super::profiles::descriptions::DescriptionRow>(),
     Kind::new::<bridge::twin::TwinRow>(),
     Kind::new::<updates::PackageRow>(),

@@ -261,6 +261,8 @@ pub enum Activity {
     Rollout(&'static str),
     /// A thing has entered this state in a rollout.
     Job(&'static str),
+    /// A command has entered this state.
+    Command(&'static str),
     /// A search has examined so many rows of one shard.
     Searched(usize),
     /// A request got an error with this condition.

@@ -6,7 +6,7 @@ mod faults;
 mod lifecycle;
 mod older;
 mod pages;
-mod profiles;
+pub(crate) mod profiles;
 pub(crate) mod readings;
 pub(crate) mod rollouts;
 mod search;
