@@ -1,7 +1,7 @@
 //! Jobs: the part of a rollout that is at a thing's home, from its turn to its result.
 //!
 //! A document is a command of its own kind in the device's [line](crate::commands::line). Other jobs are
-//! [tasks](super::tasks).
+//! tasks.
 
 use serde_json::{Map, Value as Json, json};
 
