@@ -114,19 +114,12 @@ impl Evaluator {
         }
     }
 
-    /// Asks for a turn for the next slice. While the shard begins a term all its devices wait, so it gives way only to other shards.
+    /// Asks for a turn for the next slice.
     pub(super) fn recover_later(&self) {
         let (id, inboxes) = (self.id, Arc::clone(self.around.router.inboxes()));
-        let is_awaited = !(self.shard.is_following() || self.shard.is_leading());
         let scheduler = Arc::clone(&self.around.scheduler);
         let turn = async move { inboxes.of(id).map(|inbox| inbox.control(Control::Recover)) };
-        tokio::spawn(async move {
-            if !is_awaited {
-                return scheduler.run(turn).await;
-            }
-            tokio::task::yield_now().await;
-            turn.await
-        });
+        tokio::spawn(async move { scheduler.run(turn).await });
     }
 
     /// Takes a step that loads rows. If it fails, the shard follows.
