@@ -23,9 +23,8 @@ pub(super) struct Pressure {
     pub(super) applying: [AtomicU64; APPLYING_MAX],
     sampled: AtomicU64,
     delayed: AtomicBool,
-    /// As `sampled` and `delayed`, of the room on the disk.
-    room_sampled: AtomicU64,
-    full: AtomicBool,
+    /// When the disk was last asked for its room, doubled, plus one if it was full; 0: never.
+    room: AtomicU64,
 }
 
 impl Pressure {
@@ -37,8 +36,7 @@ impl Pressure {
             applying: Default::default(),
             sampled: AtomicU64::new(0),
             delayed: AtomicBool::new(false),
-            room_sampled: AtomicU64::new(0),
-            full: AtomicBool::new(false),
+            room: AtomicU64::new(0),
         }
     }
 
@@ -72,23 +70,20 @@ impl Pressure {
         })
     }
 
-    /// Whether the disk has too little room, asked of the operating system now and then.
+    /// Whether the disk has too little room, by an answer that is not older than [`PRESSURE_AGE`]. Threads that find none
+    /// all ask: one that has begun to may be off its processor for long.
     pub(super) fn full(&self, has_room: impl FnOnce() -> bool) -> bool {
-        let (now, sampled) = (self.now(), self.room_sampled.load(Ordering::Relaxed));
-        let old = sampled == 0 || now.saturating_sub(sampled) > PRESSURE_AGE.as_micros() as u64;
-        let ours = || {
-            let swapped = self
-                .room_sampled
-                .compare_exchange(sampled, now, Ordering::Relaxed, Ordering::Relaxed);
-            swapped.is_ok()
-        };
-        if old && ours() {
-            let full = !has_room();
-            if self.full.swap(full, Ordering::Relaxed) != full {
-                metrics::full(full);
-            }
+        let (now, known) = (self.now(), self.room.load(Ordering::Relaxed));
+        if known != 0 && now.saturating_sub(known / 2) <= PRESSURE_AGE.as_micros() as u64 {
+            return known % 2 == 1;
         }
-        self.full.load(Ordering::Relaxed)
+        let full = !has_room();
+        let answer = 2 * now + u64::from(full);
+        let former = self.room.fetch_max(answer, Ordering::Relaxed);
+        if former < answer && (former % 2 == 1) != full {
+            metrics::full(full);
+        }
+        full
     }
 
     pub(super) fn delayed(&self, sample: impl FnOnce() -> bool) -> bool {
@@ -127,6 +122,16 @@ mod tests {
     use super::*;
 
     const MOMENT: Duration = Duration::from_millis(2);
+
+    #[test]
+    fn a_full_disk_is_noticed_while_another_thread_asks_about_it() {
+        let pressure = Pressure::new();
+        let first = pressure.full(|| {
+            assert!(pressure.full(|| false));
+            false
+        });
+        assert!(first);
+    }
 
     #[test]
     fn a_write_that_hangs_is_not_hidden_by_those_that_begin_and_end_after_it() {
