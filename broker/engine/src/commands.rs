@@ -87,9 +87,13 @@ pub struct Order {
     /// The sender's name in the audit log.
     #[prost(string, tag = "12")]
     pub by: String,
-    /// The roles and attributes with which `account` has sent it, for the access rules of its topics.
+    /// The roles and attributes with which `account` has sent it. They count for the access rules of its topics until the
+    /// device's shard [follows](crate::engine::rights::Delegation) those of the account.
     #[prost(message, optional, boxed, tag = "13")]
     pub identity: Option<Box<crate::identity::Identity>>,
+    /// Those of them that its login has given.
+    #[prost(message, optional, boxed, tag = "14")]
+    pub given: Option<Box<crate::identity::Identity>>,
 }
 
 /// A command, and what has become of it.

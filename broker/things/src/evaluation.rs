@@ -82,6 +82,8 @@ pub(super) struct Caused {
     pub(super) incidents: Vec<heronry_broker_engine::devices::Incident>,
     /// Whether it has begun a subscription.
     pub(super) subscribes: bool,
+    /// An account whose roles this shard has to follow.
+    pub(super) delegates: Option<String>,
     /// Durable effects for the trust provider.
     pub(super) for_provider: Vec<heronry_broker_engine::link::trust::Step>,
 }

@@ -1,10 +1,13 @@
 //! Shared roles in every shard: the shard of a thing decides about callers that are not there, so it has a copy of the
 //! roles that rules about things name.
 
-use super::account::management::AccountRow;
+use prost::Message as _;
+
+use super::account::management::{self, AccountRow};
 use super::{Engine, Io, Transaction};
 use crate::policy::{HeldRoles, OwnersEffect, SharedRoles, Subject};
 use heronry_rows::Value;
+use heronry_xmpp::jid::BareJid;
 
 impl AccountRow {
     /// Notes which of its roles are shared. Returns what all shards have to be told, if that has changed.
@@ -37,6 +40,18 @@ impl Engine {
     ) -> bool {
         let held = self.changed_roles(account, row, io);
         self.announce_roles(transaction, Vec::from_iter(held), io)
+    }
+
+    /// A login has given nothing, as one with a password: it must not inherit the roles of a token before it.
+    pub(crate) fn drop_login_roles(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
+        let key = management::key(account);
+        let row = self.row_after(transaction, &key, io).map(AccountRow::decode);
+        if let Some(Ok(mut row)) = row
+            && !std::mem::take(&mut row.login_roles).is_empty()
+        {
+            self.follow_roles(transaction, account.as_str(), &mut row, io);
+            transaction.put(key, &row);
+        }
     }
 
     /// As [`AccountRow::share_roles`]. Nothing is read for an account without roles.

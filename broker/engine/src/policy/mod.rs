@@ -55,7 +55,6 @@ pub use self::template::{InvalidTemplate, Part, Placeholder, literal, parts};
 pub use self::things::names_one_thing;
 pub use self::trial::{Explanation, Question, Refusal, RulesAnswer, RulesQuery, RulesRequest, Tally, Trial};
 use crate::config::Config;
-use crate::devices::conditions::Conditions;
 use crate::link::ShardId;
 use crate::topic_index::Index;
 
@@ -127,10 +126,7 @@ impl Policy {
             topics.set(&format!("/{}\0", entry.filter), Some(Entry { rank, settings }));
         }
         let expiries = row.topics.iter().filter_map(|entry| entry.expire_after_seconds);
-        let standing = row.standing.iter().map(|row| StandingRule {
-            conditions: Conditions::parse(&row.things).ok(),
-            row: row.clone(),
-        });
+        let standing = row.standing.iter().cloned().map(StandingRule::new);
         Self {
             version: row.version,
             standing: standing.collect(),

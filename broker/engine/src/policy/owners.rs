@@ -328,7 +328,7 @@ impl ThingAccess {
                 Callers::Account => rule.name == account,
                 Callers::Domain => rule.name == Subject::at(account, None).domain(),
                 Callers::All => true,
-                Callers::Role => roles.iter().any(|role| *role == rule.name),
+                Callers::Role => roles.has(&rule.name),
             };
             is_for_caller && relation != Relation::Owner && rule.is_for_control == (relation == Relation::Controller)
         };

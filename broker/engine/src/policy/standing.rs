@@ -2,8 +2,11 @@
 //! (`docs/decisions/0047-rights-of-owners.md`). The things service decides by them. Not below feature level 23.
 
 use bytes::Bytes;
+use heronry_xmpp::sasl::is_reserved;
+use prost::Message as _;
+use sha2::{Digest as _, Sha256};
 
-use super::{Kept, PartyRow};
+use super::{Kept, PartyKind, PartyRow, Policies, Subject};
 use crate::devices::conditions::Conditions;
 use crate::identity::Identity;
 use crate::tables::{OwnSlot, Table, shard_key};
@@ -45,6 +48,8 @@ pub struct StandingRule {
     pub row: StandingRow,
     /// `None` if this program cannot read them.
     pub conditions: Option<Conditions>,
+    /// Its [mark](Policies::reading_marks).
+    mark: u32,
 }
 
 /// The roles of a domain whose holders all shards know.
@@ -81,9 +86,62 @@ pub struct HeldRoles {
     /// Those of the account itself.
     #[prost(string, repeated, tag = "2")]
     pub own: Vec<String>,
-    /// Those that its last outside login has given.
+    /// Those that its last login has given.
     #[prost(string, repeated, tag = "3")]
     pub given: Vec<String>,
+}
+
+impl StandingRow {
+    /// Whether it is for a bare JID with these roles, as a rule of `domain`.
+    pub fn includes(&self, account: &str, domain: &str, has_role: impl Fn(&str) -> bool) -> bool {
+        let (local, own) = account.split_once('@').unwrap_or(("", account));
+        let is_local = own == domain && !local.is_empty();
+        let names = |party: &PartyRow| match party.kind() {
+            PartyKind::Account if party.name.contains('@') => party.name == account,
+            PartyKind::Account => is_local && party.name == local,
+            PartyKind::Everybody => is_local,
+            PartyKind::Role => has_role(&party.name),
+            PartyKind::Domain => party.name == own,
+            PartyKind::Anonymous | PartyKind::Thing => false,
+        };
+        !is_reserved(local) && self.who.iter().any(names) && !self.except_who.iter().any(names)
+    }
+}
+
+impl StandingRule {
+    pub(super) fn new(row: StandingRow) -> Self {
+        let effect = StandingRow {
+            things: row.things.clone(),
+            despite_owner: row.despite_owner,
+            ..StandingRow::default()
+        };
+        let digest = Sha256::digest(effect.encode_to_vec());
+        let number = digest.first_chunk().copied().map_or(0, u32::from_be_bytes);
+        Self {
+            conditions: Conditions::parse(&row.things).ok(),
+            mark: (number << 1) | u32::from(row.denies),
+            row,
+        }
+    }
+}
+
+impl Policies {
+    /// A number for each rule about reading things that is for an account of its domain; that of a denial is odd. The
+    /// numbers go with a message, because the reader's shard cannot tell which things meet a rule's conditions.
+    pub fn reading_marks(&self, account: &str, has_role: impl Fn(&str) -> bool) -> Vec<u32> {
+        let domain = Subject::at(account, None).domain();
+        let rules = self.standing_in(domain).iter();
+        let own = rules.filter(|rule| rule.row.reads && rule.row.includes(account, domain, &has_role));
+        own.map(|rule| rule.mark).collect()
+    }
+
+    /// Whether a reader has lost no rule that allows, and got none that denies, since it had these [marks](Self::reading_marks).
+    pub(crate) fn keeps_standing(&self, reader: &Subject<'_>, former: &[u32]) -> bool {
+        let has_role = |role: &str| reader.identity.is_some_and(|it| it.roles.iter().any(|own| own == role));
+        let present = self.reading_marks(reader.account, has_role);
+        former.iter().all(|mark| mark % 2 == 1 || present.contains(mark))
+            && present.iter().all(|mark| mark % 2 == 0 || former.contains(mark))
+    }
 }
 
 impl SharedRoles {
@@ -107,6 +165,11 @@ impl HeldRoles {
     /// All of them.
     pub fn iter(&self) -> impl Iterator<Item = &String> {
         self.own.iter().chain(&self.given)
+    }
+
+    /// Whether this role is among them.
+    pub fn has(&self, role: &str) -> bool {
+        self.iter().any(|held| held == role)
     }
 
     /// Those of one session, which neither gains nor loses one by the login of another.

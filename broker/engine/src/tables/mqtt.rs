@@ -152,6 +152,9 @@ pub struct QueueRow {
     /// Likewise, only because access rules open it.
     #[prost(bool, tag = "100")]
     pub is_by_rules: bool,
+    /// As [`Accounts::standing`](crate::engine::rights::Accounts::standing).
+    #[prost(fixed32, repeated, tag = "101")]
+    pub standing: Vec<u32>,
 }
 
 impl QueueRow {

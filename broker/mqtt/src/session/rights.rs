@@ -61,6 +61,8 @@ struct Offer<'a> {
     /// Empty for the things service; `None` for a retained value, or one that is handed on.
     publisher: Option<&'a str>,
     audience: Audience<'a>,
+    /// As [`Content::standing`].
+    standing: &'a [u32],
     /// It is from before the owner of the thing that its topic names.
     is_former: bool,
     /// The address that has sent it as a 1:1 message.
@@ -93,6 +95,7 @@ impl Client {
             // A message that is handed on names the former member, not its publisher.
             publisher: (!deliver.is_handed_on()).then_some(&publication.publisher),
             audience: Audience::Accounts(&deliver.readers),
+            standing: &deliver.readers.standing,
             is_former: deliver.is_for_members && shares.any(|share| share.is_former),
             sender: None,
             commands: &[],
@@ -143,6 +146,7 @@ impl Client {
             publisher: row.publisher.as_deref(),
             sender: sender.as_ref(),
             commands: &row.commands,
+            standing: &row.standing,
             audience: match (&row.shadow_of, &remaining, &sender) {
                 (Some(thing), ..) => Audience::Owner(owner_lets_read(engine, name, thing, io)),
                 (_, Some(readers), _) => Audience::Remaining(readers),
@@ -171,6 +175,7 @@ impl Client {
             source: offer.topic.or_else(|| offer.sender.map(Jid::bare_str)).unwrap_or(name),
             sender: offer.sender,
             audience: offer.audience,
+            standing: offer.standing,
             topics: offer.topic.as_slice(),
             age: offer.topic.filter(|_| offer.is_former).map_or(Age::Live, Age::Former),
             label: label.as_ref(),
@@ -203,6 +208,7 @@ pub(super) struct Grounds {
     shadow_of: Option<String>,
     is_by_office: bool,
     is_by_rules: bool,
+    standing: Vec<u32>,
 }
 
 impl Grounds {
@@ -211,6 +217,7 @@ impl Grounds {
     pub(super) fn of(engine: &Engine, name: &str, deliver: &Deliver, io: &Io<'_>) -> Self {
         Self {
             shadow_of: shadow_of(engine, name, deliver, io),
+            standing: deliver.readers.standing.clone(),
             is_by_office: deliver.readers.needs_office(name),
             // A topic without a node is private to its publisher.
             is_by_rules: deliver.readers.needs_rules(name)
@@ -226,6 +233,7 @@ impl Grounds {
             shadow_of: self.shadow_of.clone(),
             is_by_office: self.is_by_office,
             is_by_rules: self.is_by_rules,
+            standing: self.standing.clone(),
             ..row
         }
     }

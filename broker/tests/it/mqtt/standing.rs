@@ -318,3 +318,52 @@ fn anonymous_clients_are_not_among_all_accounts() {
     );
     assert_eq!(readers.map(|client| world.got(client).len()), [1, 0]);
 }
+
+#[test]
+fn a_shadows_message_behind_a_full_window_is_withheld_when_the_standing_is_lost() {
+    let of_bob = || StandingRow {
+        things: vec!["name=bob".into()],
+        ..for_backends()
+    };
+    let of_others = StandingRow {
+        things: vec!["name=dan".into()],
+        ..for_backends()
+    };
+    let denial = StandingRow {
+        denies: true,
+        ..of_bob()
+    };
+    for (role, rules, keeps_right) in [
+        ("backend", vec![of_others.clone(), of_bob()], true),
+        ("other", vec![of_bob()], false),
+        ("backend", vec![], false),
+        ("backend", vec![of_others], false),
+        ("backend", vec![of_bob(), denial], false),
+    ] {
+        let (mut world, pump) = with_backend();
+        stand(&mut world, vec![of_bob()]);
+        let readers = ["fay/slow", "ann/slow"].map(|name| {
+            let narrow = Connect {
+                properties: [Property::ReceiveMaximum(1)].into_iter().collect(),
+                ..Connect::default()
+            };
+            let reader = world.client_with(name, narrow);
+            world.subscribe(reader, "$aws/things/+/shadow/update/accepted", options(1));
+            world.clients[reader].is_stalled = true;
+            reader
+        });
+        for flow in [3, 4] {
+            let update = json!({"state": {"reported": {"Flow": flow}}});
+            world.tell(pump, "$aws/things/bob/shadow/update", &update.to_string());
+        }
+        give_role(&mut world, "fay", role);
+        stand(&mut world, rules.clone());
+        let got = readers.map(|reader| {
+            world.clients[reader].is_stalled = false;
+            let sent = world.clients[reader].messages[0].id;
+            world.mqtt_send(reader, Packet::PubAck(heronry_mqtt::Ack::new(sent)));
+            world.got(reader).len()
+        });
+        assert_eq!(got, [1 + usize::from(keeps_right), 2], "{role} {rules:?}");
+    }
+}

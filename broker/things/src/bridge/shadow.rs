@@ -10,6 +10,7 @@ use super::twin::TwinRow;
 use super::{commanded, json, sox, state, twin};
 use crate::evaluation::{Evaluation, Reply};
 use crate::provisioning::rules::RulesRow;
+use crate::provisioning::standing;
 use crate::registry;
 use crate::registry::RecordRow;
 use crate::route::Request;
@@ -49,8 +50,11 @@ impl<'r> Asker<'r> {
 }
 
 /// The accounts of the thing's domain that have the same right to read a shadow.
+#[derive(Clone)]
 struct Readers {
     rights: Selection,
+    /// As [`Accounts::standing`].
+    standing: Vec<u32>,
     /// Otherwise they are all but the listed ones.
     are_listed: bool,
     listed: Vec<BareJid>,
@@ -267,11 +271,7 @@ fn accept(
     );
     let listening = asker.filter(|asker| asker.spelling == Some(request.thing));
     for (place, readers) in all.iter().enumerate() {
-        let mut readers = Readers {
-            rights: readers.rights.clone(),
-            listed: readers.listed.clone(),
-            ..*readers
-        };
+        let mut readers = readers.clone();
         if let Some(asker) = listening {
             readers.listed.retain(|account| account != asker.account);
             readers
@@ -297,10 +297,11 @@ fn respond(
     asker: &Asker<'_>,
     document: Json,
 ) -> Result<()> {
-    let (action, readers) = (
-        format!("{}/{outcome}", request.action),
-        Readers::only(asker.account.clone()),
-    );
+    let action = format!("{}/{outcome}", request.action);
+    let readers = Readers {
+        standing: standing::reading_marks(cx, &NodeRef::new(request.name), asker.account)?,
+        ..Readers::only(asker.account.clone())
+    };
     publish(cx, request.at(&action), &readers, document, asker.token)
 }
 
@@ -319,11 +320,12 @@ fn publish(
     if cx.engine.peers().pressure(to, std::time::Duration::ZERO).owed >= config.limits.pubsub.outbox_max {
         return Err(StanzaError::recipient_unavailable().with_text("the subscribers of the shadow are too far behind"));
     }
-    let readers = Accounts::of_shadow(readers.are_listed, readers.listed.iter().map(BareJid::as_str));
+    let mut accounts = Accounts::of_shadow(readers.are_listed, readers.listed.iter().map(BareJid::as_str));
+    accounts.standing.clone_from(&readers.standing);
     let message = json::message(name, &document::stamped(document, cx.now, token));
     cx.caused
         .told
-        .push((to, Deliver::of_things(qualified, message, readers, cx.now)));
+        .push((to, Deliver::of_things(qualified, message, accounts, cx.now)));
     Ok(())
 }
 
@@ -331,13 +333,14 @@ impl Readers {
     fn only(account: BareJid) -> Self {
         Self {
             rights: Selection::default(),
+            standing: Vec::new(),
             are_listed: true,
             listed: vec![account],
         }
     }
 }
 
-/// Who may read what of a node now. The first are the thing and the others that may read everything.
+/// Who may read what of a node now. The first are the thing and the others that may read everything without a standing.
 fn readers(cx: &Evaluation<'_>, node: &NodeRef) -> Result<Vec<Readers>> {
     let mut all = vec![Readers::only(cx.home.clone())];
     let Some(record) = RecordRow::governing(cx, node)? else {
@@ -345,7 +348,7 @@ fn readers(cx: &Evaluation<'_>, node: &NodeRef) -> Result<Vec<Readers>> {
     };
     let rules = RulesRow::of(cx, &record.node)?;
     let grantees = crate::provisioning::contracts::grantees(cx, &record)?;
-    let (by_role, are_all) = provisioning::standing::named_readers(cx, rules.roles(Action::Read))?;
+    let (by_role, are_all) = standing::named_readers(cx, rules.roles(Action::Read))?;
     let named = rules
         .callers()
         .chain(grantees.iter().chain(&by_role).map(String::as_str))
@@ -356,10 +359,12 @@ fn readers(cx: &Evaluation<'_>, node: &NodeRef) -> Result<Vec<Readers>> {
         let Some(rights) = state::rights(cx, Action::Read, node, account)? else {
             continue;
         };
-        match all.iter_mut().find(|readers| readers.rights == rights) {
+        let standing = standing::reading_marks(cx, node, account)?;
+        match all.iter_mut().find(|it| it.rights == rights && it.standing == standing) {
             Some(readers) => readers.listed.push(account.clone()),
             None => all.push(Readers {
                 rights,
+                standing,
                 ..Readers::only(account.clone())
             }),
         }
@@ -368,8 +373,10 @@ fn readers(cx: &Evaluation<'_>, node: &NodeRef) -> Result<Vec<Readers>> {
     let accounts =
         (0..=named.len()).filter_map(|number| BareJid::new(Some(&number.to_string()), cx.home.domain()).ok());
     for account in accounts.filter(|account| are_all && !named.contains(account)).take(1) {
+        let standing = standing::reading_marks(cx, node, &account)?;
         all.extend(state::rights(cx, Action::Read, node, &account)?.map(|rights| Readers {
             rights,
+            standing,
             are_listed: false,
             listed: named.iter().cloned().collect(),
         }));

@@ -93,7 +93,7 @@ pub(crate) fn send(cx: &mut Evaluation<'_>, order: &Order, rollout: &str) -> Res
     let number = cx.device()?.next_number();
     let order = filled(cx, order, number)?;
     check_order(&order, cx.limits)?;
-    rights::check_topics(cx, &order, &order.answer_topic)?;
+    rights::check_new_topics(cx, &order)?;
     check_room(cx, &order)?;
     let expires = later(cx.now.max(order.not_before), order.lifetime_millis);
     let row = CommandRow {

@@ -79,11 +79,13 @@ fn send(cx: &mut Evaluation<'_>, order: &Order, account: Option<&BareJid>) -> Re
         return orders::send(cx, order, "");
     };
     let identity = cx.identity.as_deref().cloned().map(Box::new);
+    let given = cx.identity.grant().map(|grant| Box::new(grant.identity.clone()));
     orders::send(
         cx,
         &Order {
             account,
             identity,
+            given,
             ..order.clone()
         },
         "",

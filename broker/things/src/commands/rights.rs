@@ -7,9 +7,11 @@ use crate::provisioning::standing::{self, Standing};
 use crate::provisioning::{denied, is_unrestricted, rights_at};
 use heronry_broker_engine::commands::Order;
 use heronry_broker_engine::devices::Cause;
+use heronry_broker_engine::engine::rights::Delegation;
+use heronry_broker_engine::identity::Identity;
 use heronry_broker_engine::policy::{self, Owners, Subject, Verdict};
 use heronry_mqtt::topic;
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Condition;
 use heronry_xmpp::xep::iot::provisioning::{Action, Query};
 use heronry_xmpp::xep::iot::{FieldTypes, NodeRef, Selection, malformed};
@@ -34,9 +36,31 @@ pub(super) fn check_device(cx: &Evaluation<'_>, order: &Order) -> Result<()> {
     Err(denied().with_text(format!("{} may not {missing}", order.account)))
 }
 
-/// `forbidden` unless access rules let the account of a filled order publish to its topic, and read that of the `answer`,
-/// if that is no filter. Standing takes the place of a rule that allows it; one that denies it wins.
-pub(super) fn check_topics(cx: &Evaluation<'_>, order: &Order, answer: &str) -> Result<()> {
+/// Checks the topics of a new order that is filled, and has this shard follow the roles of its sender.
+pub(super) fn check_new_topics(cx: &mut Evaluation<'_>, order: &Order) -> Result<()> {
+    check_topics(cx, (order, order.identity.as_deref()), &order.answer_topic)?;
+    let config = cx.engine.config();
+    let may_matter = config.policies.have_rules() || order.identity.as_ref().is_some_and(|it| !it.is_plain());
+    let is_account = Jid::parse(&order.account).is_ok_and(|account| config.is_account(&account));
+    if may_matter && is_account && present_identity(cx, order)?.is_none() {
+        cx.caused.delegates = Some(order.account.clone());
+    }
+    Ok(())
+}
+
+/// The identity that the sender's session would have now, if this shard follows its account.
+fn present_identity(cx: &Evaluation<'_>, order: &Order) -> Result<Option<Identity>> {
+    if order.account.is_empty() {
+        return Ok(None);
+    }
+    let copy: Option<Delegation> = cx.rows.read(&Delegation::key(cx.engine.own_slot(), &order.account))?;
+    let own = copy.filter(|copy| !copy.is_removed).and_then(|copy| copy.identity);
+    Ok(own.map(|own| own.with(&order.given.clone().unwrap_or_default())))
+}
+
+/// `forbidden` unless access rules let the account of an order publish to its topic with this identity, and read that of the
+/// `answer`, if that is no filter. Standing takes the place of a rule that allows it; one that denies it wins.
+fn check_topics(cx: &Evaluation<'_>, (order, identity): (&Order, Option<&Identity>), answer: &str) -> Result<()> {
     let config = cx.engine.config();
     let Some(service) = config
         .pubsub_service_of(cx.home.domain())
@@ -45,7 +69,7 @@ pub(super) fn check_topics(cx: &Evaluation<'_>, order: &Order, answer: &str) -> 
         return Ok(());
     };
     let owners = Owners::new(cx.rows.before, cx.engine.own_slot(), config);
-    let sender = Subject::at(&order.account, order.identity.as_deref()).among(&owners);
+    let sender = Subject::at(&order.account, identity).among(&owners);
     let uses = [
         (policy::Action::Publish, Action::Control, &*order.topic),
         (policy::Action::Subscribe, Action::Read, answer),
@@ -70,7 +94,9 @@ pub(super) fn check_topics(cx: &Evaluation<'_>, order: &Order, answer: &str) -> 
 /// The row, if its sender still has all rights, also to the topic of an `answer`. Otherwise it ends as refused.
 pub(super) fn confirm(cx: &mut Evaluation<'_>, row: CommandRow, answer: &str) -> Result<Option<CommandRow>> {
     let order = &row.command.order;
-    match check_device(cx, order).and_then(|()| check_topics(cx, order, answer)) {
+    let present = present_identity(cx, order)?;
+    let identity = present.as_ref().or(order.identity.as_deref());
+    match check_device(cx, order).and_then(|()| check_topics(cx, (order, identity), answer)) {
         Err(error) if error.condition == Condition::Forbidden => {
             row.refuse(cx, Cause::DeniedCommand, &error).map(|()| None)
         }

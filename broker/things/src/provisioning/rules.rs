@@ -310,8 +310,8 @@ pub(super) fn set_with(cx: &mut Evaluation<'_>, request: &Request, certificate: 
         new.certificate = certificate.ok_or_else(StanzaError::item_not_found)?.into();
     }
     let mut callers = questions::close(cx, &record.node, |cx, query| {
-        let has = |role| standing::roles_of(cx, &query.caller).is_ok_and(|held| held.iter().any(|it| it == role));
-        role.as_ref().is_none_or(has) && new.applies(query, &super::nodes(query)[0])
+        let has = |role: &str| standing::roles_of(cx, &query.caller).is_ok_and(|held| held.has(role));
+        role.as_deref().is_none_or(has) && new.applies(query, &super::nodes(query)[0])
     })?;
     let mut row = RulesRow::of(cx, &record.node)?;
     match row.rules.iter().position(|old| old.identity() == new.identity()) {

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use crate::evaluation::Evaluation;
+use crate::registry::RecordRow;
 use crate::{Result, find};
 use heronry_broker_engine::identity::Identity;
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::ANONYMOUS;
 use heronry_broker_engine::policy::{HeldRoles, PartyKind, PartyRow, StandingRow, StandingRule};
 use heronry_xmpp::jid::BareJid;
-use heronry_xmpp::sasl::is_reserved;
 use heronry_xmpp::xep::iot::provisioning::{Action, Query};
-use heronry_xmpp::xep::iot::{Selection, rights};
+use heronry_xmpp::xep::iot::{NodeRef, Selection, rights};
 use heronry_xmpp::xml::Element;
 
 /// Holders of one role, and of all, that are told of the changes of a shadow. The others can still ask for it.
@@ -63,22 +63,13 @@ pub(super) fn roles_of(cx: &Evaluation<'_>, caller: &BareJid) -> Result<HeldRole
 /// The standing of a query's caller at the home. A rule that denies wins.
 pub(crate) fn of(cx: &Evaluation<'_>, query: &Query) -> Result<Standing> {
     let (mut rules, mut standing) = (about(cx, query.action).peekable(), Standing::None);
-    if rules.peek().is_none() || query.caller.local().is_some_and(is_reserved) {
+    if rules.peek().is_none() {
         return Ok(standing);
     }
-    let (caller, roles) = (&query.caller, roles_of(cx, &query.caller)?);
-    let local = caller.local().filter(|_| caller.domain() == cx.home.domain());
-    let includes = |party: &PartyRow| match party.kind() {
-        PartyKind::Account if party.name.contains('@') => party.name == caller.as_str(),
-        PartyKind::Account => local == Some(&*party.name),
-        PartyKind::Everybody => local.is_some(),
-        PartyKind::Role => roles.iter().any(|role| *role == party.name),
-        PartyKind::Domain => party.name == caller.domain(),
-        PartyKind::Anonymous | PartyKind::Thing => false,
-    };
+    let roles = roles_of(cx, &query.caller)?;
     for rule in rules {
         let row = &rule.row;
-        if row.who.iter().any(includes) && !row.except_who.iter().any(includes) && is_for_home(cx, rule)? {
+        if row.includes(query.caller.as_str(), cx.home.domain(), |role| roles.has(role)) && is_for_home(cx, rule)? {
             standing = standing.max(match (row.denies, row.despite_owner) {
                 (true, _) => return Ok(Standing::None),
                 (_, true) => Standing::DespiteOwner,
@@ -87,6 +78,24 @@ pub(crate) fn of(cx: &Evaluation<'_>, query: &Query) -> Result<Standing> {
         }
     }
     Ok(standing)
+}
+
+/// The [marks](heronry_broker_engine::policy::Policies::reading_marks) for a message that an account gets of a node. There
+/// are none unless it has a standing there, and is neither the thing nor the owner.
+pub(crate) fn reading_marks(cx: &Evaluation<'_>, node: &NodeRef, reader: &BareJid) -> Result<Vec<u32>> {
+    let query = Query {
+        action: Action::Read,
+        caller: reader.clone(),
+        selection: Selection::default(),
+    };
+    if *reader == cx.home
+        || of(cx, &query)? == Standing::None
+        || RecordRow::governing(cx, node)?.is_some_and(|record| record.owner == reader.as_str())
+    {
+        return Ok(Vec::new());
+    }
+    let (policies, roles) = (&cx.engine.config().policies, roles_of(cx, reader)?);
+    Ok(policies.reading_marks(reader.as_str(), |role| roles.has(role)))
 }
 
 /// The accounts that rules about reading name, or that have a role which they or the owner name; and whether all others

@@ -324,6 +324,9 @@ impl ThingsService<'_> {
         for step in caused.for_provider {
             self.tell_provider(transaction, home, step, io);
         }
+        if let Some(account) = caused.delegates {
+            self.engine.request_delegation(transaction, &account, io);
+        }
         for activity in caused.counted {
             count(activity, io);
         }

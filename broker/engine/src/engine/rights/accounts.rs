@@ -24,6 +24,10 @@ pub struct Accounts {
     /// Those who would remain without access rules, if these open the topic. Older programs neither set nor read it.
     #[prost(message, optional, boxed, tag = "97")]
     without_rules: Option<Box<Self>>,
+    /// The [marks](crate::policy::Policies::reading_marks) of the standing by which they read a shadow. Not below feature
+    /// level 23.
+    #[prost(fixed32, repeated, tag = "98")]
+    pub standing: Vec<u32>,
 }
 
 impl Accounts {

@@ -1,6 +1,6 @@
-//! Delegation: an aggregator reads as an account, in a shard that does not have that account's roles.
+//! Delegation: an aggregator or a waiting command acts as an account, in a shard that does not have that account's roles.
 //!
-//! The aggregator asks the account's shard for them. From then on all shards have a copy, so a role is gone there with the
+//! That shard asks the account's for them. From then on all shards have a copy, so a role is gone there with the
 //! answer that takes it away.
 
 use super::accounts::digest;
@@ -21,6 +21,9 @@ pub struct Delegation {
     /// `None` in a request, and in a row that awaits the report.
     #[prost(message, optional, tag = "2")]
     pub identity: Option<Identity>,
+    /// The account of a row was removed, and a successor has not been asked.
+    #[prost(bool, tag = "3")]
+    pub is_removed: bool,
 }
 
 impl Delegation {
@@ -35,8 +38,11 @@ impl Delegation {
     }
 
     fn of(account: &str, identity: Option<Identity>) -> Self {
-        let account = account.to_owned();
-        Self { account, identity }
+        Self {
+            account: account.to_owned(),
+            identity,
+            is_removed: false,
+        }
     }
 }
 
@@ -84,7 +90,11 @@ impl Engine {
     pub(crate) fn end_delegation(&self, transaction: &mut Transaction, account: &BareJid, io: &Io<'_>) {
         let key = Delegation::key(self.own_slot(), account.as_str());
         if self.row_or_log::<Delegation>(&key, io).is_some() {
-            transaction.put(key, &Delegation::of("", Some(Identity::default())));
+            let row = Delegation {
+                is_removed: true,
+                ..Delegation::of("", Some(Identity::default()))
+            };
+            transaction.put(key, &row);
         }
     }
 }

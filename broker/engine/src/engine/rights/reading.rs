@@ -21,6 +21,8 @@ pub struct Content<'a> {
     pub is_signal: bool,
     /// Those whom its node or its thing admits.
     pub audience: Audience<'a>,
+    /// The [marks](crate::policy::Policies::reading_marks) of the standing by which its thing has admitted the reader.
+    pub standing: &'a [u32],
     /// The qualified topics whose names or values it has.
     pub topics: &'a [&'a str],
     /// The qualified filter, if it is all that a subscription could ever get.
@@ -119,6 +121,9 @@ fn decide(facts: &Facts<'_>, reader: &Party<'_, '_>, content: &Content<'_>) -> R
     if !matches!(content.audience, Audience::All) {
         check_audience(facts, reader, content.audience)?;
     }
+    if !content.standing.is_empty() {
+        check_standing(facts, reader, content.standing)?;
+    }
     for topic in content.topics {
         facts.check_rules(reader, Attempt::Topic(Action::Subscribe, topic))?;
     }
@@ -147,6 +152,16 @@ fn check_lists(facts: &Facts<'_>, reader: &Party<'_, '_>, content: &Content<'_>)
     content
         .sender
         .map_or(Ok(()), |sender| facts.check_contact(reader, sender))
+}
+
+#[cold]
+fn check_standing(facts: &Facts<'_>, reader: &Party<'_, '_>, marks: &[u32]) -> Result<(), Denial> {
+    match reader.as_subject(|reader| facts.config.policies.keeps_standing(reader, marks)) {
+        true => Ok(()),
+        false => Err(Denial::Withdrawn(
+            "the session lacks the standing by which the shadow's message was addressed to it",
+        )),
+    }
 }
 
 fn check_audience(facts: &Facts<'_>, reader: &Party<'_, '_>, audience: Audience<'_>) -> Result<(), Denial> {

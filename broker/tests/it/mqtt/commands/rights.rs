@@ -1,7 +1,8 @@
 //! Rights are those of the moment of delivery.
 
 use super::*;
-use crate::mqtt::rules::{apply, ruled};
+use crate::mqtt::rules::{apply, give_role, ruled};
+use heronry_broker::identity::Identity;
 
 fn by(user: &str) -> Order {
     order_with(user, |it| it.account = format!("{user}@example.org"))
@@ -133,4 +134,37 @@ fn an_owner_closes_the_line_for_nobody_else_and_reads_nothing_after_a_sale() {
     world.disown_bob();
     world.tell(bob, "alarm", "of the buyer");
     assert_eq!(states(&mut world), ["refused", "refused", "sent"]);
+}
+
+#[test]
+fn a_waiting_command_has_the_present_roles_of_its_sender_and_those_of_its_login() {
+    for (role, is_given, state) in [
+        ("fitter", false, "sent"),
+        ("other", false, "refused"),
+        ("other", true, "sent"),
+    ] {
+        let (mut world, _) = World::with_lamp();
+        apply(
+            &mut world,
+            "allow subscribe who=bob topics=#\nallow publish who=role:fitter topics=do/it",
+        );
+        give_role(&mut world, "ann", "fitter");
+        let identity = Some(Box::new(Identity {
+            roles: vec!["fitter".to_owned()],
+            ..Identity::default()
+        }));
+        let given = identity.clone().filter(|_| is_given);
+        send(
+            &mut world,
+            Order {
+                identity,
+                given,
+                ..by("ann")
+            },
+        );
+        give_role(&mut world, "ann", role);
+        let bob = device(&mut world);
+        assert_eq!(world.got(bob).len(), usize::from(state == "sent"));
+        assert_eq!(states(&mut world), [state]);
+    }
 }

@@ -41,10 +41,10 @@ pub struct AccountRow {
     /// Whether the spelling of its name was noted when it was made.
     #[prost(bool, tag = "122")]
     pub(crate) is_spelled: bool,
-    /// Whether all shards have its identity, because an aggregator has read as it. Not below feature level 21.
+    /// Whether all shards have its identity, because an aggregator or a command has acted as it. Not below feature level 21.
     #[prost(bool, tag = "123")]
     pub(crate) is_delegated: bool,
-    /// The roles that its last outside login has given. As the next, not below feature level 23.
+    /// The roles that its last login has given. As the next, not below feature level 23.
     #[prost(string, repeated, tag = "130")]
     pub(crate) login_roles: Vec<String>,
     /// The roles of which all shards have been told.

@@ -59,12 +59,15 @@ impl LastLoginRow {
 impl Engine {
     /// Notes a login: of the XMPP session with this resource, or else of an MQTT client.
     pub fn note_login(
-        &self,
+        &mut self,
         transaction: &mut Transaction,
         (account, resource): (&BareJid, Option<&str>),
         contact: Contact,
-        io: &Io<'_>,
+        io: &mut Io<'_>,
     ) {
+        if contact.given.is_none() {
+            self.drop_login_roles(transaction, account, io);
+        }
         let key = key(account);
         let mut row = LastLoginRow {
             at: contact.since,
@@ -92,11 +95,11 @@ impl Engine {
 
     /// Notes the connection on which an XMPP session is resumed. The time of the last login stays.
     pub(crate) fn note_resumption(
-        &self,
+        &mut self,
         transaction: &mut Transaction,
         session: &FullJid,
         mut contact: Contact,
-        io: &Io<'_>,
+        io: &mut Io<'_>,
     ) {
         let account = session.bare();
         if let Some(former) = self.last_login(transaction, &key(&account), io) {
