@@ -77,6 +77,11 @@ async fn serve(names: &[&str], config: &Config, secret: Secret, metrics: Recorde
     let mut hangup = listen(SignalKind::hangup())?;
     let tls = Arc::new(Tls::load(config)?);
     tokio::spawn(Arc::clone(&tls).watch());
+    if config.tls.client_ca.is_some() {
+        tls.revoked.await_list();
+        let (edges, revoked) = (config.gateway.broker.clone(), tls.revoked.clone());
+        tokio::spawn(gateways::revocations::follow(edges, secret.clone(), revoked));
+    }
     let added = heronry_xmpp::stream::AddedDomains::default();
     let frame = gateways::frame(config, added, config.gateway.brokers(), secret, Arc::clone(&tls))?;
     let admin = AdminAddress::bind(config)
@@ -86,6 +91,7 @@ async fn serve(names: &[&str], config: &Config, secret: Secret, metrics: Recorde
     while frame.own_client().await.is_err() {
         tracing::warn!("no edge accepts the gateways: check `gateway.broker`, `gateway.secret` and `domains`");
     }
+    tls.revoked.follow().await;
     let listening = frame
         .listening()
         .into_iter()

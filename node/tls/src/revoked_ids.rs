@@ -6,6 +6,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use metrics::gauge;
 use rustls::CertificateError;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
@@ -35,12 +36,21 @@ pub fn certificate_id(der: &[u8]) -> Option<CertificateId> {
 impl RevokedIds {
     /// Replaces them, and returns whether one is new.
     pub fn replace(&self, ids: BTreeSet<CertificateId>) -> bool {
-        let is_any_new = self.ids.send_if_modified(|known| {
+        gauge!("heronry_tls_revoked_certificates").set(ids.len() as f64);
+        let mut is_any_new = false;
+        self.ids.send_if_modified(|known| {
             let former = std::mem::replace(known, ids);
-            !known.is_subset(&former)
+            is_any_new = !known.is_subset(&former);
+            self.are_awaited.swap(false, Ordering::AcqRel) || *known != former
         });
-        self.are_awaited.store(false, Ordering::Release);
         is_any_new
+    }
+
+    /// Waits until they are known, and then follows their changes. Cancel safe.
+    pub async fn follow(&self) -> watch::Receiver<BTreeSet<CertificateId>> {
+        let mut changes = self.ids.subscribe();
+        while self.are_awaited.load(Ordering::Acquire) && changes.changed().await.is_ok() {}
+        changes
     }
 
     /// No certificate is taken until they are [replaced](Self::replace).

@@ -40,6 +40,10 @@ pub const METRICS: &[Metric] = &[
         "heronry_tls_revocation_list_expires_in_seconds",
         "How long the lists in tls.client_crl are still good, of several the one that ends first; less than 0 once it is not",
     ),
+    Metric::gauge(
+        "heronry_tls_revoked_certificates",
+        "Certificates of clients that this process refuses because `heronry certificate revoke` has named them",
+    ),
 ];
 
 /// TLS as connections begin it now. Those that have begun keep what they began with.

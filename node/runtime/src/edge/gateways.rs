@@ -13,6 +13,7 @@ use heronry_xmpp::sasl::{Relayed, ScramHash, ScramKeys};
 use tokio::{io::AsyncReadExt as _, net::TcpStream, time::timeout};
 
 use super::{Edge, listener, metrics};
+use crate::gateways::revocations;
 
 /// The address under which the service account logs in. No client has it, so none can get it throttled.
 const SERVICE_ADDRESS: std::net::Ipv6Addr = std::net::Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 1);
@@ -67,6 +68,7 @@ pub(super) async fn introduced(edge: Arc<Edge>, mut stream: TcpStream, peer: Soc
             (gateways.ensure_account)().await;
             SERVICE_ADDRESS.into()
         }
+        None if revocations::serve(&mut stream, &preamble, &gateways.secret, &edge.tls.revoked).await => return,
         None => {
             tracing::debug!(%peer, "a gateway has another `gateway.secret`");
             return metrics::refused("proxy");

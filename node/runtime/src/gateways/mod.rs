@@ -1,6 +1,7 @@
 //! Gateways that are clients of the broker: what they share. MQTT is the edge's own.
 
 mod metrics;
+pub mod revocations;
 
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 
 from amqp import SASL, frame
-from bench import PASSWORD, PATIENCE, Bench, Node, run, until
+from bench import PASSWORD, PATIENCE, Bench, Node, Pod, run, until
 from operators import STREAM, field, logged, parsed
 
 EC, RSA = "ec -pkeyopt ec_paramgen_curve:P-256", "rsa:2048"
@@ -247,6 +247,31 @@ def check_a_command_revokes_one_certificate_in_every_protocol(bench: Bench) -> N
     assert parsed(node, "device", "show", "romeo")["account"]["certificate"] == revoked
     node.command("certificate", "restore", revoked["id"])
     assert Device(bench, stolen).mqtt(OPTIONAL) == 0
+
+
+def check_a_gateway_process_refuses_a_revoked_certificate_with_a_right_password(bench: Bench) -> None:
+    ours, secret, accept = Authority(bench, "ours"), "gateway.secret=a secret of the check", f"{bench.host}:5224"
+    node, _ = broker(bench, ours, secret, f"gateway.accept={accept}")
+    own = [f"gateway.broker={accept}", f"gateway.http.listen_tls={bench.host}:{HTTPS}", modes(bench, {HTTPS: "required"})]
+    early, late, good = (ours.issue("/CN=juliet", v1=False) for _ in range(3))
+    login = "Basic " + base64.b64encode(f"romeo:{PASSWORD}".encode()).decode()
+
+    def passes(certificate: Path) -> bool:
+        try:
+            return Device(bench, certificate).put("a", Authorization=login) == 200
+        except (ssl.SSLError, ConnectionError):
+            return False
+
+    node.command("certificate", "revoke", "--file", str(early))
+    revoked = parsed(node, "certificate", "list")
+    pod = Pod(bench, 1, secret, *ours.settings(), *own).start().ready()
+    assert [passes(it) for it in (early, late, good)] == [False, True, True]
+    thief = Device(bench, late).open(HTTPS)
+    node.command("certificate", "revoke", "--file", str(late))
+    assert thief.socket.recv(1) == b"" and not passes(late)
+    assert [it.metric("heronry_tls_revoked_certificates") for it in (node, pod)] == [2, 2]
+    node.command("certificate", "restore", revoked["id"])
+    until(lambda: passes(early))
 
 
 if __name__ == "__main__":

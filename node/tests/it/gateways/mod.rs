@@ -96,7 +96,7 @@ fn names_roles_and_hashes_of_a_fleet_come_along() {
 
 #[test]
 fn certificates_of_openssl_log_in_at_listeners_of_each_kind() {
-    checks("certificates.py", 5);
+    checks("certificates.py", 6);
 }
 
 #[test]
