@@ -51,7 +51,7 @@ pub(super) async fn run_fleet(broker: &Broker) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proposes a contract about the gauges, and makes a key whose secret is dropped.
+/// Proposes a contract about the gauges, stores a template for more, and makes a key whose secret is dropped.
 pub(super) async fn share(broker: &Broker) -> anyhow::Result<()> {
     let account = |name: &str| format!("{name}@{}", broker.domain);
     let expires = humantime::format_rfc3339_seconds(SystemTime::now() + Duration::from_secs(86_400)).to_string();
@@ -59,13 +59,19 @@ pub(super) async fn share(broker: &Broker) -> anyhow::Result<()> {
     broker.make("api-keys", &key).await?;
     let contract = json!({
         "title": "River levels for the flood service",
-        "text": "The user reads the level at Basel, and passes it to nobody.",
+        "text": "The user reads the levels, and passes them to nobody.",
         "parties": { "owner": account("ines"), "user": account("marek") },
         "grants": [{ "by": "owner", "to": "user", "action": "read", "things": [account("gauge-1")] }],
         "days": 30,
     });
     if broker.lists_nothing("trust/contracts").await? {
         broker.make("trust/contracts", &contract).await?;
+    }
+    let grant = json!({ "by": "owner", "to": "user", "action": "read", "things": "${gauges}" });
+    let terms = json!({ "title": "River levels", "text": contract["text"], "grants": [grant], "days": 30 });
+    let template = json!({ "name": "river-levels", "parameters": { "gauges": null }, "terms": terms });
+    if broker.lists_nothing("trust/templates").await? {
+        broker.make("trust/templates", &template).await?;
     }
     Ok(())
 }

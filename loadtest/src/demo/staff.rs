@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use heronry_client::{
     Options, Password, Server, Tls, Trust,
+    contracts::{KeyPair, new_key},
     jid::BareJid,
     message,
     rooms::{JoinOptions, Room, RoomConfig},
@@ -54,6 +55,7 @@ impl Staff {
             let person = Owner::connect(account(broker, name, "demo-staff").await?.resource("desk")).await?;
             let room = person.client().room(address.clone());
             room.join(&JoinOptions::new(name).create_with(config.clone())).await?;
+            apply_for_identity(&person, name).await?;
             people.push((person, room));
         }
         let (owner, mut gauges) = (&people[0].0, Vec::new());
@@ -88,6 +90,16 @@ impl Staff {
             sleep(EVERY).await;
         }
     }
+}
+
+/// The key is dropped, so the identity signs nothing. A broker may have no trust provider.
+async fn apply_for_identity(person: &Owner, name: &str) -> anyhow::Result<()> {
+    let party = person.client().party();
+    if party.identities().await.is_ok_and(|all| all.is_empty()) {
+        let (key, properties) = (KeyPair::from_pkcs8(&new_key())?, [("name".to_owned(), name.to_owned())]);
+        party.apply(&key, properties.into(), Vec::new()).await?;
+    }
+    Ok(())
 }
 
 async fn gauge(broker: &Broker, number: u32) -> anyhow::Result<Thing> {

@@ -115,6 +115,8 @@ async fn the_demo_fills_the_broker_and_can_be_started_again() {
         ("rollout list", "pumps-south"),
         ("schema list", "pump-state"),
         ("trust contract list", "proposed"),
+        ("trust identity list", "yuki@localhost"),
+        ("trust template list", "river-levels"),
         ("policy explain meter-11 publish plant/east/meter-11/flow", "denied"),
     ] {
         let words = Vec::from_iter(command.split(' '));
