@@ -67,6 +67,6 @@ pub use heronry_node_config::admin_role::Role;
 
 pub use self::{
     caller::Caller,
-    server::{Admin, AdminAddress, AdminOptions},
+    server::{Admin, AdminAddress, AdminOptions, operate},
     token::Token,
 };

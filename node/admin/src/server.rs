@@ -2,19 +2,23 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use axum::http::{Request, header::AUTHORIZATION};
+use futures::TryStreamExt as _;
 use heronry_node_config::{Config, StartError};
 use heronry_node_control::{Broker, DynBroker};
 use heronry_node_login::OidcProvider;
 use heronry_node_telemetry::metrics::Recorded;
 use heronry_node_tls::Tls;
+use heronry_proto::admin::OperateRequest;
 use hyper_util::server::graceful::GracefulShutdown;
 use tokio::{
     net::TcpListener,
     sync::{Semaphore, oneshot},
     task::{JoinHandle, JoinSet},
 };
+use tonic::Status;
 
-use super::{Token, access::Access, http, service::AdminService, transport};
+use super::{Token, access::Access, api::Api, http, service::AdminService, transport};
 
 /// How long requests that are being answered may take after [`Admin::stop`].
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -128,6 +132,27 @@ impl Admin {
         let _ = self.listening.await;
         self.auditing.shutdown().await;
     }
+}
+
+/// The answers of one operation of the API, with the rights of the token and without a port, as for a simulated node.
+///
+/// # Errors
+/// The operation's problem.
+pub async fn operate(
+    config: &Config,
+    broker: Arc<dyn DynBroker>,
+    options: AdminOptions,
+    call: OperateRequest,
+) -> Result<Vec<String>, Status> {
+    let request = Request::builder().header(AUTHORIZATION, options.token.authorization());
+    let request = request.body(()).map_err(|error| Status::internal(error.to_string()))?;
+    let api = Api::new(Arc::new(http::Shared {
+        service: AdminService::with_access(config, broker, Access::new(options.token, None)),
+        hosts: Vec::new(),
+        metrics: options.metrics,
+    }));
+    let replies = api.operate(request.into_parts().0, call).await?;
+    replies.map_ok(|reply| reply.json).try_collect().await
 }
 
 /// Connections beyond `connections` wait in the system's queue until another ends.

@@ -40,7 +40,7 @@ impl Clock {
     }
 }
 
-/// The wall clock in microseconds since the Unix epoch, for the admin port and commands, which no simulation runs.
+/// The wall clock in microseconds since the Unix epoch, for the admin port and commands. No simulation sets it.
 pub fn unix_micros() -> u64 {
     micros(unix_time())
 }

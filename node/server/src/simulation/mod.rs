@@ -21,6 +21,7 @@
 //! | `roamer.rs` | an MQTT client that comes back, and writes down what it sees |
 //! | `back_end.rs` | members of a shared subscription and of a queue, with wills |
 //! | `commands.rs` | a valve, and an operator that commands it |
+//! | `maker.rs` | a fleet in a domain of its own, whose maker searches, updates and erases through the admin API |
 //! | `shadow.rs` | a thing that reports to its shadow |
 //! | `sparkplug.rs` | an edge node of Sparkplug, whose topics have a format and a schema |
 //! | `plant.rs` | a world for stories, with clients that keep their connections |
@@ -36,6 +37,7 @@ mod cuts;
 mod device;
 mod ending;
 mod host;
+mod maker;
 mod mqtt;
 mod net;
 mod plant;

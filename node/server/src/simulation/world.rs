@@ -29,6 +29,7 @@ use super::{
     commands::Commands,
     device::{Device, Devices, Identity, keys},
     host::{C2S_PORT, Host, PEER_PORT, run_for, runtime},
+    maker::Maker,
     net::{HostId, Network, Plug, address},
     roamer,
     shadow::Shadow,
@@ -160,10 +161,12 @@ impl World {
         let edge_node = has_formats.then(|| EdgeNode::start(self));
         let shadow = Shadow::start(self);
         let commands = self.has("commands", 2).then(|| Commands::start(self));
+        let maker = self.has("a maker's fleet", 3).then(|| Maker::start(self));
         roamer::start(self);
         let mut weather = Weather::new(self.now, &mut self.random);
         while weather.goes_on(self) {
             commands.iter().for_each(|commands| commands.step(self));
+            maker.iter().for_each(|maker| maker.step(self));
             self.step();
         }
         self.until("no split is under way", |world| {
@@ -181,6 +184,7 @@ impl World {
         self.until("the shadow takes an update", |_| shadow.seen().known > known);
         assert_eq!(shadow.seen().faults, [""; 0]);
         commands.iter().for_each(|commands| commands.judge(self));
+        maker.iter().for_each(|maker| maker.judge(self));
         if let Some(edge_node) = edge_node {
             edge_node.judge(self);
         }
