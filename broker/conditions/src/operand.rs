@@ -33,7 +33,13 @@ impl Operand {
     pub(crate) fn parse(field: &Field, spelling: Spelling, orders: bool, written: &str) -> Result<Self, String> {
         let quoted = ['"', '\'']
             .into_iter()
-            .find_map(|quote| written.strip_prefix(quote)?.strip_suffix(quote));
+            .find_map(|quote| Some((written.strip_prefix(quote)?.strip_suffix(quote)?, quote)));
+        if quoted.is_none_or(|(text, quote)| text.contains(quote)) && has_further_condition(written, spelling) {
+            return Err(
+                "give each condition by itself, and all have to hold; a text like this needs quotes".to_owned(),
+            );
+        }
+        let quoted = quoted.map(|(text, _)| text);
         let text = quoted.unwrap_or(written);
         let takes = |what: &str| format!("{field} takes {what}");
         let one_of = |words: &[&str]| match text.to_lowercase() {
@@ -115,7 +121,9 @@ impl Operand {
         if has_digits && (dots >= 2 || digits != text) {
             return match orders {
                 true => Ok(Some(Self::Version(
-                    Version::of_value(text).ok_or("a version is written as 1.2.3, v2.1 or 2.0.0-rc1")?,
+                    Version::of_value(text)
+                        .filter(|_| !text.contains(char::is_whitespace))
+                        .ok_or("a version is written as 1.2.3, v2.1 or 2.0.0-rc1")?,
                 ))),
                 // With a build behind it, it names that very build.
                 false => Ok(Version::parse(text).map(Self::Version)),
@@ -141,6 +149,15 @@ impl Operand {
             Spelling::Field => Ok(as_number.filter(|_| orders || !matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..]))),
         }
     }
+}
+
+/// Whether an operand goes on with another condition, as in `1 and B=2`. Read as one text, that would select other devices
+/// than were meant. The tags of a label may be URIs, so one sign does not part theirs.
+fn has_further_condition(operand: &str, spelling: Spelling) -> bool {
+    let is_separator = |c: char| c.is_whitespace() || (spelling == Spelling::Field && ",;&|".contains(c));
+    let separators = [operand.find(is_separator), operand.find("&&"), operand.find("||")];
+    let first = separators.into_iter().flatten().min();
+    first.is_some_and(|at| operand[at..].contains(['=', '<', '>']))
 }
 
 /// Whether a text is made of these parts, with anything between them.

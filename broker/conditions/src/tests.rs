@@ -95,6 +95,12 @@ fn a_mistake_is_refused_with_advice() {
         ("reported.battery<20%", "without a unit"),
         ("V<two", "V is a number"),
         ("address=10.1", "an IP address"),
+        ("reported.version<v2.1 and tag.MODEL=b", "each condition by itself"),
+        ("reported.version<2.1.0+5,state=online", "each condition by itself"),
+        ("tag.A!=a or state=online", "each condition by itself"),
+        ("tag.A!='a' and tag.B='b'", "each condition by itself"),
+        ("MODEL<>a&&V<2", "each condition by itself"),
+        ("reported.version<v2.1 beta", "a version is written"),
     ] {
         for parsed in [Conditions::parse(&[condition]), Conditions::parse_target(&[condition])] {
             let refusal = parsed.unwrap_err().0;
@@ -102,6 +108,18 @@ fn a_mistake_is_refused_with_advice() {
         }
     }
     assert!(Conditions::parse(&["A=1"; CONDITIONS_MAX + 1]).is_err());
+}
+
+#[test]
+fn a_text_may_have_blanks_and_signs() {
+    for (condition, text) in [
+        ("tag.A=heat pump", "heat pump"),
+        ("tag.A=YQ==", "YQ=="),
+        ("tag.A='CN=a, O=b'", "CN=a, O=b"),
+        ("R=https://a/?b=1&c=2", "https://a/?b=1&c=2"),
+    ] {
+        assert!(holds(condition, &[text.into()]), "{condition}");
+    }
 }
 
 #[test]
