@@ -146,6 +146,15 @@ fn a_cancelled_rollout_takes_back_the_commands_that_have_had_no_turn() {
 }
 
 #[test]
+fn a_connected_device_that_has_not_subscribed_is_not_called_asleep() {
+    let mut world = world();
+    world.subscriber("bob/pump", "bob/other", 1);
+    create(&mut world, command("name=bob", "", &[]));
+    assert_eq!(after(&mut world, 2), "running: 1 queued");
+    has(&devices(&mut world, None)[0].1, "no subscription");
+}
+
+#[test]
 fn a_job_behind_another_command_is_queued_and_one_that_cannot_be_sent_holds_none() {
     let mut world = world();
     let bob = world.subscriber("bob/pump", "bob/do", 1);

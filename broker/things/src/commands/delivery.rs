@@ -27,6 +27,9 @@ use heronry_xmpp::xml::Element;
 /// What the id of the iq with a message begins with.
 pub(crate) const IQ_ID: &str = "command:";
 
+/// Why a device with an MQTT connection is not sent a message.
+pub(crate) const UNSUBSCRIBED: &str = "no subscription of the device matches the topic";
+
 /// How a message would reach its device now.
 pub(super) enum Way<'a> {
     /// At this qualified topic.
@@ -39,10 +42,13 @@ pub(super) enum Way<'a> {
     Closed(&'static str),
 }
 
-/// Whether the home would be sent a new message with this order at its turn, or refused it.
-pub(crate) fn would_reach(cx: &Evaluation<'_>, order: &Order) -> Result<bool> {
+/// Why a new message with this order would have to wait at its turn, as a clause.
+pub(crate) fn closed_to(cx: &Evaluation<'_>, order: &Order) -> Result<Option<&'static str>> {
     let order = orders::filled(cx, order, cx.device()?.next_number())?;
-    Ok(!matches!(way(cx, &order.topic)?, Way::Closed(_)))
+    Ok(match way(cx, &order.topic)? {
+        Way::Closed(clause) => Some(clause),
+        _ => None,
+    })
 }
 
 /// The way for a topic as clients write it, or for an iq if that is empty. While the device has an MQTT connection, a
@@ -58,9 +64,7 @@ pub(super) fn way<'a>(cx: &Evaluation<'a>, topic: &str) -> Result<Way<'a>> {
             Facts::new(config, cx.rows.before, cx.engine.own_slot()),
         );
         return Ok(match clients.receivers(&facts, &cx.home, &topic) {
-            Ok(receivers) if receivers.members.is_empty() => {
-                Way::Closed("no subscription of the device matches the topic")
-            }
+            Ok(receivers) if receivers.members.is_empty() => Way::Closed(UNSUBSCRIBED),
             Ok(receivers) => Way::Mqtt(topic, receivers),
             Err(denial) => Way::Denied(denial.error()),
         });

@@ -15,7 +15,7 @@ mod requests;
 mod rights;
 pub(super) mod sets;
 
-pub(super) use delivery::would_reach;
+pub(super) use delivery::{UNSUBSCRIBED, closed_to};
 pub(super) use line::{is_held, stir};
 pub use orders::check_order;
 pub(super) use orders::send;

@@ -174,7 +174,12 @@ impl JobRow {
         };
         self.has_woken = false;
         if !is_awake {
-            return self.report(cx, Phase::Asleep, "asleep");
+            let closed = task.command.as_ref().map(|order| commands::closed_to(cx, order));
+            let why = closed
+                .transpose()?
+                .flatten()
+                .filter(|why| *why == commands::UNSUBSCRIBED);
+            return self.report(cx, Phase::Asleep, why.unwrap_or("asleep"));
         }
         if cx.engine.feature_level() >= levels::ROLLOUT_TASKS {
             (self.began, self.looks_at) = (cx.now, self.next_look(cx)?);

@@ -66,7 +66,7 @@ impl JobRow {
     /// Puts its command into the device's line, where it steps aside until it has a turn. Returns whether the device
     /// would get it now.
     pub(super) fn order(&mut self, cx: &mut Evaluation<'_>, order: &Order) -> Result<bool> {
-        let is_awake = commands::would_reach(cx, order)?;
+        let is_awake = commands::closed_to(cx, order)?.is_none();
         if self.command.is_empty() {
             let is_silent = !self.success.is_empty() && !order.topic.is_empty() && order.answer_topic.is_empty();
             let order = Order {
