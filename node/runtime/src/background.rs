@@ -1,10 +1,12 @@
 //! The scheduler of large jobs, such as fan-outs, backlogs and scans (`docs/decisions/0057-large-jobs.md`). Their slices
 //! take turns, and other work comes between them.
 
+use std::cell::Cell;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use heronry_rows::{Key, Rows, RowsError, Value};
 use metrics::counter;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -19,7 +21,7 @@ const TURN_MAX: Duration = Duration::from_millis(2);
 const WAIT_MAX: Duration = Duration::from_millis(25);
 
 /// The share of large jobs in a thread's time: after giving way, they go on for half as long as the others have taken.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Share {
     /// The end of the present quantum.
     until: Option<Instant>,
@@ -37,8 +39,47 @@ impl Share {
         // Under `SCHED_BATCH` a thread that has woken would wait for the kernel's next tick.
         std::thread::yield_now();
         tokio::task::yield_now().await;
+        *self = Self::after_others(began);
+    }
+
+    /// The next quantum, when others have run since this time.
+    fn after_others(began: Instant) -> Self {
         let now = Instant::now();
-        self.until = Some(now + ((now - began) / 2).clamp(QUANTUM.0, QUANTUM.1));
+        let until = Some(now + ((now - began) / 2).clamp(QUANTUM.0, QUANTUM.1));
+        Self { until }
+    }
+}
+
+/// The rows of a slice that has a thread of its own. It lets other threads run between its quanta, since a slice is
+/// much longer than one.
+pub(crate) struct YieldingRows<'a>(&'a dyn Rows, Cell<Share>);
+
+impl<'a> YieldingRows<'a> {
+    pub(crate) fn new(rows: &'a dyn Rows) -> Self {
+        Self(rows, Cell::new(Share::after_others(Instant::now())))
+    }
+
+    fn in_turn(&self) -> &dyn Rows {
+        if self.1.get().is_used_up() {
+            let began = Instant::now();
+            std::thread::yield_now();
+            self.1.set(Share::after_others(began));
+        }
+        self.0
+    }
+}
+
+impl Rows for YieldingRows<'_> {
+    fn row(&self, key: &[u8]) -> Result<Option<Value>, RowsError> {
+        self.in_turn().row(key)
+    }
+
+    fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, RowsError> {
+        self.in_turn().scan(prefix, from, limit)
+    }
+
+    fn scan_back(&self, prefix: &[u8], before: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, RowsError> {
+        self.in_turn().scan_back(prefix, before, limit)
     }
 }
 

@@ -17,6 +17,7 @@ use super::{
     inbox::Control,
     metrics,
 };
+use crate::background::YieldingRows;
 
 /// What works beside a shard's thread.
 pub(super) struct EntitySupervisor {
@@ -82,7 +83,7 @@ impl EntitySupervisor {
         let (home, rows) = (self.home.clone(), self.home.rows.clone());
         tokio::spawn(async move {
             let scan = blocking(move || {
-                scan.read(&rows);
+                scan.read(&YieldingRows::new(&rows));
                 scan
             });
             let scan = home.scheduler.run(scan).await;
