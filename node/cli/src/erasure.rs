@@ -37,6 +37,10 @@ pub(super) struct ErasuresArgs {
     json: bool,
 }
 
+/// What the removal of an account does to its things.
+const DISOWNED: &str =
+    "things that it has owned lose owner, tags, rules and twin: import those again that do not register by themselves";
+
 pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
     let EraseArgs { account, topics, .. } = args;
     if !args.yes {
@@ -57,7 +61,12 @@ pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
     }
     let Erased { erasure, removed, .. } = &erased;
     if !erased.account_existed {
-        note(format!("there was no account {}", erasure.account));
+        note(format!(
+            "there was no account {}: check the name, unless it was deleted before",
+            erasure.account
+        ));
+    } else {
+        note(DISOWNED);
     }
     say(format!(
         "{} erased, with {} retained values, {} values of history, {} records and {} dead letters",

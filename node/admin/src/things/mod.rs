@@ -170,7 +170,7 @@ impl AdminService {
         let Outcome { result, messages } = self.run_errand(account, &twin, type_, payload).await?;
         let result = result.map_err(|error| match error.condition {
             Condition::Forbidden => Status::failed_precondition(format!(
-                "no rule of the owner of {thing} allows {account} that, and no rule with `things`"
+                "no rule of the owner of {thing} allows {account} that; a rule with `things` is missing, or the owner denies it"
             )),
             _ => refused(error),
         })?;

@@ -215,6 +215,12 @@ fn report(sums: &ThingImportProgress, is_check: bool) -> Result<(), Failure> {
         say(format!(
             "{registered} registered, {kept} claimed already, {created} accounts created"
         ));
+        let former = (registered + kept).saturating_sub(created);
+        if former > 0 {
+            note(format!(
+                "{former} accounts were there, and keep their passwords; unclaimed things now have only the file's tags"
+            ));
+        }
         if sums.claimed > 0 {
             say(format!("{} given to their owners", sums.claimed));
         }
