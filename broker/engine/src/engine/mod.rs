@@ -162,6 +162,7 @@ pub use hooks::ServiceFunctions;
 pub use peers::Pressure;
 pub use pipeline::Pipeline;
 pub use restore::restored_account;
+pub use roles::OtherSessions;
 pub use router::Router;
 pub use service::{Departure, Log, Service, ServiceCollector, ServiceTask};
 pub use sessions::SessionIndex;

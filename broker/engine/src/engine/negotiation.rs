@@ -254,8 +254,10 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.feature_level >= crate::levels::LAST_LOGIN && !is_domain && !is_anonymous(account) {
             let at = self.engine.stamp(io).0;
             let client = (account, Some(session.full.resource()));
-            self.engine
-                .note_login(transaction, client, Contact::new(at, wanted.remote, wanted.grant), io);
+            let contact = Contact::new(at, wanted.remote, wanted.grant);
+            let (clients, besides) = (self.hooks.client_index(), session.full.as_str());
+            let others = super::OtherSessions { clients, besides };
+            self.engine.note_login(transaction, client, contact, &others, io);
         }
         let index = self.engine.sessions.insert(session, io.elapsed);
         self.engine.pushes().note_awake(transaction, index, io);
@@ -408,7 +410,8 @@ impl<H: Hooks> Router<'_, H> {
         }
         self.resend(&mut transaction, index, under_way, handled, io);
         let contact = Contact::new(io.now.0, resumption.remote.as_deref(), resumption.grant.as_deref());
-        self.engine.note_resumption(&mut transaction, &full, contact, io);
+        self.engine
+            .note_resumption(&mut transaction, &full, contact, self.hooks.client_index(), io);
         self.engine
             .session_connected(&mut transaction, index, Arrival::Resumed, io);
         self.engine.take_back_stored(&mut transaction, index, io);

@@ -1,13 +1,26 @@
 //! Shared roles in every shard: the shard of a thing decides about callers that are not there, so it has a copy of the
 //! roles that rules about things name.
 
+use std::collections::BTreeSet;
+
 use prost::Message as _;
 
 use super::account::management::{self, AccountRow};
+use super::hooks::ClientIndex;
 use super::{Engine, Io, Transaction};
+use crate::identity::Identity;
+use crate::levels;
 use crate::policy::{HeldRoles, OwnersEffect, SharedRoles, Subject};
 use heronry_rows::Value;
 use heronry_xmpp::jid::BareJid;
+
+/// Where the sessions are that an account has beside the one that logs in.
+pub struct OtherSessions<'a, C> {
+    /// The MQTT clients of the shard.
+    pub clients: &'a C,
+    /// The full address of the session that logs in; empty while that is not known.
+    pub besides: &'a str,
+}
 
 impl AccountRow {
     /// Notes which of its roles are shared. Returns what all shards have to be told, if that has changed.
@@ -19,12 +32,14 @@ impl AccountRow {
                 .cloned()
                 .collect()
         };
-        let held = HeldRoles {
+        let mut held = HeldRoles {
             account: account.to_owned(),
             own: among(self.identity.as_ref().map_or(&[][..], |it| &it.roles)),
             given: among(&self.login_roles),
+            disputed: among(&self.disputed_roles),
         };
-        let noted = held.iter().next().map(|_| Box::new(held.clone()));
+        held.disputed.retain(|role| !held.own.contains(role));
+        let noted = (!held.is_empty()).then(|| Box::new(held.clone()));
         (std::mem::replace(&mut self.shared_roles, noted) != self.shared_roles).then_some(held)
     }
 }
@@ -42,12 +57,51 @@ impl Engine {
         self.announce_roles(transaction, Vec::from_iter(held), io)
     }
 
-    /// A login has given nothing, as one with a password: it must not inherit the roles of a token before it.
-    pub(crate) fn drop_login_roles(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) {
-        let key = management::key(account);
-        let row = self.row_after(transaction, &key, io).map(AccountRow::decode);
-        if let Some(Ok(mut row)) = row
-            && !std::mem::take(&mut row.login_roles).is_empty()
+    /// Notes in an account's row the roles that a login gives, and those in which its other sessions differ. Returns whether
+    /// that changes the row. The sessions of a fleet are not at hand, so there the logins before count instead.
+    pub(crate) fn give_roles(
+        &self,
+        (account, row): (&str, &mut AccountRow),
+        given: &[String],
+        others: &OtherSessions<'_, impl ClientIndex>,
+    ) -> bool {
+        if given.is_empty() && row.login_roles.is_empty() && row.disputed_roles.is_empty() {
+            return false;
+        }
+        let prefix = [account, "/"].concat();
+        let clients = others.clients.clients_after(&prefix);
+        let clients = clients.take_while(|(name, _)| name.starts_with(&prefix));
+        let sessions = self.sessions.of_account(account).iter();
+        let of_others = sessions
+            .filter_map(|index| self.sessions.get(*index))
+            .map(|session| (session.full.as_str(), Some(&session.identity)))
+            .chain(clients)
+            .filter_map(|(address, identity)| identity.filter(|_| address != others.besides))
+            .map(|identity| identity.grant().map_or(&[][..], |grant| &grant.identity.roles));
+        let is_fleet = others.clients.is_fleet(account);
+        let mut disputed = BTreeSet::from_iter(row.disputed_roles.iter().filter(|_| is_fleet));
+        for other in of_others.chain(is_fleet.then_some(&row.login_roles[..])) {
+            let roles = given.iter().chain(other);
+            disputed.extend(roles.filter(|role| given.contains(role) != other.contains(role)));
+        }
+        let roles = (given.to_vec(), Vec::from_iter(disputed.into_iter().cloned()));
+        let changes = (&roles.0, &roles.1) != (&row.login_roles, &row.disputed_roles);
+        (row.login_roles, row.disputed_roles) = roles;
+        changes
+    }
+
+    /// A session begins. It must not inherit the roles of a login before it, nor of one that was admitted meanwhile.
+    pub(crate) fn follow_login(
+        &mut self,
+        transaction: &mut Transaction,
+        (account, given): (&BareJid, Option<&Identity>),
+        others: &OtherSessions<'_, impl ClientIndex>,
+        io: &mut Io<'_>,
+    ) {
+        let (key, given) = (management::key(account), given.map_or(&[][..], |it| &it.roles));
+        if self.feature_level >= levels::STANDING
+            && let Some(Ok(mut row)) = self.row_after(transaction, &key, io).map(AccountRow::decode)
+            && self.give_roles((account.as_str(), &mut row), given, others)
         {
             self.follow_roles(transaction, account.as_str(), &mut row, io);
             transaction.put(key, &row);
@@ -56,7 +110,8 @@ impl Engine {
 
     /// As [`AccountRow::share_roles`]. Nothing is read for an account without roles.
     pub(crate) fn changed_roles(&self, account: &str, row: &mut AccountRow, io: &Io<'_>) -> Option<HeldRoles> {
-        let has_roles = !row.login_roles.is_empty() || row.identity.as_ref().is_some_and(|it| !it.roles.is_empty());
+        let has_roles = !(row.login_roles.is_empty() && row.disputed_roles.is_empty())
+            || row.identity.as_ref().is_some_and(|it| !it.roles.is_empty());
         if !has_roles && row.shared_roles.is_none() {
             return None;
         }
@@ -87,7 +142,7 @@ impl Engine {
             transaction.delete(key.clone());
             self.note_owner_change();
         }
-        if held.iter().next().is_some() {
+        if !held.is_empty() {
             held.iter()
                 .for_each(|role| transaction.put_bytes(entry(role), Value::new()));
             transaction.put(key, held);

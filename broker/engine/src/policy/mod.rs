@@ -49,7 +49,7 @@ pub use self::rows::{
     CatalogueRow, LabelRow, PartyKind, PartyRow, PolicyRequest, PolicyRow, RuleRow, TopicLabelsRow, TopicsRow,
 };
 pub use self::rules::{Rules, Verdict};
-pub use self::standing::{HeldRoles, RoleSharing, SharedRoles, StandingRow, StandingRule};
+pub use self::standing::{HeldRoles, RoleSharing, SharedRoles, StandingRow, StandingRule, role_mark};
 pub use self::subject::{Action, Subject};
 pub use self::template::{InvalidTemplate, Part, Placeholder, literal, parts};
 pub use self::things::names_one_thing;

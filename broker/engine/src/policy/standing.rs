@@ -89,9 +89,18 @@ pub struct HeldRoles {
     /// Those that its last login has given.
     #[prost(string, repeated, tag = "3")]
     pub given: Vec<String>,
+    /// Those that only some of its sessions had then. Where the session is not known, they give no right.
+    #[prost(string, repeated, tag = "4")]
+    pub disputed: Vec<String>,
 }
 
 impl StandingRow {
+    /// The roles that it names.
+    pub fn roles(&self) -> impl Iterator<Item = &String> {
+        let parties = self.who.iter().chain(&self.except_who);
+        parties.filter(|it| it.kind() == PartyKind::Role).map(|it| &it.name)
+    }
+
     /// Whether it is for a bare JID with these roles, as a rule of `domain`.
     pub fn includes(&self, account: &str, domain: &str, has_role: impl Fn(&str) -> bool) -> bool {
         let (local, own) = account.split_once('@').unwrap_or(("", account));
@@ -115,11 +124,9 @@ impl StandingRule {
             despite_owner: row.despite_owner,
             ..StandingRow::default()
         };
-        let digest = Sha256::digest(effect.encode_to_vec());
-        let number = digest.first_chunk().copied().map_or(0, u32::from_be_bytes);
         Self {
             conditions: Conditions::parse(&row.things).ok(),
-            mark: (number << 1) | u32::from(row.denies),
+            mark: mark(&effect.encode_to_vec(), row.denies),
             row,
         }
     }
@@ -138,10 +145,23 @@ impl Policies {
     /// Whether a reader has lost no rule that allows, and got none that denies, since it had these [marks](Self::reading_marks).
     pub(crate) fn keeps_standing(&self, reader: &Subject<'_>, former: &[u32]) -> bool {
         let has_role = |role: &str| reader.identity.is_some_and(|it| it.roles.iter().any(|own| own == role));
-        let present = self.reading_marks(reader.account, has_role);
+        let mut present = self.reading_marks(reader.account, has_role);
+        let roles = reader.identity.into_iter().flat_map(|it| &it.roles);
+        present.extend(roles.clone().map(|role| role_mark(role, true)));
         former.iter().all(|mark| mark % 2 == 1 || present.contains(mark))
             && present.iter().all(|mark| mark % 2 == 0 || former.contains(mark))
+            && roles.into_iter().all(|role| !former.contains(&role_mark(role, false)))
     }
+}
+
+/// The [mark](Policies::reading_marks) which says that the reader's session must have a role, or must not.
+pub fn role_mark(role: &str, is_needed: bool) -> u32 {
+    mark(role.as_bytes(), !is_needed)
+}
+
+fn mark(of: &[u8], is_odd: bool) -> u32 {
+    let number = Sha256::digest(of).first_chunk().copied().map_or(0, u32::from_be_bytes);
+    (number << 1) | u32::from(is_odd)
 }
 
 impl SharedRoles {
@@ -167,6 +187,11 @@ impl HeldRoles {
         self.own.iter().chain(&self.given)
     }
 
+    /// Whether a shard needs no copy.
+    pub fn is_empty(&self) -> bool {
+        self.iter().next().is_none() && self.disputed.is_empty()
+    }
+
     /// Whether this role is among them.
     pub fn has(&self, role: &str) -> bool {
         self.iter().any(|held| held == role)
@@ -176,6 +201,7 @@ impl HeldRoles {
     pub fn of_session(mut self, identity: Option<&Identity>) -> Self {
         let roles = identity.into_iter().flat_map(|it| &it.roles);
         self.given = roles.filter(|role| !self.own.contains(role)).cloned().collect();
+        self.disputed.clear();
         self
     }
 }

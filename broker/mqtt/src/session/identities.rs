@@ -5,8 +5,9 @@ use prost::Message;
 use super::{FrameRef, Sessions, transaction_of};
 use crate::MqttService;
 use crate::rows::session_key;
+use heronry_broker_engine::devices::Contact;
 use heronry_broker_engine::engine::account::management::AccountRow;
-use heronry_broker_engine::engine::{Io, Transaction, restored_account};
+use heronry_broker_engine::engine::{Io, OtherSessions, Transaction, restored_account};
 use heronry_broker_engine::identity::{Identity, LoginGrant, SessionIdentity};
 use heronry_broker_engine::link::mqtt::peer::account_of;
 use heronry_broker_engine::tables::mqtt::SessionRow;
@@ -58,6 +59,20 @@ impl MqttService<'_> {
             _ => self.mqtt.sessions.fleets.identity(account_of(name)),
         };
         Ok(account.with(row.grant.as_deref()))
+    }
+
+    /// Notes the login of the client with this name at its account, which is of this shard.
+    pub(super) fn note_login(
+        &mut self,
+        transaction: &mut Transaction,
+        (account, name): (&BareJid, &str),
+        contact: Contact,
+        io: &mut Io<'_>,
+    ) {
+        let (clients, besides) = (&self.mqtt.sessions, name);
+        let others = OtherSessions { clients, besides };
+        self.engine
+            .note_login(transaction, (account, None), contact, &others, io);
     }
 
     /// Gives restored sessions the identity in the row of their account, which is restored after them.

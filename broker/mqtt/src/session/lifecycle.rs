@@ -90,7 +90,7 @@ impl MqttService<'_> {
                     transaction.put(session_key(self.engine, name), &row);
                     if self.home_of(name).is_none() && !is_anonymous(&account) {
                         let login = devices::Contact::of_mqtt(&row);
-                        self.engine.note_login(&mut transaction, (&account, None), login, io);
+                        self.note_login(&mut transaction, (&account, name), login, io);
                     }
                     known = Some(match self.home_of(name) {
                         Some(_) => self.mqtt.sessions.fleets.identity(account.as_str()),

@@ -1,5 +1,7 @@
 //! Outside logins in XMPP and MQTT: whom they admit, what they give, and that nothing outlives them.
 
+mod standing;
+
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -66,6 +68,7 @@ fn broker() -> Lone {
         responder.registration = Some([ScramHash::Sha1].into());
         shard.registration = true;
         shard.admins = vec!["root@example.org".into()];
+        shard.things.profiles = vec![heronry_broker::things::Profile::shipped("tasmota").unwrap()];
         shard.presence_observers = vec![jid("watcher")];
     });
     broker.verifier = verifier;
@@ -432,175 +435,4 @@ fn auth_with_anything_but_a_token_of_the_account_ends_the_connection() {
         assert_eq!(reason(&renew(&mut broker, conn, token)), expected, "{token}");
         assert!(!broker.is_open(conn));
     }
-}
-
-/// The role `backend` reads and controls all things.
-fn broker_with_standing() -> Lone {
-    use crate::mqtt::standing::{browsing, for_backends};
-    use heronry_broker::{browse::Browse, policy::RoleSharing};
-
-    let mut broker = broker();
-    broker.administer(browsing(Browse::ShareRoles(RoleSharing {
-        domain: "example.org".to_owned(),
-        roles: vec!["backend".to_owned()],
-        is_complete: true,
-        ..RoleSharing::default()
-    })));
-    broker.administer(Administer::Policy(PolicyRequest {
-        domain: "example.org".to_owned(),
-        policy: Some(PolicyRow {
-            standing: vec![for_backends()],
-            ..PolicyRow::default()
-        }),
-        ..PolicyRequest::default()
-    }));
-    broker
-}
-
-#[test]
-fn the_role_of_a_token_gives_standing_to_its_own_session() {
-    let mut broker = broker_with_standing();
-    let [pump, viewer, backend] = ["eyJ.pump.pump", "eyJ.ann.viewer", "eyJ.ann.backend"].map(|token| {
-        connect(
-            &mut broker,
-            Connect {
-                client_id: token.into(),
-                ..by_method(token)
-            },
-        )
-        .0
-    });
-    let publish = |topic, payload| Packet::Publish(crate::mqtt::message(topic, payload, 0));
-    send(
-        &mut broker,
-        pump,
-        &publish("$things/register", r#"{"tags": {"KEY": "k"}}"#),
-    );
-    let filters = vec![(
-        "$aws/things/pump/shadow/update/delta".into(),
-        SubscriptionOptions::default(),
-    )];
-    send(
-        &mut broker,
-        pump,
-        &Packet::Subscribe(Subscribe {
-            id: 1,
-            filters,
-            ..Subscribe::default()
-        }),
-    );
-    let deltas = [viewer, backend].map(|conn| {
-        send(
-            &mut broker,
-            conn,
-            &publish(
-                "$aws/things/pump/shadow/update",
-                r#"{"state": {"desired": {"On": true}}}"#,
-            ),
-        );
-        received(&mut broker, pump).len()
-    });
-    assert_eq!(deltas, [0, 1]);
-
-    connect(&mut broker, by_method("eyJ.ann.viewer"));
-    let filters = vec![(
-        "$aws/things/pump/shadow/get/accepted".into(),
-        SubscriptionOptions::default(),
-    )];
-    send(
-        &mut broker,
-        backend,
-        &Packet::Subscribe(Subscribe {
-            id: 1,
-            filters,
-            ..Subscribe::default()
-        }),
-    );
-    assert_eq!(
-        send(&mut broker, backend, &publish("$aws/things/pump/shadow/get", "")).len(),
-        1
-    );
-}
-
-#[test]
-fn no_other_session_of_the_account_gets_a_shadows_messages_by_the_role_of_a_token() {
-    let mut broker = broker_with_standing();
-    let filters = vec![(
-        "$aws/things/pump/shadow/+/accepted".into(),
-        SubscriptionOptions::default(),
-    )];
-    let subscribe = Packet::Subscribe(Subscribe {
-        id: 1,
-        filters,
-        ..Subscribe::default()
-    });
-    let [pump, viewer, backend] = ["eyJ.pump.pump", "eyJ.ann.viewer", "eyJ.ann.backend"].map(|token| {
-        let client_id = token.into();
-        connect(
-            &mut broker,
-            Connect {
-                client_id,
-                ..by_method(token)
-            },
-        )
-        .0
-    });
-    let publish = |topic, payload| Packet::Publish(crate::mqtt::message(topic, payload, 0));
-    send(
-        &mut broker,
-        pump,
-        &publish("$things/register", r#"{"tags": {"KEY": "k"}}"#),
-    );
-    for conn in [viewer, backend] {
-        send(&mut broker, conn, &subscribe);
-    }
-    let update = publish(
-        "$aws/things/pump/shadow/update",
-        r#"{"state": {"reported": {"Flow": 3}}}"#,
-    );
-    send(&mut broker, pump, &update);
-    assert_eq!([viewer, backend].map(|conn| received(&mut broker, conn).len()), [0, 1]);
-    assert_eq!(
-        send(&mut broker, backend, &publish("$aws/things/pump/shadow/get", "")).len(),
-        1
-    );
-    assert_eq!(received(&mut broker, viewer), []);
-}
-
-#[test]
-fn a_login_with_a_password_ends_the_roles_of_the_login_before_it() {
-    let mut broker = broker_with_standing();
-    broker.verifier = |login, now| {
-        let mut verified = verifier(login, now)?;
-        verified.admission.enters_passwords = true;
-        Ok(verified)
-    };
-    let pump = connect(&mut broker, by_method("eyJ.pump.pump")).0;
-    let publish = |topic, payload| Packet::Publish(crate::mqtt::message(topic, payload, 0));
-    send(
-        &mut broker,
-        pump,
-        &publish("$things/register", r#"{"tags": {"KEY": "k"}}"#),
-    );
-    let backend = connect(&mut broker, by_method("eyJ.juliet.backend")).0;
-    let update = publish(
-        "$aws/things/pump/shadow/update",
-        r#"{"state": {"desired": {"On": true}}}"#,
-    );
-    send(&mut broker, backend, &update);
-    let filters = vec![(
-        "$aws/things/pump/shadow/update/delta".into(),
-        SubscriptionOptions::default(),
-    )];
-    let subscribe = Packet::Subscribe(Subscribe {
-        id: 1,
-        filters,
-        ..Subscribe::default()
-    });
-    assert_eq!(send(&mut broker, pump, &subscribe).len(), 2);
-    assert_eq!(
-        reason(&connect(&mut broker, by_password("juliet", "juliet")).1),
-        Reason::SUCCESS
-    );
-    assert_eq!(send(&mut broker, pump, &subscribe).len(), 1);
 }

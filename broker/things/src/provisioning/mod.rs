@@ -65,6 +65,7 @@ pub(super) fn answer(cx: &mut Evaluation<'_>, request: &Request) -> Result<Reply
     let query = Query::parse(&request.payload)?;
     // Smack asks about every subscription request of any account, and takes a denial as final.
     check_registered(cx)?;
+    cx.proofs.is_of_any_session = true;
     if cx.device()?.asks_in != Some(request.generation as u32) {
         cx.change_device(|device| {
             device.speaks_from(request);

@@ -11,7 +11,7 @@ use crate::route::Request;
 use crate::row::{Row, node_key, stored_generation};
 use crate::{Result, notices};
 use heronry_broker_engine::engine::Config;
-use heronry_broker_engine::policy::{Callers, Extent, OwnerRule, SharedRoles};
+use heronry_broker_engine::policy::{Callers, Extent, HeldRoles, OwnerRule, SharedRoles, role_mark};
 use heronry_broker_engine::tables::Table;
 use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
@@ -122,6 +122,10 @@ impl StoredRule {
         !self.names.is_empty() || self.types != 0
     }
 
+    fn limits(&self) -> bool {
+        !self.allow || self.is_partial()
+    }
+
     /// What no two rules have in common.
     fn identity(&self) -> (&NodeRef, u32, i32, &str, u32) {
         (&self.node, self.action, self.scope, &self.subject, self.token_kind)
@@ -177,15 +181,39 @@ impl RulesRow {
         Ok(cx.get(&cx.key::<Self>(node_key(record)))?.unwrap_or_default())
     }
 
-    /// Without the rules for roles that a caller does not have.
+    /// Without the rules for roles that a caller does not have. One for a disputed role gives nothing, and denies if it limits.
     pub(super) fn for_caller(cx: &Evaluation<'_>, record: &NodeRef, caller: &BareJid) -> Result<Self> {
         let mut row = Self::of(cx, record)?;
         if row.rules.iter().any(|rule| rule.scope() == ScopeKind::Role) {
             let held = standing::roles_of(cx, caller)?;
-            row.rules
-                .retain(|rule| rule.scope() != ScopeKind::Role || held.iter().any(|role| *role == rule.subject));
+            row.rules.retain_mut(|rule| match rule.scope() {
+                ScopeKind::Role if held.disputed.contains(&rule.subject) => {
+                    let limits = rule.limits();
+                    rule.allow = false;
+                    limits
+                }
+                ScopeKind::Role => held.has(&rule.subject),
+                _ => true,
+            });
         }
         Ok(row)
+    }
+
+    /// The [marks](role_mark) that keep a message from a session which these rules treat otherwise than its account: one
+    /// that lacks a role which allows, or has one that limits. A rule for the account itself decides before all of those.
+    pub(super) fn role_marks(&self, query: &Query, node: &NodeRef, held: &HeldRoles) -> Vec<u32> {
+        let applying = |scope| {
+            let rules = self.rules.iter();
+            rules.filter(move |rule| rule.scope() == scope && rule.applies(query, node))
+        };
+        if applying(ScopeKind::Caller).next().is_some() {
+            return Vec::new();
+        }
+        let mark = |rule: &StoredRule| match held.has(&rule.subject) {
+            true => rule.allow.then(|| role_mark(&rule.subject, true)),
+            false => rule.limits().then(|| role_mark(&rule.subject, false)),
+        };
+        applying(ScopeKind::Role).filter_map(mark).collect()
     }
 
     /// The roles that have a rule for an action.
@@ -205,7 +233,7 @@ impl RulesRow {
             _ => rule.applies(query, node),
         };
         let deciding = self.rules.iter().filter(counts).min_by_key(|rule| rule.rank());
-        deciding.is_some_and(|rule| !rule.allow || rule.is_partial())
+        deciding.is_some_and(StoredRule::limits)
     }
 
     /// The rules that bear on whole topics. No client proves a token there, and a right to one node is not enough.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::rules::RulesRow;
 use crate::evaluation::Evaluation;
 use crate::registry::RecordRow;
 use crate::{Result, find};
@@ -46,7 +47,8 @@ pub(crate) fn note_session(cx: &mut Evaluation<'_>, caller: &BareJid, identity: 
     Ok(())
 }
 
-/// The roles of a caller that rules may name. Those of another domain count for nothing.
+/// The roles of a caller that rules may name. Those of another domain count for nothing. Some are disputed only where any
+/// session of the account may be the caller.
 pub(super) fn roles_of(cx: &Evaluation<'_>, caller: &BareJid) -> Result<HeldRoles> {
     if caller.domain() != cx.home.domain() {
         return Ok(HeldRoles::default());
@@ -56,6 +58,9 @@ pub(super) fn roles_of(cx: &Evaluation<'_>, caller: &BareJid) -> Result<HeldRole
     caller.as_str().clone_into(&mut held.account);
     if let Some(session) = cx.proofs.session.as_ref().filter(|it| it.account == held.account) {
         held.given.clone_from(&session.given);
+    }
+    if !cx.proofs.is_of_any_session {
+        held.disputed.clear();
     }
     Ok(held)
 }
@@ -69,7 +74,11 @@ pub(crate) fn of(cx: &Evaluation<'_>, query: &Query) -> Result<Standing> {
     let roles = roles_of(cx, &query.caller)?;
     for rule in rules {
         let row = &rule.row;
-        if row.includes(query.caller.as_str(), cx.home.domain(), |role| roles.has(role)) && is_for_home(cx, rule)? {
+        let is_for_caller = match row.roles().any(|role| roles.disputed.contains(role)) {
+            true => row.denies,
+            false => row.includes(query.caller.as_str(), cx.home.domain(), |role| roles.has(role)),
+        };
+        if is_for_caller && is_for_home(cx, rule)? {
             standing = standing.max(match (row.denies, row.despite_owner) {
                 (true, _) => return Ok(Standing::None),
                 (_, true) => Standing::DespiteOwner,
@@ -80,22 +89,28 @@ pub(crate) fn of(cx: &Evaluation<'_>, query: &Query) -> Result<Standing> {
     Ok(standing)
 }
 
-/// The [marks](heronry_broker_engine::policy::Policies::reading_marks) for a message that an account gets of a node. There
-/// are none unless it has a standing there, and is neither the thing nor the owner.
+/// The [marks](heronry_broker_engine::policy::Policies::reading_marks) for a message that an account gets of a node: those
+/// of its standing there, and of the roles that the owner's rules name. The thing and its owner need none.
 pub(crate) fn reading_marks(cx: &Evaluation<'_>, node: &NodeRef, reader: &BareJid) -> Result<Vec<u32>> {
+    let record = RecordRow::governing(cx, node)?.unwrap_or_default();
+    if *reader == cx.home || record.owner == reader.as_str() {
+        return Ok(Vec::new());
+    }
     let query = Query {
         action: Action::Read,
         caller: reader.clone(),
         selection: Selection::default(),
     };
-    if *reader == cx.home
-        || of(cx, &query)? == Standing::None
-        || RecordRow::governing(cx, node)?.is_some_and(|record| record.owner == reader.as_str())
-    {
-        return Ok(Vec::new());
+    let (roles, standing) = (roles_of(cx, reader)?, of(cx, &query)?);
+    let mut marks = Vec::new();
+    if standing != Standing::None {
+        let policies = &cx.engine.config().policies;
+        marks = policies.reading_marks(reader.as_str(), |role| roles.has(role));
     }
-    let (policies, roles) = (&cx.engine.config().policies, roles_of(cx, reader)?);
-    Ok(policies.reading_marks(reader.as_str(), |role| roles.has(role)))
+    if standing != Standing::DespiteOwner {
+        marks.extend(RulesRow::of(cx, &record.node)?.role_marks(&query, node, &roles));
+    }
+    Ok(marks)
 }
 
 /// The accounts that rules about reading name, or that have a role which they or the owner name; and whether all others

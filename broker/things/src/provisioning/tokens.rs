@@ -54,6 +54,9 @@ pub(crate) struct Proofs {
     /// The roles of its session, if they are not those of its account's last login. Not below feature level 23.
     #[prost(message, optional, tag = "6")]
     pub(super) session: Option<heronry_broker_engine::policy::HeldRoles>,
+    /// Nobody has checked its session, and that is not known: any session of the account may be the caller.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_of_any_session: bool,
 }
 
 /// A token, by its text; or an application for one, by its sequence number.

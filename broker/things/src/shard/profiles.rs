@@ -81,8 +81,11 @@ pub fn has_profile(engine: &Engine, account: &str, io: &Io<'_>) -> Option<bool> 
 
 /// Whether the owner of a thing with a profile allows it a message of another account, or a retained value.
 pub fn thing_hears(engine: &Engine, account: &str, from: Option<&str>, topic: &str, io: &Io<'_>) -> bool {
-    let hears = |home| look_at_home(engine, home, io, |cx| profiles::hears(cx, from, topic));
-    BareJid::parse(account).is_ok_and(|home| hears(home).unwrap_or_default())
+    let hears = |cx: &mut Evaluation<'_>| {
+        cx.proofs.is_of_any_session = true;
+        profiles::hears(cx, from, topic)
+    };
+    BareJid::parse(account).is_ok_and(|home| look_at_home(engine, home, io, hears).unwrap_or_default())
 }
 
 /// Why an account of this shard would not get a publish, if it is a thing whose profile sends commands to that topic.
@@ -104,7 +107,7 @@ pub fn may_still_command(engine: &Engine, command: &Commanded, io: &Io<'_>) -> b
 }
 
 /// Reads the rows of a home. That needs no randomness.
-fn look_at_home<T>(engine: &Engine, home: BareJid, io: &Io<'_>, look: impl FnOnce(&Evaluation<'_>) -> T) -> T {
+fn look_at_home<T>(engine: &Engine, home: BareJid, io: &Io<'_>, look: impl FnOnce(&mut Evaluation<'_>) -> T) -> T {
     let (rows, mut random) = (engine.rows(io), |bytes: &mut [u8]| bytes.fill(0));
-    look(&Evaluation::new(engine, &rows, home, io.now.0, &mut random))
+    look(&mut Evaluation::new(engine, &rows, home, io.now.0, &mut random))
 }

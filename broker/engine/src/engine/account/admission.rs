@@ -3,7 +3,7 @@
 
 use super::management::{AccountRow, key};
 use super::registration::Registrar;
-use crate::engine::{Effect, Event, Hooks, Io, Output, Transaction};
+use crate::engine::{Effect, Event, Hooks, Io, OtherSessions, Output, Transaction};
 use crate::identity::Identity;
 use crate::link::admission::{Admission, Admitted, Refusal};
 use crate::link::{Conn, EdgeId, ToEdge};
@@ -64,8 +64,9 @@ impl<H: Hooks> Registrar<'_, H> {
             Ok(Some(row)) if row.disabled => Err(Refusal::Disabled),
             Ok(Some(row)) if row.has_password() && !admission.enters_passwords => Err(Refusal::HasPassword),
             Ok(Some(mut row)) => {
-                if let Some(given) = given.filter(|given| given.roles != row.login_roles) {
-                    row.login_roles.clone_from(&given.roles);
+                let (clients, besides) = (self.hooks.client_index(), "");
+                let others = OtherSessions { clients, besides };
+                if given.is_some_and(|given| engine.give_roles((account.as_str(), &mut row), &given.roles, &others)) {
                     engine.follow_roles(transaction, account.as_str(), &mut row, io);
                     transaction.put(key(account), &row);
                 }

@@ -196,7 +196,7 @@ impl MqttService<'_> {
         {
             let mut contact = *report.contact.clone().unwrap_or_default();
             contact.since = self.engine.stamp(io).0;
-            self.engine.note_login(transaction, (&account, None), contact, io);
+            self.note_login(transaction, (&account, name), contact, io);
         }
         self.set_member(transaction, name, report, io);
         self.compare_will(transaction, name, report, io);

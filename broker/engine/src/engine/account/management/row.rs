@@ -50,6 +50,9 @@ pub struct AccountRow {
     /// The roles of which all shards have been told.
     #[prost(message, optional, boxed, tag = "131")]
     pub(crate) shared_roles: Option<Box<crate::policy::HeldRoles>>,
+    /// The roles that only some of its sessions had from their logins, at the last one.
+    #[prost(string, repeated, tag = "132")]
+    pub(crate) disputed_roles: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]

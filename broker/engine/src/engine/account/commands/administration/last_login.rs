@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use prost::Message;
 
 use crate::devices::{Contact, Protocol, Remote};
-use crate::engine::{Engine, Io, Transaction};
+use crate::engine::hooks::ClientIndex;
+use crate::engine::{Engine, Io, OtherSessions, Transaction};
 use crate::identity::Identity;
 use crate::levels;
 use crate::tables::{Table, account_key};
@@ -63,11 +64,10 @@ impl Engine {
         transaction: &mut Transaction,
         (account, resource): (&BareJid, Option<&str>),
         contact: Contact,
+        others: &OtherSessions<'_, impl ClientIndex>,
         io: &mut Io<'_>,
     ) {
-        if contact.given.is_none() {
-            self.drop_login_roles(transaction, account, io);
-        }
+        self.follow_login(transaction, (account, contact.given.as_ref()), others, io);
         let key = key(account);
         let mut row = LastLoginRow {
             at: contact.since,
@@ -99,12 +99,15 @@ impl Engine {
         transaction: &mut Transaction,
         session: &FullJid,
         mut contact: Contact,
+        clients: &impl ClientIndex,
         io: &mut Io<'_>,
     ) {
         let account = session.bare();
         if let Some(former) = self.last_login(transaction, &key(&account), io) {
             contact.since = former.at;
-            self.note_login(transaction, (&account, Some(session.resource())), contact, io);
+            let besides = session.as_str();
+            let others = OtherSessions { clients, besides };
+            self.note_login(transaction, (&account, Some(session.resource())), contact, &others, io);
         }
     }
 
