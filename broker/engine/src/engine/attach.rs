@@ -13,7 +13,7 @@ use super::former_leader::FormerLeaders;
 use super::hooks::ClientIndex;
 use super::loading::{Found, Loaded};
 use super::sweeps::Lost;
-use super::{Engine, Hooks, Io, Output, Role, Router, SessionIndex};
+use super::{Effect, Engine, Hooks, Io, Output, Role, Router, SessionIndex, Transaction};
 use crate::engine::session::{Drain, Session};
 use crate::link::{Attachment, Conn, Delivery, EdgeId, SessionId, ToEdge, ToReplica, ToShard};
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -28,8 +28,6 @@ pub(super) struct CatchingUp {
     of_clients: BTreeSet<EdgeId>,
     /// The rows, until an attachment is found for them.
     pub(super) rows: BTreeMap<SessionId, Box<Found>>,
-    /// Attached sessions that have rows in their queue, or stored messages.
-    pub(super) draining: Vec<SessionId>,
     /// Ended sessions whose unavailable presence may not have reached all recipients.
     pub(super) unavailables: Vec<(BareJid, SessionId)>,
     /// Connections that will repeat their bind or resume request.
@@ -137,7 +135,6 @@ impl<H: Hooks> Router<'_, H> {
             waiting: awaited,
             of_clients,
             rows,
-            draining: Vec::new(),
             unavailables,
             asking: BTreeSet::new(),
             left: Vec::new(),
@@ -180,6 +177,7 @@ impl<H: Hooks> Router<'_, H> {
             catching_up.waiting.deadline = catching_up.waiting.deadline.max(self.engine.unheard.deadline);
         }
         catching_up.asking.extend(asking.iter().map(|conn| (edge, *conn)));
+        let mut with_stored = Vec::new();
         for attachment in sessions {
             let (id, conn) = (attachment.session, attachment.conn);
             let held = catching_up.rows.get(&id).is_some_and(|found| {
@@ -202,9 +200,6 @@ impl<H: Hooks> Router<'_, H> {
                 continue;
             };
             let was_lost = found.is_lost();
-            catching_up
-                .draining
-                .extend((found.has_queue || found.has_stored).then_some(id));
             for delivery in &attachment.unreleased {
                 // Stanzas that are accepted from now on get later stamps.
                 self.engine.clock = self.engine.clock.max(delivery.at.0);
@@ -215,11 +210,23 @@ impl<H: Hooks> Router<'_, H> {
             session.bound_at = found.row.bound_at;
             found.account.apply_to(&mut session);
             session.drain = found.has_queue.then(|| Box::new(Drain::inherited()));
+            let takes_stored = found.has_stored && session.takes_bare();
             let index = self.engine.sessions.insert(session, io.elapsed);
             catching_up.regained.extend(was_lost.then_some(index));
+            with_stored.extend(takes_stored.then_some((id, index)));
+            self.engine
+                .backlogs
+                .extend(found.has_queue.then_some((id, Effect::Read(id))));
         }
         if last {
             catching_up.waiting.remove(edge);
+        }
+        for (id, index) in with_stored {
+            let mut start = Transaction::of_shard();
+            self.engine.expect_stored(&mut start, index);
+            self.engine
+                .backlogs
+                .extend(start.effects.into_iter().map(|it| (id, it)));
         }
         self.try_to_lead(io);
     }

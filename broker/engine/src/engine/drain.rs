@@ -279,6 +279,7 @@ impl Engine {
     /// Resumes the paused queues after the replay is committed.
     pub(crate) fn resume_queues(&mut self) {
         let paused = std::mem::take(&mut self.paused);
-        self.ready.extend(paused.into_iter().map(Effect::Read));
+        self.backlogs
+            .extend(paused.into_iter().map(|id| (id, Effect::Read(id))));
     }
 }

@@ -220,6 +220,8 @@ pub struct Engine {
     /// Connections and sessions that are queued to end.
     endings: Endings,
     sweeps: VecDeque<sweeps::Sweep>,
+    /// The effects that start the backlogs of sessions again after a failure, until their slice.
+    backlogs: VecDeque<(SessionId, Effect)>,
     /// Whether the driver has been asked for a slice of recovery.
     is_recovering: bool,
     /// The counters of ended sessions.
@@ -287,6 +289,7 @@ impl Engine {
             federation: Queues::default(),
             endings: Endings::default(),
             sweeps: VecDeque::new(),
+            backlogs: VecDeque::new(),
             is_recovering: false,
             gone: Gone::default(),
             revocations: Revocations::default(),

@@ -161,7 +161,10 @@ impl<H: Hooks> Router<'_, H> {
             Effect::Service(task) => self.services().perform(task, io),
             Effect::Member(client, message) => self.clients().member_is_told(&client, *message, io),
             Effect::Departed(report) => self.finish(*report, io),
-            Effect::ResumeQueues => self.engine.resume_queues(),
+            Effect::ResumeQueues => {
+                self.engine.resume_queues();
+                self.start_backlogs(io);
+            }
             Effect::Forget => self.forget_departed(io),
             Effect::RelationQuery(to, query) if to == self.engine.id => {
                 self.peer_message(to, ToPeer::RelationQuery(Box::new(query)), io);

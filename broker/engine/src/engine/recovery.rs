@@ -1,5 +1,6 @@
 //! Recovery: the work that a failure leaves to a shard grows with its devices, so it is done in slices. That is
-//! [loading](super::loading), [taking over](super::taking_over), [sweeps](super::sweeps), and repeats for another shard's new leader.
+//! [loading](super::loading), [taking over](super::taking_over), [sweeps](super::sweeps), the start of backlogs, and repeats
+//! for another shard's new leader.
 
 use super::hooks::Clients;
 use super::{Engine, Hooks, Io, Output, Router};
@@ -25,6 +26,7 @@ impl<H: Hooks> Router<'_, H> {
         self.repeat_slice(io);
         self.clients().repeat_slice(io);
         self.sweep_slice(io);
+        self.start_backlogs(io);
         Ok(())
     }
 }

@@ -464,6 +464,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.federation = Queues::default();
         self.engine.endings = Endings::default();
         self.engine.sweeps.clear();
+        self.engine.backlogs.clear();
         self.engine.is_recovering = false;
         self.engine.gone = Gone::default();
         self.engine.unheard = super::attach::Awaited::default();

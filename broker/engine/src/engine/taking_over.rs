@@ -7,7 +7,7 @@ use super::attach::CatchingUp;
 use super::endings::{Ending, Subject};
 use super::loading::Found;
 use super::sweeps::Lost;
-use super::{Effect, Hooks, Io, Role, Router, Service, Transaction};
+use super::{Hooks, Io, Role, Router, Service, Transaction};
 use crate::devices::events::Arrival;
 use crate::engine::account::presence;
 use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, session_key};
@@ -117,7 +117,7 @@ impl<H: Hooks> Router<'_, H> {
         self.sweep_slice(io);
         self.send_outboxes(io);
         self.engine.hold_results_again(io);
-        self.resume_drains(caught_up.draining, io);
+        self.start_backlogs(io);
         for (edge, attach) in caught_up.late.into_iter().flatten() {
             self.edge_message(edge, attach, io);
         }
@@ -126,25 +126,20 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
-    /// Continues the drains of a former leader.
-    fn resume_drains(&mut self, sessions: Vec<SessionId>, io: &mut Io<'_>) {
-        for id in sessions {
-            let Some(index) = self.engine.sessions.find(id) else {
-                continue;
-            };
-            let Some(session) = self.engine.sessions.get(index).filter(|it| it.is_attached()) else {
-                continue;
-            };
-            let (drains, takes) = (session.drain.is_some(), session.takes_bare());
-            let account = session.full.bare();
-            if takes {
-                self.engine.drain_stored(&account, index, io);
-            }
-            if drains {
-                let mut transaction = Transaction::of(&account);
-                transaction.cause(Effect::Read(id));
+    /// Starts the next slice of the backlogs that a former term has left.
+    pub(super) fn start_backlogs(&mut self, io: &mut Io<'_>) {
+        let slice = self.engine.backlogs.len().min(self.engine.config.recovery_slice);
+        for (id, effect) in Vec::from_iter(self.engine.backlogs.drain(..slice)) {
+            let sessions = &self.engine.sessions;
+            if let Some(session) = sessions.find(id).and_then(|index| sessions.get(index)) {
+                let mut transaction = Transaction::of(&session.full.bare());
+                transaction.cause(effect);
                 self.finish(transaction, io);
             }
+        }
+        match self.engine.backlogs.is_empty() {
+            true => self.engine.backlogs.shrink_to_fit(),
+            false => self.engine.recover_later(io),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What happens between the slices of recovery.
 
 use heronry_broker::link::mqtt::peer::PeerBody;
-use heronry_broker::link::{Delivery, Forward, Origin, Term, ToReplica, UnderWay};
+use heronry_broker::link::{Attachment, Delivery, Forward, Origin, Term, ToReplica, UnderWay};
 
 use super::*;
 
@@ -148,4 +148,38 @@ fn an_edge_that_dies_while_the_shard_takes_over_loses_what_it_has_attached() {
     crowd.step(|shard, io| shard.edge_died(EDGE, io));
     crowd.run();
     assert_eq!(crowd.counts(), (0, 1));
+}
+
+#[test]
+fn a_new_leader_starts_the_backlogs_of_its_sessions_in_slices() {
+    let mut crowd = Crowd::new(true);
+    for conn in 0..CROWD {
+        crowd.bind(conn, &format!("d{conn}"), false);
+        crowd.run();
+        crowd.say(
+            conn,
+            &format!("<message to='d{conn}@example.org' type='chat'><body>stored</body></message>"),
+        );
+    }
+    crowd.step(|shard, io| shard.failed(io).unwrap());
+    crowd.run();
+    let attachments = Vec::from_iter(crowd.sessions.iter().map(|(conn, (session, frame))| Attachment {
+        session: *session,
+        conn: Conn(*conn),
+        full: jid(&format!("d{conn}")).with_resource("a").unwrap(),
+        accepted: *frame,
+        received: 0,
+        released: 0,
+        acknowledged: 0,
+        seen: Vec::new(),
+        unreleased: Vec::new(),
+        presence: Some(Arc::new(testing::stanza("<presence/>"))),
+        flags: None,
+    }));
+    for part in attachments.chunks(256).chain([&[][..]]) {
+        let (sessions, asking, last) = (part.to_vec(), Vec::new(), part.is_empty());
+        crowd.send(ToShard::Attach { sessions, asking, last });
+    }
+    crowd.run();
+    assert_eq!(crowd.times_heard("stored"), CROWD);
 }
