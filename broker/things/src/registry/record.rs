@@ -16,6 +16,9 @@ use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::registry::Notice;
 use heronry_xmpp::xep::iot::{NodeRef, TagValue, Tags};
 
+/// The tag that names the registry on a label. Clients do not send it.
+const REGISTRY_TAG: &str = "R";
+
 /// A thing, by its node.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RecordRow {
@@ -138,7 +141,7 @@ impl RecordRow {
 
     /// Whether its tags alone claim it, because it has no key.
     pub(crate) fn are_tags_secret(&self) -> bool {
-        self.owner.is_empty() && !self.claim.is_empty() && self.claim == digest(&self.tags())
+        self.owner.is_empty() && !self.claim.is_empty() && self.claim[..] == digest_of(&self.tags)[..]
     }
 
     /// The record as operators see it, without its twin.
@@ -192,16 +195,26 @@ fn is_blank(value: &TagValue) -> bool {
     matches!(value, TagValue::Text(text) if text.is_empty())
 }
 
-/// The tags that a claim must repeat. `R` names the registry on a label, and clients do not send it.
+/// The tags that a claim must repeat.
 pub(super) fn claimed_by(tags: &Tags) -> impl Iterator<Item = (&str, &TagValue)> {
-    tags.iter().filter(|(name, value)| *name != "R" && !is_blank(value))
+    tags.iter()
+        .filter(|(name, value)| *name != REGISTRY_TAG && !is_blank(value))
 }
 
 /// SHA-256 of the tags of a claim: the key is not stored (XEP-0347 §6.5).
 pub(super) fn digest(tags: &Tags) -> Vec<u8> {
-    let encoded = claimed_by(tags)
-        .map(|(name, value)| prost::Message::encode_length_delimited_to_vec(&StoredTag::new(name, value)));
-    encoded.fold(Sha256::new(), Digest::chain_update).finalize().to_vec()
+    let stored = claimed_by(tags).map(|(name, value)| StoredTag::new(name, value));
+    digest_of(&Vec::from_iter(stored)).to_vec()
+}
+
+/// As [`digest`], of tags that are not blank, in the order of their names.
+fn digest_of(tags: &[StoredTag]) -> [u8; 32] {
+    let mut encoded = Vec::with_capacity(128);
+    for tag in tags.iter().filter(|tag| tag.name != REGISTRY_TAG) {
+        // A vector always has room.
+        let _ = prost::Message::encode_length_delimited(tag, &mut encoded);
+    }
+    Sha256::digest(encoded).into()
 }
 
 /// The term of an owner's things.
