@@ -27,7 +27,7 @@ const LIST_BYTES_MAX: u32 = 1 << 20;
 
 /// Keeps `revoked` as the first of these edges that answers has it, for ever. While none does, the last list holds.
 pub async fn follow(edges: Vec<String>, secret: Secret, revoked: RevokedIds) {
-    let (mut backoff, mut is_known) = (Backoff::up_to(REPEAT), false);
+    let (mut backoff, mut is_known, mut hang_ups) = (Backoff::up_to(REPEAT), false, 0);
     for edge in edges.iter().cycle() {
         let began = Instant::now();
         if let Ok(Ok(stream)) = timeout(REPEAT, TcpStream::connect(edge)).await {
@@ -37,8 +37,9 @@ pub async fn follow(edges: Vec<String>, secret: Secret, revoked: RevokedIds) {
             });
             let Err(error) = ended.await;
             tracing::debug!(edge, %error, "an edge has stopped telling of revoked certificates");
-            if !is_known && error.kind() == io::ErrorKind::UnexpectedEof {
-                // An edge of an older version hangs up, and its cluster has no such list.
+            hang_ups += usize::from(error.kind() == io::ErrorKind::UnexpectedEof);
+            if !is_known && hang_ups >= edges.len() {
+                // Edges of an older version hang up, and their cluster has no such list. A single one may just be full.
                 revoked.replace(Default::default());
             }
         }
