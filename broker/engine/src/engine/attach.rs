@@ -13,7 +13,7 @@ use super::former_leader::FormerLeaders;
 use super::hooks::ClientIndex;
 use super::loading::{Found, Loaded};
 use super::sweeps::Lost;
-use super::{Effect, Engine, Hooks, Io, Output, Role, Router, SessionIndex, Transaction};
+use super::{Effect, Engine, Hooks, Io, Output, Role, Router, SessionIndex};
 use crate::engine::session::{Drain, Session};
 use crate::link::{Attachment, Conn, Delivery, EdgeId, SessionId, ToEdge, ToReplica, ToShard};
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -28,6 +28,8 @@ pub(super) struct CatchingUp {
     of_clients: BTreeSet<EdgeId>,
     /// The rows, until an attachment is found for them.
     pub(super) rows: BTreeMap<SessionId, Box<Found>>,
+    /// Attached sessions that take the stored messages of their account.
+    pub(super) with_stored: Vec<(SessionId, SessionIndex)>,
     /// Ended sessions whose unavailable presence may not have reached all recipients.
     pub(super) unavailables: Vec<(BareJid, SessionId)>,
     /// Connections that will repeat their bind or resume request.
@@ -135,6 +137,7 @@ impl<H: Hooks> Router<'_, H> {
             waiting: awaited,
             of_clients,
             rows,
+            with_stored: Vec::new(),
             unavailables,
             asking: BTreeSet::new(),
             left: Vec::new(),
@@ -177,7 +180,6 @@ impl<H: Hooks> Router<'_, H> {
             catching_up.waiting.deadline = catching_up.waiting.deadline.max(self.engine.unheard.deadline);
         }
         catching_up.asking.extend(asking.iter().map(|conn| (edge, *conn)));
-        let mut with_stored = Vec::new();
         for attachment in sessions {
             let (id, conn) = (attachment.session, attachment.conn);
             let held = catching_up.rows.get(&id).is_some_and(|found| {
@@ -213,20 +215,13 @@ impl<H: Hooks> Router<'_, H> {
             let takes_stored = found.has_stored && session.takes_bare();
             let index = self.engine.sessions.insert(session, io.elapsed);
             catching_up.regained.extend(was_lost.then_some(index));
-            with_stored.extend(takes_stored.then_some((id, index)));
+            catching_up.with_stored.extend(takes_stored.then_some((id, index)));
             self.engine
                 .backlogs
                 .extend(found.has_queue.then_some((id, Effect::Read(id))));
         }
         if last {
             catching_up.waiting.remove(edge);
-        }
-        for (id, index) in with_stored {
-            let mut start = Transaction::of_shard();
-            self.engine.expect_stored(&mut start, index);
-            self.engine
-                .backlogs
-                .extend(start.effects.into_iter().map(|it| (id, it)));
         }
         self.try_to_lead(io);
     }

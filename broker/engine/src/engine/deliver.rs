@@ -395,8 +395,8 @@ impl<H: Hooks> Router<'_, H> {
         let done = session.outbound.release(released);
         let (id, account) = (session.id, session.full.bare());
         let more = session.drain.as_ref().is_some_and(|drain| !drain.reading);
-        if !self.engine.alone {
-            // A single node needs no such record: sender and recipient fail together with it.
+        if !self.engine.alone || !self.engine.backlogs.is_empty() {
+            // On a single node sender and recipient fail together. There only a backlog that has not started may repeat them.
             let given = done.iter().map(|queued| queued.delivery.origin);
             self.engine.sessions.note_given(index, given, io.elapsed);
         }

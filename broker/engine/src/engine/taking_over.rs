@@ -26,6 +26,15 @@ impl<H: Hooks> Router<'_, H> {
                 _ => return,
             };
             let Some((id, mut found)) = catching_up.rows.pop_first() else {
+                // Only now are all sessions known that may retrieve stored messages themselves.
+                if let Some((id, index)) = catching_up.with_stored.pop() {
+                    let mut start = Transaction::of_shard();
+                    self.engine.expect_stored(&mut start, index);
+                    self.engine
+                        .backlogs
+                        .extend(start.effects.into_iter().map(|it| (id, it)));
+                    continue;
+                }
                 if let Role::CatchingUp(caught_up) = std::mem::replace(&mut self.engine.role, Role::Leading) {
                     self.take_over(*caught_up, io);
                 }
