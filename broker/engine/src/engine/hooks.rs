@@ -338,6 +338,9 @@ pub trait ClientIndex {
     /// The clients after a full JID, in the order of theirs, each with its identity if it is connected.
     fn clients_after<'s>(&'s self, jid: &'s str) -> impl Iterator<Item = (&'s str, Option<&'s SessionIdentity>)>;
 
+    /// The full JID and the identity of each client of an account. One without a connection may still have a will.
+    fn logins_of<'s>(&'s self, account: &'s str) -> impl Iterator<Item = (&'s str, &'s SessionIdentity)>;
+
     /// All clients but the first `skipped`.
     fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo>;
 

@@ -68,16 +68,13 @@ impl Engine {
         if given.is_empty() && row.login_roles.is_empty() && row.disputed_roles.is_empty() {
             return false;
         }
-        let prefix = [account, "/"].concat();
-        let clients = others.clients.clients_after(&prefix);
-        let clients = clients.take_while(|(name, _)| name.starts_with(&prefix));
         let sessions = self.sessions.of_account(account).iter();
         let of_others = sessions
             .filter_map(|index| self.sessions.get(*index))
-            .map(|session| (session.full.as_str(), Some(&session.identity)))
-            .chain(clients)
-            .filter_map(|(address, identity)| identity.filter(|_| address != others.besides))
-            .map(|identity| identity.grant().map_or(&[][..], |grant| &grant.identity.roles));
+            .map(|session| (session.full.as_str(), &session.identity))
+            .chain(others.clients.logins_of(account))
+            .filter(|(address, _)| *address != others.besides)
+            .map(|(_, identity)| identity.grant().map_or(&[][..], |grant| &grant.identity.roles));
         let is_fleet = others.clients.is_fleet(account);
         let mut disputed = BTreeSet::from_iter(row.disputed_roles.iter().filter(|_| is_fleet));
         for other in of_others.chain(is_fleet.then_some(&row.login_roles[..])) {

@@ -95,25 +95,36 @@ pub struct HeldRoles {
 }
 
 impl StandingRow {
-    /// The roles that it names.
-    pub fn roles(&self) -> impl Iterator<Item = &String> {
-        let parties = self.who.iter().chain(&self.except_who);
-        parties.filter(|it| it.kind() == PartyKind::Role).map(|it| &it.name)
-    }
-
     /// Whether it is for a bare JID with these roles, as a rule of `domain`.
     pub fn includes(&self, account: &str, domain: &str, has_role: impl Fn(&str) -> bool) -> bool {
+        self.includes_by(account, domain, |role, _| has_role(role))
+    }
+
+    /// As [`Self::includes`]. A disputed role counts where it takes a right away, and not where it gives one.
+    pub fn includes_holder(&self, domain: &str, held: &HeldRoles) -> bool {
+        self.includes_by(&held.account, domain, |role, is_exception| {
+            match held.disputed.iter().any(|it| it == role) {
+                true => self.denies != is_exception,
+                false => held.has(role),
+            }
+        })
+    }
+
+    /// `has_role` is also told whether `except_who` names the role.
+    fn includes_by(&self, account: &str, domain: &str, has_role: impl Fn(&str, bool) -> bool) -> bool {
         let (local, own) = account.split_once('@').unwrap_or(("", account));
         let is_local = own == domain && !local.is_empty();
-        let names = |party: &PartyRow| match party.kind() {
+        let names = |party: &PartyRow, is_exception| match party.kind() {
             PartyKind::Account if party.name.contains('@') => party.name == account,
             PartyKind::Account => is_local && party.name == local,
             PartyKind::Everybody => is_local,
-            PartyKind::Role => has_role(&party.name),
+            PartyKind::Role => has_role(&party.name, is_exception),
             PartyKind::Domain => party.name == own,
             PartyKind::Anonymous | PartyKind::Thing => false,
         };
-        !is_reserved(local) && self.who.iter().any(names) && !self.except_who.iter().any(names)
+        !is_reserved(local)
+            && self.who.iter().any(|party| names(party, false))
+            && !self.except_who.iter().any(|party| names(party, true))
     }
 }
 
@@ -145,12 +156,16 @@ impl Policies {
     /// Whether a reader has lost no rule that allows, and got none that denies, since it had these [marks](Self::reading_marks).
     pub(crate) fn keeps_standing(&self, reader: &Subject<'_>, former: &[u32]) -> bool {
         let has_role = |role: &str| reader.identity.is_some_and(|it| it.roles.iter().any(|own| own == role));
-        let mut present = self.reading_marks(reader.account, has_role);
-        let roles = reader.identity.into_iter().flat_map(|it| &it.roles);
-        present.extend(roles.clone().map(|role| role_mark(role, true)));
-        former.iter().all(|mark| mark % 2 == 1 || present.contains(mark))
-            && present.iter().all(|mark| mark % 2 == 0 || former.contains(mark))
-            && roles.into_iter().all(|role| !former.contains(&role_mark(role, false)))
+        let present = self.reading_marks(reader.account, has_role);
+        let roles = || reader.identity.into_iter().flat_map(|it| &it.roles);
+        let (mut needed, is_denial) = (former.iter().filter(|mark| *mark % 2 == 0), |mark: &&u32| {
+            *mark % 2 == 1
+        });
+        // A denial takes nothing from a reader whom only the owner allows.
+        let is_by_standing = needed.clone().any(|mark| present.contains(mark));
+        needed.all(|mark| present.contains(mark) || roles().any(|role| role_mark(role, true) == *mark))
+            && (!is_by_standing || present.iter().filter(is_denial).all(|mark| former.contains(mark)))
+            && roles().all(|role| !former.contains(&role_mark(role, false)))
     }
 }
 

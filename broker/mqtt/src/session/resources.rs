@@ -61,6 +61,10 @@ impl ClientIndex for Sessions {
         clients.map(|(name, client)| (&**name, client.has_connection().then_some(&client.identity)))
     }
 
+    fn logins_of<'s>(&'s self, account: &'s str) -> impl Iterator<Item = (&'s str, &'s SessionIdentity)> {
+        self.of_account(account).map(|(name, client)| (name, &client.identity))
+    }
+
     fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo> {
         self.clients
             .iter()

@@ -200,20 +200,33 @@ impl RulesRow {
     }
 
     /// The [marks](role_mark) that keep a message from a session which these rules treat otherwise than its account: one
-    /// that lacks a role which allows, or has one that limits. A rule for the account itself decides before all of those.
-    pub(super) fn role_marks(&self, query: &Query, node: &NodeRef, held: &HeldRoles) -> Vec<u32> {
-        let applying = |scope| {
-            let rules = self.rules.iter();
-            rules.filter(move |rule| rule.scope() == scope && rule.applies(query, node))
+    /// that has a further role which limits, or lacks the role of a login by which the account may read.
+    pub(super) fn role_marks(
+        &self,
+        (query, node): (&Query, &NodeRef),
+        held: &HeldRoles,
+        has_standing: bool,
+    ) -> Vec<u32> {
+        let applying = || self.rules.iter().filter(|rule| rule.applies(query, node));
+        let is_for_role = |rule: &&StoredRule| rule.scope() == ScopeKind::Role;
+        let deciding = |has: &dyn Fn(&String) -> bool| {
+            let own = applying().filter(|rule| !is_for_role(rule) || has(&rule.subject));
+            own.min_by_key(|rule| rule.rank())
         };
-        if applying(ScopeKind::Caller).next().is_some() {
+        let rule = deciding(&|role| held.has(role));
+        if rule.is_some_and(|rule| rule.scope() == ScopeKind::Caller) {
             return Vec::new();
         }
-        let mark = |rule: &StoredRule| match held.has(&rule.subject) {
-            true => rule.allow.then(|| role_mark(&rule.subject, true)),
-            false => rule.limits().then(|| role_mark(&rule.subject, false)),
+        let rights = |rule: Option<&StoredRule>| match rule {
+            Some(rule) => rule.allow.then(|| rule.rights()),
+            None => has_standing.then(Selection::default),
         };
-        applying(ScopeKind::Role).filter_map(mark).collect()
+        let without_login = rights(deciding(&|role| held.own.contains(role)));
+        let is_by_login = without_login != rights(rule) && without_login != Some(Selection::default());
+        let needed = rule.filter(|rule| is_for_role(rule) && is_by_login);
+        let barred = applying().filter(|rule| is_for_role(rule) && rule.limits() && !held.has(&rule.subject));
+        let marks = barred.map(|rule| role_mark(&rule.subject, false));
+        marks.chain(needed.map(|rule| role_mark(&rule.subject, true))).collect()
     }
 
     /// The roles that have a rule for an action.

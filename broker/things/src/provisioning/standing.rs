@@ -50,11 +50,11 @@ pub(crate) fn note_session(cx: &mut Evaluation<'_>, caller: &BareJid, identity: 
 /// The roles of a caller that rules may name. Those of another domain count for nothing. Some are disputed only where any
 /// session of the account may be the caller.
 pub(super) fn roles_of(cx: &Evaluation<'_>, caller: &BareJid) -> Result<HeldRoles> {
-    if caller.domain() != cx.home.domain() {
-        return Ok(HeldRoles::default());
+    let mut held = HeldRoles::default();
+    if caller.domain() == cx.home.domain() {
+        let key = HeldRoles::key(cx.engine.own_slot(), caller.as_str());
+        held = cx.rows.read(&key)?.unwrap_or_default();
     }
-    let key = HeldRoles::key(cx.engine.own_slot(), caller.as_str());
-    let mut held = cx.rows.read::<HeldRoles>(&key)?.unwrap_or_default();
     caller.as_str().clone_into(&mut held.account);
     if let Some(session) = cx.proofs.session.as_ref().filter(|it| it.account == held.account) {
         held.given.clone_from(&session.given);
@@ -74,11 +74,7 @@ pub(crate) fn of(cx: &Evaluation<'_>, query: &Query) -> Result<Standing> {
     let roles = roles_of(cx, &query.caller)?;
     for rule in rules {
         let row = &rule.row;
-        let is_for_caller = match row.roles().any(|role| roles.disputed.contains(role)) {
-            true => row.denies,
-            false => row.includes(query.caller.as_str(), cx.home.domain(), |role| roles.has(role)),
-        };
-        if is_for_caller && is_for_home(cx, rule)? {
+        if row.includes_holder(cx.home.domain(), &roles) && is_for_home(cx, rule)? {
             standing = standing.max(match (row.denies, row.despite_owner) {
                 (true, _) => return Ok(Standing::None),
                 (_, true) => Standing::DespiteOwner,
@@ -108,7 +104,8 @@ pub(crate) fn reading_marks(cx: &Evaluation<'_>, node: &NodeRef, reader: &BareJi
         marks = policies.reading_marks(reader.as_str(), |role| roles.has(role));
     }
     if standing != Standing::DespiteOwner {
-        marks.extend(RulesRow::of(cx, &record.node)?.role_marks(&query, node, &roles));
+        let rules = RulesRow::of(cx, &record.node)?;
+        marks.extend(rules.role_marks((&query, node), &roles, standing != Standing::None));
     }
     Ok(marks)
 }

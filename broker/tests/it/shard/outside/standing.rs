@@ -3,7 +3,7 @@
 use super::*;
 use crate::mqtt::standing::{browsing, for_backends};
 use heronry_broker::browse::{Browse, Registration, Registrations};
-use heronry_broker::policy::RoleSharing;
+use heronry_broker::policy::{RoleSharing, StandingRow};
 
 /// The role `backend` reads and controls all things.
 fn broker_with_standing() -> Lone {
@@ -14,15 +14,19 @@ fn broker_with_standing() -> Lone {
         is_complete: true,
         ..RoleSharing::default()
     })));
+    stand(&mut broker, for_backends());
+    broker
+}
+
+fn stand(broker: &mut Lone, rule: StandingRow) {
     broker.administer(Administer::Policy(PolicyRequest {
         domain: "example.org".to_owned(),
         policy: Some(PolicyRow {
-            standing: vec![for_backends()],
+            standing: vec![rule],
             ..PolicyRow::default()
         }),
         ..PolicyRequest::default()
     }));
-    broker
 }
 
 #[test]
@@ -272,19 +276,27 @@ fn a_device_that_asks_about_an_account_is_told_what_all_its_sessions_may() {
 
 #[test]
 fn an_owners_rule_for_a_role_decides_for_each_session_that_reads_a_shadow() {
-    for (rules, roles) in [
-        (vec![("Read", true, "<fromRole name='fitter'/>")], ["viewer", "fitter"]),
+    let (all, fitter) = (("Read", true, "<all/>"), ("Read", true, "<fromRole name='fitter'/>"));
+    for (rules, roles, expected) in [
+        (vec![fitter], ["viewer", "fitter"], [0, 1]),
+        (vec![all, fitter], ["viewer", "fitter"], [1, 1]),
         (
-            vec![("Read", true, "<all/>"), ("Read", false, "<fromRole name='guest'/>")],
+            vec![all, ("Read", false, "<fromRole name='guest'/>")],
             ["guest", "viewer"],
+            [0, 1],
         ),
     ] {
         let mut broker = with_claimed_pump(&rules);
-        broker.administer(Administer::Policy(PolicyRequest {
-            domain: "example.org".to_owned(),
-            policy: Some(PolicyRow::default()),
-            ..PolicyRequest::default()
-        }));
+        // A denial of standing takes nothing from those whom the owner allows.
+        let (denies, who) = (true, vec![PartyRow::new(PartyKind::Account, "ann")]);
+        stand(
+            &mut broker,
+            StandingRow {
+                denies,
+                who,
+                ..for_backends()
+            },
+        );
         let pump = client(&mut broker, "c", by_password("pump", "pump"));
         let readers = roles.map(|role| client(&mut broker, role, by_method(&format!("eyJ.ann.{role}"))));
         for reader in readers {
@@ -298,8 +310,45 @@ fn an_owners_rule_for_a_role_decides_for_each_session_that_reads_a_shadow() {
         );
         assert_eq!(
             readers.map(|conn| received(&mut broker, conn).len()),
-            [0, 1],
-            "{roles:?}"
+            expected,
+            "{rules:?}"
         );
+    }
+}
+
+#[test]
+fn a_disputed_role_takes_nothing_from_an_account_that_a_rule_names() {
+    let mut broker = with_claimed_pump(&[]);
+    let mut rule = for_backends();
+    rule.who.push(PartyRow::new(PartyKind::Account, "ann"));
+    stand(&mut broker, rule);
+    let pump = client(&mut broker, "c", by_password("pump", "pump"));
+    subscribe(&mut broker, pump, "cmnd/#");
+    let [viewer, _] =
+        ["viewer", "backend"].map(|role| client(&mut broker, role, by_method(&format!("eyJ.ann.{role}"))));
+    tell(&mut broker, viewer, "cmnd/tasmotas/POWER", "ON");
+    assert_eq!(received(&mut broker, pump).len(), 1);
+}
+
+#[test]
+fn a_delayed_will_gains_nothing_by_a_later_login() {
+    for (role, heard) in [("viewer", 0), ("backend", 1)] {
+        let mut broker = with_claimed_pump(&[]);
+        let pump = client(&mut broker, "c", by_password("pump", "pump"));
+        subscribe(&mut broker, pump, "cmnd/#");
+        let mut login = by_method(&format!("eyJ.ann.{role}"));
+        login.properties.extend([Property::SessionExpiry(100)]);
+        login.will = Some(Will {
+            topic: "cmnd/tasmotas/POWER".into(),
+            properties: Properties::from_iter([Property::WillDelay(2)]),
+            payload: "ON".into(),
+            qos: QoS::AtMostOnce,
+            retain: false,
+        });
+        let first = client(&mut broker, "first", login);
+        broker.cut(first);
+        client(&mut broker, "second", by_method("eyJ.ann.backend"));
+        broker.pass(Duration::from_secs(4));
+        assert_eq!(received(&mut broker, pump).len(), heard, "{role}");
     }
 }
