@@ -4,7 +4,7 @@
 //! writes the whole list at each change, and again after [`REPEAT`]. Each list is sealed for that preamble and its place in the
 //! connection, so none can be replayed.
 
-use std::{io, time::Duration};
+use std::{collections::BTreeSet, io, time::Duration};
 
 use heronry_gateway::{Backoff, Origin, Secret};
 use heronry_node_tls::{CertificateId, RevokedIds};
@@ -27,7 +27,7 @@ const LIST_BYTES_MAX: u32 = 1 << 20;
 
 /// Keeps `revoked` as the first of these edges that answers has it, for ever. While none does, the last list holds.
 pub async fn follow(edges: Vec<String>, secret: Secret, revoked: RevokedIds) {
-    let (mut backoff, mut is_known, mut hang_ups) = (Backoff::up_to(REPEAT), false, 0);
+    let (mut backoff, mut is_known, mut hang_ups) = (Backoff::up_to(REPEAT), false, BTreeSet::new());
     for edge in edges.iter().cycle() {
         let began = Instant::now();
         if let Ok(Ok(stream)) = timeout(REPEAT, TcpStream::connect(edge)).await {
@@ -37,8 +37,8 @@ pub async fn follow(edges: Vec<String>, secret: Secret, revoked: RevokedIds) {
             });
             let Err(error) = ended.await;
             tracing::debug!(edge, %error, "an edge has stopped telling of revoked certificates");
-            hang_ups += usize::from(error.kind() == io::ErrorKind::UnexpectedEof);
-            if !is_known && hang_ups >= edges.len() {
+            hang_ups.extend((error.kind() == io::ErrorKind::UnexpectedEof).then_some(edge));
+            if !is_known && edges.iter().all(|edge| hang_ups.contains(edge)) {
                 // Edges of an older version hang up, and their cluster has no such list. A single one may just be full.
                 revoked.replace(Default::default());
             }
