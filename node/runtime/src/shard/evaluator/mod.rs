@@ -85,6 +85,10 @@ pub(super) struct Evaluator {
     leads_again: Option<u64>,
     /// The rows from which this follower loads ahead, and until when it keeps them.
     forecast: Option<(Forecast, Duration)>,
+    /// Until when it takes the silence of its leader for another false alarm.
+    wary_until: Duration,
+    /// When it has last asked for a turn of recovery.
+    turn_asked_at: Duration,
     /// What edges of other nodes have sent and have not been told was taken.
     taken: Vec<Far>,
     run: Run,
@@ -129,6 +133,8 @@ impl Evaluator {
             unleased: None,
             leads_again: None,
             forecast: None,
+            wary_until: Duration::ZERO,
+            turn_asked_at: Duration::ZERO,
             taken: Vec::new(),
             run: Run::default(),
             out: Vec::new(),
@@ -333,10 +339,7 @@ impl Evaluator {
                 self.shard.set_feature_level(level);
             }
             Control::LoadAhead => self.load_ahead(),
-            Control::Recover => {
-                self.check_forecast();
-                self.load_with(Shard::recover);
-            }
+            Control::Recover => self.recover(),
             Control::Proposed {
                 term,
                 no,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use heronry_broker::{
     link::Term,
-    shard::{Io, Shard},
+    shard::{Io, Output, Shard},
 };
 use heronry_cluster::Leadership;
 use heronry_rows::{RowsError, Timestamp};
@@ -15,6 +15,16 @@ use crate::shard::{Control, metrics};
 
 /// How long a follower keeps what it has loaded ahead, if no entry outdates that.
 const FORECAST_TIME: Duration = Duration::from_secs(10);
+
+/// For so long after a false alarm, only a broken link makes a follower load ahead. A leader that misses pings is mostly
+/// overloaded, and loading would take yet more of the processors.
+const WARY_TIME: Duration = Duration::from_secs(60);
+
+/// A shard whose devices wait for it takes one more slice for each such time that it has waited for its turn.
+const WAIT_PER_SLICE: Duration = Duration::from_millis(10);
+
+/// The most slices of one turn.
+const SLICES_MAX: u128 = 16;
 
 impl Evaluator {
     /// This node leads the shard: in a new term, or again in the one it was in.
@@ -87,7 +97,14 @@ impl Evaluator {
     /// Has a follower load its sessions while it waits for the lease of a silent leader to end.
     pub(super) fn load_ahead(&mut self) {
         self.check_forecast();
+        let router = &self.around.router;
+        let is_linked = || {
+            router
+                .leader(self.id)
+                .is_some_and(|node| router.linked().contains(&node))
+        };
         if self.shard.is_following()
+            && !(self.elapsed < self.wary_until && is_linked())
             && self.leads_again.is_none()
             && self.forecast.is_none()
             && let Some((forecast, unapplied)) = self.group.forecast()
@@ -110,16 +127,32 @@ impl Evaluator {
     pub(super) fn drop_forecast(&mut self) {
         if self.forecast.take().is_some() {
             metrics::loaded_ahead("dropped");
+            self.wary_until = self.elapsed + WARY_TIME;
             self.step(Shard::follow);
         }
     }
 
     /// Asks for a turn for the next slice.
-    pub(super) fn recover_later(&self) {
+    pub(super) fn recover_later(&mut self) {
+        self.turn_asked_at = self.around.clock.elapsed();
         let (id, inboxes) = (self.id, Arc::clone(self.around.router.inboxes()));
         let scheduler = Arc::clone(&self.around.scheduler);
         let turn = async move { inboxes.of(id).map(|inbox| inbox.control(Control::Recover)) };
         tokio::spawn(async move { scheduler.run(turn).await });
+    }
+
+    /// Takes a turn of recovery. With one slice for each, busy shards would starve one that begins a term.
+    pub(super) fn recover(&mut self) {
+        self.check_forecast();
+        let earned = self.elapsed.saturating_sub(self.turn_asked_at).as_micros() / WAIT_PER_SLICE.as_micros();
+        self.load_with(Shard::recover);
+        for _ in 1..=earned.min(SLICES_MAX - 1) {
+            let is_awaited = !(self.shard.is_following() || self.shard.is_leading());
+            if !is_awaited || self.out.pop_if(|output| matches!(output, Output::Recover)).is_none() {
+                return;
+            }
+            self.load_with(Shard::recover);
+        }
     }
 
     /// Takes a step that loads rows. If it fails, the shard follows.
