@@ -31,7 +31,7 @@ use heronry_xmpp::jid::BareJid;
 use members::MemberRow;
 
 /// Things that get an offer in one turn. The shard's other work waits for them.
-const SLICE: usize = 8;
+const SLICE: usize = 4;
 
 /// Members that one turn cancels or deletes, and the most that one slice of a search finds, about.
 const SLICE_MAX: usize = 128;
