@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 23;
+pub const HIGHEST: u32 = 24;
 
 // Level 2
 
@@ -237,3 +237,8 @@ pub const DEVICE_COMMANDS: u32 = 23;
 pub const STANDING: u32 = 23;
 /// Erasures, and the blank records that they leave.
 pub const ERASURES: u32 = 23;
+
+// Level 24
+
+/// A new leader's notice that it is still taking over.
+pub const SLOW_TAKEOVERS: u32 = 24;

@@ -331,6 +331,7 @@ pub struct Limits {
     pub durables_under_way_max: u64,
     /// How long a stanza may wait for another shard. Then its sender gets `recipient-unavailable` of type `wait`.
     /// The stanza may still take effect. Later messages of that session to the same account get the error with it.
+    /// While a new leader is slow to take over, and shortly after, the time is two and a half times as long.
     #[serde(with = "units::Time")]
     pub forward_timeout: Duration,
     /// How long a commit may take under lasting load; where disks or links are slow, twice the time of a commit without a queue. When a
@@ -347,7 +348,7 @@ pub struct Limits {
     #[serde(with = "units::U32")]
     pub commit_queue_min: u64,
     /// How long a new leader waits for an edge that its sessions are at and that no core hears; then the edge counts as
-    /// dead. An edge that is heard is waited for up to `forward_timeout`.
+    /// dead. An edge that is heard is waited for up to `forward_timeout`, and for as long as edges go on attaching.
     #[serde(with = "units::Time")]
     pub attach_timeout: Duration,
     /// How long a session whose connection has not heard of it yet waits for that connection to ask again.

@@ -179,6 +179,9 @@ impl<H: Hooks> Router<'_, H> {
             catching_up.waiting.edges.insert(edge);
             catching_up.waiting.deadline = catching_up.waiting.deadline.max(self.engine.unheard.deadline);
         }
+        // Edges that are only slow keep their sessions.
+        let soon = io.elapsed + self.engine.config.limits.attach_timeout;
+        catching_up.waiting.deadline_max = catching_up.waiting.deadline_max.max(soon);
         catching_up.asking.extend(asking.iter().map(|conn| (edge, *conn)));
         for attachment in sessions {
             let (id, conn) = (attachment.session, attachment.conn);

@@ -123,6 +123,7 @@ impl<H: Hooks> Router<'_, H> {
             return Ok(());
         }
         (self.engine.term, self.engine.role) = (term, Role::Loading);
+        self.engine.patience.said_at = io.elapsed;
         // A slice that was asked for as a follower may wait long for its turn.
         self.engine.is_recovering = false;
         self.load(io)

@@ -327,7 +327,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Gives up messages that a shard, for example one without a leader, has not answered within `forward_timeout`.
     pub(super) fn expire_forwards(&mut self, io: &mut Io<'_>) {
-        let oldest = io.elapsed.saturating_sub(self.engine.config.limits.forward_timeout);
+        let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
         let peers = self.engine.peers.known.values_mut();
         let expired: Vec<Unanswered> = peers.flat_map(|peer| peer.take_expired(oldest)).collect();
         for Unanswered { message, .. } in expired {

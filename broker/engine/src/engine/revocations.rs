@@ -58,13 +58,13 @@ impl Engine {
     /// Notes that a pubsub node of shard `by` has learned of a contact in the account's roster, and may grant it
     /// access.
     pub fn note_query(&mut self, account: &BareJid, about: &BareJid, by: ShardId, io: &Io<'_>) {
-        let forgotten = io.elapsed.saturating_sub(self.config.limits.forward_timeout);
+        let forgotten = io.elapsed.saturating_sub(self.config.limits.forward_timeout_max());
         let queries = &mut self.revocations.queries;
         while queries.pop_front_if(|query| query.at < forgotten).is_some() {}
         if queries.len() >= self.config.limits.forwards_max {
             // Too many queries to remember: all shards count as having queried.
             queries.clear();
-            self.revocations.inherited_until = io.elapsed + self.config.limits.forward_timeout;
+            self.revocations.inherited_until = io.elapsed + self.config.limits.forward_timeout_max();
         }
         queries.push_back(Query {
             account: account.clone(),
@@ -177,7 +177,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Replaces answers that have waited for `forward_timeout`: a shard may be without a leader for long.
     pub(super) fn expire_held_answers(&mut self, io: &mut Io<'_>) {
-        let oldest = io.elapsed.saturating_sub(self.engine.config.limits.forward_timeout);
+        let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
         let held = &mut self.engine.revocations.waiting;
         while let Some(waiting) = held.pop_front_if(|waiting| waiting.since < oldest) {
             io.count_refusal(RefusalReason::NodesNotTold);

@@ -280,6 +280,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             ToPeer::Durable { number, done, effect } => self.durable_arrives(peer, number, done, effect, io),
             ToPeer::Done { number, behind } => self.durables_done(peer, number, behind, io),
+            ToPeer::TakingOver => self.engine.patience.heard_at = Some(io.elapsed),
             ToPeer::Mqtt(_) => self.clients().peer_message(peer, message, io),
             ToPeer::Streams(message) => self.streams().peer_message(peer, *message, io),
             ToPeer::LastItemsRequest(_) | ToPeer::RelationQuery(_) | ToPeer::RelationReply { .. } => {
@@ -364,6 +365,7 @@ impl<H: Hooks> Router<'_, H> {
     pub fn tick(&mut self, io: &mut Io<'_>) {
         self.end_forgotten_trials(io.elapsed);
         self.engine.holds.expire(io);
+        self.tick_patience(io);
         match &mut self.engine.role {
             Role::Following | Role::Loading | Role::Sealed => {}
             Role::CatchingUp(catching_up) => {

@@ -86,7 +86,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.take_over_copying(io);
         let limits = &self.engine.config.limits;
         if self.engine.sessions.len() > 0 {
-            self.engine.revocations.begin(io.elapsed + limits.forward_timeout);
+            self.engine.revocations.begin(io.elapsed + limits.forward_timeout_max());
         }
         if !self.engine.alone {
             self.engine.federation.await_reports(io.elapsed);

@@ -97,6 +97,8 @@ pub enum ToPeer {
         /// How long the oldest notification that the shard has not delivered has waited there.
         behind: Duration,
     },
+    /// The sender is elected, and slow to take over: messages are to wait longer. Not below feature level 24.
+    TakingOver,
     /// Between sessions and topics of MQTT. Not below feature level 8.
     Mqtt(Box<PeerMessage>),
     /// About streams and their consumers. Not below feature level 14.

@@ -257,7 +257,7 @@ impl MqttService<'_> {
     pub(crate) fn tick_resending(&mut self, io: &mut Io<'_>) {
         let tails = self.mqtt.sessions.resending.tails.iter();
         for (id, (first, last)) in Vec::from_iter(tails.filter_map(|(id, asked)| Some((*id, asked.inheriting?)))) {
-            if io.elapsed > first + self.engine.config().limits.forward_timeout {
+            if io.elapsed > first + self.engine.forward_timeout() {
                 self.release_resenders(id, false, io);
             } else if io.elapsed >= last + ASK_AGAIN {
                 self.read_tail(id, Lack::Inherited, io);

@@ -416,7 +416,7 @@ impl MqttService<'_> {
 
     /// Forgets the new subscriptions of connections that have ended before their SUBACK.
     pub(crate) fn tick_retrievals(&mut self, io: &Io<'_>) {
-        let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
+        let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
         self.mqtt.sessions.opening.retain(|_, since| *since >= oldest);
     }
 }

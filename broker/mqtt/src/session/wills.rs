@@ -300,7 +300,7 @@ impl MqttService<'_> {
         if wills.to_look_at.is_empty() {
             wills.to_look_at = VecDeque::new();
         }
-        if io.now.0.saturating_sub(wills.term_began) > micros(self.engine.config().limits.forward_timeout) {
+        if io.now.0.saturating_sub(wills.term_began) > micros(self.engine.forward_timeout()) {
             wills.inherited = Vec::new();
         }
         if io.now.0.saturating_sub(wills.generation_began) > generation {

@@ -302,7 +302,7 @@ impl PubsubService<'_> {
     /// Returns whether some still wait. One that is older than `forward_timeout` has been refused by its session's
     /// shard.
     fn retry_in_order(&mut self, waiting: &mut VecDeque<Parked>, io: &mut Io<'_>) -> bool {
-        let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
+        let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
         while waiting
             .pop_front_if(|parked| parked.since < oldest || self.try_to_publish(parked, io))
             .is_some()

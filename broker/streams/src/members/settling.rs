@@ -121,7 +121,7 @@ impl StreamsService<'_> {
     }
 
     pub(super) fn expire_settlements(&mut self, io: &mut Io<'_>) {
-        let timeout = self.engine.config().limits.forward_timeout;
+        let timeout = self.engine.forward_timeout();
         while let Some((&ticket, settling)) = self.streams.members.settling.first_key_value()
             && io.elapsed > settling.since + timeout
         {

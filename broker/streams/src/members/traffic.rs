@@ -101,7 +101,7 @@ impl StreamsService<'_> {
         let joined = member.joining.take_if(|_| consumer != 0).map(|_| member.owner.clone());
         // The edge of an MQTT client has a time-out of its own, and a stored subscription needs none.
         let late_at = member.joining.filter(|_| matches!(member.owner, Owner::Session(_)));
-        let is_late = late_at.is_some_and(|since| io.elapsed > since + self.engine.config().limits.forward_timeout);
+        let is_late = late_at.is_some_and(|since| io.elapsed > since + self.engine.forward_timeout());
         let is_fetched = member.fetch.as_ref().is_some_and(|fetch| {
             let is_enough = !fetch.records.is_empty() || io.elapsed >= fetch.deadline;
             let is_overdue = io.elapsed >= fetch.deadline + 4 * PATIENCE;

@@ -427,6 +427,7 @@ fn to_peer(message: proto::ToPeer) -> Read<ToPeer> {
         Some(to_peer::Message::Last(item)) => ToPeer::LastItem(stanza(&item)?),
         Some(to_peer::Message::Mqtt(message)) => ToPeer::Mqtt(mqtt::decode(&message)?),
         Some(to_peer::Message::Streams(message)) => ToPeer::Streams(mqtt::decode(&message)?),
+        Some(to_peer::Message::TakingOver(_)) => ToPeer::TakingOver,
         Some(to_peer::Message::Told(number)) => ToPeer::Acknowledged { number },
         Some(to_peer::Message::Durable(durable)) => ToPeer::Durable {
             number: durable.number,

@@ -416,6 +416,7 @@ fn to_peer(to: ShardId, known: Term, message: &ToPeer) -> proto::ToPeer {
             accounts: want.accounts.iter().map(name).collect(),
             nodes: want.nodes.iter().map(ToString::to_string).collect(),
         }),
+        ToPeer::TakingOver => to_peer::Message::TakingOver(proto::Empty {}),
         ToPeer::LastItem(item) => to_peer::Message::Last(item.encode()),
         ToPeer::Mqtt(message) => to_peer::Message::Mqtt(mqtt::encode(message)),
         ToPeer::Streams(message) => to_peer::Message::Streams(mqtt::encode(message)),

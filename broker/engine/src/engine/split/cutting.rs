@@ -153,7 +153,7 @@ impl Engine {
         }
     }
 
-    fn other_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+    pub(in crate::engine) fn other_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         let own = self.id;
         let shards = (0..self.config.map.shards()).map(ShardId);
         shards.filter(move |shard| *shard != own)

@@ -133,7 +133,7 @@ impl MqttService<'_> {
     /// Forgets the sessions that have ended long enough ago.
     pub(in super::super) fn tick_fleets(&mut self, io: &Io<'_>) {
         let left = &mut self.mqtt.sessions.fleets.left;
-        if io.elapsed > left.since + self.engine.config().limits.forward_timeout {
+        if io.elapsed > left.since + self.engine.forward_timeout() {
             (left.names, left.since) = ([BTreeSet::new(), std::mem::take(&mut left.names[0])], io.elapsed);
         }
     }

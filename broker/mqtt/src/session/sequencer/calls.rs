@@ -288,7 +288,7 @@ impl MqttService<'_> {
     }
 
     pub(crate) fn expire_calls(&mut self, io: &mut Io<'_>) {
-        let oldest = io.elapsed.saturating_sub(self.engine.config().limits.forward_timeout);
+        let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
         while let Some((&number, Pending { call, since, .. })) = self.mqtt.sequencer.calls.open.first_key_value()
             && *since < oldest
         {

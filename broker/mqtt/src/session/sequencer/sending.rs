@@ -31,7 +31,7 @@ impl MqttService<'_> {
             frames.remove(name);
             return;
         };
-        let timeout = self.engine.config().limits.forward_timeout;
+        let timeout = self.engine.forward_timeout();
         let mut turning = Turning {
             engine: self.engine,
             pubsub: self.pubsub,

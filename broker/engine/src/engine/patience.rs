@@ -1,0 +1,59 @@
+//! Patience: how long a shard waits for another one (`docs/decisions/0059-loading-ahead.md`).
+//!
+//! `forward_timeout` is meant for a shard that nobody leads. A new leader that is slow to take over says so, and messages
+//! wait longer for a while. All waits grow together, so they still end in the order in which they began.
+
+use std::time::Duration;
+
+use super::{Engine, Hooks, Io, Limits, Role, Router};
+use crate::levels;
+use crate::link::ToPeer;
+
+/// How often in `forward_timeout` a new leader says that it is still taking over.
+const NOTICES_PER_TIMEOUT: u32 = 3;
+
+/// What a shard knows of slow takeovers. It outlasts terms.
+#[derive(Debug, Default)]
+pub(super) struct Patience {
+    /// When this shard has begun its term, or has last said that it is taking over.
+    pub(super) said_at: Duration,
+    /// When another shard has last said so, while messages wait longer for that.
+    pub(super) heard_at: Option<Duration>,
+}
+
+impl Limits {
+    /// The most that [`Engine::forward_timeout`] can be. With the defaults it is below the edges' `orphan_timeout`.
+    pub fn forward_timeout_max(&self) -> Duration {
+        self.forward_timeout.saturating_mul(5) / 2
+    }
+}
+
+impl Engine {
+    /// How long a message may wait for another shard at present.
+    #[inline]
+    pub fn forward_timeout(&self) -> Duration {
+        match self.patience.heard_at {
+            Some(_) => self.config.limits.forward_timeout_max(),
+            None => self.config.limits.forward_timeout,
+        }
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// Forgets an old notice, and sends its own when that is due.
+    pub(super) fn tick_patience(&mut self, io: &mut Io<'_>) {
+        let (patience, limits) = (&mut self.engine.patience, &self.engine.config.limits);
+        patience
+            .heard_at
+            .take_if(|at| io.elapsed.saturating_sub(*at) > limits.forward_timeout_max());
+        if matches!(self.engine.role, Role::Loading | Role::CatchingUp(_))
+            && self.engine.feature_level >= levels::SLOW_TAKEOVERS
+            && io.elapsed.saturating_sub(patience.said_at) >= limits.forward_timeout / NOTICES_PER_TIMEOUT
+        {
+            patience.said_at = io.elapsed;
+            for shard in self.engine.other_shards() {
+                self.to_peer(shard, ToPeer::TakingOver, io);
+            }
+        }
+    }
+}
