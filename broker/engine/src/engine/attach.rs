@@ -83,16 +83,6 @@ impl Awaited {
 }
 
 impl CatchingUp {
-    /// Sessions that could be resumed and that no edge has attached, with the edge that had them.
-    pub(super) fn missing(&self) -> impl Iterator<Item = (EdgeId, SessionId)> {
-        let is_missing = |found: &Found| {
-            let resumable = found.row.managed.as_ref().is_some_and(|managed| managed.resumable);
-            resumable && found.row.detached_until == 0 && !self.asking.contains(&(found.edge(), found.conn()))
-        };
-        let missing = self.rows.iter().filter(move |(_, found)| is_missing(found));
-        missing.map(|(session, found)| (found.edge(), *session))
-    }
-
     /// Stops waiting for edges if their time is over.
     pub(super) fn give_up_if_late(&mut self, elapsed: Duration) {
         self.waiting.take_late(elapsed);

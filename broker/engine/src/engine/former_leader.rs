@@ -6,8 +6,11 @@
 //! once. A missing answer costs `attach_timeout` and the sessions.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
 use std::time::Duration;
 
+use super::attach::CatchingUp;
+use super::carried_over::CarriedOver;
 use super::{Hooks, Io, Role, Router};
 use crate::link::{Attachment, Conn, EdgeId, SessionId, Term, ToReplica};
 
@@ -30,6 +33,10 @@ pub(super) struct FormerLeaders {
     until: Duration,
     /// The number of incomplete answers; `None` before the query.
     unanswered: Option<usize>,
+    /// The sessions to ask about, by the edge that had them.
+    missing: BTreeMap<EdgeId, Vec<SessionId>>,
+    /// Where the search for those goes on; `None` once it is through.
+    searches_from: Option<Bound<SessionId>>,
     attached: HashMap<SessionId, Attachment>,
 }
 
@@ -39,6 +46,8 @@ impl FormerLeaders {
         Self {
             until: elapsed + UNDER_WAY_TIMEOUT,
             unanswered: None,
+            missing: BTreeMap::new(),
+            searches_from: Some(Bound::Unbounded),
             attached: HashMap::new(),
         }
     }
@@ -48,6 +57,27 @@ impl FormerLeaders {
         self.attached
             .remove(&session)
             .filter(|attachment| attachment.conn == conn)
+    }
+}
+
+impl CatchingUp {
+    /// Searches so many rows for sessions that could be resumed, and that neither an edge nor this replica knows.
+    /// Returns whether all are searched.
+    fn search_missing(&mut self, known: &CarriedOver, slice: usize) -> bool {
+        let leaders = &mut self.former_leaders;
+        let Some(from) = leaders.searches_from else { return true };
+        let mut rows = self.rows.range((from, Bound::Unbounded));
+        for (session, found) in rows.by_ref().take(slice) {
+            if found.row.managed.as_ref().is_some_and(|managed| managed.resumable)
+                && found.row.detached_until == 0
+                && !self.asking.contains(&(found.edge(), found.conn()))
+                && known.attachment(*session, found.edge()).is_none()
+            {
+                leaders.missing.entry(found.edge()).or_default().push(*session);
+            }
+        }
+        leaders.searches_from = rows.next().map(|(session, _)| Bound::Included(*session));
+        leaders.searches_from.is_none()
     }
 }
 
@@ -71,12 +101,11 @@ impl<H: Hooks> Router<'_, H> {
             return false;
         }
         let former = former.clone();
-        let mut missing: BTreeMap<EdgeId, Vec<SessionId>> = BTreeMap::new();
-        for (edge, session) in catching_up.missing() {
-            if self.engine.carried_over.attachment(session, edge).is_none() {
-                missing.entry(edge).or_default().push(session);
-            }
+        if !catching_up.search_missing(&self.engine.carried_over, self.engine.config.recovery_slice) {
+            self.engine.recover_later(io);
+            return true;
         }
+        let missing = &catching_up.former_leaders.missing;
         if missing.is_empty() {
             return false;
         }

@@ -21,6 +21,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.is_recovering = false;
         if !self.engine.is_leading() {
             self.take_up_slice(io);
+            self.try_to_lead(io);
             return self.load(io);
         }
         self.repeat_slice(io);
