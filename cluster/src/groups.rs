@@ -514,7 +514,7 @@ impl Shared {
 /// every [`CALM_LOOKS`]th look.
 async fn watch_groups(shared: Arc<Shared>) {
     let (peers, mut changes) = (&shared.peers, shared.changes.subscribe());
-    let (mut promises, mut silent, mut looks) = (BTreeSet::new(), Vec::new(), 0);
+    let (mut promises, mut looks) = (BTreeSet::new(), 0);
     loop {
         sleep_until(peers.beats.halves().next(1)).await;
         changes.mark_unchanged();
@@ -522,13 +522,9 @@ async fn watch_groups(shared: Arc<Shared>) {
             return;
         }
         looks += 1;
-        let known = std::mem::replace(&mut silent, peers.liveness.silent_for(2 * shared.options.ping_interval));
-        let fallen_silent = Vec::from_iter(silent.iter().copied().filter(|peer| !known.contains(peer)));
-        if !fallen_silent.is_empty() {
-            shared
-                .groups()
-                .values()
-                .for_each(|group| group.note_silent(&fallen_silent));
+        let silent = peers.liveness.silent_for(2 * shared.options.ping_interval);
+        if !silent.is_empty() {
+            shared.groups().values().for_each(|group| group.note_silent(&silent));
         }
         let former = std::mem::replace(&mut promises, peers.liveness.promises());
         let is_for_all = former != promises || looks % CALM_LOOKS == 0;

@@ -23,12 +23,13 @@ pub struct Forecast {
 }
 
 impl Group {
-    /// Waits until the leader has missed some pings, and this replica would be the first to stand for election. For one waiter.
+    /// Waits until the leader has missed some pings, and this replica would be the first to stand for election. For one waiter,
+    /// who is woken again and again until the promise to that leader has run out.
     pub async fn leader_falls_silent(&self) {
         self.0.state.leader_is_silent.notified().await;
     }
 
-    /// Takes the processes that have just fallen silent.
+    /// Takes the processes that are silent now.
     pub(crate) fn note_silent(&self, peers: &[PeerId]) {
         let leader = self.0.state.guard.supported();
         if leader.is_some_and(|leader| peers.contains(&leader)) && self.rank() == Some(0) {
