@@ -15,8 +15,9 @@ pub struct AccountRow {
     /// Grows with each change of the credentials.
     #[prost(uint64, tag = "1")]
     pub version: u64,
-    #[prost(message, repeated, tag = "2")]
-    keys: Vec<KeysRow>,
+    /// Each is a [`KeysRow`]. They are most of the row, and only a login needs them decoded.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    keys: Vec<Value>,
     /// In the shard's microseconds.
     #[prost(uint64, tag = "3")]
     pub(super) created: u64,
@@ -73,16 +74,9 @@ struct KeysRow {
 impl AccountRow {
     /// The row of a new account with these credentials.
     pub fn new(version: u64, created: u64, keys: &[ScramKeys]) -> Self {
-        let keys = keys.iter().map(|keys| KeysRow {
-            hash: keys.hash().name().to_owned(),
-            salt: keys.salt().to_vec(),
-            iterations: keys.iterations(),
-            stored_key: keys.stored_key().to_vec(),
-            server_key: keys.server_key().to_vec(),
-        });
         Self {
             version,
-            keys: keys.collect(),
+            keys: keys.iter().map(KeysRow::encoded).collect(),
             created,
             ..Self::default()
         }
@@ -148,26 +142,31 @@ impl AccountRow {
 
     /// Whether these are among its keys. It may have more since a login (XEP-0480).
     pub(crate) fn has(&self, keys: &[ScramKeys]) -> bool {
-        let keys = Self::new(0, 0, keys).keys;
-        keys.iter().all(|keys| self.keys.contains(keys))
+        keys.iter().all(|keys| self.keys.contains(&KeysRow::encoded(keys)))
     }
 
     /// Whether it has this hash, or the keys that have replaced it.
     pub(super) fn has_or_had(&self, hash: &OldHash) -> bool {
-        let mut keys = self.keys.iter().filter_map(KeysRow::keys);
+        let mut keys = self.scram_keys();
         self.old_hash.as_deref() == Some(hash.expose()) || keys.any(|keys| hash.is_replaced_by(&keys))
     }
 
     /// The account with keys for hash functions that it had none for. They replace an old hash; its password and the
     /// version of its credentials are as they were.
     pub(crate) fn with_more(mut self, keys: &[ScramKeys]) -> Self {
-        for more in Self::new(0, 0, keys).keys {
-            if self.keys.iter().all(|keys| keys.hash != more.hash) {
-                self.keys.push(more);
+        for more in keys {
+            if self.scram_keys().all(|keys| keys.hash() != more.hash()) {
+                self.keys.push(KeysRow::encoded(more));
             }
         }
         self.old_hash.take_if(|_| !keys.is_empty());
         self
+    }
+
+    fn scram_keys(&self) -> impl Iterator<Item = ScramKeys> {
+        self.keys
+            .iter()
+            .filter_map(|row| KeysRow::decode(&row[..]).ok()?.keys())
     }
 
     fn parsed_old_hash(&self) -> Option<OldHash> {
@@ -184,14 +183,16 @@ impl AccountRow {
             let version = self.version;
             return Credentials::OldHash { hash, version };
         }
-        let keys = self.keys.iter().filter_map(KeysRow::keys);
-        let fitting = keys.filter(|keys| hash.is_none_or(|hash| keys.hash() == hash));
-        let hashes = self.keys.iter().filter_map(|keys| ScramHash::from_name(&keys.hash));
+        let keys = Vec::from_iter(self.scram_keys());
+        let hashes = keys.iter().map(ScramKeys::hash).collect();
+        let fitting = keys
+            .into_iter()
+            .filter(|keys| hash.is_none_or(|hash| keys.hash() == hash));
         match fitting.max_by_key(ScramKeys::hash) {
             Some(keys) => Credentials::Keys {
                 keys,
                 version: self.version,
-                hashes: hashes.collect(),
+                hashes,
             },
             None => Credentials::UnknownUser,
         }
@@ -199,6 +200,17 @@ impl AccountRow {
 }
 
 impl KeysRow {
+    fn encoded(keys: &ScramKeys) -> Value {
+        let row = Self {
+            hash: keys.hash().name().to_owned(),
+            salt: keys.salt().to_vec(),
+            iterations: keys.iterations(),
+            stored_key: keys.stored_key().to_vec(),
+            server_key: keys.server_key().to_vec(),
+        };
+        row.encode_to_vec().into()
+    }
+
     fn keys(&self) -> Option<ScramKeys> {
         let hash = ScramHash::from_name(&self.hash)?;
         ScramKeys::new(hash, &self.salt, self.iterations, &self.stored_key, &self.server_key).ok()
@@ -263,7 +275,7 @@ pub fn accounts_beginning(
         Some(Listed {
             jid,
             created: Timestamp(row.created),
-            keys: row.keys.iter().filter_map(KeysRow::keys).collect(),
+            keys: row.scram_keys().collect(),
             old_hash: row.parsed_old_hash(),
             identity: row.identity.unwrap_or_default(),
         })
