@@ -15,8 +15,11 @@ use heronry_broker_engine::link::mqtt::peer::account_of;
 use heronry_broker_engine::link::{Conn, EdgeId, ShardId};
 use heronry_mqtt::Reason;
 
-/// Sessions that an account has in its own shard before it becomes a fleet.
-const AT_HOME_MAX: usize = 8;
+/// Connections that an account has in its own shard before it becomes a fleet.
+const CONNECTED_AT_HOME_MAX: usize = 8;
+
+/// The same for sessions. One device leaves many behind if it takes a new client identifier at each start.
+const SESSIONS_AT_HOME_MAX: usize = 1024;
 
 /// The clients whose session has ended in the shard of their account within `forward_timeout`, in two generations.
 /// Their wills and last messages may still be in that shard's outboxes.
@@ -36,7 +39,10 @@ impl MqttService<'_> {
         }
         // A new fleet waits for all shards, so none begins while one has no leader.
         let becomes_fleet = || {
-            sessions.count_of(account) >= AT_HOME_MAX
+            let connected = sessions
+                .of_account(account)
+                .filter(|(_, client)| client.has_connection());
+            (sessions.count_of(account) >= SESSIONS_AT_HOME_MAX || connected.count() >= CONNECTED_AT_HOME_MAX)
                 && self.engine.feature_level() >= heronry_broker_engine::levels::FLEETS
                 && self.other_shards().all(|shard| self.engine.peers().is_led(shard))
                 && !sessions.has_profile(self.engine, name, io)

@@ -128,6 +128,18 @@ fn a_key_makes_one_command_and_is_refused_for_another() {
 }
 
 #[test]
+fn a_device_with_a_new_client_identifier_at_each_start_takes_commands() {
+    let mut world = world();
+    for start in 0..24 {
+        let client = world.subscriber(&format!("bob/{start}"), "do/#", 1);
+        world.leave_silently(client);
+    }
+    let bob = device(&mut world);
+    send(&mut world, order("open"));
+    assert_eq!(world.got(bob), ["do/it open"]);
+}
+
+#[test]
 fn a_bad_order_gets_a_sentence_and_leaves_no_row() {
     let mut world = world();
     let mut refused =
