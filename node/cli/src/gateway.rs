@@ -79,11 +79,15 @@ async fn serve(names: &[&str], config: &Config, secret: Secret, metrics: Recorde
     tokio::spawn(Arc::clone(&tls).watch());
     if config.tls.client_ca.is_some() {
         tls.revoked.await_list();
-        let (edges, revoked) = (config.gateway.broker.clone(), tls.revoked.clone());
-        tokio::spawn(gateways::revocations::follow(edges, secret.clone(), revoked));
     }
     let added = heronry_xmpp::stream::AddedDomains::default();
-    let frame = gateways::frame(config, added, config.gateway.brokers(), secret, Arc::clone(&tls))?;
+    let frame = gateways::frame(
+        config,
+        added,
+        config.gateway.brokers(),
+        secret.clone(),
+        Arc::clone(&tls),
+    )?;
     let admin = AdminAddress::bind(config)
         .await?
         .serve(probes(frame.clone(), metrics), config, Some(Arc::clone(&tls)));
@@ -91,7 +95,12 @@ async fn serve(names: &[&str], config: &Config, secret: Secret, metrics: Recorde
     while frame.own_client().await.is_err() {
         tracing::warn!("no edge accepts the gateways: check `gateway.broker`, `gateway.secret` and `domains`");
     }
-    tls.revoked.follow().await;
+    if config.tls.client_ca.is_some() {
+        // Not before: an edge that takes no gateway hangs up, as one without a list does.
+        let (edges, revoked) = (config.gateway.broker.clone(), tls.revoked.clone());
+        tokio::spawn(gateways::revocations::follow(edges, secret, revoked));
+        tls.revoked.follow().await;
+    }
     let listening = frame
         .listening()
         .into_iter()
