@@ -3,6 +3,7 @@
 
 mod large_sessions;
 mod loading;
+mod patience;
 mod recovery;
 mod topics;
 
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use crate::sessions::repeats::command;
 use heronry_broker::link::mqtt::{Action, Connect, Disconnect, Filter, Filters, Message, Notice, Request};
-use heronry_broker::link::{Conn, EdgeId, Finding, NodeId, SessionId, ShardId, ToEdge, ToPeer, ToShard};
+use heronry_broker::link::{Conn, EdgeId, Finding, NodeId, SessionId, ShardId, ToEdge, ToPeer, ToReplica, ToShard};
 use heronry_broker::shard::{Account, Administer, Administered, Config, Io, Output, Shard};
 use heronry_broker::tables::{Table, account_key};
 use heronry_broker::testkit::{Actors, Disk, STEP_WORK_MAX, Seed, device_keys, probe, take_step};
@@ -51,6 +52,7 @@ struct Crowd {
     delivered: Vec<(u64, String)>,
     administered: Vec<Administered>,
     to_peers: Vec<ToPeer>,
+    to_replicas: Vec<ToReplica>,
 }
 
 fn jid(name: &str) -> BareJid {
@@ -83,6 +85,7 @@ impl Crowd {
             delivered: Vec::new(),
             administered: Vec::new(),
             to_peers: Vec::new(),
+            to_replicas: Vec::new(),
         };
         crowd.step(|shard, io| shard.lead(1, io).unwrap());
         crowd
@@ -104,6 +107,7 @@ impl Crowd {
                     self.pending.push_back(output);
                 }
                 Output::Peer { message, .. } => self.to_peers.push(message),
+                Output::Replica { message, .. } => self.to_replicas.push(message),
                 Output::Administered { result, .. } => self.administered.push(result),
                 Output::Edge { message, .. } => match message {
                     ToEdge::Bound { conn, result } => drop(self.sessions.insert(conn.0, (result.unwrap().session, 0))),

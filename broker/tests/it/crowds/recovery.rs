@@ -1,14 +1,14 @@
 //! What happens between the slices of recovery.
 
 use heronry_broker::link::mqtt::peer::PeerBody;
-use heronry_broker::link::{Attachment, Delivery, Forward, Origin, Term, ToReplica, UnderWay};
+use heronry_broker::link::{Attachment, Delivery, Forward, Origin, Term, UnderWay};
 
 use super::*;
 
-const OTHER: ShardId = ShardId(1);
-const TERM: Term = Term { term: 1, round: 0 };
+pub(super) const OTHER: ShardId = ShardId(1);
+pub(super) const TERM: Term = Term { term: 1, round: 0 };
 
-fn message_for(name: &str, id: u64) -> String {
+pub(super) fn message_for(name: &str, id: u64) -> String {
     format!("<message to='{name}@example.org/a' from='sender@example.org/a' type='chat' id='{id}'><body/></message>")
 }
 
@@ -81,8 +81,8 @@ fn deliveries_under_way_to_a_dead_edge_are_stored_once_in_slices() {
     }
 }
 
-#[test]
-fn repeats_for_a_new_leader_are_sliced_and_no_later_message_overtakes_them() {
+/// A shard with a device and a client, and a name and a topic of the other shard.
+pub(super) fn beside_another_shard() -> (Crowd, String, String) {
     let config = Config {
         recovery_slice: 2,
         ..Config::alone("example.org", 2)
@@ -99,6 +99,12 @@ fn repeats_for_a_new_leader_are_sliced_and_no_later_message_overtakes_them() {
     crowd.bind(0, &here, false);
     crowd.connect(0, 0, version);
     crowd.run();
+    (crowd, there, topic)
+}
+
+#[test]
+fn repeats_for_a_new_leader_are_sliced_and_no_later_message_overtakes_them() {
+    let (mut crowd, there, topic) = beside_another_shard();
     let send = |crowd: &mut Crowd, frame| {
         crowd.submit(0, &message_for(&there, frame), None);
         crowd.publish(0, frame, &topic, (frame != 6).into());
@@ -182,4 +188,25 @@ fn a_new_leader_starts_the_backlogs_of_its_sessions_in_slices() {
     }
     crowd.run();
     assert_eq!(crowd.times_heard("stored"), CROWD);
+}
+
+#[test]
+fn the_sessions_that_a_former_leader_is_asked_about_are_listed_in_slices() {
+    let mut crowd = Crowd::new(false).with_devices();
+    crowd.shard = Shard::new(ShardId(0), Arc::clone(probe::config(&crowd.shard)));
+    crowd.step(|shard, io| shard.lead(2, io).unwrap());
+    crowd.run();
+    let (sessions, last) = (Vec::new(), true);
+    crowd.step(|shard, io| shard.from_replica(EDGE, shard.term(), ToReplica::UnderWay { sessions, last }, io));
+    let asked = |crowd: &Crowd| {
+        let parts = crowd.to_replicas.iter().map(|message| match message {
+            ToReplica::Missing { sessions, .. } => sessions.len() as u64,
+            _ => 0,
+        });
+        parts.sum::<u64>()
+    };
+    crowd.step(|shard, io| shard.edge_died(EDGE, io));
+    assert_eq!(asked(&crowd), 0);
+    crowd.run();
+    assert_eq!((asked(&crowd), crowd.shard.is_leading()), (CROWD / 2, false));
 }

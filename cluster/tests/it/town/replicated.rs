@@ -68,6 +68,8 @@ async fn the_next_leader_knows_its_rows_long_before_its_election() {
     town.kill(leader);
     let warning = tokio::time::timeout(options().lease / 2, futures::future::select_all(warned));
     let (replica, index, _) = warning.await.unwrap();
+    let again = tokio::time::timeout(options().ping_interval, replica.leader_falls_silent());
+    again.await.unwrap();
     let (forecast, unapplied) = replica.forecast().unwrap();
     assert_eq!((read(&replica, "a"), unapplied), (None, vec![put("a", 1)]));
 

@@ -1,0 +1,51 @@
+//! A takeover that outlasts `forward_timeout`.
+
+use heronry_broker::levels::SLOW_TAKEOVERS;
+
+use super::recovery::{OTHER, TERM, beside_another_shard, message_for};
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[test]
+fn messages_wait_longer_only_while_another_shard_is_taking_over() {
+    let (mut crowd, there, topic) = beside_another_shard();
+    for (frame, is_told, seconds) in [(1, false, 10), (2, true, 25), (3, false, 10)] {
+        let refusals = |crowd: &Crowd| {
+            let done = crowd.notices.iter().filter(|it| matches!(it, Notice::Done(_)));
+            [crowd.times_heard("recipient-unavailable"), done.count() as u64]
+        };
+        crowd.submit(0, &message_for(&there, frame), None);
+        crowd.publish(0, frame, &topic, 1);
+        crowd.pass(4, SECOND);
+        if is_told {
+            crowd.step(|shard, io| shard.from_peer(OTHER, TERM, shard.term(), ToPeer::TakingOver, io));
+        }
+        crowd.pass(seconds - 4, SECOND);
+        assert_eq!(refusals(&crowd), [frame - 1; 2]);
+        crowd.pass(1, SECOND);
+        assert_eq!(refusals(&crowd), [frame; 2]);
+    }
+}
+
+#[test]
+fn a_leader_whose_edge_attaches_slowly_says_so_and_keeps_its_clients() {
+    for (level, notices) in [(SLOW_TAKEOVERS, 3), (SLOW_TAKEOVERS - 1, 0)] {
+        let (mut crowd, ..) = beside_another_shard();
+        let config = Config {
+            feature_level: level,
+            ..Config::clone(probe::config(&crowd.shard))
+        };
+        crowd.shard = Shard::new(ShardId(0), Arc::new(config));
+        crowd.step(|shard, io| shard.lead(2, io).unwrap());
+        for last in [false; 14].into_iter().chain([true]) {
+            crowd.shard.await_living_edges(|_| true, crowd.elapsed);
+            crowd.pass(1, SECOND);
+            let (sessions, asking) = (Vec::new(), vec![Conn(CROWD + u64::from(!last))]);
+            crowd.send(ToShard::Attach { sessions, asking, last });
+        }
+        crowd.pass(10, SECOND);
+        let said = crowd.to_peers.iter().filter(|it| matches!(it, ToPeer::TakingOver));
+        assert_eq!((said.count(), crowd.counts().0), (notices, 1));
+    }
+}
