@@ -168,8 +168,8 @@ impl Shard {
     }
 
     /// Goes on waiting for edges that have not attached and are known to live, as when their link is about to be
-    /// relayed: `attach_timeout` counts from the last sign of life. The wait ends after `forward_timeout`, when other
-    /// shards wait no longer either. The next tick leads without the other edges, if they have only MQTT clients.
+    /// relayed: `attach_timeout` counts from the last sign of life. The wait ends after `forward_timeout`, unless
+    /// edges are still attaching. The next tick leads without the other edges, if they have only MQTT clients.
     /// To be called before each [`tick`](Self::tick).
     pub fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
         self.engine.await_living_edges(lives, elapsed);

@@ -331,7 +331,7 @@ pub struct Limits {
     pub durables_under_way_max: u64,
     /// How long a stanza may wait for another shard. Then its sender gets `recipient-unavailable` of type `wait`.
     /// The stanza may still take effect. Later messages of that session to the same account get the error with it.
-    /// While a new leader is slow to take over, and shortly after, the time is two and a half times as long.
+    /// While a new leader is slow to take over, and shortly after, the time is two and a half times as long, up to 25 seconds.
     #[serde(with = "units::Time")]
     pub forward_timeout: Duration,
     /// How long a commit may take under lasting load; where disks or links are slow, twice the time of a commit without a queue. When a

@@ -12,19 +12,24 @@ use crate::link::ToPeer;
 /// How often in `forward_timeout` a new leader says that it is still taking over.
 const NOTICES_PER_TIMEOUT: u32 = 3;
 
+/// No wait is made longer than this. It is below the edges' default `orphan_timeout`, and both together are below the minute
+/// in which sessions recognize repeats.
+const LENGTHENED_MAX: Duration = Duration::from_secs(25);
+
 /// What a shard knows of slow takeovers. It outlasts terms.
 #[derive(Debug, Default)]
 pub(super) struct Patience {
     /// When this shard has begun its term, or has last said that it is taking over.
     pub(super) said_at: Duration,
-    /// When another shard has last said so, while messages wait longer for that.
+    /// When any shard has last said so, while messages wait longer for that.
     pub(super) heard_at: Option<Duration>,
 }
 
 impl Limits {
-    /// The most that [`Engine::forward_timeout`] can be. With the defaults it is below the edges' `orphan_timeout`.
+    /// The most that [`Engine::forward_timeout`] can be. What has to outlast another shard's wait takes this.
     pub fn forward_timeout_max(&self) -> Duration {
-        self.forward_timeout.saturating_mul(5) / 2
+        let lengthened = self.forward_timeout.saturating_mul(5) / 2;
+        lengthened.min(LENGTHENED_MAX).max(self.forward_timeout)
     }
 }
 
@@ -50,7 +55,7 @@ impl<H: Hooks> Router<'_, H> {
             && self.engine.feature_level >= levels::SLOW_TAKEOVERS
             && io.elapsed.saturating_sub(patience.said_at) >= limits.forward_timeout / NOTICES_PER_TIMEOUT
         {
-            patience.said_at = io.elapsed;
+            (patience.said_at, patience.heard_at) = (io.elapsed, Some(io.elapsed));
             for shard in self.engine.other_shards() {
                 self.to_peer(shard, ToPeer::TakingOver, io);
             }

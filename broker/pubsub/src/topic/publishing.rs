@@ -299,10 +299,12 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Returns whether some still wait. One that is older than `forward_timeout` has been refused by its session's
+    /// Returns whether some still wait. One that is older than the longest wait has been refused by its session's
     /// shard.
     fn retry_in_order(&mut self, waiting: &mut VecDeque<Parked>, io: &mut Io<'_>) -> bool {
-        let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
+        let oldest = io
+            .elapsed
+            .saturating_sub(self.engine.config().limits.forward_timeout_max());
         while waiting
             .pop_front_if(|parked| parked.since < oldest || self.try_to_publish(parked, io))
             .is_some()

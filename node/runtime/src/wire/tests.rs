@@ -534,6 +534,7 @@ fn to_peer() -> BoxedStrategy<ToPeer> {
             }))
         }),
         stanza().prop_map(ToPeer::LastItem),
+        Just(ToPeer::TakingOver),
         any::<u64>().prop_map(|number| ToPeer::Acknowledged { number }),
         (any::<[u64; 2]>(), durable()).prop_map(|([number, done], effect)| ToPeer::Durable { number, done, effect }),
         any::<[u32; 2]>().prop_map(|[number, behind]| ToPeer::Done {

@@ -6,7 +6,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from clients import HOST, PATIENCE, PLANT, SINK_PORT, Bench, Mqtt, Node, Notes, Xmpp, admin, has, until
 
 METER, CHIEF, DOMAIN = f"meter@{PLANT}", f"chief@{PLANT}", f"?domain={PLANT}"
-# Sessions after an account's first eight are spread over the shards.
+# Sessions after an account's first eight connections are spread over the shards.
 FLEET = 14
 SETTLED = {"acknowledged", "rejected"}
 WAITING = {f"{when} {number}" for when in ("before", "after") for number in range(FLEET)}
@@ -42,8 +42,8 @@ def take_from_sink(bench: Bench, wanted: set[str]) -> None:
 
 
 def report(bench: Bench, when: str) -> None:
-    for number in range(FLEET):
-        meter = Mqtt(bench, f"meter-{number}", METER).subscribe("tariff")
+    meters = [Mqtt(bench, f"meter-{number}", METER).subscribe("tariff") for number in range(FLEET)]
+    for number, meter in enumerate(meters):
         meter.publish(f"meters/{number}", f"{when} {number}")
         meter.leave()
 

@@ -17,7 +17,7 @@ impl<'a> Tracker<'_, 'a> {
         };
         // A message with QoS 2 creates its node after it is acknowledged.
         let is_later = self.cx.topic.source.as_ref().is_some_and(|message| message.qos == 2);
-        let patience = self.cx.config.limits.forward_timeout.as_micros() as u64;
+        let patience = self.cx.config.limits.forward_timeout_max().as_micros() as u64;
         let until = is_later.then(|| Timestamp(self.cx.now.0 + patience));
         let taken = meter.take_topic(self.cx.config, self.cx.address.entity(), until);
         taken.map_err(Quota::error)

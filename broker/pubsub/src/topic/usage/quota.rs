@@ -147,7 +147,7 @@ impl PubsubService<'_> {
         let limits = &self.engine.config().limits;
         let (max, until) = (
             limits.pubsub.topics_per_account_max,
-            io.elapsed + limits.forward_timeout,
+            io.elapsed + limits.forward_timeout_max(),
         );
         let reserved = self
             .pubsub
