@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """The memory of an idle MQTT device that its maker manages, beside that of a plain account.
 
-Devices come in batches. Each connects, subscribes, publishes one reading into a stream, and stays. A managed one is also a thing with tags
-under a rule with `things`, has a waiting command, and is searched for. The plain ones are at feature level 22, which has none of that,
-and no index by publisher. The figure is the growth of the node's memory after the first fifth, once the store has given back its caches.
+Devices come in batches. Each connects, subscribes, publishes one reading, and stays. A managed one is also a thing with tags under a rule
+with `things`, has a waiting command, is searched for, and has its reading in a stream, whose records are indexed by publisher.
+The figure is the growth of the node's memory after the first fifth, once the store has given back its caches.
 
 Exit code 1: a managed device takes over a tenth more.
 """
@@ -24,7 +24,7 @@ STANDING = '{who = ["role:backend"], allow = ["read", "control"], things = ["*"]
 
 
 class Managed(Node):
-    rules = FLEET_RULES.replace("[", f"[{STANDING}, ", 1)
+    rules, recorded = FLEET_RULES.replace("[", f"[{STANDING}, ", 1), "devices/#"
 
     def manage(self, numbers: range) -> None:
         self.add_things(numbers)
@@ -39,10 +39,7 @@ class Managed(Node):
 
 
 class Plain(Managed):
-    rules = FLEET_RULES
-
-    def environment(self) -> dict[str, str]:
-        return super().environment() | {"NEXT_HERONRY_FEATURE_LEVEL": "22"}
+    rules, recorded = FLEET_RULES, "unused"
 
     def manage(self, numbers: range) -> None:
         pass
@@ -57,7 +54,7 @@ async def device_bytes(node: Managed, devices: int) -> float:
 
     node.create_accounts(devices, command.PASSWORD)
     keep_nothing(node.binary, node.directory, node.arguments(), rules=node.rules)
-    node.order("stream", "add", "readings", "--topics", "devices/#")
+    node.order("stream", "add", "readings", "--topics", node.recorded)
     node.bytes_after_restart()
     clients, sizes, rest = list[Client](), list[int](), range(devices // 5, devices)
     for numbers in range(rest.start), rest:
