@@ -126,7 +126,12 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.patience.said_at = io.elapsed;
         // A slice that was asked for as a follower may wait long for its turn.
         self.engine.is_recovering = false;
-        self.load(io)
+        self.load(io)?;
+        if self.engine.is_loading() {
+            // On a full core the next ticks come late.
+            self.ask_for_patience(io);
+        }
+        Ok(())
     }
 
     /// See `Shard::load_ahead`.

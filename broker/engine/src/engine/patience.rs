@@ -52,10 +52,16 @@ impl<H: Hooks> Router<'_, H> {
             .heard_at
             .take_if(|at| io.elapsed.saturating_sub(*at) > limits.forward_timeout_max());
         if matches!(self.engine.role, Role::Loading | Role::CatchingUp(_))
-            && self.engine.feature_level >= levels::SLOW_TAKEOVERS
             && io.elapsed.saturating_sub(patience.said_at) >= limits.forward_timeout / NOTICES_PER_TIMEOUT
         {
-            (patience.said_at, patience.heard_at) = (io.elapsed, Some(io.elapsed));
+            self.ask_for_patience(io);
+        }
+    }
+
+    /// Tells all shards that this one is taking over.
+    pub(super) fn ask_for_patience(&mut self, io: &mut Io<'_>) {
+        if self.engine.feature_level >= levels::SLOW_TAKEOVERS {
+            (self.engine.patience.said_at, self.engine.patience.heard_at) = (io.elapsed, Some(io.elapsed));
             for shard in self.engine.other_shards() {
                 self.to_peer(shard, ToPeer::TakingOver, io);
             }

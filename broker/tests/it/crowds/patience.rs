@@ -49,3 +49,16 @@ fn a_leader_whose_edge_attaches_slowly_says_so_and_keeps_its_clients() {
         assert_eq!((said.count(), crowd.counts().0), (notices, 1));
     }
 }
+
+#[test]
+fn a_leader_that_has_much_to_load_says_so_at_once() {
+    let (mut crowd, ..) = beside_another_shard();
+    let version = crowd.account(&crowd.fleet.clone());
+    for client in 1..CROWD {
+        crowd.connect(client, client, version);
+        crowd.run();
+    }
+    crowd.to_peers.clear();
+    crowd.step(|shard, io| shard.lead(2, io).unwrap());
+    assert!(matches!(crowd.to_peers[..], [ToPeer::TakingOver]));
+}
