@@ -4,6 +4,7 @@ use std::error::Error;
 
 const FILES: &[&str] = &[
     "heronry/v1/administer.proto",
+    "heronry/v1/backup.proto",
     "heronry/v1/browse.proto",
     "heronry/v1/federation.proto",
     "heronry/v1/join.proto",

@@ -42,7 +42,7 @@ pub use blocking::blocking;
 pub use error::{ProposeError, StartError};
 pub use group::{
     ChangeError, Committed, ExportError, Exported, Forecast, Group, Leadership, Membership, Position, Proposal,
-    Refused, Round, Term,
+    Refused, Round, ShardLog, Term, decode_batches, encode_writes,
 };
 pub use groups::{Groups, GroupsHandle};
 pub use heronry_storage::{

@@ -22,6 +22,7 @@ mod generated {
     }
     package!(admin, "heronry.admin.v1");
     package!(administer, "heronry.administer.v1");
+    package!(backup, "heronry.backup.v1");
     package!(browse, "heronry.browse.v1");
     package!(federation, "heronry.federation.v1");
     package!(group, "heronry.group.v1");
@@ -38,6 +39,8 @@ mod generated {
 pub use generated::admin::v1 as admin;
 /// What a node asks of the leader of a shard for an operator: `heronry/v1/administer.proto`.
 pub use generated::administer::v1 as administer;
+/// Continuous backup and standbys: `heronry/v1/backup.proto`.
+pub use generated::backup::v1 as backup;
 /// Live views of topics, things and rooms: `heronry/v1/browse.proto`.
 pub use generated::browse::v1 as browse;
 /// Streams with other servers: `heronry/v1/federation.proto`.

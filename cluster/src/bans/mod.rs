@@ -20,7 +20,8 @@ mod tests;
 
 pub(crate) use form::{decode_changes, encode_changes};
 pub use network::{Network, NoNetwork};
-pub(crate) use rows::{TABLE, due, evaluate, last_change, read};
+pub use rows::read;
+pub(crate) use rows::{TABLE, due, evaluate, last_change};
 
 /// From this feature level on bans are rows of their own. Below, they are settings (`map::BANNED`).
 pub const FEATURE_LEVEL: u32 = 7;

@@ -122,7 +122,7 @@ pub(crate) fn due(rows: &impl Rows, now: u64, max: usize) -> Result<Vec<Change>,
 }
 
 /// A part of what is wanted.
-pub(crate) fn read(rows: &impl Rows, wanted: Wanted) -> Result<Part, RowsError> {
+pub fn read(rows: &impl Rows, wanted: Wanted) -> Result<Part, RowsError> {
     match wanted {
         Wanted::Since(number) => changes_since(rows, number),
         Wanted::List(after) => list(rows, after),

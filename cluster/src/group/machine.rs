@@ -118,7 +118,11 @@ impl Machine {
         self.state.at.store(self.applied.at, Ordering::Release);
         let Some(log_id) = self.applied.log_id else { return };
         self.state.applied.store(log_id.index, Ordering::Release);
-        let (term, purge) = (*log_id.leader_id, self.log.to_purge(self.state.holds_log()));
+        let (term, mut purge) = (*log_id.leader_id, self.log.to_purge(self.state.holds_log()));
+        let shipped = self.state.held_from.load(Ordering::Acquire).checked_sub(1);
+        if shipped.is_some() && purge > shipped {
+            purge = self.log.to_purge(true).max(shipped);
+        }
         self.progress.send_if_modified(|progress| {
             let now = Progress {
                 term,

@@ -21,6 +21,7 @@ mod role;
 mod save_time;
 mod sending;
 mod server;
+mod shipping;
 mod type_config;
 
 #[cfg(test)]
@@ -47,6 +48,7 @@ pub use self::export::{ExportError, Exported, Position};
 pub use self::forecast::Forecast;
 pub use self::membership::{ChangeError, Membership};
 pub use self::proposal::{Committed, Proposal, Refused};
+pub use self::shipping::{ShardLog, decode_batches, encode_writes};
 use self::{
     chain::Link,
     guard::{Guard, HandOver},
@@ -150,6 +152,8 @@ struct State {
     applied: AtomicU64,
     /// The log is to be purged up to here, however short it is.
     purge: AtomicU64,
+    /// See [`Group::hold_log_from`]; 0: nothing is held.
+    held_from: AtomicU64,
     /// No more proposals: the group is being shut down.
     closing: AtomicBool,
     /// Who votes, as the newest entry of the log that says so has it.

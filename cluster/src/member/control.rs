@@ -233,7 +233,8 @@ pub enum OperatorError {
     /// No node can be evicted, not even by force.
     #[error(
         "no node can be evicted while the metadata group has no majority, for that would have to agree: start the missing \
-         cores with their disks; if those are lost, keep this node's data, and restore a backup into a new cluster"
+         cores with their disks; if those are lost, stop this node, rescue its data with `heronry backup DIR \
+         --from-data DATA`, and restore that or another backup into a new cluster"
     )]
     NoMajority,
 }

@@ -131,6 +131,11 @@ impl RocksStore {
         Ok(store)
     }
 
+    /// Whether a directory has a store, so that [`open`](Self::open) would make none.
+    pub fn is_in(path: &Path) -> bool {
+        path.join(STORE).is_dir()
+    }
+
     /// Moves the store in a directory into another one on the same file system, so that the next [`open`](Self::open)
     /// makes an empty store of a new node. Called again, it moves what is left.
     ///
