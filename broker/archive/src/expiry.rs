@@ -43,7 +43,7 @@ struct Oldest<'a> {
 impl ArchiveService<'_> {
     /// Cuts the next series that are due.
     pub(crate) fn expire_archives(&mut self, io: &mut Io<'_>) {
-        if io.elapsed < self.expiry.next || self.engine.is_restoring() {
+        if io.elapsed < self.expiry.next || self.engine.restores_any() {
             return;
         }
         let mut transaction = Transaction::of_shard();

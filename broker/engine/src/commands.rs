@@ -16,11 +16,11 @@ pub const ANSWER_BYTES_MAX: usize = 128 << 10;
 /// A request about the commands of a device, for the shard of its account.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Request {
-    /// A bare JID; empty with [`What::All`].
+    /// A bare JID; empty for all devices.
     #[prost(string, tag = "1")]
     pub device: String,
     /// `None` if it is of a newer version.
-    #[prost(oneof = "What", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "What", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub what: Option<What>,
 }
 
@@ -45,6 +45,13 @@ pub enum What {
     /// Likewise, for all devices of a shard in no order, without jobs and open `set`s.
     #[prost(message, tag = "7")]
     All(Search),
+    /// Holds the commands of each device that has open ones, until those have ended. `outcomes` has a page of such devices. As
+    /// the next, not below feature level 25.
+    #[prost(message, tag = "8")]
+    Pause(Search),
+    /// Ends that, for one device or a page of all.
+    #[prost(message, tag = "9")]
+    Resume(Search),
 }
 
 /// What a sender wants. In both topics and in a payload that is text, `${id}` is the command's id and `${name}` the
@@ -173,6 +180,16 @@ pub enum State {
     Cancelled = 6,
     /// A right was missing at its turn or for its answer; likewise.
     Refused = 7,
+}
+
+impl Request {
+    /// The feature level from which all nodes answer it.
+    pub const fn level(&self) -> u32 {
+        match self.what {
+            Some(What::Pause(_) | What::Resume(_)) => crate::levels::STANDBYS,
+            _ => crate::levels::DEVICE_COMMANDS,
+        }
+    }
 }
 
 impl Kind {

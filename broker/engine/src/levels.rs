@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 24;
+pub const HIGHEST: u32 = 25;
 
 // Level 2
 
@@ -242,3 +242,8 @@ pub const ERASURES: u32 = 23;
 
 /// A new leader's notice that it is still taking over.
 pub const SLOW_TAKEOVERS: u32 = 24;
+
+// Level 25
+
+/// Marks and shipped logs, dormant shards, the restore of one domain, paused commands, and the new parts of a restored stream.
+pub const STANDBYS: u32 = 25;

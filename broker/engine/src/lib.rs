@@ -48,6 +48,7 @@ pub mod rows;
 pub mod shard_map;
 pub mod sizes;
 pub mod split;
+pub mod standby;
 pub mod tables;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;

@@ -106,6 +106,27 @@ impl ShardMap {
         is_earlier.then(|| self.successors(ShardId(shard), then))
     }
 
+    /// The shard that has the row with this key. Until a cut, the rows of a successor are its parent's.
+    pub fn shard_of_key(&self, key: &[u8]) -> ShardId {
+        match OwnSlot::of_key(key) {
+            Some(slot) => ShardId(slot.shard().0 % self.shards()),
+            None => self.shard_of(key.first_chunk().copied().map_or(0, u16::from_be_bytes)),
+        }
+    }
+
+    /// All slots in which a shard may have rows, in order: its addresses, and the own slots of it and its successors under any map.
+    pub fn all_slots_of(&self, shard: ShardId) -> impl Iterator<Item = u16> {
+        let counts = (0..).map(|doublings: u8| (doublings, self.founded << doublings));
+        let own = counts
+            .take_while(|(_, count)| *count <= SHARD_SLOTS)
+            .flat_map(move |(doublings, count)| {
+                let end = if doublings == 0 { SHARD_SLOTS } else { count };
+                let shards = (shard.0..end).step_by(self.shards().into());
+                shards.map(move |shard| OwnSlot::new(ShardId(shard), doublings).number())
+            });
+        self.slots_of(shard).chain(own)
+    }
+
     /// The slots of a shard; none for a shard that the map lacks.
     pub fn slots_of(&self, shard: ShardId) -> Range<u16> {
         let is_its = |owner: &ShardId| *owner == shard;

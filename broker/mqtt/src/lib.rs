@@ -26,6 +26,7 @@ pub use heronry_broker_engine::link::mqtt as link;
 pub use heronry_broker_engine::link::mqtt::peer;
 pub use heronry_broker_engine::topic_index::{is_private, is_topic};
 pub use service::MqttService;
+pub use session::payloads::payload_in;
 pub use session::{is_routine_message, is_routine_request};
 
 use heronry_broker_engine::actors::audience::Slice;

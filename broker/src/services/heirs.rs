@@ -88,6 +88,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::SinkLease
         | Table::SinkNote
         | Table::Split
+        | Table::Standby
         | Table::StreamBirth
         | Table::StreamDeadLetter
         | Table::StreamFloor

@@ -4,6 +4,7 @@
 //! it may use.
 
 mod dispatch;
+pub(crate) mod domain_rows;
 pub(crate) mod heirs;
 pub(crate) mod place;
 

@@ -33,9 +33,12 @@ use crate::services::Services;
 use heronry_broker_engine::actors::{Activation, Reply};
 use heronry_broker_engine::engine::{Engine, Router};
 use heronry_broker_engine::link::{EdgeId, ShardId, Term, ToPeer, ToReplica, ToShard};
-use heronry_rows::{Batch, RowsError, Timestamp};
+use heronry_broker_engine::standby::Dormant;
+use heronry_broker_engine::tables::Table;
+use heronry_rows::{Batch, Rows, RowsError, Timestamp};
 
 pub use crate::pubsub::shard::SlowSubscriber;
+pub use crate::services::domain_rows::DomainRows;
 pub use crate::services::place::place_of;
 pub use heronry_broker_engine::engine::{
     AccessLists, Account, AccountFacts, Act, Administer, Administered, Audit, BatchNo, BusyEntity, Config, Conflict,
@@ -132,6 +135,7 @@ impl Shard {
     /// # Errors
     /// When the rows cannot be read; the shard then follows.
     pub fn lead(&mut self, term: u64, io: &mut Io<'_>) -> Result<(), RowsError> {
+        self.load_standby(io)?;
         self.step(io, |router, io| router.lead(term, io))
     }
 
@@ -141,6 +145,15 @@ impl Shard {
     /// # Errors
     /// When the rows cannot be read.
     pub fn load_ahead(&mut self, unapplied: &[Batch], io: &mut Io<'_>) -> Result<(), RowsError> {
+        if self.is_following() {
+            let mut writes = unapplied.iter().flat_map(|batch| &batch.writes);
+            if writes.any(|write| Table::of_key(write.key()) == Some(Table::Standby)) {
+                // These decide which rows it may see.
+                self.follow(io);
+                return Ok(());
+            }
+            self.load_standby(io)?;
+        }
         self.step(io, |router, io| router.load_ahead(unapplied, io))
     }
 
@@ -158,6 +171,9 @@ impl Shard {
     /// # Errors
     /// When the rows cannot be read; the shard then follows.
     pub fn failed(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
+        if !self.is_following() {
+            self.load_standby(io)?;
+        }
         self.step(io, |router, io| router.failed(io))
     }
 
@@ -198,7 +214,11 @@ impl Shard {
 
     /// Carries out an operator's request; [`Output::Administered`] has the result, once it is committed.
     pub fn administer(&mut self, ticket: u64, request: Administer, io: &mut Io<'_>) {
-        self.step(io, |router, io| router.administer(ticket, request, io));
+        let rows = io.rows;
+        self.step(io, |router, io| match request {
+            Administer::Restore(Restore::Standby(request)) => router.administer_standby(ticket, *request, rows, io),
+            request => router.administer(ticket, request, io),
+        });
     }
 
     /// All batches up to `no` are durable and applied.
@@ -308,8 +328,16 @@ impl Shard {
         self.engine.trace_outputs(outputs, now, elapsed);
     }
 
+    /// Finds out whether the next round is dormant. The shard follows if it cannot.
+    fn load_standby(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
+        self.engine.load_standby(io.rows).inspect_err(|_| self.follow(io))
+    }
+
     /// Takes one step, and performs the effects that may leave after it.
     fn step<T>(&mut self, io: &mut Io<'_>, step: impl FnOnce(&mut Router<'_, Services>, &mut Io<'_>) -> T) -> T {
+        let dormant = Dormant(io.rows);
+        let rows: &dyn Rows = if self.engine.is_dormant() { &dormant } else { io.rows };
+        let io = &mut io.reading(rows);
         let mut router = Router::new(&mut self.engine, &mut self.services);
         let result = step(&mut router, io);
         router.perform_ready(io);

@@ -184,14 +184,20 @@ impl StreamsService<'_> {
     ) -> Option<()> {
         let treatment = |key: &Key| Table::of_key(key).map(Table::on_restore);
         for (key, row) in backup.extract_if(.., |(key, _)| treatment(key) == Some(OnRestore::Catalog)) {
-            let change = Changing::decode(row.clone()).ok()?.change?;
-            self.restore_entry(transaction, rows::domain_in(key)?, change, io);
+            let mut change = Changing::decode(row.clone()).ok()?.change?;
+            if let Change::PutStream(stream) = &mut change {
+                stream.begin_era(&self.engine.config().map);
+            }
+            match self.engine.restores_domain() {
+                true => transaction.put(self.engine.own_slot().rebase(key), &Changing::from(change)),
+                false => self.restore_entry(transaction, rows::domain_in(key)?, change, io),
+            }
         }
         for (key, row) in backup.extract_if(.., |(key, _)| treatment(key) == Some(OnRestore::WithPart)) {
             let (table, id) = (Table::of_key(key)?, rows::part_in(key)?);
             // The shards of a backup are read at different moments, so one may have rows of a stream that the first
             // has not.
-            if self.engine.parts().get(id).is_some() {
+            if self.engine.parts().get(id).is_some() || self.engine.restores_domain() {
                 let prefix = rows::part_key(table, self.engine.id(), id, &[]);
                 transaction.put_bytes([&prefix[..], &key[prefix.len()..]].concat().into(), row.clone());
             }
@@ -206,20 +212,18 @@ impl StreamsService<'_> {
     }
 
     /// A stream of the backup replaces one of its name that has been made here before.
-    fn restore_entry(&mut self, transaction: &mut Transaction, domain: &str, mut change: Change, io: &mut Io<'_>) {
+    fn restore_entry(&mut self, transaction: &mut Transaction, domain: &str, change: Change, io: &mut Io<'_>) {
         if !self.engine.config().serves(domain) {
             return;
         }
         let catalogs = self.engine.catalogs();
-        match &mut change {
-            Change::PutStream(stream) => {
-                stream.begin_era(&self.engine.config().map);
+        match &change {
+            Change::PutStream(stream)
                 if catalogs
                     .stream(domain, &stream.name)
-                    .is_some_and(|own| own.id != stream.id)
-                {
-                    self.remove_stream(transaction, domain, &stream.name, io);
-                }
+                    .is_some_and(|own| own.id != stream.id) =>
+            {
+                self.remove_stream(transaction, domain, &stream.name, io);
             }
             Change::PutSink(sink) => {
                 if let Some(own) = catalogs

@@ -110,7 +110,8 @@ impl StreamsService<'_> {
                 // An older runner would repeat all records, or move the position of the original cluster.
                 let is_too_old = renewal.level < heronry_broker_engine::levels::SINK_CONTROL
                     && (consumer.retry.is_some() || !stream.restores.is_empty());
-                let must_rest = renewal.is_leaving || consumer.is_paused || is_too_old || renewal.level < sink.level;
+                let is_paused = consumer.is_paused || self.engine.is_closed(domain);
+                let must_rest = renewal.is_leaving || is_paused || is_too_old || renewal.level < sink.level;
                 if holder.runner != runner {
                     if holder.is_there(now) || must_rest || share == 0 {
                         continue;

@@ -187,9 +187,11 @@ impl Service for StreamsService<'_> {
         io: &mut Io<'_>,
     ) -> Result<(), NotRestored> {
         super::erasing::restore(transaction, rows);
-        // Positions are read again from the restored rows.
-        self.streams.consumers = Consumers::default();
-        self.streams.index.clear();
+        if self.engine.is_restoring() {
+            // Positions are read again from the restored rows.
+            self.streams.consumers = Consumers::default();
+            self.streams.index.clear();
+        }
         self.restore_streams(transaction, rows, io).ok_or(NotRestored::Damaged)
     }
 }

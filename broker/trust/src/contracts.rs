@@ -14,6 +14,9 @@ use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::trust::requests::{Contracts, End, GetContract, GetContracts};
 use heronry_xmpp::xep::trust::{Changed, Contract, ContractStatus, ContractSummary, Jws, Rate, Terms, Time};
 
+/// What follows the name in the reason of a contract that somebody has ended.
+pub(super) const HAS_ENDED: &str = " has ended it";
+
 /// What changes about a contract. Each use writes it, so it has nothing large.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ContractRow {
@@ -277,7 +280,7 @@ pub(super) fn end(cx: &mut Evaluation<'_>, asker: &Asker, End { id, reason }: En
     let why = checked_reason(reason)?
         .map(|reason| format!(": {reason}"))
         .unwrap_or_default();
-    row.close(cx, ContractStatus::Ended, format!("{who} has ended it{why}"))?;
+    row.close(cx, ContractStatus::Ended, format!("{who}{HAS_ENDED}{why}"))?;
     let document = row.document(cx)?;
     Ok(row.with(document))
 }

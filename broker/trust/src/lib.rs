@@ -17,8 +17,10 @@ mod signing;
 mod templates;
 mod uses;
 mod waiting;
+mod withdrawals;
 
 pub use heronry_broker_engine::config::trust::{Limits, Settings};
 pub use service::{Providers, TrustService};
+pub use withdrawals::Withdrawal;
 
 type Result<T> = std::result::Result<T, heronry_xmpp::stanza::StanzaError>;

@@ -198,7 +198,7 @@ impl Service for TrustService<'_> {
     fn begin_term(&mut self, _: &mut Io<'_>) {}
 
     fn tick(&mut self, io: &mut Io<'_>) {
-        if !self.engine.config().trust.enabled || self.engine.is_restoring() {
+        if !self.engine.config().trust.enabled || self.engine.restores_any() {
             return;
         }
         let (now, mut written) = (io.now.0.max(self.engine.clock()), 0);

@@ -119,6 +119,8 @@ pub struct Config {
     pub alone: bool,
     /// The sessions or messages of one slice of recovery, at least 1: [`Self::RECOVERY_SLICE`] except in tests.
     pub recovery_slice: usize,
+    /// Whether logins are refused until a backup has been restored.
+    pub awaits_restore: bool,
     /// The cluster's feature level as the shard starts.
     pub feature_level: u32,
     /// Bounds.
@@ -193,6 +195,7 @@ impl Config {
             node: NodeId::default(),
             alone: true,
             recovery_slice: Self::RECOVERY_SLICE,
+            awaits_restore: false,
             feature_level: crate::levels::HIGHEST,
             limits: Limits::default(),
             conflict: Conflict::default(),

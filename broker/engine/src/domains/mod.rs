@@ -21,6 +21,8 @@ pub struct Tenants {
     /// How many are isolated.
     isolated: usize,
     changes: u64,
+    /// The domain that is being restored alone. It counts as isolated, for its rules come last.
+    pub(crate) restored: Option<String>,
 }
 
 impl Tenants {
@@ -56,7 +58,7 @@ impl Tenants {
 
     /// Whether any domain is isolated.
     pub const fn isolates_any(&self) -> bool {
-        self.isolated > 0
+        self.isolated > 0 || self.restored.is_some()
     }
 
     /// Takes a row in place of the domain's former one. A row that says nothing, as after a removal, is not kept.

@@ -46,7 +46,9 @@ impl Config {
             return false;
         }
         let tenants = [one, other].map(|jid| self.tenant_of(jid));
-        let is_isolated = |domain: &&str| self.tenants.of(domain).is_some_and(|row| row.isolated);
+        let is_isolated = |domain: &&str| {
+            self.tenants.of(domain).is_some_and(|row| row.isolated) || self.tenants.restored.as_deref() == Some(*domain)
+        };
         let is_broker = |jid: &Jid| self.is_gateway(jid) || self.is_operator(jid);
         tenants[0] != tenants[1] && tenants.iter().flatten().any(is_isolated) && !is_broker(one) && !is_broker(other)
     }

@@ -61,6 +61,10 @@ impl<H: Hooks> Router<'_, H> {
         if !row.is_blank() && OwnSlot::of_key(key).is_some_and(|slot| slot.shard() == FIRST_SHARD) {
             let held = self.engine.config.tenants.of(&row.name);
             row.version = row.version.max(held.map_or(0, |held| held.version));
+            if self.engine.restores_domain() {
+                // It may be configured in one cluster, and added in the other.
+                row.state = held.map_or(0, |held| held.state);
+            }
             self.put_domain(transaction, row);
         }
         Some(())
@@ -118,7 +122,7 @@ impl<H: Hooks> Router<'_, H> {
             answer.refusal = Some(format!("{} is not being removed", purge.name));
             return Some(answer);
         }
-        if self.engine.restoring {
+        if self.engine.restoring || self.forget_restore_of(&purge.name, io).ok()? {
             return None;
         }
         let slots = config.map.slots_of(self.engine.id);

@@ -65,8 +65,8 @@ impl Inspect {
                 what: Some(Browse::Errand(_)),
             }) => levels::EVERY_THING,
             Self::Browse(Browsing {
-                what: Some(Browse::Commands(_)),
-            }) => levels::DEVICE_COMMANDS,
+                what: Some(Browse::Commands(request)),
+            }) => request.level(),
             Self::Browse(Browsing {
                 what: Some(Browse::ShareRoles(_) | Browse::Register(_) | Browse::Erase(_)),
             }) => levels::STANDING,

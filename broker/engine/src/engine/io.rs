@@ -228,6 +228,8 @@ pub struct Stats {
     pub forwards: usize,
     /// A backup is being restored, so logins are refused.
     pub restoring: bool,
+    /// One domain is being restored.
+    pub restores_domain: bool,
     /// Load is being shed: some stanzas are refused with `resource-constraint`.
     pub shedding: bool,
     /// Some domain has a sink.

@@ -177,7 +177,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.load_exclusions(io)?;
         self.engine.load_streams(io)?;
         self.engine.load_connections(io)?;
-        self.engine.restoring = self.read_restoring(io)?;
+        self.load_restore(io)?;
         if !self.engine.split.is_sealed() {
             self.engine.read_federation_queues(io)?;
             self.clients().load(io)?;

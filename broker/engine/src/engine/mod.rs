@@ -34,7 +34,7 @@
 //! - Load: [`routine`] recognizes steps that read no row, [`scans`] reads many rows off the shard's thread,
 //!   [`actors`] gives busy entities an actor, and [`overload`] sheds load.
 //! - Operations: [`operator`], [`inspection`], [`trace`], [`audit`], [`losses`], [`refusals`], [`metering`], [`backlog`],
-//!   [`incidents`] and [`restore`].
+//!   [`incidents`], [`restore`] and [`standby`].
 
 pub mod account;
 pub(crate) mod actors;
@@ -102,6 +102,7 @@ mod service;
 pub mod session;
 mod sessions;
 mod split;
+mod standby;
 pub mod streams;
 pub mod sweeps;
 mod taking_over;
@@ -178,7 +179,7 @@ enum Role {
     Loading,
     CatchingUp(Box<CatchingUp>),
     Leading,
-    /// It has the term, and evaluates nothing before its split is cut or given up.
+    /// It has the term, and evaluates nothing before its split is cut or given up, or its [round](standby) has ended.
     Sealed,
 }
 
@@ -237,8 +238,11 @@ pub struct Engine {
     push_deadlines: Deadlines,
     /// Whether this is the only cluster node.
     alone: bool,
-    /// A backup is being restored, so logins are refused.
+    /// A whole backup is being restored, or the shard is dormant, so logins are refused.
     restoring: bool,
+    /// Whether a restore has come to its end.
+    is_restored: bool,
+    standby: standby::Standby,
     /// Sessions whose accepted prefix grew since the last [`Router::flush`].
     accepted: Vec<SessionIndex>,
     resumptions: resumptions::Resumptions,
@@ -286,6 +290,8 @@ impl Engine {
             services,
             alone,
             restoring: false,
+            is_restored: false,
+            standby: standby::Standby::default(),
             pending_broadcasts: HashMap::new(),
             late_unavailable: BTreeSet::new(),
             federation: Queues::default(),
@@ -385,7 +391,8 @@ impl Engine {
             component_connections: self.component_connections().sum(),
             components_disconnected: self.component_connections().filter(|count| *count == 0).count(),
             forwards: self.peers.forwards(),
-            restoring: self.restoring && self.is_leading(),
+            restoring: self.restoring && !self.is_dormant() && self.is_leading(),
+            restores_domain: self.restores_domain() && self.is_leading(),
             shedding: self.overload.is_shedding && self.is_leading(),
             ..Stats::default()
         }
@@ -422,9 +429,19 @@ impl Engine {
         self.alone
     }
 
-    /// Whether a backup is being restored.
+    /// Whether a whole backup is being restored.
     pub fn is_restoring(&self) -> bool {
         self.restoring
+    }
+
+    /// Whether one domain is being restored, while the others are served.
+    pub fn restores_domain(&self) -> bool {
+        self.config.tenants.restored.is_some()
+    }
+
+    /// Whether rows may lack others that are still to be restored. Deadlines that would read those have to wait.
+    pub fn restores_any(&self) -> bool {
+        self.restoring || self.restores_domain()
     }
 
     /// Whether the shard finishes its work for a split. A job of many steps then waits for the next tick.

@@ -64,7 +64,7 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) {
         let credentials = match self.engine.account(account, io) {
-            Ok(_) if self.engine.restoring => Credentials::Unavailable,
+            Ok(_) if self.engine.is_closed(account.domain()) => Credentials::Unavailable,
             Ok(Some(row)) => row.credentials(hash),
             Ok(None) => Credentials::UnknownUser,
             Err(error) => {
@@ -178,6 +178,9 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) -> Result<(SessionIndex, Option<Managed>), StanzaError> {
         let is_domain = account.local().is_none();
+        if self.engine.is_dormant() || (!is_domain && self.engine.is_closed(account.domain())) {
+            return Err(StanzaError::resource_constraint().with_text("a backup is being restored"));
+        }
         if is_domain {
             self.engine.admit_domain(account, io)?;
         } else if !self.engine.config.admits(account.domain()) {

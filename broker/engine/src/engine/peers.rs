@@ -215,6 +215,9 @@ impl Peers {
 impl<H: Hooks> Router<'_, H> {
     /// Sends a message to another shard, addressed to its known term. The recipient drops it in any later term.
     pub(crate) fn to_peer(&self, to: ShardId, message: ToPeer, io: &mut Io<'_>) {
+        if self.engine.is_dormant() {
+            return;
+        }
         io.out.push(Output::Peer {
             to,
             term: self.engine.term,

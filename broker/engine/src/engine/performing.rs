@@ -73,7 +73,16 @@ impl Engine {
 
     /// Proposes writes as the next batch of an entity, or of the shard. They are not put into the overlay.
     #[inline]
-    pub(super) fn propose(&mut self, entity: Option<&str>, writes: Vec<Write>, io: &mut Io<'_>) -> BatchNo {
+    pub(super) fn propose(&mut self, entity: Option<&str>, mut writes: Vec<Write>, io: &mut Io<'_>) -> BatchNo {
+        if self.is_dormant() {
+            writes.retain(|write| self.standby.lets_write(write.key()));
+        }
+        self.propose_all(entity, writes, io)
+    }
+
+    /// The same, also for the rows that a dormant shard does not see.
+    #[inline]
+    pub(super) fn propose_all(&mut self, entity: Option<&str>, writes: Vec<Write>, io: &mut Io<'_>) -> BatchNo {
         let (at, no) = (self.stamp(io), self.pipeline.evaluated(entity));
         self.overload.evaluated(no, self.pipeline.uncommitted(), io.elapsed);
         self.holds.propose(no, Batch { at, writes }, io);
@@ -114,6 +123,7 @@ impl<H: Hooks> Router<'_, H> {
         match effect {
             Effect::Edge(to, message) => io.send_to_edge(to, term, message),
             Effect::InRows(..) => {}
+            Effect::StartOver => io.out.push(Output::StartOver),
             Effect::Safe(replica) => io.send_to_replica(Some(replica), term, ToReplica::Safe),
             Effect::Peer(to, message) if to == self.engine.id => self.peer_message(to, message, io),
             Effect::Peer(to, message) => self.to_peer(to, message, io),

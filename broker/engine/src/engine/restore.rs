@@ -7,6 +7,9 @@
 //!
 //! All shards restore in the same order: the rows that accounts own, then the accounts, then effects and other pending
 //! work. So no account exists before its data, and every effect finds its account.
+//!
+//! One domain takes the same steps in a running cluster. Its streams come last in their phase, as mere rows, and the shard
+//! then starts over to load them.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -26,6 +29,9 @@ use crate::tables::{Afterwards, OnRestore, Table, shard_key};
 use heronry_rows::{Key, Rows, RowsError, Timestamp, Value};
 use heronry_xmpp::jid::{self, BareJid};
 use heronry_xmpp::random;
+
+/// The rows of unfinished work on pubsub nodes that are searched for a domain.
+const LEFTOVERS: usize = 256;
 
 /// A step of a restore, of one shard.
 #[derive(Clone, PartialEq, Eq)]
@@ -59,6 +65,17 @@ pub enum Restore {
         /// The phase that begins.
         to: Phase,
     },
+    /// As [`Restore::Begin`] for one domain, and [`Administered::Exists`] if the shard has that. Not below feature level 25.
+    BeginDomain {
+        /// Names the backup.
+        backup: u128,
+        /// Without a time nothing begins, and the answer is [`Administered::Done`] if it could.
+        at: Option<Timestamp>,
+        /// The domain.
+        domain: String,
+    },
+    /// A step of a standby. `Shard::administer` gives it to [`Router::administer_standby`].
+    Standby(Box<crate::standby::Request>),
 }
 
 impl std::fmt::Debug for Restore {
@@ -69,6 +86,8 @@ impl std::fmt::Debug for Restore {
             Self::Begin { backup, at } => write!(f, "Begin({backup:032x}, {at:?})"),
             Self::Rows { backup, phase, rows } => write!(f, "Rows({backup:032x}, {phase:?}, {} rows)", rows.len()),
             Self::Advance { backup, to } => write!(f, "Advance({backup:032x}, {to:?})"),
+            Self::BeginDomain { backup, at, domain } => write!(f, "BeginDomain({backup:032x}, {at:?}, {domain})"),
+            Self::Standby(request) => write!(f, "Standby({})", request.turn),
         }
     }
 }
@@ -121,17 +140,33 @@ struct RestoredRow {
     /// The key of the last effect that has been sent again. Effects come in the order of their keys.
     #[prost(bytes = "bytes", tag = "60")]
     last_effect: Key,
+    /// The domain, if only that is restored.
+    #[prost(string, optional, tag = "61")]
+    domain: Option<String>,
+    /// Its streams that have rows here and may be in no catalog yet, during the first phase.
+    #[prost(uint64, repeated, tag = "62")]
+    streams: Vec<u64>,
 }
 
 impl<H: Hooks> Router<'_, H> {
     /// Carries out a step.
     pub(crate) fn restore(&mut self, ticket: u64, step: Restore, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
+        let loads_streams = self.engine.restores_domain()
+            && matches!(
+                step,
+                Restore::Advance {
+                    to: Phase::Accounts,
+                    ..
+                }
+            );
         let result = match step {
             Restore::Look { backup } => self.look_at_restore(backup, io),
             Restore::Begin { backup, at } => self.begin_restore(&mut transaction, backup, at, io),
             Restore::Rows { backup, phase, rows } => self.restore_rows(&mut transaction, backup, phase, &rows, io),
             Restore::Advance { backup, to } => self.advance_restore(&mut transaction, backup, to, io),
+            Restore::BeginDomain { backup, at, domain } => self.begin_domain(&mut transaction, backup, at, domain, io),
+            Restore::Standby(_) => Ok(Administered::Unavailable),
         };
         let result = result.unwrap_or_else(|error| {
             tracing::error!(%error, "a backup cannot be restored");
@@ -140,6 +175,9 @@ impl<H: Hooks> Router<'_, H> {
             Administered::Unavailable
         });
         transaction.cause(Effect::Administered(ticket, result));
+        if loads_streams && !transaction.writes.is_empty() {
+            transaction.cause(Effect::StartOver);
+        }
         self.finish(transaction, io);
     }
 
@@ -157,6 +195,64 @@ impl<H: Hooks> Router<'_, H> {
             self.end_gateway_sessions(transaction, io);
         }
         Ok(looked)
+    }
+
+    fn begin_domain(
+        &mut self,
+        transaction: &mut Transaction,
+        backup: u128,
+        at: Option<Timestamp>,
+        domain: String,
+        io: &Io<'_>,
+    ) -> Result<Administered, RowsError> {
+        let config = &self.engine.config;
+        let exists = config.tenants.of(&domain).is_some()
+            || config.policies.version_of(&domain) > 0
+            || self.engine.catalogs().of(&domain).next().is_some();
+        Ok(match (self.restored(io)?, at) {
+            (Some((known, phase)), _) if known == backup => Administered::Restoring(phase),
+            _ if self.engine.restores_any() => Administered::OtherRestore,
+            _ if exists => Administered::Exists,
+            _ if self.still_deletes(&domain, io)? => Administered::Unavailable,
+            (_, None) => Administered::Done,
+            (_, Some(at)) => {
+                self.engine.advance_clock(at.0);
+                Arc::make_mut(&mut self.engine.config).tenants.restored = Some(domain);
+                self.note_restore(transaction, backup, Phase::Belongings);
+                Administered::Restoring(Phase::Belongings)
+            }
+        })
+    }
+
+    /// Whether the work that a domain's removal has left might delete rows that come back.
+    fn still_deletes(&self, domain: &str, io: &Io<'_>) -> Result<bool, RowsError> {
+        let prefix = shard_key(Table::PubsubLeftover, self.engine.own_slot(), &[]);
+        let leftovers = self.engine.rows(io).scan(&prefix, &prefix, LEFTOVERS)?;
+        let names_it = |row: &Value| row.windows(domain.len().max(1)).any(|it| it == domain.as_bytes());
+        Ok(leftovers.len() == LEFTOVERS
+            || leftovers.iter().any(|(_, row)| names_it(row))
+            || self.engine.departing.iter().any(|account| account.domain() == domain))
+    }
+
+    /// A domain is removed: its restore is given up, and the same backup may bring it again. Returns whether the shard
+    /// has to start over first.
+    pub(super) fn forget_restore_of(&mut self, domain: &str, io: &mut Io<'_>) -> Result<bool, RowsError> {
+        let Some(row) = self
+            .restored_row(io)?
+            .filter(|row| row.domain.as_deref() == Some(domain))
+        else {
+            return Ok(false);
+        };
+        let (mut transaction, is_open) = (Transaction::of_shard(), self.engine.restores_domain());
+        if is_open {
+            // The first shard may lack streams that this one has, and would not remove them.
+            self.engine.discard_streams(&mut transaction, domain, row.streams);
+            transaction.cause(Effect::StartOver);
+        }
+        self.follow_restore(None);
+        self.note_restore(&mut transaction, u128::MAX, Phase::Done);
+        self.finish(transaction, io);
+        Ok(is_open)
     }
 
     fn look_at_restore(&self, backup: u128, io: &Io<'_>) -> Result<Administered, RowsError> {
@@ -177,7 +273,7 @@ impl<H: Hooks> Router<'_, H> {
     ) -> Result<Administered, RowsError> {
         match self.restored(io)? {
             Some((known, phase)) if known == backup => {
-                if phase == Phase::Belongings && to > phase {
+                if phase == Phase::Belongings && to > phase && !self.engine.restores_domain() {
                     self.engine.load_parts(io)?;
                 }
                 if phase < to && to == Phase::Done {
@@ -193,13 +289,26 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     fn note_restore(&mut self, transaction: &mut Transaction, backup: u128, phase: Phase) {
-        self.engine.restoring = phase != Phase::Done;
         let row = RestoredRow {
             backup: backup.to_be_bytes().to_vec(),
             phase: phase as u32,
             last_effect: Key::new(),
+            domain: self.engine.config.tenants.restored.clone(),
+            streams: Vec::new(),
         };
         transaction.put(self.restored_key(), &row);
+        self.follow_restore(Some(row));
+    }
+
+    fn follow_restore(&mut self, row: Option<RestoredRow>) {
+        let engine = &mut *self.engine;
+        let is_open = |row: &RestoredRow| row.phase != Phase::Done as u32;
+        engine.is_restored = row.as_ref().is_some_and(|row| row.domain.is_some() || !is_open(row));
+        engine.restoring = engine.is_dormant() || (row.is_some() && !engine.is_restored);
+        let domain = row.filter(is_open).and_then(|row| row.domain);
+        if engine.config.tenants.restored != domain {
+            Arc::make_mut(&mut engine.config).tenants.restored = domain;
+        }
     }
 
     fn restore_rows(
@@ -268,17 +377,28 @@ impl<H: Hooks> Router<'_, H> {
         Ok(())
     }
 
-    /// Notes the effects among these rows as sent, so that a step that is repeated sends no message twice. Returns the
-    /// key of the last effect of the steps before.
+    /// Notes the effects among these rows as sent, so that a step that is repeated sends no message twice, and the streams of a
+    /// domain. Returns the key of the last effect of the steps before.
     fn note_effects(
         &self,
         transaction: &mut Transaction,
         rows: &[(Key, Value)],
         io: &Io<'_>,
     ) -> Result<Key, RowsError> {
-        let row = self.engine.overlay.over(io.rows).row(&self.restored_key())?;
-        let mut row = row.and_then(|row| RestoredRow::decode(row).ok()).unwrap_or_default();
+        let mut row = self.restored_row(io)?.unwrap_or_default();
         let before = row.last_effect.clone();
+        let is_of_part = |key: &&Key| Table::of_key(key).is_some_and(|table| table.on_restore() == OnRestore::WithPart);
+        for part in rows
+            .iter()
+            .map(|(key, _)| key)
+            .filter(is_of_part)
+            .filter_map(|key| super::streams::rows::part_in(key))
+        {
+            if row.domain.is_some() && !row.streams.contains(&part.stream) {
+                row.streams.push(part.stream);
+                transaction.replace(self.restored_key(), &row);
+            }
+        }
         let effects = rows.iter().map(|(key, _)| key).filter(|key| is_effect(key));
         if let Some(last) = effects.max().filter(|last| **last > before) {
             row.last_effect = last.clone();
@@ -384,25 +504,27 @@ impl<H: Hooks> Router<'_, H> {
         Some(())
     }
 
-    /// Whether the rows show an unfinished restore, during which logins are refused.
-    pub(super) fn read_restoring(&self, io: &Io<'_>) -> Result<bool, RowsError> {
-        Ok(self.restored(io)?.is_some_and(|(_, phase)| phase != Phase::Done))
+    /// Reads whether a restore is unfinished, during which logins are refused.
+    pub(super) fn load_restore(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+        self.restored_row(io).map(|row| self.follow_restore(row))
+    }
+
+    fn restored_row(&self, io: &Io<'_>) -> Result<Option<RestoredRow>, RowsError> {
+        let row = self.engine.overlay.over(io.rows).row(&self.restored_key())?;
+        row.map(RestoredRow::decode).transpose().map_err(|_| unreadable())
     }
 
     fn restored(&self, io: &Io<'_>) -> Result<Option<(u128, Phase)>, RowsError> {
-        let Some(row) = self.engine.overlay.over(io.rows).row(&self.restored_key())? else {
-            return Ok(None);
-        };
-        let read = || {
-            let row = RestoredRow::decode(row).ok()?;
+        let read = |row: RestoredRow| {
             let backup = u128::from_be_bytes(row.backup.try_into().ok()?);
             Some((backup, Phase::from_number(row.phase)?))
         };
-        let unreadable = || RowsError("what is restored cannot be read".to_owned());
-        read().map(Some).ok_or_else(unreadable)
+        self.restored_row(io)?
+            .map(|row| read(row).ok_or_else(unreadable))
+            .transpose()
     }
 
-    fn has_accounts(&self, io: &Io<'_>) -> Result<bool, RowsError> {
+    pub(super) fn has_accounts(&self, io: &Io<'_>) -> Result<bool, RowsError> {
         let view = self.engine.overlay.over(io.rows);
         for slot in self.engine.config.map.slots_of(self.engine.id) {
             let prefix = table_prefix(slot, Table::Account);
@@ -420,6 +542,10 @@ impl<H: Hooks> Router<'_, H> {
     fn restored_key(&self) -> Key {
         shard_key(Table::Restored, self.engine.own_slot(), &[])
     }
+}
+
+fn unreadable() -> RowsError {
+    RowsError("what is restored cannot be read".to_owned())
 }
 
 /// Whether a row is sent again as an effect instead of being written.

@@ -254,7 +254,8 @@ impl<H: Hooks> Router<'_, H> {
 
     /// See `Shard::from_peer`.
     pub fn from_peer(&mut self, peer: ShardId, term: Term, known: Term, message: ToPeer, io: &mut Io<'_>) {
-        if !self.engine.peers.admits(peer, term) || known != self.engine.term || !self.engine.is_leading() {
+        let is_deaf = !self.engine.is_leading() || self.engine.is_dormant();
+        if !self.engine.peers.admits(peer, term) || known != self.engine.term || is_deaf {
             return io.out.push(Output::Count(Event::Fenced));
         }
         self.engine.split.taken += 1;
@@ -315,6 +316,9 @@ impl<H: Hooks> Router<'_, H> {
     /// See `Shard::committed`.
     pub fn committed(&mut self, no: BatchNo, io: &mut Io<'_>) {
         let engine = &mut *self.engine;
+        if engine.standby.ends_after.is_some() {
+            return engine.end_round_for_standby(no, io);
+        }
         engine.overlay.settle(no.0, |key| engine.actors.row_changed(key));
         engine.ready.extend(engine.pipeline.committed(no));
         engine.carried_over.committed(no);
@@ -373,6 +377,11 @@ impl<H: Hooks> Router<'_, H> {
                 self.try_to_lead(io);
             }
             Role::Leading if self.engine.split.is_draining() => self.tick_drain(io),
+            Role::Leading if self.engine.standby.is_dormant => {
+                self.engine.announce_to_edges(io);
+                self.engine.copy_slice(io);
+                self.engine.overload.tick(io.elapsed);
+            }
             Role::Leading => {
                 self.engine.announce_to_edges(io);
                 self.tick_unheard(io);
@@ -484,6 +493,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.connections = super::connections::Connections::default();
         self.engine.actors.forget();
         self.engine.split = split::Splitting::default();
+        self.engine.standby.ends_after = None;
         self.engine.meter = crate::quotas::Meter::new(&self.engine.config);
         *self.hooks = H::default();
     }

@@ -134,6 +134,8 @@ pub enum Effect {
     Safe(EdgeId),
     /// The operator's request has been carried out.
     Administered(u64, super::Administered),
+    /// The shard begins another round, and so loads its rows anew.
+    StartOver,
 }
 
 impl Transaction {

@@ -177,7 +177,7 @@ impl Table {
             | Self::PubsubSubscriber
             | Self::PubsubFollowed => OnRestore::MadeAnew,
             Self::OutboxLast | Self::InboxLast | Self::Restored | Self::PubsubDeadline => OnRestore::BeginsAnew,
-            Self::Split => OnRestore::BeginsAnew,
+            Self::Split | Self::Standby => OnRestore::BeginsAnew,
             Self::ThingDevice
             | Self::ThingRecord
             | Self::ThingRules
@@ -331,6 +331,7 @@ impl Table {
             | Self::Deadline
             | Self::Restored
             | Self::Split
+            | Self::Standby
             | Self::AccessList
             | Self::Policy
             | Self::Domain
@@ -376,6 +377,7 @@ impl Table {
         matches!(
             self,
             Self::Split
+                | Self::Standby
                 | Self::ApiKey
                 | Self::RevokedCertificate
                 | Self::AdminSession

@@ -149,7 +149,7 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) -> Result<(BareJid, Option<Identity>), Reason> {
         if self.engine.feature_level() < heronry_broker_engine::levels::MQTT
-            || self.engine.is_restoring()
+            || self.engine.is_closed_to(name)
             || self.engine.is_closing(account_of(name))
         {
             return Err(Reason::SERVER_UNAVAILABLE);
@@ -345,6 +345,8 @@ impl MqttService<'_> {
             .engine
             .row_or_log(&session_key(self.engine, name), io)
             .unwrap_or_default();
+        // Both are set only for a connection that a standby has taken over from its original.
+        let is_restored = is_restored || (row.is_restored && row.was_present);
         (row.left_at, row.sent, row.is_restored) = (now, sent, is_restored);
         row.will.take_if(|_| wish.discard_will || ending.wish.discard_will);
         if wish.is_outage && row.will.is_some() {

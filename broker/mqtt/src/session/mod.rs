@@ -32,7 +32,7 @@ mod known;
 mod lifecycle;
 mod lines;
 mod messages;
-mod payloads;
+pub(crate) mod payloads;
 mod profiles;
 mod queue;
 mod relayed;

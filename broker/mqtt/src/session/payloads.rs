@@ -48,6 +48,15 @@ struct HoldersRow {
     clients: BTreeMap<String, u64>,
 }
 
+/// The id of the shared payload that a row is about, and the clients that it names as holders. `None` for a deadline.
+pub fn payload_in(key: &[u8], row: &[u8]) -> Option<(u64, Vec<String>)> {
+    let id = u64::from_be_bytes(*key.get(4..)?.first_chunk()?);
+    match key[3] {
+        HOLDERS => Some((id, HoldersRow::decode(row).ok()?.clients.into_keys().collect())),
+        kind => (kind == PAYLOAD).then_some((id, Vec::new())),
+    }
+}
+
 /// Queue rows that are being written: one batch, and the payloads of this and earlier ones.
 #[derive(Debug)]
 pub(super) struct Batch {
@@ -195,7 +204,7 @@ impl MqttService<'_> {
 
     /// Removes the payloads that are due and that no queue needs.
     pub(crate) fn sweep_payloads(&mut self, io: &mut Io<'_>) {
-        if self.engine.is_restoring() || self.engine.feature_level() < heronry_broker_engine::levels::SEQUENCER {
+        if self.engine.restores_any() || self.engine.feature_level() < heronry_broker_engine::levels::SEQUENCER {
             return;
         }
         let (prefix, rows) = (key(self.engine, DEADLINE, &[]), self.engine.rows(io));

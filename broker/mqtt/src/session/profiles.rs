@@ -28,7 +28,7 @@ impl Client {
             let known = self.known.has_profile().or_else(|| {
                 let read = has_profile(engine, account_of(name), io);
                 // A session is restored before the row of its thing.
-                self.known.set_profile(read.filter(|_| !engine.is_restoring()));
+                self.known.set_profile(read.filter(|_| !engine.restores_any()));
                 read
             });
             // While the row cannot be read, the things service is asked about each message.

@@ -80,6 +80,9 @@ impl MqttService<'_> {
         let (mut changed, mut stalled, routes) = (Vec::new(), Vec::new(), &self.pubsub.topics.routes);
         watched.retain(|name, watch| {
             let Some(client) = clients.get(name) else { return false };
+            if self.engine.is_closed_to(name) {
+                return true;
+            }
             let was_busy = watch.is_busy;
             let has_more = client
                 .queue

@@ -38,13 +38,15 @@ impl PubsubService<'_> {
         }
         self.pubsub.slowest.forget(io.elapsed);
         self.pubsub.behind = self.log().map_or(Duration::ZERO, |log| log.delay(io.now));
-        self.tick_usage(io);
-        self.sweep_states(io);
-        self.meet_deadlines(io);
-        self.send_digests(io);
         self.end_partner_searches(io);
-        self.remove_leftovers(io);
-        self.check_offices(io);
+        if !self.engine.restores_domain() {
+            self.tick_usage(io);
+            self.sweep_states(io);
+            self.meet_deadlines(io);
+            self.send_digests(io);
+            self.remove_leftovers(io);
+            self.check_offices(io);
+        }
 
         let mut transaction = Transaction::of_shard();
         self.forget_delivered(&mut transaction, io);

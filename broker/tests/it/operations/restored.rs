@@ -267,7 +267,7 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     // A backup has no wills.
     seen.insert(Table::MqttWill as u8);
     // A restored cluster has its own splits.
-    seen.extend([Table::Split as u8, Table::MqttSplit as u8]);
+    seen.extend([Table::Split as u8, Table::Standby as u8, Table::MqttSplit as u8]);
     // `mqtt::fleets` restores these.
     seen.extend([Table::MqttFleet as u8, Table::MqttMember as u8]);
     // Nor do they have other servers: `shard::restore` has their queues, and `mqtt::operators` the counts of

@@ -35,6 +35,9 @@ pub(crate) struct LineRow {
     /// When the line may move by time alone.
     #[prost(uint64, optional, tag = "2")]
     due: Option<u64>,
+    /// The commands that a restore has brought. While one of them is open, none is sent. Not below feature level 25.
+    #[prost(string, repeated, tag = "3")]
+    paused: Vec<String>,
 }
 
 /// An open command, as far as the others depend on it.
@@ -67,6 +70,9 @@ pub(crate) struct Place {
     /// The same for the commands of other senders, if it is an account's.
     #[prost(uint64, tag = "10")]
     holds_others_until: u64,
+    /// It holds all, itself too. [`of`] sets it, and no row has it.
+    #[prost(bool, tag = "11")]
+    pub(super) is_paused: bool,
 }
 
 impl Row for LineRow {
@@ -136,7 +142,11 @@ pub(crate) fn of(cx: &Evaluation<'_>) -> Result<Vec<Place>> {
             ..Place::default()
         }
     };
-    let mut line = LineRow::of(cx)?.unwrap_or_default().places;
+    let LineRow {
+        places: mut line,
+        paused,
+        ..
+    } = LineRow::of(cx)?.unwrap_or_default();
     for job in jobs::commands(cx)? {
         let sent = (job.state() == State::Sent).then_some(job.sent);
         line.push(place(job.id, Kind::Job, job.created, sent));
@@ -152,11 +162,29 @@ pub(crate) fn of(cx: &Evaluation<'_>) -> Result<Vec<Place>> {
         });
     }
     line.sort_by_key(|place| place.at);
+    line.iter_mut()
+        .for_each(|place| place.is_paused = paused.contains(&place.id));
     Ok(line)
+}
+
+/// Pauses the open commands of the home, or resumes them. Returns whether that has changed any.
+pub(crate) fn pause(cx: &mut Evaluation<'_>, is_paused: bool) -> Result<bool> {
+    let line = of(cx)?;
+    let changes = line.iter().any(|place| place.is_paused != is_paused);
+    if changes {
+        let paused = line.into_iter().filter(|_| is_paused).map(|place| place.id).collect();
+        let row = LineRow::of(cx)?.unwrap_or_default();
+        cx.store("", &LineRow { paused, ..row })?;
+        stir(cx)?;
+    }
+    Ok(changes)
 }
 
 /// The command for which the one with this id waits. An id that is not in the line is that of a new job.
 pub(super) fn holder<'l>(line: &'l [Place], id: &str, now: u64) -> Option<&'l Place> {
+    if let Some(paused) = line.iter().find(|place| place.is_paused) {
+        return Some(paused);
+    }
     let position = line.iter().position(|place| place.id == id).unwrap_or(line.len());
     let is_message = line.get(position).is_some_and(Place::is_message);
     let is_sent = line.get(position).is_some_and(|place| place.asked.is_some());
@@ -213,7 +241,7 @@ pub(crate) fn rest(cx: &mut Evaluation<'_>, since: u64) -> Result<()> {
     let Some(row) = LineRow::of(cx)? else {
         return Ok(());
     };
-    if row.places.is_empty() {
+    if row.places.is_empty() && (row.paused.is_empty() || !of(cx)?.iter().any(|place| place.is_paused)) {
         return cx.delete::<LineRow>(&cx.key::<LineRow>(""));
     }
     let times = |place: Place| {
@@ -244,6 +272,7 @@ pub(super) fn follow(cx: &mut Evaluation<'_>, row: &CommandRow) -> Result<()> {
         holds_until: until(order.timeout_millis),
         holds_others_until: until(order.timeout_millis.min(cx.limits.answer_timeout.as_millis() as u64)),
         answers: (is_sent && !order.answer_topic.is_empty()).then(|| order.answer_topic.clone()),
+        is_paused: false,
     };
     match (line.places.iter().position(|known| known.id == place.id), row.is_open()) {
         (Some(position), true) => line.places[position] = place,

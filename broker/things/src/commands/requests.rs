@@ -36,6 +36,10 @@ pub(crate) fn answer(cx: &mut Evaluation<'_>, what: &What, account: Option<&Bare
             }
             found = list(cx, search, |command| is_visible(command) && is_wanted(search, command))?;
         }
+        What::Pause(_) | What::Resume(_) => {
+            let has_changed = line::pause(cx, matches!(what, What::Pause(_)))?;
+            found.outcomes.extend(has_changed.then(|| cx.home.to_string()));
+        }
         What::All(_) => return Err(StanzaError::bad_request()),
     }
     let is_waiting = |command: &Command| command.state() == State::Waiting;
@@ -61,7 +65,10 @@ pub(super) fn obstacle(cx: &Evaluation<'_>, line: &[Place], command: &Command) -
         return Ok("its time has not come".to_owned());
     }
     if let Some(holder) = line::holder(line, &command.id, cx.now) {
-        return Ok(format!("it is behind command {}", holder.id));
+        return Ok(match holder.is_paused {
+            true => "a restore has paused the commands of this device: see `heronry command resume`".to_owned(),
+            false => format!("it is behind command {}", holder.id),
+        });
     }
     let clause = match way(cx, &command.order.topic)? {
         _ if command.kind() != Kind::Message => "the thing is asleep",

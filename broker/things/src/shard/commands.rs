@@ -9,13 +9,15 @@ use crate::commands::line::{self, LineRow};
 use crate::commands::{self, CommandRow, answers};
 use crate::evaluation::Evaluation;
 use crate::index::{By, IndexTerm};
+use crate::row::home_of;
 use crate::{Result, ThingsService};
 use heronry_broker_engine::browse::{Browsed, Search};
 use heronry_broker_engine::commands::{Request, What};
 use heronry_broker_engine::engine::{Engine, Io, Transaction};
 use heronry_broker_engine::link::mqtt::peer::{Publish, account_of};
-use heronry_broker_engine::rows::decode;
-use heronry_broker_engine::tables::{Table, account_key};
+use heronry_broker_engine::rows::{decode, unreadable};
+use heronry_broker_engine::tables::{Table, account_key, key};
+use heronry_rows::Rows as _;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 
@@ -25,6 +27,9 @@ pub(super) type Awaited = BTreeMap<(BareJid, u64), (String, Duration)>;
 
 /// How often a line moves in one step. The rest follows when that is committed.
 const MOVES_MAX: usize = 8;
+
+/// The lines that one step looks for.
+const LINES_MAX: usize = 128;
 
 impl ThingsService<'_> {
     /// Sends a device all that has its turn, each in a batch of its own. `returned` is as in [`line::offer`].
@@ -94,6 +99,7 @@ impl ThingsService<'_> {
                 self.about_commands(&device, &What::Show(found.commands.pop().unwrap_or_default().id), io)
             }),
             (Some(what), Ok(device)) => self.about_commands(&device, what, io),
+            (Some(what @ (What::Pause(search) | What::Resume(search))), Err(_)) => self.for_lines(what, search, io),
             (Some(_), Err(_)) => Err(StanzaError::item_not_found()),
             (None, _) => Err(StanzaError::feature_not_implemented()),
         };
@@ -121,6 +127,32 @@ impl ThingsService<'_> {
 
     fn about_commands(&mut self, device: &BareJid, what: &What, io: &mut Io<'_>) -> Result<Browsed> {
         self.transact_at_home(device, io, |cx| commands::answer(cx, what, None))
+    }
+
+    /// Has the next few devices that may have open commands take a request.
+    fn for_lines(&mut self, what: &What, search: &Search, io: &mut Io<'_>) -> Result<Browsed> {
+        let slots = self.engine.config().map.slots_of(self.engine.id());
+        let tables = [Table::ThingCall, Table::CommandLine, Table::ThingJob];
+        let prefixes = slots.flat_map(|slot| tables.map(|table| key(slot, table, &[])));
+        let (mut found, mut scans) = (Browsed::default(), 0);
+        for prefix in prefixes.filter(|prefix| *prefix >= search.from || search.from.starts_with(prefix)) {
+            let mut from = prefix.clone().max(search.from.clone());
+            loop {
+                scans += 1;
+                if scans > LINES_MAX {
+                    found.next = Some(from);
+                    return Ok(found);
+                }
+                let first = self.engine.rows(io).scan(&prefix, &from, 1).map_err(unreadable)?.pop();
+                let Some((first, _)) = first else { break };
+                let device = home_of(&first)?;
+                from = [&prefix[..], device.as_str().as_bytes(), &[1]].concat().into();
+                if search.domain.as_deref().is_none_or(|domain| domain == device.domain()) {
+                    found.outcomes.extend(self.about_commands(&device, what, io)?.outcomes);
+                }
+            }
+        }
+        Ok(found)
     }
 
     fn list_all_commands(&mut self, ticket: u64, search: &Search, io: &mut Io<'_>) {

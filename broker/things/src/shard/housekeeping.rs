@@ -24,7 +24,7 @@ const TURN: usize = 16;
 impl ThingsService<'_> {
     /// Meets deadlines that have come. Reads nothing before the next one.
     pub(crate) fn tick_things(&mut self, io: &mut Io<'_>) {
-        if self.engine.is_restoring() || !self.engine.config().things.enabled {
+        if self.engine.restores_any() || !self.engine.config().things.enabled {
             return;
         }
         let prefix = IndexTerm::new(By::Deadline).prefix(self.engine.own_slot());

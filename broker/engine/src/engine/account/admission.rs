@@ -45,7 +45,7 @@ impl<H: Hooks> Registrar<'_, H> {
         io: &mut Io<'_>,
     ) -> Result<u64, Refusal> {
         let engine = &mut *self.engine;
-        if engine.restoring {
+        if engine.is_closed(account.domain()) {
             return Err(Refusal::Unavailable);
         }
         let is_ours = |local: &str| is_reserved(local) || local == SERVICE_ACCOUNT;

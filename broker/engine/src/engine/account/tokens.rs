@@ -143,7 +143,7 @@ impl Engine {
             tracing::error!(%error, "tokens cannot be read");
             Condition::TemporaryAuthFailure
         };
-        if self.restoring || self.config.token_lifetime.is_zero() {
+        if self.is_closed(request.account.domain()) || self.config.token_lifetime.is_zero() {
             return Err(Condition::TemporaryAuthFailure);
         }
         let account = self.account(&request.account, io).map_err(unreadable)?;

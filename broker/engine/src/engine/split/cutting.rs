@@ -59,7 +59,9 @@ impl<H: Hooks> Router<'_, H> {
         };
         let (map, shards) = (successors.map.clone(), successors.shards.clone());
         let mut transaction = Transaction::of_shard();
-        if !self.engine.split.has_spilled {
+        // A standby gets these writes, and the deletions, from its original's cut.
+        let is_dormant = self.engine.is_dormant();
+        if !self.engine.split.has_spilled && !is_dormant {
             self.services().cut(&mut transaction, &map, io)?;
         }
         debug_assert!(transaction.effects.is_empty(), "a cut has effects");
@@ -83,7 +85,8 @@ impl<H: Hooks> Router<'_, H> {
             ..SplitRow::default()
         };
         writes.extend(shards.iter().map(|shard| row.write(*shard)));
-        writes.extend(deletions(engine.own_slot()));
+        writes.extend(shards.iter().filter_map(|shard| engine.standby.write(*shard)));
+        writes.extend(deletions(engine.own_slot()).into_iter().filter(|_| !is_dormant));
         let only = |slot: OwnSlot| slot.number()..slot.number() + 1;
         let successor = |shard: ShardId| Successor {
             shard: shard.0,

@@ -61,6 +61,9 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Drives all work on. Returns the backlog, which is 0 when the shard may be sealed.
     pub(super) fn drain_all(&mut self, io: &mut Io<'_>) -> u64 {
+        if self.engine.is_dormant() {
+            return self.engine.pipeline.uncommitted();
+        }
         self.administration().tick_commands(io);
         self.engine.tick_components(io);
         self.engine.store_all_waiting(io);

@@ -70,6 +70,11 @@ impl SplitRow {
     }
 }
 
+/// [`Splitting::terms_before`] in the row of any shard.
+pub(super) fn terms_before_in(row: &[u8]) -> u64 {
+    SplitRow::decode(row).map_or(0, |row| row.terms_before)
+}
+
 /// A shard's state in a split, for one round of a term.
 #[derive(Debug, Default)]
 pub(super) struct Splitting {
@@ -148,6 +153,12 @@ impl Engine {
         Ok(())
     }
 
+    /// The write after which the ids of sessions are higher than those of so many more terms.
+    pub(super) fn skip_terms(&mut self, terms: u64) -> Write {
+        self.split.row.terms_before += terms;
+        self.split.row.write(self.id)
+    }
+
     /// Proposes the row after these writes.
     fn save_split(&mut self, mut writes: Vec<Write>, io: &mut Io<'_>) -> BatchNo {
         writes.push(self.split.row.write(self.id));
@@ -171,7 +182,9 @@ impl<H: Hooks> Router<'_, H> {
     /// Takes a step, and answers once all that the shard has written is committed.
     pub(super) fn administer_split(&mut self, ticket: u64, step: Step, io: &mut Io<'_>) {
         let engine = &*self.engine;
-        let is_able = matches!(engine.role, Role::Leading | Role::Sealed) && !engine.restoring;
+        let is_able = matches!(engine.role, Role::Leading | Role::Sealed)
+            && engine.standby.ends_after.is_none()
+            && (!engine.restores_any() || engine.standby.is_following());
         if !is_able || engine.feature_level < crate::levels::SPLIT {
             let result = Administered::Unavailable;
             return io.out.push(Output::Administered { ticket, result });
@@ -183,6 +196,7 @@ impl<H: Hooks> Router<'_, H> {
         let backlog = match phase {
             Phase::Draining => self.drain_all(io),
             Phase::Sealed => 0,
+            _ if self.engine.is_dormant() => 0,
             Phase::Whole | Phase::Copying | Phase::Ready => self.engine.peers.backlog(),
         };
         let engine = &*self.engine;

@@ -86,6 +86,25 @@ impl Engine {
         Ok(())
     }
 
+    /// Deletes the rows of a domain's catalog, of its streams, and of these others. The shard then has to start over.
+    pub(super) fn discard_streams(&self, transaction: &mut Transaction, domain: &str, others: Vec<u64>) {
+        let bound = |last| {
+            crate::tables::key(
+                self.own_slot().number(),
+                Table::StreamCatalog,
+                &[domain.as_bytes(), &[last]],
+            )
+        };
+        transaction
+            .writes
+            .push(heronry_rows::Write::DeleteRange(bound(0), bound(1)));
+        for stream in self.catalogs().of(domain).map(|it| it.stream.id).chain(others) {
+            transaction
+                .writes
+                .extend(rows::deletions(self.id, stream).chain([digests::deletion(self.own_slot(), stream)]));
+        }
+    }
+
     /// Puts one entry into the shard's catalog, or removes one. A stream is removed with all rows of its parts, and after
     /// its consumers.
     pub fn change_catalog(&mut self, transaction: &mut Transaction, domain: &str, change: Change) {

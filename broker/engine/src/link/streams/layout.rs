@@ -6,6 +6,7 @@
 use super::{Stream, shard_of_part};
 use crate::link::ShardId;
 use crate::shard_map::ShardMap;
+use crate::tables::SHARD_SLOTS;
 
 /// The numbers with which a stream was made or restored. Not below feature level 15.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -16,13 +17,16 @@ pub struct Era {
     /// The shards at that time.
     #[prost(uint32, tag = "2")]
     pub shards: u32,
+    /// The part of the first shard, a multiple of `shards`. All below it are ancestors of all others. Not below feature level 25.
+    #[prost(uint32, tag = "3")]
+    pub first: u32,
 }
 
 impl Era {
     fn part_of(self, shard: u32) -> u32 {
         match shard.checked_sub(self.shards) {
             Some(added) => self.parts + added,
-            None => shard,
+            None => self.first + shard,
         }
     }
 
@@ -36,7 +40,11 @@ impl Stream {
     /// The shard that has a part, in a cluster that was founded with so many. No split changes that.
     pub fn shard_of(&self, part: u32, founded: u16) -> ShardId {
         let (parts, shards) = (self.parts, founded.into());
-        let era = self.eras.last().copied().unwrap_or(Era { parts, shards });
+        let era = self.eras.last().copied().unwrap_or(Era {
+            parts,
+            shards,
+            first: 0,
+        });
         match era.shard_of_added(part) {
             Some(shard) => ShardId(shard as u16),
             None => shard_of_part(part, era.shards as u16),
@@ -58,7 +66,12 @@ impl Stream {
             let before_doubling = era.shards << shard.checked_div(era.shards)?.checked_ilog2()?;
             Some(era.part_of(shard - before_doubling))
         };
-        std::iter::successors(parent(&part), parent)
+        let firsts = self.eras.iter().map(|era| era.first);
+        let first = firsts.filter(|first| *first <= part).max().unwrap_or(0);
+        let parents = std::iter::successors(parent(&part), parent);
+        parents
+            .take_while(move |parent| *parent >= first)
+            .chain((0..first).rev())
     }
 
     /// How many parts splits have added since it was made or restored.
@@ -68,12 +81,37 @@ impl Stream {
 
     /// Gives a stream that is made or restored at least a part for each shard.
     pub fn begin_era(&mut self, map: &ShardMap) {
-        self.eras.pop_if(|era| era.parts == self.parts);
-        let shards = map.shards().into();
+        let (parts, shards) = (self.parts, map.shards().into());
+        if self
+            .eras
+            .last()
+            .is_some_and(|era| era.first > 0 && (era.parts, era.shards) == (parts, shards))
+        {
+            return;
+        }
+        self.eras.pop_if(|era| era.parts == parts && era.first == 0);
         self.parts = self.parts.max(shards);
         if !self.eras.is_empty() || map.shards() != map.founded() {
             let parts = self.parts;
-            self.eras.push(Era { parts, shards });
+            self.eras.push(Era {
+                parts,
+                shards,
+                first: 0,
+            });
+        }
+    }
+
+    /// Prepares its restore from one map into another: if a publisher would change its part, all get new ones, so that
+    /// their earlier records come first.
+    pub fn keep_order(&mut self, former: &ShardMap, map: &ShardMap) {
+        let mut restored = self.clone();
+        restored.begin_era(map);
+        if (0..SHARD_SLOTS).any(|slot| self.part_of(former.shard_of(slot)) != restored.part_of(map.shard_of(slot))) {
+            let shards = map.shards().into();
+            let first = self.parts.next_multiple_of(shards);
+            self.parts = first + shards;
+            let parts = self.parts;
+            self.eras.push(Era { parts, shards, first });
         }
     }
 
@@ -81,7 +119,11 @@ impl Stream {
     pub fn note_era(&mut self, map: &ShardMap) {
         if self.eras.is_empty() {
             let (parts, shards) = (self.parts, map.founded().into());
-            self.eras.push(Era { parts, shards });
+            self.eras.push(Era {
+                parts,
+                shards,
+                first: 0,
+            });
         }
     }
 
@@ -117,13 +159,48 @@ mod tests {
         assert_eq!((stream.parts, stream.eras.len()), (3, 0), "older versions read this");
         stream.grow(&map(3, 24));
         let maps = [3, 6, 12, 24].map(|shards| map(3, shards));
-        for slot in 0..crate::tables::SHARD_SLOTS {
+        for slot in 0..SHARD_SLOTS {
             let [formers @ .., part] = maps.each_ref().map(|map| stream.part_of(map.shard_of(slot)));
             for former in formers {
                 assert!(former == part || ancestors(&stream, part).contains(&former), "{slot}");
             }
         }
         assert_eq!([2, 22].map(|part| ancestors(&stream, part)), [vec![], vec![10, 4, 1]]);
+    }
+
+    #[test]
+    fn a_publishers_former_parts_stay_ancestors_through_restores_and_splits() {
+        let (mut stream, mut former) = (Stream::default(), map(2, 2));
+        stream.begin_era(&former);
+        let mut history = vec![(stream.clone(), former.clone())];
+        let (split, restore) = (true, false);
+        let steps = [
+            (split, 2, 4),
+            (restore, 3, 3),
+            (restore, 3, 3),
+            (split, 3, 6),
+            (restore, 3, 6),
+            (restore, 1, 1),
+        ];
+        for (is_split, founded, shards) in steps {
+            let map = map(founded, shards);
+            if is_split {
+                stream.grow(&map);
+            } else {
+                stream.keep_order(&former, &map);
+                stream.begin_era(&map);
+            }
+            for slot in 0..SHARD_SLOTS {
+                let part = stream.part_of(map.shard_of(slot));
+                assert_eq!(stream.shard_of(part, founded), map.shard_of(slot));
+                let mut formers = history.iter().map(|(stream, map)| stream.part_of(map.shard_of(slot)));
+                assert!(formers.all(|it| it == part || ancestors(&stream, part).contains(&it)));
+            }
+            history.push((stream.clone(), map.clone()));
+            former = map;
+        }
+        let parts = Vec::from_iter(history.iter().map(|(stream, _)| stream.parts));
+        assert_eq!(parts, [2, 4, 9, 9, 12, 18, 19]);
     }
 
     #[test]

@@ -215,6 +215,8 @@ pub enum Administered {
     OtherRestore,
     /// The data to restore are not rows, or not rows of this shard.
     NotRows,
+    /// The answer to [`Restore::Standby`], or the refusal of a dormant shard.
+    Standby(Box<crate::standby::Answer>),
 }
 
 impl Administer {
@@ -273,7 +275,16 @@ impl<H: Hooks> Router<'_, H> {
             Administer::Restore(_) | Administer::Domain(_) | Administer::Access(_)
         );
         let is_serving = self.engine.is_leading() && !self.engine.split.is_draining();
-        if !is_serving || self.engine.restoring && !is_part_of_restore {
+        if let Some(result) = self.engine.refusal_as_dormant(&request).filter(|_| is_serving) {
+            return io.out.push(Output::Administered { ticket, result });
+        }
+        let is_early = match &request {
+            Administer::Import { accounts, .. } if self.engine.restores_domain() => {
+                accounts.iter().any(|it| self.engine.restores(it.jid.domain()))
+            }
+            _ => self.engine.restoring && !is_part_of_restore,
+        };
+        if !is_serving || is_early {
             let result = Administered::Unavailable;
             return io.out.push(Output::Administered { ticket, result });
         }
@@ -372,7 +383,7 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) -> Administered {
         // Requests about many accounts never come here: see `administer`.
-        let Some(account) = request.account().filter(|_| !self.engine.restoring) else {
+        let Some(account) = request.account().filter(|it| !self.engine.restores(it.domain())) else {
             return Administered::Unavailable;
         };
         match (self.engine.account(account, io), request) {

@@ -140,6 +140,12 @@ impl AccountRow {
         Self { blocks, ..self }
     }
 
+    /// Whether the password of its earlier row still logs in, or that had none.
+    pub fn has_password_of(&self, earlier: &Self) -> bool {
+        let hash = earlier.old_hash.as_deref().and_then(|hash| OldHash::parse(hash).ok());
+        earlier.keys.iter().all(|keys| self.keys.contains(keys)) && hash.is_none_or(|hash| self.has_or_had(&hash))
+    }
+
     /// Whether these are among its keys. It may have more since a login (XEP-0480).
     pub(crate) fn has(&self, keys: &[ScramKeys]) -> bool {
         keys.iter().all(|keys| self.keys.contains(&KeysRow::encoded(keys)))
@@ -163,7 +169,8 @@ impl AccountRow {
         self
     }
 
-    fn scram_keys(&self) -> impl Iterator<Item = ScramKeys> {
+    /// The keys of its password.
+    pub fn scram_keys(&self) -> impl Iterator<Item = ScramKeys> {
         self.keys
             .iter()
             .filter_map(|row| KeysRow::decode(&row[..]).ok()?.keys())

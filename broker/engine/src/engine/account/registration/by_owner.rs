@@ -73,7 +73,7 @@ impl<H: Hooks> Registrar<'_, H> {
         }
         match self.engine.account(account, io) {
             // Type wait: the account may be in the backup that is being restored.
-            Ok(_) if self.engine.restoring => Err(StanzaError::recipient_unavailable()),
+            Ok(_) if self.engine.is_closed(account.domain()) => Err(StanzaError::recipient_unavailable()),
             Ok(None) if self.engine.is_reserved(account, io) => Err(StanzaError::conflict()),
             Ok(None) => {
                 let at = self.engine.stamp(io);

@@ -140,7 +140,7 @@ impl<H: Hooks> Registrar<'_, H> {
 
     fn create_with_key(&mut self, transaction: &mut Transaction, account: &BareJid, create: &Create, io: &mut Io<'_>) {
         let reply = |action| RegistrationEffect::new(&create.issuer, action);
-        if self.engine.restoring
+        if self.engine.is_closed(account.domain())
             || self.engine.account_exists(account, io)
             || (!create.named && self.engine.is_reserved(account, io))
         {

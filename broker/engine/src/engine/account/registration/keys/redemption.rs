@@ -37,7 +37,7 @@ impl<H: Hooks> Registrar<'_, H> {
     pub(crate) fn key_requested(&mut self, edge: EdgeId, conn: Conn, request: &KeyRequest, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(request.entity());
         let result = match request {
-            _ if self.engine.restoring => Err(StanzaError::recipient_unavailable()),
+            _ if self.engine.is_closed(request.entity().domain()) => Err(StanzaError::recipient_unavailable()),
             KeyRequest::Look(address) => self.key_secret(address, io),
             KeyRequest::Redeem(address, account) => self
                 .redeem(&mut transaction, address, account, io)
