@@ -70,6 +70,7 @@ pub(super) fn values(config: &Config) -> Result<(), Problem> {
     super::listeners::check_settings(config)?;
     config.check_http()?;
     config.check_upload()?;
+    config.backup.check()?;
     for (key, networks) in [
         ("edge.banned", &config.edge.banned),
         ("edge.proxies", &config.edge.proxies),

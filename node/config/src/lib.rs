@@ -10,6 +10,7 @@ mod admin;
 pub mod admin_role;
 mod archive;
 mod auth;
+mod backup;
 mod check;
 pub mod client_identity;
 mod component;
@@ -69,6 +70,7 @@ pub use self::{
     admin::{Admin, Oidc},
     archive::Archive,
     auth::{Auth, Mechanism, ResourceConflict},
+    backup::Backup,
     component::{ByDomain, Component},
     contact::Contact,
     data_policy::DataPolicy,

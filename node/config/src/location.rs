@@ -1,8 +1,8 @@
-//! Locations of uploaded files: a directory or an S3 bucket.
+//! Locations of uploaded files and of backups: a directory or an S3 bucket.
 
 use std::path::Path;
 
-/// The value of `upload.store`.
+/// The value of `upload.store` or `backup.to`.
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "the variant's comment shows its fields")]
 pub enum Location<'a> {

@@ -79,6 +79,8 @@ pub struct Config {
     pub peer: Peer,
     /// `[storage]`
     pub storage: Storage,
+    /// `[backup]`
+    pub backup: crate::Backup,
     /// `[log]`
     pub log: Log,
     /// `[telemetry]`
@@ -105,6 +107,7 @@ impl Default for Config {
             push: Push::default(),
             sinks: super::Sinks::default(),
             data_policy: DataPolicy::default(),
+            backup: crate::Backup::default(),
             upload: Upload::default(),
             gateway: Gateway::default(),
             contact: Contact::default(),
@@ -170,6 +173,7 @@ impl Config {
             things: self.things.settings()?,
             trust: self.trust.settings(upload_key)?,
             upload: self.upload_service(upload_key),
+            awaits_restore: self.backup.await_restore,
             started: Timestamp::default(),
             version: env!("CARGO_PKG_VERSION"),
             features: extensions::FEATURES,

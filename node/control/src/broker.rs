@@ -18,6 +18,7 @@ use heronry_proto::admin::{
     RestoreRowsRequest, ShardStatus, Sharding, Totals,
 };
 use heronry_proto::administer::{Connection, IncidentQuery};
+use heronry_proto::backup;
 use heronry_proto::federation::{StatusReply, TestReply};
 use heronry_xmpp::{
     jid::{BareJid, FullJid},
@@ -232,6 +233,11 @@ pub trait Broker: Send + Sync + 'static {
 
     /// All rows of a shard as of one moment: chunks of a snapshot.
     fn backup_shard(&self, shard: u16) -> impl Future<Output = Result<BackupRows, BrokerError>> + Send;
+
+    /// Has the node that ships or follows a continuous backup take an order, and gives its status.
+    fn backups(&self, _order: backup::Order) -> impl Future<Output = Result<backup::Status, BrokerError>> + Send {
+        async { Err(not_here()) }
+    }
 
     /// Begins to restore a backup, or says where it goes on.
     fn restore_begin(

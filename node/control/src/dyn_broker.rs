@@ -18,6 +18,7 @@ use heronry_proto::admin::{
     ClusterUpgradeReply, RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase, RestoreRowsRequest, Sharding,
 };
 use heronry_proto::administer::{Connection, IncidentQuery};
+use heronry_proto::backup;
 use heronry_proto::federation::{StatusReply, TestReply};
 use heronry_xmpp::{
     jid::{BareJid, FullJid},
@@ -107,6 +108,7 @@ dyn_broker! {
         fn federation_test(pair: Pair) -> Result<TestReply, BrokerError>;
         fn backup() -> Result<BackupReply, BrokerError>;
         fn backup_shard(shard: u16) -> Result<BackupRows, BrokerError>;
+        fn backups(order: backup::Order) -> Result<backup::Status, BrokerError>;
         fn restore_begin(request: RestoreBeginRequest) -> Result<RestorePhase, BrokerError>;
         fn restore_rows(request: RestoreRowsRequest) -> Result<(), BrokerError>;
         fn restore_advance(request: RestoreAdvanceRequest) -> Result<(), BrokerError>;

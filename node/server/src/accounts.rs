@@ -11,7 +11,7 @@ use heronry_broker::{
     levels,
     link::{Conn, NodeId, ShardId},
     policy::{PolicyRequest, RulesQuery},
-    shard::{Administer, Administered, ImportedAccount, ShardMap, accounts_beginning},
+    shard::{Administer, Administered, ImportedAccount, Restore, ShardMap, accounts_beginning},
     tables::SHARD_SLOTS,
 };
 use heronry_cluster::{
@@ -19,6 +19,7 @@ use heronry_cluster::{
     member::{Member, WeakMember},
     transport::CallError,
 };
+use heronry_node_backup::Backups;
 use heronry_node_config::Config;
 use heronry_node_control::{BrokerError, Cursor, Target, UserFilter, UserPage};
 use heronry_node_runtime::{
@@ -70,6 +71,7 @@ pub(super) struct Accounts {
     /// Absent while the node starts: nobody asks then.
     member: OnceLock<WeakMember>,
     pub(super) exports: Exports,
+    pub(super) backups: Arc<Backups>,
     waiting_reads: WaitingReads,
     /// The configured domains.
     pub(super) domains: Vec<String>,
@@ -79,7 +81,7 @@ pub(super) struct Accounts {
 }
 
 impl Accounts {
-    pub(super) fn new(config: &Config, routing: &Routing, directory: Directory) -> Self {
+    pub(super) fn new(config: &Config, routing: &Routing, directory: Directory, backups: Backups) -> Self {
         Self {
             own: routing.router.own().node,
             statuses: Arc::clone(&routing.statuses),
@@ -90,6 +92,7 @@ impl Accounts {
             limits: config.limits.clone(),
             member: OnceLock::new(),
             exports: Exports::new(config),
+            backups: Arc::new(backups),
             waiting_reads: WaitingReads::new(config),
             domains: config.domains.clone(),
             directory,
@@ -99,6 +102,7 @@ impl Accounts {
 
     /// From now on groups are known, and other nodes may be asked.
     pub(super) fn belong_to(&self, member: WeakMember) {
+        self.backups.belong_to(&member);
         let _ = self.member.set(member);
     }
 
@@ -117,6 +121,11 @@ impl Accounts {
         let shard = target.shard(&map)?;
         match answer {
             Answer::Administered(Administered::Unavailable) => Err(unavailable(shard, "cannot do it at present")),
+            Answer::Administered(Administered::Standby(it))
+                if !matches!(request, Administer::Restore(Restore::Standby(_))) =>
+            {
+                Err(super::restore::dormant(it.state()))
+            }
             Answer::Administered(administered) => Ok(administered),
             answer => Err(refused(shard, answer)),
         }
@@ -374,6 +383,7 @@ impl Accounts {
 
     /// Another node asks. An error is a sentence for it.
     pub(super) async fn answer(&self, from: PeerId, request: Bytes) -> Result<Bytes, String> {
+        self.backups.marks.pass_stamp(&request);
         let (ask, shards) = Ask::decode(request).map_err(|error| {
             tracing::warn!(node = %from.node, %error, "what a node asks makes no sense");
             error.to_string()
@@ -397,8 +407,9 @@ impl Accounts {
             Ask::Incidents(query) => Answer::Incidents(self.incidents_here(&query)),
             Ask::Page(page) => self.page_here(page, shards).await,
             Ask::Backup(shard, ticket) => self.send_backup(from, shard, shards, ticket).await,
+            Ask::Backups(question) => return Ok(Answer::Backups(self.backups.answer(question).await).encode()),
         };
-        Ok(answer.encode())
+        Ok(self.backups.marks.stamp(answer.encode()))
     }
 
     /// The other node that leads a shard, as far as is known.
@@ -415,7 +426,7 @@ impl Accounts {
     ) -> Result<Answer, BrokerError> {
         let member = self.member()?;
         let to = heronry_cluster::NodeId(node.0);
-        let answer = member.try_ask(to, ask, timeout).await;
+        let answer = member.try_ask(to, self.backups.marks.stamp(ask), timeout).await;
         // A node that has ended counts as the leader until the next one has said that it leads.
         if answer == Err(CallError::NotConnected) {
             return Ok(Answer::NotLed { elsewhere: false });
@@ -427,6 +438,7 @@ impl Accounts {
                 shard.0
             ))
         })?;
+        self.backups.marks.pass_stamp(&answer);
         Answer::decode(answer)
             .map_err(|error| BrokerError::Failed(format!("the answer of node {to} makes no sense: {error}")))
     }
@@ -571,6 +583,7 @@ pub(super) fn refused(shard: ShardId, answer: Answer) -> BrokerError {
         | Answer::Connection(_)
         | Answer::Figures(_)
         | Answer::Incidents(_)
+        | Answer::Backups(_)
         | Answer::Coming => BrokerError::Failed(format!(
             "the leader of shard {} has not answered what it was asked",
             shard.0

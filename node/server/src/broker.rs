@@ -38,6 +38,7 @@ use heronry_proto::admin::{
     ClusterUpgradeReply, Fanout, Health, Resources, RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase,
     RestoreRowsRequest, ShardRole, ShardStatus, Sharding, SlowSubscriber, Totals,
 };
+use heronry_proto::backup;
 use heronry_proto::federation::{StatusReply, TestReply};
 use heronry_xmpp::{
     jid::{self, BareJid, FullJid},
@@ -135,6 +136,7 @@ impl LocalBroker {
             | Administered::Rules(_)
             | Administered::Streams(_)
             | Administered::OtherRestore
+            | Administered::Standby(_)
             | Administered::NotRows => Err(self.cannot(shard)),
         }
     }
@@ -291,6 +293,7 @@ impl Broker for LocalBroker {
 
     fn measure(&self) {
         self.store.measure();
+        self.accounts.backups.measure();
         self.edge.measure();
         self.statuses.measure();
         self.registry.ledger().measure();
@@ -566,6 +569,10 @@ impl Broker for LocalBroker {
                 "a backup is being restored here, and half of it is no backup: finish that first".to_owned(),
             ));
         }
+        let role = self.backups(backup::Order::default()).await.map(|status| status.role());
+        if matches!(role, Ok(backup::Role::Standby | backup::Role::Promoting)) {
+            return Err(restore::dormant(heronry_broker::standby::State::Following));
+        }
         Ok(BackupReply {
             cluster: map.cluster.to_string(),
             name: map.name.clone(),
@@ -581,6 +588,10 @@ impl Broker for LocalBroker {
 
     async fn backup_shard(&self, shard: u16) -> Result<BackupRows, BrokerError> {
         self.accounts.export(ShardId(shard)).await
+    }
+
+    async fn backups(&self, order: backup::Order) -> Result<backup::Status, BrokerError> {
+        Ok(self.accounts.backups.order(order).await?)
     }
 
     async fn restore_begin(&self, request: RestoreBeginRequest) -> Result<RestorePhase, BrokerError> {

@@ -59,6 +59,7 @@ impl LocalBroker {
             stopping: self.stopping.load(Ordering::Acquire) || member.is_none(),
             open: self.open.load(Ordering::Acquire),
             restoring: self.restores(),
+            backups: self.backup_problems(),
             shedding: self.shedding(),
             edge,
             membership: member
@@ -67,6 +68,22 @@ impl LocalBroker {
             store,
             certificates: self.certificates(member.as_ref()),
         }
+    }
+
+    fn backup_problems(&self) -> Vec<(bool, String)> {
+        let mut problems = self.accounts.backups.problems();
+        let mut shards = self
+            .groups
+            .list()
+            .into_iter()
+            .map(|group| group.shard())
+            .filter(|it| *it != METADATA);
+        if shards.any(|shard| self.statuses.stats_of(link::ShardId(shard.0)).restores_domain) {
+            let sentence = "a domain is being restored, and expiries and time-outs of all domains wait: if `heronry restore` broke off, \
+                say it again or remove the domain";
+            problems.push((false, sentence.to_owned()));
+        }
+        problems
     }
 
     fn membership(&self, member: &Member, is_well: bool) -> Membership {

@@ -22,6 +22,7 @@ mod platform;
 pub mod rebuild;
 mod restore;
 mod routing;
+mod scratch;
 mod scrubbing;
 mod secret;
 mod settings;
@@ -114,6 +115,7 @@ impl Listening {
 
 /// What ends with the node. Fields are dropped in this order.
 struct Running {
+    backups: tokio_util::task::AbortOnDropHandle<()>,
     sinks: Option<sinks::SinkPart>,
     gateways: Option<gateways::GatewayPart>,
     /// Of listeners that are not open yet.
@@ -288,7 +290,7 @@ impl Node {
             let running = self.running().take();
             if let Some(running) = running {
                 self.broker.stops();
-                running.stop().await;
+                running.stop(&self.broker.accounts.backups).await;
             }
         })
     }
@@ -305,7 +307,7 @@ fn damage(store: &dyn Store, data: &Path) -> Option<StartError> {
 }
 
 impl Running {
-    async fn stop(self) {
+    async fn stop(self, backups: &heronry_node_backup::Backups) {
         drop(self.gateways);
         drop(self.listeners);
         let devices = tokio::time::timeout(DEVICES_TIMEOUT, self.edge_part.edge.stop());
@@ -313,6 +315,9 @@ impl Running {
         if tokio::join!(devices, sinks).0.is_err() {
             tracing::warn!("not every connection could be ended in time");
         }
+        backups.until_shipped().await;
+        self.backups.abort();
+        let _ = self.backups.await;
         self.shards.stop().await;
         if let Err(error) = self.member.shutdown().await {
             tracing::error!(%error, "the store did not take what it was given last");

@@ -202,7 +202,10 @@ struct PeerHandler {
 impl Neighbours for PeerHandler {
     fn starting(&self, member: WeakMember) {
         self.accounts.belong_to(member.clone());
-        self.peering.go_over(Arc::new(MemberLinks(member.clone())));
+        self.peering.go_over(Arc::new(MemberLinks(
+            member.clone(),
+            Arc::clone(&self.accounts.backups.marks),
+        )));
         let _ = self.member.set(member);
     }
 
@@ -252,7 +255,7 @@ impl Neighbours for PeerHandler {
 }
 
 /// The links to other nodes.
-struct MemberLinks(WeakMember);
+struct MemberLinks(WeakMember, Arc<heronry_node_backup::Marks>);
 
 impl MemberLinks {
     fn member_is(&self, node: NodeId, holds: impl Fn(&heronry_cluster::map::Member) -> bool) -> bool {
@@ -294,6 +297,14 @@ impl Links for MemberLinks {
             start: process.start,
         };
         self.0.upgrade().is_some_and(|member| member.may_live(peer))
+    }
+
+    fn mark(&self) -> u64 {
+        self.1.number()
+    }
+
+    fn pass_mark(&self, number: u64) {
+        self.1.pass(number);
     }
 }
 

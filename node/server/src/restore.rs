@@ -5,14 +5,17 @@ use std::{collections::BTreeMap, time::Duration};
 use futures::future::try_join_all;
 use heronry_broker::{
     levels,
+    policy::FIRST_SHARD,
     shard::{Administer, Administered, Phase, Restore, place_of},
+    standby::State,
     tables::restored_stream,
 };
 use heronry_cluster::map::{ClusterMap, Stage};
 use heronry_node_clock::unix_micros;
-use heronry_node_control::{BrokerError, ShardOfMap};
+use heronry_node_control::{BrokerError, ShardOfMap, UserFilter};
 use heronry_proto::admin::{RestoreBeginRequest, RestorePhase};
 use heronry_rows::{Key, Timestamp, Value};
+use heronry_xmpp::xep::gateway_store::SERVICE_ACCOUNT;
 use tokio::time::Instant;
 
 use super::accounts::{Accounts, unavailable};
@@ -28,16 +31,48 @@ impl Accounts {
     pub(super) async fn restore_begin(&self, request: RestoreBeginRequest) -> Result<Phase, BrokerError> {
         let backup = name_of(&request.backup)?;
         self.can_read(&request)?;
-        let look = |shard| self.restore_step(shard, Restore::Look { backup });
-        try_join_all(self.shards().map(look)).await?;
-        let at = Timestamp(request.at);
-        let begin = |shard| self.restore_step(shard, Restore::Begin { backup, at });
+        let (at, domain) = (Timestamp(request.at), request.only_domain.clone());
+        let first = if domain.is_empty() {
+            let look = |shard| self.restore_step(shard, Restore::Look { backup });
+            try_join_all(self.shards().map(look)).await?;
+            Restore::Begin { backup, at }
+        } else {
+            self.lacks_domain(backup, &domain).await?;
+            Restore::BeginDomain {
+                backup,
+                at: Some(at),
+                domain,
+            }
+        };
+        let begin = |shard| self.restore_step(shard, first.clone());
         let phases = try_join_all(self.shards().map(begin)).await?;
         let phase = phases.into_iter().min().unwrap_or(Phase::Done);
         if phase == Phase::Belongings {
             self.add_restored_domains(&request.added_domains).await?;
         }
         Ok(phase)
+    }
+
+    /// Refuses the restore of a domain that the cluster has, unless that restore has brought it.
+    async fn lacks_domain(&self, backup: u128, domain: &str) -> Result<(), BrokerError> {
+        self.require_level(levels::STANDBYS, "the restore of one domain", FIRST_SHARD)?;
+        let (at, domain) = (None, domain.to_owned());
+        let filter = UserFilter {
+            domain: domain.clone(),
+            ..UserFilter::default()
+        };
+        let look = Restore::BeginDomain { backup, at, domain };
+        let phases = try_join_all(self.shards().map(|shard| self.restore_answer(shard, look.clone()))).await?;
+        // Of an added domain, the shards would have told.
+        let mut next = (phases.iter().all(Option::is_none) && self.domains.contains(&filter.domain)).then_some(None);
+        while let Some(after) = next {
+            let page = self.list(filter.clone(), after, 2).await?;
+            if page.accounts.iter().any(|it| it.jid.local() != Some(SERVICE_ACCOUNT)) {
+                return Err(has_domain());
+            }
+            next = page.next.map(Some);
+        }
+        Ok(())
     }
 
     /// Rows of a phase, each to its shard.
@@ -97,6 +132,11 @@ impl Accounts {
     }
 
     async fn restore_step(&self, shard: ShardOfMap, step: Restore) -> Result<Phase, BrokerError> {
+        Ok(self.restore_answer(shard, step).await?.unwrap_or(Phase::Belongings))
+    }
+
+    /// `None`: the restore of a domain has not begun, and could.
+    async fn restore_answer(&self, shard: ShardOfMap, step: Restore) -> Result<Option<Phase>, BrokerError> {
         let until = Instant::now() + UNAVAILABLE_MAX;
         loop {
             let done = self.administer(shard, Administer::Restore(step.clone())).await;
@@ -106,7 +146,9 @@ impl Accounts {
                     continue;
                 }
                 Err(error) => Err(error),
-                Ok(Administered::Restoring(phase)) => Ok(phase),
+                Ok(Administered::Restoring(phase)) => Ok(Some(phase)),
+                Ok(Administered::Done) => Ok(None),
+                Ok(Administered::Exists) => Err(has_domain()),
                 Ok(Administered::HasAccounts) => Err(BrokerError::Refused(
                     "this cluster has accounts already: a backup is restored into a new one".to_owned(),
                 )),
@@ -189,6 +231,18 @@ pub(super) fn wire_phase(phase: Phase) -> RestorePhase {
         Phase::Effects => RestorePhase::Effects,
         Phase::Done => RestorePhase::Restored,
     }
+}
+
+/// Why a dormant shard takes no request.
+pub(super) fn dormant(state: State) -> BrokerError {
+    BrokerError::Refused(String::from(match state {
+        State::Fenced => "a standby has taken over from this cluster: ask that one",
+        _ => "this cluster is a standby until `heronry cluster promote`: ask its original",
+    }))
+}
+
+fn has_domain() -> BrokerError {
+    BrokerError::Refused("this cluster has that domain: remove it first, or restore into another cluster".to_owned())
 }
 
 fn not_rows(phase: Phase) -> BrokerError {

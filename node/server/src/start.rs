@@ -8,10 +8,12 @@ use std::{
 use futures::future::BoxFuture;
 use heronry_broker::link::{EdgeId, NodeId};
 use heronry_cluster::{RocksStore, Store, StoreError, blocking, transport::Net};
+use heronry_node_backup::Backups;
 use heronry_node_config::{Config, Role, StartError};
 use heronry_node_runtime::edge::Listeners;
 use heronry_node_telemetry::Export;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     LocalBroker, Node, Running,
@@ -45,6 +47,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Everything but the listeners for devices.
 pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Result<Node, StartError> {
+    Backups::check(&config)?;
     let addresses = Addresses::take(&config)?;
     let store = Arc::clone(&machine.store);
     let node = NodeId(store.node_id().0);
@@ -63,7 +66,13 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         Arc::clone(&core_part.config),
         &edge_part.edge,
     );
-    let accounts = Arc::new(Accounts::new(&config, &routing, directory));
+    let backups = Backups::new(
+        &config,
+        Arc::clone(&routing.router),
+        machine.clock,
+        machine.objects.clone(),
+    );
+    let accounts = Arc::new(Accounts::new(&config, &routing, directory, backups));
     super::http::start(&config, &routing, &edge_part, &accounts)?;
     let member = membership::start(
         &config,
@@ -114,6 +123,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         config.storage.erase_within,
         config.limits.shard.executed_keep,
     ));
+    let backups = tokio::spawn(Arc::clone(&broker.accounts.backups).run(Arc::<LocalBroker>::clone(&broker)));
     Ok(Node {
         broker,
         peering,
@@ -123,6 +133,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         agreed,
         tls: Arc::clone(&edge_part.tls),
         running: Mutex::new(Some(Running {
+            backups: AbortOnDropHandle::new(backups),
             sinks: None,
             gateways: None,
             addresses,
@@ -193,6 +204,7 @@ impl Node {
             } else if tokio::time::timeout(LEAD_TIMEOUT, led).await.is_err() {
                 return Err(StartError::Failed("not every shard has got a leader".to_owned()));
             }
+            self.broker.accounts.backups.until_known().await;
             self.open_sinks();
             if !self.config.roles.contains(&Role::Edge) {
                 self.broker.opens();

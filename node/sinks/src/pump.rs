@@ -411,7 +411,11 @@ mod tests {
         let mut definition = SinkDefinition {
             stream: Stream {
                 parts: 4,
-                eras: vec![Era { parts: 1, shards: 1 }],
+                eras: vec![Era {
+                    parts: 1,
+                    shards: 1,
+                    first: 0,
+                }],
                 ..Stream::default()
             },
             ..SinkDefinition::default()

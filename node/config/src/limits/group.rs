@@ -21,7 +21,7 @@ pub struct Group {
     #[serde(with = "units::Bytes")]
     pub log_bytes_max: usize,
     /// As `log_bytes_max`, while a snapshot of the shard is on its way to another replica, which will want what is written meanwhile. One that
-    /// falls behind even so begins anew.
+    /// falls behind even so begins anew. Likewise while the store of a continuous backup lacks entries, which then gets a new base.
     #[serde(with = "units::Bytes")]
     pub log_held_bytes_max: usize,
     /// Applied entries that a shard keeps in memory for replicas that are a little behind.

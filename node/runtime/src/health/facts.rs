@@ -17,6 +17,8 @@ pub struct Facts {
     pub open: bool,
     /// A backup is on its way into shards of this node, or got stuck there.
     pub restoring: bool,
+    /// What is wrong with the continuous backup, a standby or the restore of a domain: whether it keeps clients out, and a sentence.
+    pub backups: Vec<(bool, String)>,
     /// The shards of this node that shed load.
     pub shedding: BTreeSet<ShardId>,
     /// The role `edge`; `None`: it has no clients.

@@ -41,7 +41,7 @@ pub const METRICS: &[Metric] = &[
 ];
 
 /// Every kind of problem there is, with the name that metrics give it.
-const KINDS: [(Kind, &str); 24] = [
+const KINDS: [(Kind, &str); 25] = [
     (Kind::Stopping, "stopping"),
     (Kind::Starting, "starting"),
     (Kind::NoCluster, "no_cluster"),
@@ -66,6 +66,7 @@ const KINDS: [(Kind, &str); 24] = [
     (Kind::Connections, "connections"),
     (Kind::Overload, "overload"),
     (Kind::Clock, "clock"),
+    (Kind::Backup, "backup"),
 ];
 
 /// This is the judgement now.

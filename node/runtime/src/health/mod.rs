@@ -63,6 +63,9 @@ pub fn judge(facts: &Facts) -> Verdict {
         let sentence = "a backup is being restored: nobody can log in until `heronry restore` has finished; if it broke off, say it again";
         verdict.add(Kind::Restoring, true, sentence);
     }
+    for (keeps_clients_out, sentence) in &facts.backups {
+        verdict.add(Kind::Backup, *keeps_clients_out, sentence);
+    }
     store(facts, &mut verdict);
     overload(facts, &mut verdict);
     certificates(&facts.certificates, &mut verdict);

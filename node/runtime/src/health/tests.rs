@@ -30,6 +30,7 @@ fn cluster(nodes: u64) -> Facts {
         stopping: false,
         open: true,
         restoring: false,
+        backups: Vec::new(),
         shedding: BTreeSet::new(),
         edge: Some(EdgeFacts {
             has_listeners: true,

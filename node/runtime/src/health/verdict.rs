@@ -28,6 +28,7 @@ pub enum Kind {
     Connections,
     Overload,
     Clock,
+    Backup,
 }
 
 /// Something that is wrong.

@@ -42,4 +42,12 @@ pub trait Links: Send + Sync {
         let _ = process;
         false
     }
+
+    /// The number of the last mark of a continuous backup that this process has passed; 0 before the first.
+    fn mark(&self) -> u64 {
+        0
+    }
+
+    /// Has this process pass a mark, before it takes what another has sent after that.
+    fn pass_mark(&self, _number: u64) {}
 }

@@ -56,6 +56,8 @@ struct Pending {
     frame: Writer,
     /// A thread is going to send it.
     told: bool,
+    /// The last [`Item::Mark`] of this link.
+    mark: u64,
     /// The last term of each shard that had been led here when the link came back: those were interrupted, and say
     /// nothing more.
     muted: BTreeMap<ShardId, Term>,
@@ -178,6 +180,12 @@ impl Outbox {
             }
             pending.muted.remove(&shard);
         }
+        let mark = self.links.mark();
+        if std::mem::replace(&mut pending.mark, mark) < mark
+            && let Some(frame) = pending.frame.add(self.peer.start, &Item::Mark(mark), FRAME_BYTES)
+        {
+            self.send(frame);
+        }
         if let Some(frame) = pending.frame.add(self.peer.start, item, FRAME_BYTES) {
             self.send(frame);
         }
@@ -230,6 +238,6 @@ fn speaker(item: &Item) -> Option<(ShardId, Term)> {
             ..
         } => None,
         Item::ToReplica { shard, term, .. } => Some((*shard, *term)),
-        Item::ToShard { .. } | Item::Resigned { .. } | Item::Figures(_) => None,
+        Item::ToShard { .. } | Item::Resigned { .. } | Item::Figures(_) | Item::Mark(_) => None,
     }
 }

@@ -559,6 +559,11 @@ impl Router {
                 self.to_all_here(shard, term);
             }
             Item::Resigned { shard, term } => self.registry.resigned(shard, term),
+            Item::Mark(number) => self
+                .outboxes
+                .links()
+                .into_iter()
+                .for_each(|links| links.pass_mark(number)),
             Item::Figures(report) => self.registry.ledger().report_arrives(from, report),
         }
     }

@@ -1,4 +1,4 @@
-//! File store: a directory or an S3 bucket. The only user of `object_store`.
+//! File store: a directory or an S3 bucket.
 //!
 //! A file is two objects in the folder of the hour in which it expires:
 //!
@@ -20,18 +20,15 @@ use heronry_node_clock::SystemRandom;
 use heronry_node_config::{Config, Location, StartError};
 use heronry_xmpp::random;
 use object_store::{
-    ClientConfigKey, Error, GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, RetryConfig,
-    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as S3Key},
-    buffered::BufWriter,
-    local::LocalFileSystem,
-    path::Path,
-    prefix::PrefixStore,
+    Error, GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, aws::AmazonS3, buffered::BufWriter,
+    local::LocalFileSystem, path::Path, prefix::PrefixStore,
 };
 use prost::Message;
 use sha2::{Digest as _, Sha256};
 use tokio::io::AsyncWriteExt as _;
 
 use super::metrics;
+use crate::s3::Bucket;
 
 /// What the name of a folder begins with. Nothing outside of such folders is ever deleted.
 const FOLDER: &str = "expires-";
@@ -229,48 +226,16 @@ fn expires(object: &Path) -> Option<u64> {
     object.filename()?.split_once('.')?.0.parse().ok()
 }
 
-/// A client for a bucket, with the credentials in the environment.
-fn s3(bucket: &str, config: &Config) -> Result<AmazonS3, StartError> {
-    // The HTTP client uses the process's provider. An error means that there is one.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let limits = &config.limits.upload;
-    let time = |time| humantime::format_duration(time).to_string();
-    let mut builder = AmazonS3Builder::from_env()
-        .with_bucket_name(bucket)
+fn s3(name: &str, config: &Config) -> Result<AmazonS3, StartError> {
+    let bucket = Bucket {
+        name,
+        endpoint: config.upload.s3_endpoint.as_deref(),
+        region: config.upload.s3_region.as_deref(),
         // A download takes as long as its client does.
-        .with_config(S3Key::Client(ClientConfigKey::Timeout), time(limits.transfer_timeout))
-        .with_config(S3Key::Client(ClientConfigKey::ReadTimeout), time(limits.stall_timeout))
-        .with_retry(RetryConfig {
-            retry_timeout: S3_RETRY_TIMEOUT,
-            ..RetryConfig::default()
-        });
-    if let Some(endpoint) = &config.upload.s3_endpoint {
-        builder = builder
-            .with_endpoint(endpoint)
-            .with_allow_http(endpoint.starts_with("http://"));
-    }
-    if let Some(region) = &config.upload.s3_region {
-        builder = builder.with_region(region);
-    }
-    // Without any of these the library would ask the machine's metadata service, unbidden.
-    let sources: [&[S3Key]; 5] = [
-        &[S3Key::AccessKeyId],
-        &[S3Key::WebIdentityTokenFile, S3Key::RoleArn],
-        &[S3Key::ContainerCredentialsRelativeUri],
-        &[
-            S3Key::ContainerCredentialsFullUri,
-            S3Key::ContainerAuthorizationTokenFile,
-        ],
-        &[S3Key::MetadataEndpoint],
-    ];
-    if !sources
-        .iter()
-        .any(|keys| keys.iter().all(|key| builder.get_config_value(key).is_some()))
-    {
-        let sentence = "upload.store needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
-        return Err(StartError::Failed(sentence.to_owned()));
-    }
-    builder
-        .build()
-        .map_err(|error| StartError::Failed(format!("upload.store cannot be used: {error}")))
+        timeout: config.limits.upload.transfer_timeout,
+        stall_timeout: config.limits.upload.stall_timeout,
+        retry_timeout: S3_RETRY_TIMEOUT,
+    };
+    let client = bucket.client();
+    client.map_err(|problem| StartError::Failed(format!("upload.store {problem}")))
 }

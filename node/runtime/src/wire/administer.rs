@@ -48,6 +48,8 @@ pub enum Ask {
     Figures(String),
     /// A question about the node's record of incidents.
     Incidents(proto::IncidentQuery),
+    /// A question about the continuous backup.
+    Backups(Bytes),
 }
 
 /// A part of the list of the accounts of one shard.
@@ -90,6 +92,8 @@ pub enum Answer {
     Connection(proto::Connection),
     /// The incidents that were asked for.
     Incidents(Vec<heronry_proto::admin::Incident>),
+    /// The answer to [`Ask::Backups`].
+    Backups(Bytes),
     /// The figures that were asked for.
     Figures(proto::Figures),
     /// The rows that were asked for come as a transfer.
@@ -131,6 +135,7 @@ impl Ask {
                 looked_at_max: number(page.looked_at_max),
             }),
             Self::Figures(domain) => ask::What::Figures(domain.clone()),
+            Self::Backups(question) => ask::What::Backups(question.clone()),
             Self::Domains => ask::What::Domains(true),
             Self::Incidents(query) => ask::What::Incidents(query.clone()),
             Self::Connection(conn) => ask::What::Connection(conn.0),
@@ -154,6 +159,7 @@ impl Ask {
             Some(ask::What::Administer(request)) => Self::Administer(shard(request.shard)?, administer(request.what)?),
             Some(ask::What::Backup(backup)) => Self::Backup(shard(backup.shard)?, backup.ticket),
             Some(ask::What::Figures(domain)) => Self::Figures(domain),
+            Some(ask::What::Backups(question)) => Self::Backups(question),
             Some(ask::What::Domains(_)) => Self::Domains,
             Some(ask::What::Incidents(query)) => Self::Incidents(query),
             Some(ask::What::Connection(conn)) => Self::Connection(Conn(conn)),
@@ -186,6 +192,7 @@ impl Answer {
             Self::Listing(listing) => answer::What::Listing(listing_of(listing)),
             Self::NotLed { elsewhere } => answer::What::NotLed(proto::NotLed { elsewhere: *elsewhere }),
             Self::Failed(sentence) => answer::What::Failed(sentence.clone()),
+            Self::Backups(reply) => answer::What::Backups(reply.clone()),
             Self::Coming => answer::What::Coming(true),
             Self::Silent => answer::What::NoAnswer(proto::NoAnswer {}),
         };
@@ -243,7 +250,9 @@ impl Answer {
             Some(answer::What::Streams(answer)) => Administered::Streams(prost::Message::decode(answer).map_err(form)?),
             Some(answer::What::Split(progress)) => Administered::Split(split::progress(progress)?),
             Some(answer::What::Restoring(number)) => Administered::Restoring(phase(number)?),
+            Some(answer::What::Standby(answer)) => Administered::Standby(Message::decode(answer).map_err(form)?),
             // The others are answers of the node, not of a shard.
+            Some(answer::What::Backups(reply)) => return Ok(Self::Backups(reply)),
             Some(answer::What::Connection(connection)) => return Ok(Self::Connection(connection)),
             Some(answer::What::Figures(figures)) => return Ok(Self::Figures(figures)),
             Some(answer::What::Incidents(found)) => return Ok(Self::Incidents(found.incidents)),
@@ -294,6 +303,11 @@ fn restore_of(step: &Restore) -> proto::Restore {
             (backup, restore::What::Rows(proto::RestoreRows { phase, rows }))
         }
         Restore::Advance { backup, to } => (backup, restore::What::Advance(*to as u32)),
+        Restore::BeginDomain { backup, at, domain } => {
+            let (domain, at) = (domain.clone(), at.map(|at| at.0));
+            (backup, restore::What::BeginDomain(proto::BeginDomain { domain, at }))
+        }
+        Restore::Standby(request) => (&0, restore::What::Standby(request.encode_to_vec().into())),
     };
     proto::Restore {
         backup: backup.to_be_bytes().to_vec().into(),
@@ -317,6 +331,12 @@ fn restore(step: proto::Restore) -> Read<Restore> {
             rows: rows.rows.into_iter().map(|row| (row.key, row.value)).collect(),
         },
         Some(restore::What::Advance(to)) => Restore::Advance { backup, to: phase(to)? },
+        Some(restore::What::BeginDomain(begin)) => Restore::BeginDomain {
+            backup,
+            at: begin.at.map(Timestamp),
+            domain: begin.domain,
+        },
+        Some(restore::What::Standby(request)) => Restore::Standby(Message::decode(request).map_err(form)?),
         None => return no("a step that does nothing"),
     })
 }
@@ -368,6 +388,7 @@ fn administered_of(administered: &Administered) -> answer::What {
             version: *version,
             text: text.clone(),
         }),
+        Administered::Standby(found) => answer::What::Standby(found.encode_to_vec().into()),
         Administered::Access(found) => answer::What::Access(found.encode_to_vec().into()),
         Administered::Domains(domains) => answer::What::Domains(domains.encode_to_vec().into()),
         Administered::Streams(found) => answer::What::Streams(found.encode_to_vec().into()),

@@ -69,6 +69,7 @@ pub(super) fn item(item: proto::Item) -> Read<Item> {
         },
         Some(item::Message::Leads(_)) => Item::Leads { shard, term },
         Some(item::Message::Resigned(_)) => Item::Resigned { shard, term },
+        Some(item::Message::Mark(number)) => Item::Mark(number),
         Some(item::Message::Figures(report)) => Item::Figures(prost::Message::decode(report).map_err(super::form)?),
         None => return no("an item of an unknown kind"),
     })

@@ -40,6 +40,12 @@ pub(super) fn item(item: &Item) -> proto::Item {
         }
         Item::Leads { shard, term } => (shard, term, item::Message::Leads(proto::Empty {})),
         Item::Resigned { shard, term } => (shard, term, item::Message::Resigned(proto::Empty {})),
+        Item::Mark(number) => {
+            return proto::Item {
+                message: Some(item::Message::Mark(*number)),
+                ..proto::Item::default()
+            };
+        }
         Item::Figures(report) => {
             return proto::Item {
                 message: Some(item::Message::Figures(mqtt::encode(report))),

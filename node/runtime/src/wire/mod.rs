@@ -90,6 +90,8 @@ pub enum Item {
     },
     /// Usage figures of domains, which are about no shard. Not below feature level 12.
     Figures(crate::quotas::Report),
+    /// What follows was sent after the mark of a continuous backup with this number. Not below feature level 25.
+    Mark(u64),
 }
 
 /// Bytes that are no frame: a fault of the peer's program, or a version from the future.

@@ -666,7 +666,7 @@ fn item() -> impl Strategy<Value = Item> {
             | Item::Taken { shard, term, .. }
             | Item::Leads { shard, term }
             | Item::Resigned { shard, term } => (*shard, *term) = (number, fencing),
-            Item::Figures(_) => {}
+            Item::Figures(_) | Item::Mark(_) => {}
         }
         item
     })

@@ -18,7 +18,14 @@ struct Two {
 
 fn lease(is_running: bool) -> Lease {
     let mut definition = SinkDefinition::default();
-    (definition.stream.parts, definition.stream.eras) = (2, vec![Era { parts: 2, shards: 2 }]);
+    (definition.stream.parts, definition.stream.eras) = (
+        2,
+        vec![Era {
+            parts: 2,
+            shards: 2,
+            first: 0,
+        }],
+    );
     (definition.sink.settings, definition.sink.is_trusted) = (r#"{"to": "http://127.0.0.1"}"#.to_owned(), true);
     Lease {
         definition: (!is_running).then_some(definition),

@@ -1,0 +1,191 @@
+//! What was revoked or erased after a mark, and would be back after its restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::TryStreamExt as _;
+use heronry_broker::{
+    account::management::AccountRow, admin_access::Credential, devices::Certificate, erasure::Erasure, tables::Table,
+    trust::Withdrawal,
+};
+use heronry_cluster::{Key, Value, Write};
+use heronry_xmpp::{hex, jid::BareJid, sasl::ScramKeys};
+use prost::Message;
+
+use crate::{Head, Result, Store, written};
+
+/// By so many microseconds a shard's clock may be behind that of the runner.
+const SKEW: u64 = 60_000_000;
+
+/// The revocations and erasures between a mark and the end of its backup. Removed accounts, roles and rules are none:
+/// they may be the mistake.
+#[derive(Default)]
+pub struct Later {
+    /// Of clients.
+    pub certificates: Vec<Certificate>,
+    /// Of the admin port.
+    pub keys: Vec<Credential>,
+    /// Accounts that were disabled.
+    pub disabled: Vec<BareJid>,
+    /// Accounts with the keys of their new passwords.
+    pub passwords: Vec<(BareJid, Vec<ScramKeys>)>,
+    /// Contracts and identities.
+    pub withdrawals: Vec<Withdrawal>,
+    /// Accounts with what they have published.
+    pub erasures: Vec<Erasure>,
+}
+
+/// The rows that tell of them. Its size grows with their number, and not with the backup.
+#[derive(Clone, Default)]
+struct Witness {
+    /// Certificates, keys and erasures.
+    rows: BTreeMap<Key, Value>,
+    /// The last rows of accounts from before the mark whose credentials have changed about then or since.
+    accounts: BTreeMap<Key, AccountRow>,
+    withdrawals: BTreeSet<Withdrawal>,
+}
+
+impl Later {
+    /// Reads the backup from the base of a mark to its end.
+    ///
+    /// # Errors
+    /// When an object cannot be read.
+    pub async fn find(store: &Store, mark: &Head) -> Result<Self> {
+        let (last, mut now) = (store.last().await?, Witness::default());
+        now.read(store, mark, mark).await?;
+        let (mut then, mut series) = (now.clone(), mark.clone());
+        let mut segments = store.segments(mark.number + 1..=last.number);
+        while let Some(segment) = segments.try_next().await? {
+            if segment.head.base.is_some() && !segment.head.is_of_series(&series) {
+                // Only a base has what was done in a gap.
+                series = segment.head.clone();
+                now.rows.retain(|key, _| Table::of_key(key) != Some(Table::ApiKey));
+                now.read(store, &series, mark).await?;
+            }
+            now.take(segment.into_writes()?, mark);
+        }
+        if now.accounts.len() > then.accounts.len() {
+            // Only now is it known whose former rows are needed.
+            then.accounts.clone_from(&now.accounts);
+            then.read(store, mark, mark).await?;
+        }
+        Ok(Self::between(&then, now))
+    }
+
+    /// Drops what concerns only other domains.
+    pub fn keep_only(&mut self, domain: &str) {
+        self.keys.retain(|key| key.domain == domain);
+        self.disabled.retain(|account| account.domain() == domain);
+        self.passwords.retain(|(account, _)| account.domain() == domain);
+        self.erasures.retain(|erasure| erasure.domain() == domain);
+        self.withdrawals.retain(
+            |(Withdrawal::Ended(id) | Withdrawal::Obsolete(id) | Withdrawal::Compromised(id))| {
+                id.split('@').nth(1) == Some(domain)
+            },
+        );
+    }
+
+    /// A clause for each.
+    pub fn in_words(&self) -> Vec<String> {
+        let mut all = Vec::from_iter(
+            self.erasures
+                .iter()
+                .map(|it| format!("{} was erased at {}", it.account, written(it.at))),
+        );
+        all.extend(
+            self.certificates
+                .iter()
+                .map(|it| format!("the certificate {} was revoked", hex::encode(&it.id))),
+        );
+        all.extend(self.keys.iter().map(|it| format!("the key {} was removed", it.name)));
+        all.extend(self.withdrawals.iter().map(|it| match it {
+            Withdrawal::Ended(id) => format!("the contract {id} was ended"),
+            Withdrawal::Obsolete(id) => format!("the identity {id} became obsolete"),
+            Withdrawal::Compromised(id) => format!("the identity {id} was compromised"),
+        }));
+        all.extend(self.disabled.iter().map(|it| format!("{it} was disabled")));
+        all.extend(
+            self.passwords
+                .iter()
+                .map(|(it, _)| format!("{it} got another password")),
+        );
+        all
+    }
+
+    fn between(then: &Witness, now: Witness) -> Self {
+        let is_same_key = |old: &Credential, new: &Credential| old.proof == new.proof;
+        let mut later = Self {
+            certificates: now.lacking_in(then, Table::RevokedCertificate, |_, _| true),
+            erasures: now.lacking_in(then, Table::Erasure, |_, old: &Erasure| old.finished_at.is_some()),
+            keys: then.lacking_in(&now, Table::ApiKey, is_same_key),
+            withdrawals: now.withdrawals.difference(&then.withdrawals).cloned().collect(),
+            ..Self::default()
+        };
+        for (key, row) in now.accounts {
+            let name = std::str::from_utf8(&key[3..])
+                .unwrap_or_default()
+                .trim_end_matches('\0');
+            if let Ok(account) = BareJid::parse(name)
+                && let Some(old) = then.accounts.get(&key).filter(|old| old.version != row.version)
+            {
+                let keys = Vec::from_iter(row.scram_keys());
+                later
+                    .disabled
+                    .extend((row.disabled && !old.disabled).then(|| account.clone()));
+                later
+                    .passwords
+                    .extend((!row.has_password_of(old)).then_some((account, keys)));
+            }
+        }
+        later
+    }
+}
+
+impl Witness {
+    /// Takes all writes that lead to the mark `upto`.
+    async fn read(&mut self, store: &Store, upto: &Head, mark: &Head) -> Result<()> {
+        let mut objects = store.replay(upto);
+        while let Some(writes) = objects.try_next().await? {
+            self.take(writes, mark);
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, writes: Vec<Write>, mark: &Head) {
+        // A copy, or a row would keep its whole object in memory.
+        let own = Key::copy_from_slice;
+        for write in writes.into_iter().filter(|write| !crate::bans::is_ban(write)) {
+            match (Table::of_key(write.key()), &write) {
+                (Some(Table::RevokedCertificate | Table::ApiKey | Table::Erasure), Write::Put(key, row))
+                    if key.len() > 3 =>
+                {
+                    self.rows.insert(own(key), own(row));
+                }
+                (Some(Table::Account), Write::Put(key, row)) => {
+                    let has_changed = |row: &AccountRow| row.version > row.created() && row.version + SKEW > mark.time;
+                    let row = AccountRow::decode(&row[..]).ok().filter(|row| row.created() <= mark.at);
+                    let row = row.filter(|row| has_changed(row) || self.accounts.contains_key(key));
+                    self.accounts.extend(row.map(|row| (own(key), row)));
+                }
+                (Some(Table::Trust), Write::Put(key, row)) => self.withdrawals.extend(Withdrawal::in_row(key, row)),
+                (Some(Table::RevokedCertificate | Table::ApiKey), _) => write.apply_to(&mut self.rows),
+                _ => {}
+            }
+        }
+    }
+
+    /// The rows of a table for which another witness has none that is the same.
+    fn lacking_in<M: Message + Default>(&self, other: &Self, table: Table, is_same: impl Fn(&M, &M) -> bool) -> Vec<M> {
+        let decoded = |row: &Value| M::decode(row.clone()).ok();
+        let rows = self.rows.iter().filter(|(key, _)| Table::of_key(key) == Some(table));
+        let lacking = rows.filter_map(|(key, row)| {
+            decoded(row).filter(|row| {
+                !other
+                    .rows
+                    .get(key)
+                    .and_then(decoded)
+                    .is_some_and(|known| is_same(row, &known))
+            })
+        });
+        lacking.collect()
+    }
+}

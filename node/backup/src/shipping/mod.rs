@@ -1,0 +1,317 @@
+//! Shipping: the runner's rounds. Each looks whose the path is, takes a mark (`marking`) and writes its `segments`. A `base` and
+//! retention run beside them.
+
+mod base;
+mod marking;
+mod segments;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use heronry_broker::{
+    policy::FIRST_SHARD,
+    standby::{Answer, State},
+};
+use heronry_node_clock::micros;
+use heronry_proto::backup::Role;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio_util::task::AbortOnDropHandle;
+
+use self::marking::Marker;
+use crate::{Cluster, Error, Head, Result, Store, error::unavailable, metrics, secrets::Secrets, store::Base, written};
+
+/// The longest time between two rounds.
+const ROUND: Duration = Duration::from_secs(1);
+
+/// A cluster that writes nothing looks for a standby's request after this time.
+const LOOK_AFTER: Duration = Duration::from_millis(1500);
+
+/// It writes a mark after this time, which tells readers that nothing is missing.
+const HEARTBEAT: Duration = Duration::from_secs(60);
+
+/// The longest time between two runs of retention.
+const RETAIN_EVERY: Duration = Duration::from_secs(600);
+
+/// The pause after a base has failed.
+const BASE_PAUSE: Duration = Duration::from_secs(5);
+
+/// The state of a runner that ships. All that its successor needs is in the newest head.
+pub(crate) struct Shipper<'c> {
+    cluster: &'c Cluster,
+    store: Store,
+    head: Head,
+    /// When that was last known to be the newest; `None`: it has to be read.
+    checked: Option<Instant>,
+    marker: Marker,
+    /// The time of the last mark, written or not.
+    marked: u64,
+    /// `None` until the store has been tried.
+    secrets: Option<Secrets>,
+    base: Option<AbortOnDropHandle<Result<Base>>>,
+    /// One that the next mark makes usable.
+    whole_base: Option<Base>,
+    base_failure: Option<(Instant, Error)>,
+    retention: Option<(Instant, AbortOnDropHandle<Result<u64>>)>,
+    retention_failure: Option<Error>,
+    is_fenced: bool,
+    is_awaiting: bool,
+}
+
+/// Makes a path this cluster's, whoever has it.
+pub(crate) async fn take_over(cluster: &Cluster, store: &Store) -> Result<()> {
+    while store.last_number().await? > 0 {
+        let (last, id) = (store.last().await?, cluster.id()?);
+        if last.cluster == id && last.successor.is_none() {
+            break;
+        }
+        match store.append(&last.fence(id, cluster.backups.now()), Bytes::new()).await {
+            Err(Error::Overtaken) => {}
+            appended => return appended,
+        }
+    }
+    Ok(())
+}
+
+impl<'c> Shipper<'c> {
+    /// `first` is the state of the first shard.
+    pub(crate) fn new(cluster: &'c Cluster, store: Store, first: &Answer) -> Self {
+        Self {
+            cluster,
+            store,
+            head: Head::default(),
+            checked: None,
+            marker: Marker::default(),
+            marked: 0,
+            secrets: None,
+            base: None,
+            whole_base: None,
+            base_failure: None,
+            retention: None,
+            retention_failure: None,
+            is_fenced: first.state() == State::Fenced,
+            is_awaiting: first.awaits_restore,
+        }
+    }
+
+    /// Never returns.
+    pub(crate) async fn run(mut self) -> Result<()> {
+        let mut rounds = interval(self.cluster.backups.config.backup.mark_interval.min(ROUND));
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            let mut result = self.round().await;
+            if result == Err(Error::Overtaken) {
+                self.checked = None;
+                result = self.round().await;
+            }
+            self.checked.take_if(|_| result.is_err());
+            self.publish(result.err());
+        }
+    }
+
+    async fn round(&mut self) -> Result<()> {
+        if !self.has_path().await? {
+            return Ok(());
+        }
+        if self.head.cursors.is_empty() {
+            self.begin_series().await?;
+        }
+        if self.secrets.is_none() {
+            self.publish(None);
+            self.try_conditional_write().await?;
+            self.secrets = Some(self.cluster.backups.secrets(&self.head.cluster).await?);
+        }
+        self.tend_base().await?;
+        self.tend_retention().await?;
+        let backups = &self.cluster.backups;
+        let is_urgent = self.is_fenced || self.whole_base.is_some();
+        let pause = backups.config.backup.mark_interval.saturating_sub(ROUND);
+        if !is_urgent && (self.marked..self.marked + micros(pause)).contains(&backups.now()) {
+            return Ok(());
+        }
+        let mark = self.marker.take(self.cluster, &self.head).await?;
+        let is_idle = mark.is_shipped(&self.head)
+            && (self.head.base.is_none() || self.head.reach == self.head.number)
+            && backups.map()?.bans <= self.head.bans
+            && mark.time < self.head.time + micros(HEARTBEAT);
+        if (is_urgent || !is_idle) && !self.ship(&mark).await? {
+            tracing::warn!(
+                since = written(self.head.reach_time),
+                "the backup has a gap: a new base is written"
+            );
+            metrics::gaps(1);
+            return self.begin_series().await;
+        }
+        self.marked = mark.time;
+        Ok(())
+    }
+
+    /// Whether there is anything to write. The cluster stops if a standby has asked for that, or has taken over.
+    async fn has_path(&mut self) -> Result<bool> {
+        let id = self.cluster.id()?;
+        if self.is_fenced && (self.head.is_last || self.head.fenced.contains(&id)) {
+            return Ok(false);
+        }
+        self.read_head(&id).await?;
+        let is_own = self.head.cluster == id;
+        let is_asked = is_own && self.head.successor.is_some();
+        if !self.is_fenced && (is_asked || self.head.fenced.contains(&id)) {
+            if is_asked {
+                // The standby then waits for the last mark.
+                self.append(self.head.next(), Vec::new()).await?;
+            }
+            tracing::warn!(
+                url = self.store.url(),
+                "a standby takes over: this cluster stops serving"
+            );
+            self.cluster.enter(State::Fenced).await?;
+            self.is_fenced = true;
+        }
+        if self.is_fenced {
+            return Ok(is_asked && !self.head.is_last);
+        }
+        if self.is_awaiting || !is_own {
+            self.await_restore(!is_own).await?;
+        }
+        match is_own {
+            true => Ok(true),
+            false => Err(Error::Unusable(format!(
+                "the path has the backup of another cluster ({}): name another in `backup.to`, or take it over with \
+                 `heronry cluster promote --force`, which stops that cluster",
+                self.head.cluster
+            ))),
+        }
+    }
+
+    async fn read_head(&mut self, id: &str) -> Result<()> {
+        match self.checked {
+            Some(checked) if checked.elapsed() < LOOK_AFTER => return Ok(()),
+            Some(_) if !self.store.has_segment(self.head.number + 1).await? => {}
+            _ => {
+                let head = match self.store.last_number().await? {
+                    0 => self.store.require_empty().await.map(|()| Head {
+                        cluster: id.to_owned(),
+                        ..Head::default()
+                    })?,
+                    last => self.store.segment(last).await?.head,
+                };
+                if !head.is_of_series(&self.head) {
+                    (self.base, self.whole_base, self.retention) = (None, None, None);
+                }
+                self.head = head;
+            }
+        }
+        self.checked = Some(Instant::now());
+        Ok(())
+    }
+
+    /// A cluster without accounts that has been given the path of another one is about to be restored from it.
+    async fn await_restore(&mut self, is_foreign: bool) -> Result<()> {
+        let mut first = self.cluster.step(FIRST_SHARD, None).await?;
+        let awaits = is_foreign && first.is_empty && self.cluster.is_empty().await?;
+        if awaits != (first.state() == State::Awaiting) {
+            self.cluster
+                .enter(if awaits { State::Awaiting } else { State::Serving })
+                .await?;
+            first = self.cluster.step(FIRST_SHARD, None).await?;
+        }
+        self.is_awaiting = first.awaits_restore;
+        Ok(())
+    }
+
+    /// Takes the result of a base, or begins one that is due.
+    async fn tend_base(&mut self) -> Result<()> {
+        if let Some(task) = self.base.take_if(|task| task.is_finished()) {
+            let result = task.await.map_err(unavailable)?;
+            self.whole_base = result.as_ref().ok().copied();
+            self.base_failure = result.err().map(|error| (Instant::now(), error));
+        }
+        let (config, now) = (&self.cluster.backups.config.backup, self.cluster.backups.now());
+        let is_due = self.head.base.is_none_or(|base| {
+            let age = Duration::from_micros(now.saturating_sub(base.time));
+            age >= config.keep || (age >= config.base_interval && self.head.last_change > base.after)
+        });
+        let has_rested = self
+            .base_failure
+            .as_ref()
+            .is_none_or(|(at, _)| at.elapsed() >= BASE_PAUSE);
+        if is_due && has_rested && self.base.is_none() && self.whole_base.is_none() {
+            // A segment of its own, so that no other base has its name.
+            self.append(self.head.next(), Vec::new()).await?;
+            let after = Head {
+                time: now,
+                ..self.head.clone()
+            };
+            let task = tokio::spawn(base::write(self.cluster.clone(), self.store.clone(), after));
+            self.base = Some(AbortOnDropHandle::new(task));
+        }
+        Ok(())
+    }
+
+    /// Raises the floor to what the last run has found, and begins the next run, which deletes up to there.
+    async fn tend_retention(&mut self) -> Result<()> {
+        let backups = &self.cluster.backups;
+        let keep = backups.config.backup.keep;
+        let pause = RETAIN_EVERY.min(keep / 4);
+        if let Some((_, task)) = self
+            .retention
+            .take_if(|(began, task)| task.is_finished() && began.elapsed() >= pause)
+        {
+            let result = task.await.map_err(unavailable)?;
+            self.retention_failure = result.clone().err();
+            // An edge may have got a secret since.
+            self.secrets = backups
+                .secrets(&self.head.cluster)
+                .await
+                .ok()
+                .or_else(|| self.secrets.take());
+            if let Some(floor) = result.ok().filter(|floor| *floor > self.head.floor) {
+                self.append(
+                    Head {
+                        floor,
+                        ..self.head.next()
+                    },
+                    Vec::new(),
+                )
+                .await?;
+            }
+        }
+        if self.retention.is_none() {
+            let (store, head) = (self.store.clone(), self.head.clone());
+            let oldest = backups.now().saturating_sub(micros(keep));
+            let task = tokio::spawn(async move { store.retain(&head, oldest).await });
+            self.retention = Some((Instant::now(), AbortOnDropHandle::new(task)));
+        }
+        Ok(())
+    }
+
+    fn publish(&self, failure: Option<Error>) {
+        let (backups, head) = (&self.cluster.backups, &self.head);
+        let is_own = self.cluster.id().is_ok_and(|id| id == head.cluster);
+        backups.status.send_modify(|status| {
+            status.set_role(match (self.is_fenced, self.is_awaiting) {
+                (true, _) => Role::Fenced,
+                (false, true) => Role::Awaiting,
+                (false, false) => Role::Shipping,
+            });
+            self.store.url().clone_into(&mut status.url);
+            status.warnings = Vec::from_iter(
+                self.retention_failure
+                    .iter()
+                    .map(|it| format!("old objects are not deleted: {it}")),
+            );
+            if is_own {
+                status.reaches = head.reach_time.max(if head.base.is_some() { self.marked } else { 0 });
+                (status.gap_from, status.gap_until) = (head.gap_from, head.gap_until);
+            } else if head.number > 0 {
+                status.reaches = 0;
+            }
+        });
+        let of_base = self
+            .base_failure
+            .as_ref()
+            .map(|(_, error)| unavailable(format!("a base has failed: {error}")));
+        let lacks_base = (head.base.is_none() && !self.is_fenced).then(|| unavailable("a base is being written"));
+        backups.report(failure.or(of_base).or(lacks_base).as_ref());
+    }
+}

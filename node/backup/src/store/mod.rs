@@ -1,0 +1,254 @@
+//! The store of a backup: a path in a bucket, or a directory.
+//!
+//! `seal` is the form of an object and `head` its content. `reading` finds marks and replays them, `retention` deletes, and
+//! `single` keeps the files of a single backup.
+
+mod head;
+mod reading;
+mod retention;
+mod seal;
+mod single;
+#[cfg(test)]
+mod tests;
+
+use std::{os::unix::fs::DirBuilderExt as _, path::PathBuf, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use heronry_cluster::blocking;
+use heronry_node_config::{Backup, Location};
+use heronry_node_runtime::s3::Bucket;
+use object_store::{
+    ObjectStore, ObjectStoreExt as _, PutMode, local::LocalFileSystem, path::Path, prefix::PrefixStore,
+};
+use prost::Message as _;
+
+pub(crate) use self::head::{Base, Object};
+use self::seal::{SealKey, Unsealed};
+pub use self::{head::Head, reading::Checked};
+use crate::{Error, Result, error::unavailable, metrics};
+
+/// Bytes of writes after which an object ends.
+pub(crate) const OBJECT_BYTES: usize = 8 << 20;
+
+/// Segments in one folder, so that the last one is found in two short lists.
+const FOLDER_SEGMENTS: u64 = 1000;
+
+const LOG: &str = "log";
+const BASES: &str = "base";
+
+/// How long a request to S3 may take, and how long one that fails is retried.
+const S3_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(3));
+
+/// The objects under one URL. Clones are handles.
+#[derive(Clone)]
+pub struct Store {
+    url: Arc<str>,
+    objects: Arc<dyn ObjectStore>,
+    directory: Option<Arc<PathBuf>>,
+    key: Option<Arc<SealKey>>,
+}
+
+impl Store {
+    /// The store at `s3://BUCKET/PATH` or an absolute path, with the configured key. Nothing is contacted or made.
+    ///
+    /// # Errors
+    /// When that is neither, or the key or the credentials are missing.
+    pub fn open(url: &str, config: &Backup) -> Result<Self> {
+        let unusable = |problem: &dyn std::fmt::Display| Error::Unusable(format!("{url} {problem}"));
+        let mut directory = None;
+        let objects: Arc<dyn ObjectStore> = match Location::parse(url) {
+            Some(Location::Directory(path)) => {
+                let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+                let prefix =
+                    Path::from_absolute_path(&path).map_err(|error| unusable(&format!("cannot be used: {error}")))?;
+                directory = Some(Arc::new(path));
+                let files = LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true);
+                Arc::new(PrefixStore::new(files, prefix))
+            }
+            Some(Location::S3 { bucket, prefix }) => {
+                let bucket = Bucket {
+                    name: bucket,
+                    endpoint: config.s3_endpoint.as_deref(),
+                    region: config.s3_region.as_deref(),
+                    timeout: S3_TIMEOUTS.0,
+                    stall_timeout: S3_TIMEOUTS.0,
+                    retry_timeout: S3_TIMEOUTS.1,
+                };
+                let prefix = Path::parse(prefix).map_err(|error| unusable(&format!("cannot be used: {error}")))?;
+                Arc::new(PrefixStore::new(
+                    bucket.client().map_err(|problem| unusable(&problem))?,
+                    prefix,
+                ))
+            }
+            None => {
+                return Err(unusable(
+                    &"is neither `s3://BUCKET/PATH` nor the absolute path of a directory",
+                ));
+            }
+        };
+        let key = config.key_file.as_deref().map(SealKey::read).transpose()?.map(Arc::new);
+        Ok(Self {
+            key,
+            directory,
+            ..Self::of(url, objects)
+        })
+    }
+
+    /// These objects as a store without a key. Its URL is only for sentences.
+    pub fn of(url: &str, objects: Arc<dyn ObjectStore>) -> Self {
+        Self {
+            url: url.trim_end_matches('/').into(),
+            objects,
+            directory: None,
+            key: None,
+        }
+    }
+
+    /// Whether a directory has a continuous backup.
+    pub fn is_in(directory: &std::path::Path) -> bool {
+        directory.join(LOG).is_dir() || directory.join(BASES).is_dir()
+    }
+
+    pub(crate) fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Writes the next segment; [`Error::Overtaken`] if it exists.
+    pub(crate) async fn append(&self, head: &Head, writes: Bytes) -> Result<()> {
+        if let Some(directory) = self.directory.clone().filter(|_| head.number == 1) {
+            // With the keys in a backup, passwords can be guessed.
+            let make = move || {
+                [LOG, BASES].map(|name| {
+                    std::fs::DirBuilder::new()
+                        .recursive(true)
+                        .mode(0o700)
+                        .create(directory.join(name))
+                })
+            };
+            let made = blocking(make).await.map_err(unavailable)?;
+            made.into_iter()
+                .try_for_each(|made| made.map_err(|error| self.failed(&error)))?;
+        }
+        let object = Object {
+            head: head.clone(),
+            writes,
+        };
+        self.put(segment_name(head.number), object.encode_to_vec(), PutMode::Create)
+            .await
+    }
+
+    /// Writes a part of the base that follows a segment.
+    pub(crate) async fn put_part(&self, after: &Head, part: u64, writes: Bytes) -> Result<()> {
+        let head = Head {
+            cluster: after.cluster.clone(),
+            series: after.series,
+            ..Head::default()
+        };
+        let object = Object { head, writes };
+        self.put(
+            part_name(after.number, part),
+            object.encode_to_vec(),
+            PutMode::Overwrite,
+        )
+        .await
+    }
+
+    /// The number of the last segment; 0 if there is none.
+    pub(crate) async fn last_number(&self) -> Result<u64> {
+        for (_, folder) in self.numbered(&LOG.into()).await?.iter().rev() {
+            if let Some((last, _)) = self.numbered(folder).await?.last() {
+                return Ok(*last);
+            }
+        }
+        Ok(0)
+    }
+
+    pub(crate) async fn has_segment(&self, number: u64) -> Result<bool> {
+        self.has(&segment_name(number)).await
+    }
+
+    pub(crate) async fn segment(&self, number: u64) -> Result<Object> {
+        self.get_message(segment_name(number)).await
+    }
+
+    /// The objects and folders in a folder whose names are numbers, in their order.
+    async fn numbered(&self, folder: &Path) -> Result<Vec<(u64, Path)>> {
+        let listed = self.objects.list_with_delimiter(Some(folder)).await;
+        let listed = listed.map_err(|error| self.failed(&error))?;
+        let paths = listed
+            .objects
+            .into_iter()
+            .map(|it| it.location)
+            .chain(listed.common_prefixes);
+        let mut all = Vec::from_iter(paths.filter_map(|path| Some((path.filename()?.parse().ok()?, path))));
+        all.sort_unstable();
+        Ok(all)
+    }
+
+    async fn has(&self, name: &str) -> Result<bool> {
+        match self.objects.head(&name.into()).await {
+            Ok(_) => Ok(true),
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            Err(error) => Err(self.failed(&error)),
+        }
+    }
+
+    async fn put(&self, name: String, content: Vec<u8>, mode: PutMode) -> Result<()> {
+        let (key, path) = (self.key.clone(), Path::from(&*name));
+        let object = blocking(move || seal::seal(key.as_deref(), &name, &content)).await;
+        let object = object.map_err(unavailable)?;
+        let bytes = object.len();
+        match self.objects.put_opts(&path, object.into(), mode.into()).await {
+            Err(object_store::Error::AlreadyExists { .. }) => Err(Error::Overtaken),
+            put => put
+                .map(|_| metrics::written(1, bytes))
+                .map_err(|error| self.failed(&error)),
+        }
+    }
+
+    async fn get(&self, name: String) -> Result<Bytes> {
+        let (key, url) = (self.key.clone(), format!("{}/{name}", self.url));
+        let object = match self.objects.get(&Path::from(&*name)).await {
+            Err(object_store::Error::NotFound { .. }) => return Err(Error::Damaged(format!("{url} is missing"))),
+            Ok(found) if found.meta.size > seal::BYTES_MAX => Ok(Bytes::new()),
+            Ok(found) => found.bytes().await,
+            Err(error) => Err(error),
+        };
+        let object = object.map_err(|error| self.failed(&error))?;
+        let content = blocking(move || seal::unseal(key.as_deref(), &name, &object)).await;
+        content.map_err(unavailable)?.map(Bytes::from).map_err(|why| match why {
+            Unsealed::Damaged => Error::Damaged(format!("{url} is cut or altered")),
+            Unsealed::Newer => Error::Newer(format!("{url} is of a newer version, or altered: upgrade this program")),
+            Unsealed::NeedsKey => Error::Unusable(format!("{url} is encrypted: set `backup.key_file`")),
+            Unsealed::OtherKey => {
+                Error::Unusable(format!("{url} is encrypted with another key than `backup.key_file`"))
+            }
+            Unsealed::NotEncrypted => Error::Unusable(format!(
+                "{url} is not encrypted, but `backup.key_file` is set: a new key needs a new path"
+            )),
+        })
+    }
+
+    async fn get_message<M: prost::Message + Default>(&self, name: String) -> Result<M> {
+        let content = self.get(name.clone()).await?;
+        M::decode(content).map_err(|error| Error::Damaged(format!("{}/{name} cannot be read: {error}", self.url)))
+    }
+
+    /// The sentence has the root of the error, without the library's account of its retries.
+    fn failed(&self, error: &(dyn std::error::Error + 'static)) -> Error {
+        let root = std::iter::successors(Some(error), |error| error.source()).last();
+        let text = root.unwrap_or(error).to_string();
+        let message = text.split_once("<Message>").and_then(|(_, rest)| rest.split_once('<'));
+        let cause = message.map_or(&*text, |(message, _)| message).chars();
+        let cause = String::from_iter(cause.filter(|it| !it.is_control()).take(200));
+        unavailable(format!("{} cannot be used: {cause}", self.url))
+    }
+}
+
+fn segment_name(number: u64) -> String {
+    format!("{LOG}/{:09}/{number:012}", number / FOLDER_SEGMENTS)
+}
+
+fn part_name(after: u64, part: u64) -> String {
+    format!("{BASES}/{after:012}/{part:06}")
+}

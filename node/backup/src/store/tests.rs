@@ -1,0 +1,185 @@
+use std::{collections::BTreeMap, fs};
+
+use futures::TryStreamExt as _;
+use heronry_cluster::{Write, encode_writes};
+use tempfile::TempDir;
+
+use super::*;
+
+const SECOND: u64 = 1_000_000;
+
+/// A backup in a directory. The mark at each second writes that second into one row.
+struct Written {
+    directory: TempDir,
+    store: Store,
+    head: Head,
+}
+
+fn row(second: u64) -> Bytes {
+    encode_writes(vec![Write::Put("row".into(), second.to_string().into())])
+}
+
+impl Written {
+    /// Marks at 11 to 16 with a second base from 14 on, a gap, and marks at 31 and 32.
+    async fn new(cluster: &str) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let store = Store::open(directory.path().to_str().unwrap(), &Backup::default()).unwrap();
+        let head = Head {
+            cluster: cluster.to_owned(),
+            ..Head::default()
+        };
+        let mut written = Self { directory, store, head };
+        for second in (10..=16).chain(30..=32) {
+            written.add(second).await;
+        }
+        written
+    }
+
+    async fn add(&mut self, second: u64) {
+        let mut head = self.head.next();
+        if [11, 14, 31].contains(&second) {
+            self.store.put_part(&self.head, 0, row(second - 1)).await.unwrap();
+            (head.base, head.last_base) = (
+                Some(Base {
+                    after: self.head.number,
+                    parts: 1,
+                    time: 0,
+                }),
+                self.head.number,
+            );
+        }
+        (head.reach, head.time, head.reach_time) = (head.number, second * SECOND, second * SECOND);
+        self.head = if second.is_multiple_of(10) {
+            self.head.next_series(second * SECOND)
+        } else {
+            head
+        };
+        self.store.append(&self.head, row(second)).await.unwrap();
+    }
+
+    /// The row at a time, or the error without the directory.
+    async fn at(&self, seconds: f64) -> String {
+        let read = async {
+            let (mark, mut rows) = (self.store.mark(Some((seconds * 1e6) as u64)).await?, BTreeMap::new());
+            self.store
+                .replay(&mark)
+                .try_concat()
+                .await?
+                .into_iter()
+                .for_each(|write| write.apply_to(&mut rows));
+            Ok(String::from_utf8_lossy(&rows[&b"row"[..]]).into_owned())
+        };
+        read.await
+            .unwrap_or_else(|error: Error| error.to_string().replace(self.store.url(), ""))
+    }
+
+    async fn times(&self) -> Result<Vec<(u64, u64)>> {
+        let times = self.store.check(|| ()).await?.times;
+        Ok(times
+            .iter()
+            .map(|it| (it.start() / SECOND, it.end() / SECOND))
+            .collect())
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+}
+
+#[tokio::test]
+async fn a_time_is_the_mark_before_it_unless_that_is_out_of_range_or_before_a_gap() {
+    let written = Written::new("one").await;
+    assert_eq!(written.times().await.unwrap(), [(11, 16), (31, 32)]);
+    for (time, row) in [(11.0, "11"), (13.9, "13"), (16.0, "16"), (31.5, "31"), (32.0, "32")] {
+        assert_eq!(written.at(time).await, row);
+    }
+    for time in [0.0, 10.5, 16.1, 30.5] {
+        assert!(written.at(time).await.starts_with(" does not have 1970"), "{time}");
+    }
+    assert_eq!(
+        written.at(33.0).await,
+        " ends at 1970-01-01T00:00:32.000Z, before 1970-01-01T00:00:33.000Z"
+    );
+}
+
+#[tokio::test]
+async fn each_bad_object_is_named_and_no_time_gives_another_row() {
+    let (written, other) = (Written::new("one").await, Written::new("other").await);
+    let names = (2..=7)
+        .chain([9])
+        .map(segment_name)
+        .chain([1, 4, 8].map(|after| part_name(after, 0)));
+    for name in names {
+        let (path, whole) = (written.path(&name), fs::read(written.path(&name)).unwrap());
+        for bad in [
+            None,
+            Some(whole[..whole.len() - 1].to_vec()),
+            fs::read(other.path(&name)).ok(),
+        ] {
+            bad.map_or_else(|| fs::remove_file(&path), |bad| fs::write(&path, bad))
+                .unwrap();
+            assert!(written.times().await.unwrap_err().to_string().contains(&name), "{name}");
+            let mut restored = 0;
+            for second in (11..=16).chain(31..=32) {
+                let row = written.at(second as f64).await.parse::<u64>().ok();
+                assert!(row.is_none_or(|row| row == second), "{name} {second}");
+                restored += usize::from(row.is_some());
+            }
+            assert!((5..8).contains(&restored), "{name} {restored}");
+            fs::write(&path, &whole).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn retention_leaves_the_kept_times_the_last_base_and_files_of_others() {
+    let mut written = Written::new("one").await;
+    fs::write(written.path("log/000000000/notes.txt"), "").unwrap();
+    for (oldest, times) in [
+        (13, &[(11, 16), (31, 32)][..]),
+        (15, &[(14, 16), (31, 32)]),
+        (99, &[(31, 32)]),
+    ] {
+        let floor = written.store.retain(&written.head, oldest * SECOND).await.unwrap();
+        written.head = Head {
+            floor,
+            ..written.head.next()
+        };
+        written.store.append(&written.head, Bytes::new()).await.unwrap();
+        written.store.retain(&written.head, 0).await.unwrap();
+        assert_eq!(written.times().await.unwrap(), times);
+    }
+    let names = [
+        segment_name(7),
+        part_name(4, 0),
+        segment_name(8),
+        "log/000000000/notes.txt".to_owned(),
+    ];
+    assert_eq!(
+        names.map(|name| written.path(&name).exists()),
+        [false, false, true, true]
+    );
+}
+
+#[tokio::test]
+async fn a_segment_is_written_once_and_the_last_is_found_across_folders() {
+    let written = Written::new("one").await;
+    assert_eq!(
+        written.store.append(&written.head, Bytes::new()).await,
+        Err(Error::Overtaken)
+    );
+    for number in [999, 1000, 12_345] {
+        written
+            .store
+            .append(
+                &Head {
+                    number,
+                    ..Head::default()
+                },
+                Bytes::new(),
+            )
+            .await
+            .unwrap();
+        assert_eq!(written.store.last_number().await, Ok(number));
+    }
+}
