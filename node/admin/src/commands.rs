@@ -58,6 +58,23 @@ pub struct CommandQuery {
     pub state: String,
 }
 
+/// The devices whose paused commands are meant.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PausedCommands {
+    /// The account of one. Without it: all.
+    pub device: String,
+    /// Only those of this domain.
+    pub domain: String,
+}
+
+/// Commands that are paused no longer.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Resumed {
+    /// The number of their devices.
+    pub devices: u64,
+}
+
 impl AdminService {
     /// Makes a command, or finds the one that has its key.
     pub(crate) async fn send_command(&self, new: NewCommand) -> Result<Command, Status> {
@@ -94,6 +111,48 @@ impl AdminService {
         let device = self.known_account(&which.device).await?;
         self.audit_in(device.domain(), "cancel-command", &format!("{device} {}", which.id));
         self.command(&device, What::Cancel(which.id)).await
+    }
+
+    /// Ends the pause that a restore has begun.
+    pub(crate) async fn resume_commands(&self, which: PausedCommands) -> Result<Resumed, Status> {
+        let devices = if which.device.is_empty() {
+            let domain = self.domain_or_all(&which.domain)?;
+            self.audit_in(domain.as_deref().unwrap_or_default(), "resume-commands", "*");
+            self.for_all_lines(domain, What::Resume).await?
+        } else {
+            let device = self.listed_account(&which.device).await?.jid;
+            self.audit_in(device.domain(), "resume-commands", device.as_str());
+            self.ask_about_commands(&device, What::Resume(Search::default()))
+                .await?
+                .outcomes
+                .len() as u64
+        };
+        Ok(Resumed { devices })
+    }
+
+    /// Pauses or resumes the commands of a domain, or of all. Returns the number of devices whose commands have changed.
+    pub(crate) async fn for_all_lines(&self, domain: Option<String>, what: fn(Search) -> What) -> Result<u64, Status> {
+        let mut devices = 0;
+        for shard in heronry_node_control::ShardOfMap::all(&self.shard_map()?) {
+            let mut next = Some(Default::default());
+            while let Some(from) = next {
+                let what = Some(what(Search {
+                    domain: domain.clone(),
+                    from,
+                    ..Search::default()
+                }));
+                let request = Browse::Commands(Request {
+                    device: String::new(),
+                    what,
+                });
+                let found = self
+                    .browse_patiently(shard.into(), request)
+                    .await?
+                    .ok_or_else(unreadable)?;
+                (devices, next) = (devices + found.outcomes.len() as u64, found.next);
+            }
+        }
+        Ok(devices)
     }
 
     /// A page of the commands of one device, or of all.

@@ -65,6 +65,7 @@ static FILES: &[File] = files![
     "pages/access.js",
     "pages/accounts.js",
     "pages/audit.js",
+    "pages/backups.js",
     "pages/bans.js",
     "pages/cluster.js",
     "pages/contracts.js",

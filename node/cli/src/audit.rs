@@ -102,7 +102,7 @@ pub(super) fn moment_ahead(text: &str) -> Result<u64, String> {
     moment(text, u64::saturating_add)
 }
 
-fn moment_back(text: &str) -> Result<u64, String> {
+pub(crate) fn moment_back(text: &str) -> Result<u64, String> {
     moment(text, u64::saturating_sub)
 }
 

@@ -1,4 +1,4 @@
-//! `heronry cluster init|status|check|shards|drain|evict|rebalance|split|settings|set|upgrade`.
+//! `heronry cluster init|status|check|shards|drain|evict|rebalance|split|settings|set|upgrade|promote`.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -18,6 +18,7 @@ use tonic::Status;
 
 use super::{
     Failure,
+    backups::standby,
     client::{self, Client},
     failure, progress, quorum, say,
     split::{self, SplitArgs},
@@ -85,6 +86,8 @@ pub(super) enum ClusterCommand {
     },
     /// Let all members write what their new programs know, when every node has one; there is no way back
     Upgrade,
+    /// Have this standby fence its original and serve; it prints the time up to which nothing is lost
+    Promote(standby::PromoteArgs),
 }
 
 #[derive(Debug, Args)]
@@ -126,6 +129,7 @@ pub(super) fn run(command: ClusterCommand, config: &Config) -> Result<(), Failur
         }
         ClusterCommand::Settings(FormArgs { json }) => settings(ClusterSettingsRequest::default(), json, config),
         ClusterCommand::Set { name, value } => settings(ClusterSettingsRequest { name, value }, false, config),
+        ClusterCommand::Promote(args) => standby::promote(&args, config),
         ClusterCommand::Upgrade => {
             let ClusterUpgradeReply { before, after } =
                 client::call(config, Client::cluster_upgrade, ClusterUpgradeRequest {})?;

@@ -55,6 +55,7 @@ fn certificates(config: &Config) -> Result<Vec<String>, StartError> {
     heronry_node_login::Verifier::new(config)?;
     heronry_node_login::OidcProvider::new(&config.admin.oidc)?;
     check_certificates(&config.peer)?;
+    heronry_node_backup::Backups::check(config)?;
     if let Some(authorities) = &config.federation.ca {
         tls::roots(authorities, "other servers")?;
     }

@@ -9,7 +9,7 @@ use std::{
 use clap::{Args, Subcommand};
 use heronry_node_admin::{
     calls,
-    commands::{Command, CommandName, CommandQuery, Encoding, NewCommand, WAIT_SECONDS_MAX, Waiting},
+    commands::{Command, CommandName, CommandQuery, Encoding, NewCommand, PausedCommands, WAIT_SECONDS_MAX, Waiting},
 };
 use heronry_node_config::Config;
 use heronry_xmpp::xep::date_time::{date_time_micros, parse_date_time};
@@ -42,6 +42,14 @@ pub(super) enum Verb {
     },
     /// Take a command back
     Cancel(Named),
+    /// Let the commands go on that a restore has paused: those of a device, or all
+    Resume {
+        /// The device's account
+        device: Option<String>,
+        /// Only those of this domain
+        #[arg(long, conflicts_with = "device")]
+        domain: Option<String>,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -121,6 +129,14 @@ pub(super) struct SendArgs {
 pub(super) fn run(verb: Verb, config: &Config) -> Result<(), Failure> {
     let (wait, is_json, call) = match verb {
         Verb::List(args) => return list(args, config),
+        Verb::Resume { device, domain } => {
+            let which = PausedCommands {
+                device: device.unwrap_or_default(),
+                domain: domain.unwrap_or_default(),
+            };
+            let resumed = client::operate_for_long(config, calls::resume_commands(&which));
+            return resumed.map(|it| say(format_args!("the commands of {} devices are resumed", it.devices)));
+        }
         Verb::Send(args) => (args.wait, args.json, calls::send_command(&args.into_command()?)),
         Verb::Show {
             command: Named { device, id, json },

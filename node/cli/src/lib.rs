@@ -3,7 +3,7 @@
 mod api_key;
 mod apply;
 mod audit;
-mod backup;
+mod backups;
 mod ban;
 mod browse;
 mod bundle;
@@ -38,7 +38,6 @@ mod progress;
 mod pubsub;
 mod quorum;
 mod quotas;
-mod restore;
 #[cfg(test)]
 mod route_tests;
 mod run;
@@ -200,10 +199,10 @@ enum Command {
     /// Streams with other servers
     #[command(subcommand)]
     Federation(federation::FederationCommand),
-    /// Write everything that a running cluster keeps to a directory
-    Backup(backup::BackupArgs),
-    /// Bring a backup into a new cluster
-    Restore(restore::RestoreArgs),
+    /// Write everything that a cluster keeps to a directory or to S3, also from the disks of stopped nodes
+    Backup(backups::backup::BackupArgs),
+    /// Bring a backup into a new cluster, as of any time; bring back one domain; or make a standby
+    Restore(backups::restore::RestoreArgs),
     /// Move the clients of another broker into a running one
     #[command(subcommand)]
     Migrate(migrate::MigrateCommand),
@@ -272,8 +271,8 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::Manual => manual()?,
         Command::Cluster(command) => cluster::run(command, &config()?)?,
         Command::Federation(command) => federation::run(command, &config()?)?,
-        Command::Backup(args) => backup::run(&args, &config()?)?,
-        Command::Restore(args) => restore::run(&args, &config()?)?,
+        Command::Backup(args) => backups::backup::run(&args, &config()?)?,
+        Command::Restore(args) => backups::restore::run(&args, &config()?)?,
         Command::Migrate(command) => migrate::run(command, flags)?,
         Command::Status(args) => return Ok(status::run(&args, flags.load_with_context())),
         Command::Config(command) => config::run(&command, flags)?,

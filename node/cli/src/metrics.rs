@@ -8,7 +8,7 @@ use heronry_node_telemetry::{self as telemetry, PROCESS_METRICS, former_name, me
 use heronry_storage::Metric;
 
 /// Every area of metrics, with what it is about.
-fn areas() -> [(&'static str, &'static str, &'static [Metric]); 26] {
+fn areas() -> [(&'static str, &'static str, &'static [Metric]); 27] {
     [
         (
             "health",
@@ -83,6 +83,11 @@ fn areas() -> [(&'static str, &'static str, &'static [Metric]); 26] {
             "split",
             "[Splits](cluster.md#splitting-shards) of shards.",
             heronry_node_server::SPLIT_METRICS,
+        ),
+        (
+            "backup",
+            "The [continuous backup](backup.md#continuous-backup), and standbys.",
+            heronry_node_backup::METRICS,
         ),
         ("raft", "Agreement of a shard's replicas.", heronry_cluster::METRICS),
         (

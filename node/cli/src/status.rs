@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::{
     Failure,
+    backups::standby,
     client::{self, Client},
     failure, say,
 };
@@ -40,11 +41,21 @@ pub(super) fn run(args: &StatusArgs, loaded: Result<Loaded, Failure>) -> ExitCod
             .report();
         }
     };
-    say(if args.json {
-        format!("{:#}", json!(NodeStatus::from(status.clone())))
+    let backup = standby::status(&loaded.config);
+    if args.json {
+        let mut all = json!(NodeStatus::from(status.clone()));
+        backup.iter().for_each(|backup| all["backup"] = json!(backup));
+        say(format_args!("{all:#}"));
     } else {
-        as_text(&status)
-    });
+        say(as_text(&status));
+        if let Some(backup) = &backup {
+            say(format_args!("{:<10}{}", "backup", standby::described(backup)));
+            backup
+                .warnings
+                .iter()
+                .for_each(|warning| say(format_args!("  - {}", super::printable(warning))));
+        }
+    }
     // A full stream or a sink that waits is no fault of the node. Only a healthy one knows of it at once.
     if !args.json && status.health() == Health::Healthy {
         super::streams::problems(&loaded.config).into_iter().for_each(say);

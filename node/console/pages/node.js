@@ -1,6 +1,6 @@
 // The node that serves the console: its alarms, listeners, certificates and logins, and the cluster's backups.
 
-import { call, download } from "../lib/api.js";
+import { call } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, count, date, duration, sentence } from "../lib/format.js";
 import { href } from "../lib/router.js";
@@ -9,6 +9,7 @@ import { ask } from "../ui/dialog.js";
 import { ago, badges, button, card, code, facts, figures, head, link, muted, notice } from "../ui/parts.js";
 import { pagedTable, table } from "../ui/table.js";
 import { view } from "../ui/view.js";
+import { backups, continuousBackup } from "./backups.js";
 import { stuckSinks } from "./streams.js";
 
 /** @import { Visit } from "../lib/router.js" */
@@ -55,7 +56,8 @@ export function node({ signal }) {
     stuckSinks(signal, undefined),
     status.element,
     settings.element,
-    h("div", { class: "columns" }, revoked(signal), backups(signal)),
+    h("div", { class: "columns" }, continuousBackup(signal), backups(signal)),
+    revoked(signal),
   ];
 }
 
@@ -115,30 +117,4 @@ function revoked(lifetime) {
     empty: () => muted(["None. A certificate is revoked on the page of its ", link("device", href("devices")), "."]),
   });
   return card({ title: "Revoked certificates", about: "Of devices, in the whole cluster" }, list.element);
-}
-
-/** @param {AbortSignal} lifetime */
-function backups(lifetime) {
-  const list = view(
-    lifetime,
-    60_000,
-    (signal) => call("GET /audit", { params: { act: "backup", limit: 5 }, signal }),
-    ({ items }) =>
-      items.length === 0
-        ? muted("The audit log has none lately.")
-        : table("Backups", items, [
-            ["Begun", ({ at }) => ago(at)],
-            ["By", ({ actor }) => actor],
-          ]),
-  );
-  const make = () =>
-    ask({
-      title: "Download a backup",
-      about: "It has the keys of accounts, and passes through this browser. For a large cluster use heronry backup.",
-      verb: "Download",
-      run: (_, signal) => download("POST /backups", `heronry-${new Date().toISOString().slice(0, 10)}.tar`, signal),
-      done: list.refresh,
-    });
-  const actions = mayInCluster("administrator") && button("Download a backup", make);
-  return card({ title: "Backups", about: "The latest that were begun", actions }, list.element);
 }

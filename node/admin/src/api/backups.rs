@@ -13,7 +13,6 @@ use std::{
 use bytes::{Buf as _, Bytes};
 use futures::StreamExt as _;
 use heronry_node_config::data;
-use heronry_proto::admin::{admin_client::AdminClient, admin_server::AdminServer};
 use indicatif::ProgressBar;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -24,7 +23,7 @@ use tonic::Status;
 use super::{Download, Json, Operation, Problem, Query, Time, Upload, next_chunk};
 use crate::{
     Role::Administrator,
-    backup::{self, BackupError, Making, RestoreOutcome, Restoring, file::CHUNK_BYTES_MAX, restore, tar},
+    backup::{self, BackupError, Making, RestoreOutcome, Restoring, client, restore, tar},
     service::AdminService,
 };
 
@@ -49,7 +48,7 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .grpc(&["Backup", "BackupSettle", "BackupShard"]),
         Operation::new("POST /restores", "restore_backup", Administrator, bring_back, "Restore a backup").details(
-            "The body is such an archive. It is checked before anything is written, and only a new cluster takes it. \
+            "The body is such an archive. It is checked before anything is written, and only a new cluster takes all of it. \
              A repeat goes on where a restore has broken off.",
         )
         .grpc(&["RestoreBegin", "RestoreRows", "RestoreAdvance"]),
@@ -150,32 +149,25 @@ async fn bring_back(
             _ => backup::unwritable(&folder.path, &error).into(),
         })?;
         let manifest = restore::read_manifest(&folder.path)?;
-        let outward = restore::check(&folder.path, &manifest, &bar)?;
+        let contents = restore::check(&folder.path, &manifest, how.domain.as_deref(), &bar)?;
         let mut client = client(admin);
-        let restoring = restore::restore(&mut client, &folder.path, &manifest, how.rehearsal, &bar);
+        let restoring = restore::restore(&mut client, &folder.path, (&manifest, &contents), how.rehearsal, &bar);
         let outcome = match how.check {
             true => RestoreOutcome::Checked,
             false => Handle::current().block_on(restoring)?,
         };
-        let (_, rows, accounts) = manifest.sums();
         Ok(Json(Restore {
             outcome,
             backup: manifest.backup.clone(),
             made: Time::of_seconds(manifest.made),
             cluster: manifest.name.clone(),
-            accounts,
-            rows,
+            accounts: contents.accounts,
+            rows: contents.rows,
             left_out: backup::left_out(),
-            outward: Vec::from_iter(outward),
+            outward: Vec::from_iter(contents.outward.clone()),
         }))
     })
     .await
-}
-
-/// A client whose calls are answered by this service, without a connection.
-fn client(admin: AdminService) -> AdminClient<AdminServer<AdminService>> {
-    let server = AdminServer::new(admin).max_decoding_message_size(CHUNK_BYTES_MAX);
-    AdminClient::new(server).max_decoding_message_size(CHUNK_BYTES_MAX)
 }
 
 async fn on_thread<T: Send + 'static>(

@@ -16,4 +16,7 @@ declare! {
     "DELETE /commands/{device}/{id}" cancel_command(which: Parameters<CommandName>) -> Json<Command>,
         Operator in domain, "Cancel a command"
         .details("`attempts` says whether it was sent before. 409 when it has ended in another way.");
+    "POST /commands/resume" resume_commands(which: Parameters<PausedCommands>) -> Json<Resumed>,
+        Operator in domain, "Resume the commands that a restore has paused"
+        .details("Cancel those first that were carried out after the time of the restore.");
 }

@@ -10,5 +10,5 @@ declare! {
             status 503 the request is to be repeated.");
     "GET /erasures" list_erasures(of: Parameters<OfDomain>, paging: Paging) -> Page<Erasure>,
         Administrator in domain, "List the erasures of a domain"
-        .details("Repeat those that are later than a backup after you have restored it.");
+        .details("Repeat those that are later than a single backup after you have restored it.");
 }

@@ -32,6 +32,7 @@ mod schemas;
 mod series;
 mod session;
 mod sessions;
+mod standbys;
 mod stored_messages;
 mod streams;
 mod things;
@@ -48,7 +49,7 @@ pub use self::{
 /// A function for each operation that commands can call, by its id.
 pub mod calls {
     pub use super::{
-        commands::*, devices::*, erasures::*, owners::*, rollouts::*, schemas::*, series::*, sessions::*,
+        commands::*, devices::*, erasures::*, owners::*, rollouts::*, schemas::*, series::*, sessions::*, standbys::*,
         stored_messages::*, things::*,
     };
 }
@@ -82,6 +83,7 @@ pub(crate) fn operations() -> Vec<Subject> {
         Subject::new("cluster", "Members, shards and settings of the cluster.", cluster::operations()),
         Subject::new("federation", "Streams with other servers.", federation::operations()),
         Subject::new("backups", "All that a cluster keeps, as one file.", backups::operations()),
+        Subject::new("standbys", "The continuous backup, and clusters that follow one.", standbys::operations()),
         Subject::new("bans", "Networks from which no connection is taken.", bans::operations()),
         Subject::new("apply", "Domains, policies and streams from one file.", apply::operations()),
         Subject::new("api-keys", "Named keys for this port, each with a role.", api_keys::operations()),

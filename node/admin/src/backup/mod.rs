@@ -4,10 +4,12 @@
 //! their thread while they use files.
 
 mod bans;
+pub mod continuous;
 pub mod file;
 pub mod manifest;
 mod options;
 pub mod restore;
+pub mod scratch;
 pub(crate) mod tar;
 mod writing;
 
@@ -15,17 +17,20 @@ use std::{io, path::Path};
 
 use bytes::Bytes;
 use heronry_broker::tables::not_restored;
+use heronry_proto::admin::{admin_client::AdminClient, admin_server::AdminServer};
 use tonic::{
     Status,
     client::GrpcService,
     codegen::{Body, StdError},
 };
 
+use self::file::CHUNK_BYTES_MAX;
 pub use self::{
     bans::each as each_ban,
     options::{Making, RestoreOutcome, Restoring},
-    writing::write,
+    writing::{prepare, write},
 };
+use crate::service::AdminService;
 
 /// What belongs to the machines of a cluster, and is in no backup.
 const OF_MACHINES: [&str; 4] = [
@@ -72,13 +77,10 @@ pub fn left_out() -> Vec<&'static str> {
     OF_MACHINES.into_iter().chain(not_restored()).collect()
 }
 
-/// Refuses a URL, which would be a local directory such as `s3:/bucket`.
-fn refuse_url(directory: &Path) -> Result<(), BackupError> {
-    let sentence = "a backup is a directory of this machine, and no URL: copy it to or from there yourself";
-    match directory.to_string_lossy().contains("://") {
-        true => Err(BackupError::Unusable(sentence.to_owned())),
-        false => Ok(()),
-    }
+/// A client whose calls are answered by this service, without a connection.
+pub(crate) fn client(admin: AdminService) -> AdminClient<AdminServer<AdminService>> {
+    let server = AdminServer::new(admin).max_decoding_message_size(CHUNK_BYTES_MAX);
+    AdminClient::new(server).max_decoding_message_size(CHUNK_BYTES_MAX)
 }
 
 pub(crate) fn unwritable(path: &Path, error: &io::Error) -> BackupError {

@@ -30,6 +30,9 @@ pub struct Restoring {
         help = "Try the restore beside the running original: sinks are paused, and webhooks and push stay off"
     )]
     pub rehearsal: bool,
+    /// Only this domain, into a cluster that does not have it and may serve others.
+    #[arg(long, help = "Only this domain, into a running cluster that does not have it")]
+    pub domain: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]

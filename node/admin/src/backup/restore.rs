@@ -1,4 +1,4 @@
-//! Restoring: a backup comes into a new cluster, of any size. Everything is checked before anything is
+//! Restoring: a backup comes into a new cluster of any size, or one of its domains into a running one. Everything is checked before anything is
 //! written; said again after it broke off, it goes on.
 
 use std::{
@@ -7,18 +7,31 @@ use std::{
 };
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use heronry_broker::{levels, shard::Phase, tables::Outward};
+use heronry_broker::{
+    domains::{DomainRow, DomainState},
+    levels,
+    link::streams::{Change, Changing},
+    shard::{DomainRows, Phase, ShardMap},
+    tables::{Outward, Table},
+};
 use heronry_proto::{
-    admin::{RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase, RestoreRowsRequest, admin_client::AdminClient},
+    admin::{
+        ClusterStatusRequest, RestoreAdvanceRequest, RestoreBeginRequest, RestorePhase, RestoreRowsRequest,
+        admin_client::AdminClient,
+    },
     raft::SnapshotRow,
 };
+use heronry_rows::Value;
+use heronry_xmpp::jid::BareJid;
 use indicatif::ProgressBar;
+use prost::Message as _;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{
     BackupError, RestoreOutcome, Transport, bans, file,
-    manifest::{MANIFEST, Manifest, Unreadable},
+    manifest::{MANIFEST, Manifest, Unreadable, map_of},
 };
 
 /// Bytes of rows in one request, one row more or less.
@@ -30,20 +43,39 @@ const WAITING_MAX: usize = 4;
 /// Requests under way. Effects keep their order: one at a time.
 const UNDER_WAY_MAX: usize = 8;
 
-/// The order in which rows come back: the phase, and whether it is those that come before others of it. All of a pass
-/// are there before the next one begins.
-const PASSES: [(Phase, bool); 4] = [
-    (Phase::Belongings, true),
-    (Phase::Belongings, false),
-    (Phase::Accounts, false),
-    (Phase::Effects, false),
+/// The order in which rows come back. All of a pass are there before the next one begins.
+const PASSES: [(Phase, Pass); 5] = [
+    (Phase::Belongings, Pass::First),
+    (Phase::Belongings, Pass::Main),
+    (Phase::Belongings, Pass::Streams),
+    (Phase::Accounts, Pass::Main),
+    (Phase::Effects, Pass::Main),
 ];
+
+/// A part of a phase.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    /// The rows without which others would be dropped.
+    First,
+    Main,
+    /// The catalog of one domain, which a running cluster may act on as soon as it has it.
+    Streams,
+}
+
+/// What of a checked backup comes back.
+#[derive(Default)]
+pub struct Contents {
+    /// What in it acts on other systems.
+    pub outward: BTreeSet<String>,
+    /// Its accounts.
+    pub accounts: u64,
+    /// Its rows.
+    pub rows: u64,
+    only: Option<DomainRows>,
+}
 
 /// The manifest of a backup.
 pub fn read_manifest(directory: &Path) -> Result<Manifest, BackupError> {
-    if !directory.exists() {
-        super::refuse_url(directory)?;
-    }
     let path = directory.join(MANIFEST);
     let path = path.display();
     Manifest::read(directory).map_err(|error| match error {
@@ -57,10 +89,23 @@ pub fn read_manifest(directory: &Path) -> Result<Manifest, BackupError> {
     })
 }
 
-/// Whether every file is as it was written, and can be read. Returns what in the backup acts on other systems.
-pub fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) -> Result<BTreeSet<String>, BackupError> {
+/// Whether every file is as it was written, and can be read. Returns what it has, or what it has of one domain.
+pub fn check(
+    directory: &Path,
+    manifest: &Manifest,
+    domain: Option<&str>,
+    bar: &ProgressBar,
+) -> Result<Contents, BackupError> {
     bar.set_message("checking");
-    let mut outward = BTreeSet::new();
+    let all = || manifest.domains.iter().chain(&manifest.added_domains).cloned();
+    let only = domain.map(|domain| DomainRows::new(&prepared(domain), all()));
+    let mut is_whole = only
+        .as_ref()
+        .is_none_or(|only| all().any(|domain| domain == only.domain()));
+    let mut contents = Contents {
+        only,
+        ..Contents::default()
+    };
     for shard in &manifest.shards {
         let path = directory.join(file::name(shard.shard));
         let differs = |problem: &str| BackupError::Damaged(format!("{} is damaged: {problem}", path.display()));
@@ -73,8 +118,14 @@ pub fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) -> Result
             return Err(differs("its checksum is wrong"));
         }
         // Whole, and yet not understood: then by this version.
-        let looked = file::look(&path, &manifest.map(), |_, (key, row)| {
-            outward.extend(Outward::of(&key, &row).map(|it| it.what));
+        let looked = file::look(&path, &manifest.map(), |place, (key, row)| {
+            if contents.only.as_mut().is_none_or(|only| only.takes(&key, &row)) {
+                contents.outward.extend(Outward::of(&key, &row).map(|it| it.what));
+                contents.accounts += u64::from(place.phase == Phase::Accounts);
+                contents.rows += 1;
+                is_whole &= Table::of_key(&key) != Some(Table::Domain)
+                    || DomainRow::decode(row).is_ok_and(|row| row.state() != DomainState::Removing);
+            }
             Ok(())
         });
         let looked = looked.map_err(|problem| {
@@ -97,21 +148,45 @@ pub fn check(directory: &Path, manifest: &Manifest, bar: &ProgressBar) -> Result
         }
         bans::read(directory, bans).map_err(BackupError::Damaged)?;
     }
-    Ok(outward)
+    match domain {
+        None => contents.rows = manifest.sums().1,
+        Some(_) if is_whole => {}
+        Some(domain) => {
+            return Err(BackupError::Unusable(format!(
+                "the backup has no domain {domain:?}, or was made while that was removed: take an earlier one, or an \
+                 earlier time with --at; `heronry audit` tells when a domain was removed"
+            )));
+        }
+    }
+    Ok(contents)
+}
+
+/// The name of a domain as rows have it.
+pub fn prepared(domain: &str) -> String {
+    BareJid::new(None, domain).map_or_else(|_| domain.to_owned(), |domain| domain.to_string())
 }
 
 /// Restores a backup that has been checked, and tells whether there was anything left to do.
 pub async fn restore(
     admin: &mut AdminClient<impl Transport>,
     directory: &Path,
-    manifest: &Manifest,
+    (manifest, contents): (&Manifest, &Contents),
     is_rehearsal: bool,
     bar: &ProgressBar,
 ) -> Result<RestoreOutcome, BackupError> {
     bar.set_length(PASSES.len() as u64 * manifest.sums().0);
-    // Neither kind of restore continues the other.
-    let backup = (manifest.id() ^ u128::from(is_rehearsal)).to_be_bytes().to_vec();
-    let begin = RestoreBeginRequest {
+    let (domain, target) = (
+        contents.only.as_ref().map(DomainRows::domain),
+        map_of_cluster(admin).await?,
+    );
+    // No kind of restore continues another.
+    let of_domain = domain
+        .and_then(|domain| Sha256::digest(domain).first_chunk().copied())
+        .map_or(0, u128::from_be_bytes);
+    let backup = (manifest.id() ^ u128::from(is_rehearsal) ^ of_domain)
+        .to_be_bytes()
+        .to_vec();
+    let mut begin = RestoreBeginRequest {
         backup: backup.clone().into(),
         feature_level: manifest
             .feature_level
@@ -119,16 +194,21 @@ pub async fn restore(
         domains: manifest.domains.clone(),
         added_domains: manifest.added_domains.clone(),
         at: manifest.shards.iter().map(|shard| shard.at).max().unwrap_or_default(),
+        only_domain: domain.unwrap_or_default().to_owned(),
     };
+    if let Some(domain) = domain {
+        begin.feature_level = begin.feature_level.max(levels::STANDBYS);
+        (begin.domains, begin.added_domains) = (Vec::new(), vec![domain.to_owned()]);
+    }
     let begun = phase(admin.restore_begin(begin).await?.into_inner().phase());
     if begun == Phase::Done {
         return Ok(RestoreOutcome::RestoredAlready);
     }
-    if let Some(bans) = &manifest.bans {
+    if let Some(bans) = manifest.bans.as_ref().filter(|_| domain.is_none()) {
         // Before anybody can come in.
         bans::restore(admin, &bans::read(directory, bans).map_err(BackupError::Damaged)?).await?;
     }
-    for (number, (phase, first)) in PASSES.into_iter().enumerate().filter(|(_, (phase, _))| *phase >= begun) {
+    for (number, (phase, pass)) in PASSES.into_iter().enumerate().filter(|(_, (phase, _))| *phase >= begun) {
         let (send, requests) = mpsc::channel(WAITING_MAX);
         bar.set_position(number as u64 * manifest.sums().0);
         bar.set_message(match phase {
@@ -140,7 +220,9 @@ pub async fn restore(
             directory: directory.to_owned(),
             manifest: manifest.clone(),
             phase,
-            first,
+            pass,
+            only: contents.only.clone(),
+            target: target.clone(),
             is_rehearsal,
             send,
             bar: bar.clone(),
@@ -161,7 +243,7 @@ pub async fn restore(
         sent?;
         read.map_err(|_| BackupError::Damaged("the backup could not be read".to_owned()))?
             .map_err(BackupError::Damaged)?;
-        if !first {
+        if phase != Phase::Belongings || pass == Pass::Streams {
             let advance = RestoreAdvanceRequest {
                 backup: backup.clone().into(),
                 to: wire_phase(phase.next()).into(),
@@ -172,26 +254,51 @@ pub async fn restore(
     Ok(RestoreOutcome::Restored)
 }
 
+/// The map of the cluster, unless its feature level cannot give a stream new parts.
+async fn map_of_cluster(admin: &mut AdminClient<impl Transport>) -> Result<Option<ShardMap>, BackupError> {
+    let status = admin.cluster_status(ClusterStatusRequest {}).await?.into_inner();
+    let sharding = status.sharding.filter(|_| status.feature_level >= levels::STANDBYS);
+    Ok(sharding.map(|it| map_of(Some(it.founded), it.shards as usize)))
+}
+
 /// Reads the rows of one pass on a thread of its own; what waits to be sent is bounded.
 struct Reading {
     directory: PathBuf,
     manifest: Manifest,
     phase: Phase,
-    first: bool,
+    pass: Pass,
+    only: Option<DomainRows>,
+    /// As from [`map_of_cluster`].
+    target: Option<ShardMap>,
     is_rehearsal: bool,
     send: mpsc::Sender<Vec<SnapshotRow>>,
     bar: ProgressBar,
 }
 
 impl Reading {
-    fn read(self) -> Result<(), String> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
-        for shard in &self.manifest.shards {
+    fn read(mut self) -> Result<(), String> {
+        let (mut rows, mut bytes, mut only) = (Vec::new(), 0, self.only.take());
+        // The first shard's catalog is the one that counts.
+        let shards = if self.pass == Pass::Streams {
+            usize::from(only.is_some())
+        } else {
+            usize::MAX
+        };
+        for shard in self.manifest.shards.iter().take(shards) {
             let path = self.directory.join(file::name(shard.shard));
             let looked = file::look(&path, &self.manifest.map(), |place, (key, value)| {
-                if (place.phase, place.first) != (self.phase, self.first) {
+                let is_catalog = Table::of_key(&key) == Some(Table::StreamCatalog);
+                let pass = match place.first {
+                    true if is_catalog && only.is_some() => Pass::Streams,
+                    true => Pass::First,
+                    false => Pass::Main,
+                };
+                if (place.phase, pass) != (self.phase, self.pass)
+                    || only.as_mut().is_some_and(|it| !it.takes(&key, &value))
+                {
                     return Ok(());
                 }
+                let value = is_catalog.then(|| self.in_order(&value)).flatten().unwrap_or(value);
                 let outward = Outward::of(&key, &value).filter(|_| self.is_rehearsal);
                 let Some(value) = outward.map_or(Some(value), |it| it.at_rest) else {
                     return Ok(());
@@ -212,6 +319,15 @@ impl Reading {
             self.send(rows)?;
         }
         Ok(())
+    }
+
+    /// The row of a stream, with the parts that keep the order of its publishers.
+    fn in_order(&self, row: &Value) -> Option<Value> {
+        let Change::PutStream(mut stream) = Changing::decode(row.clone()).ok()?.change? else {
+            return None;
+        };
+        stream.keep_order(&self.manifest.map(), self.target.as_ref()?);
+        Some(Changing::from(Change::PutStream(stream)).encode_to_vec().into())
     }
 
     fn send(&self, rows: Vec<SnapshotRow>) -> Result<(), String> {

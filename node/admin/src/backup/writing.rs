@@ -37,7 +37,6 @@ pub async fn write(
     how: &Making,
     bar: &ProgressBar,
 ) -> Result<(Manifest, bool), BackupError> {
-    super::refuse_url(directory)?;
     // Only a broker that answers makes a directory.
     let of = admin.backup(BackupRequest {}).await?.into_inner();
     prepare(directory)?;
@@ -66,7 +65,7 @@ async fn settle(admin: &mut AdminClient<impl Transport>) -> Result<bool, Status>
 }
 
 /// A directory that can become a backup. What a backup that did not come to its end has left there is removed.
-fn prepare(directory: &Path) -> Result<(), BackupError> {
+pub fn prepare(directory: &Path) -> Result<(), BackupError> {
     let failed = |error: io::Error| unwritable(directory, &error);
     if !directory.exists() {
         use std::os::unix::fs::DirBuilderExt as _;

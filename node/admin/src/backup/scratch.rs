@@ -1,0 +1,170 @@
+//! What a command does at a scratch node, which has the rows of another cluster, before they become a single backup.
+
+use std::{path::Path, sync::Arc};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use heronry_broker::{
+    admin_access::{AccessRequest, AccessStep},
+    commands::What,
+    domains::DomainState,
+    policy::FIRST_SHARD,
+    shard::{Administer, Administered},
+    trust::Withdrawal,
+};
+use heronry_node_backup::{Head, Later};
+use heronry_node_config::Config;
+use heronry_node_control::{DynBroker, patiently};
+use heronry_xmpp::xep::trust::requests::{Compromised, End, Obsolete};
+use indicatif::ProgressBar;
+use tonic::{Code, Status};
+
+use super::{BackupError, Making, manifest::Manifest, unwritable};
+use crate::{
+    Paging,
+    erasures::NewErasure,
+    service::AdminService,
+    things::rollouts::{OfDomain, RolloutName},
+    trust::Asking,
+};
+
+/// Accounts that are changed at a time.
+const AT_ONCE: usize = 64;
+
+/// The Admin service of a scratch node.
+pub struct Scratch(AdminService);
+
+/// What waits for an operator after a restore to an earlier time.
+#[derive(Default)]
+pub struct Paused {
+    /// The devices whose commands do.
+    pub devices: u64,
+    /// The rollouts, each as `NAME of DOMAIN`.
+    pub rollouts: Vec<String>,
+}
+
+impl Scratch {
+    /// For a node that serves already.
+    pub fn new(config: &Config, broker: Arc<dyn DynBroker>) -> Self {
+        Self(AdminService::new(config, broker))
+    }
+
+    /// Revokes and erases again. What did not exist yet is passed over.
+    ///
+    /// # Errors
+    /// When one of them fails.
+    pub async fn repeat(&self, later: Later) -> Result<(), Status> {
+        let (broker, domains) = (self.0.broker(), self.domains().await?);
+        let removals = later.keys.into_iter().map(|key| AccessStep::RemoveKey(key.proof.owner));
+        for step in later.certificates.into_iter().map(AccessStep::Revoke).chain(removals) {
+            let request = Administer::Access(Box::new(AccessRequest { step: Some(step) }));
+            if let Administered::Access(answer) = patiently(|| broker.ask_shard(FIRST_SHARD, request.clone())).await?
+                && let Some(refusal) = answer.refusal
+            {
+                return Err(Status::failed_precondition(refusal));
+            }
+        }
+        let passwords = stream::iter(&later.passwords)
+            .map(|(account, keys)| patiently(|| broker.user_passwd(account.clone(), keys.clone())));
+        passwords
+            .buffer_unordered(AT_ONCE)
+            .map(if_found)
+            .try_collect::<()>()
+            .await?;
+        let disabled =
+            stream::iter(&later.disabled).map(|account| patiently(|| broker.user_disable(account.clone(), true)));
+        disabled
+            .buffer_unordered(AT_ONCE)
+            .map(if_found)
+            .try_collect::<()>()
+            .await?;
+        let is_served = |address: &str| domains.iter().any(|domain| address.split('@').nth(1) == Some(domain));
+        for withdrawal in later.withdrawals {
+            let (by, reason) = (Asking::default(), Some("repeated after a restore".to_owned()));
+            match withdrawal {
+                Withdrawal::Ended(id) if is_served(&id) => if_found(self.0.ask_provider(by, End { id, reason }).await)?,
+                Withdrawal::Obsolete(id) if is_served(&id) => {
+                    if_found(self.0.ask_provider(by, Obsolete { id, reason }).await)?;
+                }
+                Withdrawal::Compromised(id) if is_served(&id) => {
+                    if_found(self.0.ask_provider(by, Compromised { id, reason }).await)?;
+                }
+                _ => {}
+            }
+        }
+        for erasure in later.erasures.into_iter().filter(|it| is_served(&it.account)) {
+            self.0
+                .erase_account(NewErasure {
+                    account: erasure.account,
+                    topics: erasure.topics,
+                })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Pauses the rollouts that run and the commands that are open, of one domain or of all.
+    ///
+    /// # Errors
+    /// When one of them is not paused.
+    pub async fn pause(&self, only: Option<&str>) -> Result<Paused, Status> {
+        let mut paused = Paused::default();
+        if !self.0.config().things.enabled {
+            return Ok(paused);
+        }
+        for domain in self
+            .domains()
+            .await?
+            .into_iter()
+            .filter(|it| only.is_none_or(|only| only == it))
+        {
+            let mut next = Some(None);
+            while let Some(cursor) = next {
+                let page = self
+                    .0
+                    .list_rollouts(OfDomain { domain: domain.clone() }, Paging::largest(cursor))
+                    .await?;
+                for rollout in page.items.into_iter().filter(|rollout| rollout.state == "running") {
+                    let which = RolloutName {
+                        name: rollout.name.clone(),
+                        domain: domain.clone(),
+                    };
+                    match self.0.pause_rollout(which).await {
+                        // It has just ended.
+                        Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::AlreadyExists) => {}
+                        result => paused.rollouts.push(format!("{} of {domain}", result?.name)),
+                    }
+                }
+                next = page.next.map(Some);
+            }
+        }
+        paused.devices = self.0.for_all_lines(only.map(str::to_owned), What::Pause).await?;
+        Ok(paused)
+    }
+
+    /// Writes a backup in the name of the cluster of a mark.
+    ///
+    /// # Errors
+    /// As [`super::write`].
+    pub async fn write(&self, mark: &Head, directory: &Path, bar: &ProgressBar) -> Result<Manifest, BackupError> {
+        let how = Making { no_wait: false };
+        let (mut manifest, _) = super::write(&mut super::client(self.0.clone()), directory, &how, bar).await?;
+        (manifest.cluster, manifest.made) = (mark.cluster.clone(), mark.time / 1_000_000);
+        manifest
+            .write(directory)
+            .map_err(|error| unwritable(directory, &error))?;
+        Ok(manifest)
+    }
+
+    async fn domains(&self) -> Result<Vec<String>, Status> {
+        let rows = self.0.broker().domain_rows().await?.into_iter();
+        let added = rows.filter(|row| row.state() == DomainState::Added).map(|row| row.name);
+        Ok(self.0.config().domains.iter().cloned().chain(added).collect())
+    }
+}
+
+fn if_found<T>(result: Result<T, impl Into<Status>>) -> Result<(), Status> {
+    match result.map_err(Into::into) {
+        Err(status) if status.code() != Code::NotFound => Err(status),
+        _ => Ok(()),
+    }
+}

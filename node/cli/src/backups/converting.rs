@@ -1,0 +1,107 @@
+//! A mark of a continuous backup, or the disks of stopped nodes, become a single backup by way of a scratch node.
+
+use std::path::Path;
+
+use futures::{StreamExt as _, stream::LocalBoxStream};
+use heronry_cluster::Write;
+use heronry_node_admin::backup::{BackupError, manifest::Manifest, scratch::Scratch};
+use heronry_node_backup::{Error, Head, Later, Mirror, Store, written};
+use heronry_node_config::Config;
+use heronry_node_server::Node;
+use serde::{Deserialize, Serialize};
+
+use super::work::Work;
+use crate::{Failure, progress};
+
+/// What is wanted of a continuous backup.
+pub(super) struct Wanted<'a> {
+    /// Microseconds since 1970; `None`: the newest mark.
+    pub(super) at: Option<u64>,
+    pub(super) domain: Option<&'a str>,
+    pub(super) repeats_later: bool,
+}
+
+/// What an operator is told of a conversion.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Converted {
+    /// The time of the mark.
+    pub(super) at: String,
+    /// The later revocations and erasures; `None` if they could not be read.
+    pub(super) later: Option<Vec<String>>,
+    pub(super) paused_devices: u64,
+    pub(super) paused_rollouts: Vec<String>,
+}
+
+impl Wanted<'_> {
+    /// Its mark, and what was revoked or erased after that.
+    pub(super) async fn find(&self, store: &Store) -> Result<(Head, Option<Later>), Failure> {
+        let mark = store.mark(self.at).await?;
+        if self.at.is_none() {
+            return Ok((mark, Some(Later::default())));
+        }
+        let mut later = match Later::find(store, &mark).await {
+            Err(Error::Damaged(_)) if !self.repeats_later => None,
+            Err(Error::Damaged(problem)) => {
+                return Err(Error::Damaged(format!("{problem}: --check tells what can be restored")).into());
+            }
+            later => Some(later?),
+        };
+        later
+            .iter_mut()
+            .zip(self.domain)
+            .for_each(|(later, domain)| later.keep_only(domain));
+        Ok((mark, later))
+    }
+
+    /// Writes it into a directory.
+    pub(super) async fn convert(
+        &self,
+        store: &Store,
+        config: &Config,
+        work: &Work,
+        directory: &Path,
+    ) -> Result<Converted, Failure> {
+        let (mark, later) = self.find(store).await?;
+        let mut converted = Converted {
+            at: written(mark.time),
+            later: later.as_ref().map(Later::in_words),
+            ..Converted::default()
+        };
+        let prepare = async |scratch: &Scratch| {
+            if self.at.is_some() {
+                let paused = scratch.pause(self.domain).await?;
+                (converted.paused_devices, converted.paused_rollouts) = (paused.devices, paused.rollouts);
+            }
+            Ok(scratch
+                .repeat(later.filter(|_| self.repeats_later).unwrap_or_default())
+                .await?)
+        };
+        through_scratch((&mark, store.replay(&mark)), prepare, config, work, directory).await?;
+        Ok(converted)
+    }
+}
+
+/// Gives a scratch node the writes that lead to a mark, has `prepare` work on it, and writes its backup into a directory.
+pub(super) async fn through_scratch(
+    (mark, writes): (&Head, LocalBoxStream<'_, Result<Vec<Write>, Error>>),
+    prepare: impl AsyncFnOnce(&Scratch) -> Result<(), BackupError>,
+    config: &Config,
+    work: &Work,
+    directory: &Path,
+) -> Result<Manifest, Failure> {
+    let node = Node::scratch(config, mark, &work.empty("node")?).await?;
+    let bar = progress::bar(None).with_message("reading");
+    let written = async {
+        Mirror::load(&node.scratch_cluster(), mark, writes.inspect(|_| bar.tick())).await?;
+        let scratch = Scratch::new(node.config(), node.dyn_broker());
+        prepare(&scratch).await?;
+        Ok(scratch.write(mark, directory, &bar).await?)
+    };
+    let written = written.await;
+    bar.finish_and_clear();
+    node.shutdown().await;
+    drop(node);
+    // This only makes room early: the whole folder goes in the end.
+    let _ = work.empty("node");
+    written
+}

@@ -1,0 +1,145 @@
+//! `heronry restore URL --follow`, `heronry cluster promote`, and the line of `heronry status` about backups.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use heronry_node_admin::{
+    backup::continuous::{BackupRole, ContinuousBackup, NewStandby, Promoted, Promoting},
+    calls,
+};
+use heronry_node_backup::written;
+use heronry_node_config::Config;
+use serde_json::json;
+
+use crate::{Failure, client, failure, note, printable, progress, say};
+
+/// How often the cluster is asked how far it is.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// How long it may have a problem that could pass, or not answer.
+const PROBLEM_MAX: Duration = Duration::from_secs(20);
+
+#[derive(Debug, Args)]
+pub(crate) struct PromoteArgs {
+    #[command(flatten)]
+    how: Promoting,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Makes the cluster a standby, and waits until it has its first mark.
+pub(super) fn follow(url: String, is_json: bool, config: &Config) -> Result<(), Failure> {
+    let status = client::operate_for_long(config, calls::follow_backup(&NewStandby { url }))?;
+    let status = wait(status, config, |it| it.reaches.is_some(), "the cluster goes on trying")?;
+    status.warnings.iter().for_each(note);
+    say(if is_json {
+        json!(status).to_string()
+    } else {
+        described(&status)
+    });
+    note("the cluster follows by itself, until `heronry cluster promote`");
+    Ok(())
+}
+
+pub(crate) fn promote(args: &PromoteArgs, config: &Config) -> Result<(), Failure> {
+    let status = client::operate_for_long(config, calls::promote_cluster(&args.how))?;
+    if status.role != BackupRole::Promoting && status.promoted.is_none() {
+        say(if args.json {
+            "null"
+        } else {
+            "this cluster serves, and has taken over its `backup.to`"
+        });
+        return Ok(());
+    }
+    let advice = "the cluster goes on trying; with --force it serves what it has";
+    let has_ended = |it: &ContinuousBackup| it.promoted.is_some() || it.role == BackupRole::Standby;
+    let ContinuousBackup {
+        promoted, mut warnings, ..
+    } = wait(status, config, has_ended, advice)?;
+    let why = printable(&warnings.pop().unwrap_or_default());
+    let promoted = promoted.ok_or_else(|| {
+        Failure::refused(format!(
+            "{why}; with --force the standby serves the last whole state that it has"
+        ))
+    })?;
+    say(if args.json {
+        json!(promoted).to_string()
+    } else {
+        outcome(&promoted)
+    });
+    Ok(())
+}
+
+/// The status, unless the broker has none to give.
+pub(crate) fn status(config: &Config) -> Option<ContinuousBackup> {
+    let status = client::operate(config, calls::show_continuous_backup()).ok();
+    status.filter(|status| !matches!(status.role, BackupRole::Off | BackupRole::Unknown))
+}
+
+/// The status in one line.
+pub(crate) fn described(status: &ContinuousBackup) -> String {
+    let url = status.url.as_deref().unwrap_or_default();
+    let reaches = status.reaches.map(|time| written(time.0));
+    let mut clauses = vec![match (status.role, reaches) {
+        (BackupRole::Standby, Some(time)) => format!("standby of {url}, up to {time}"),
+        (BackupRole::Standby, None) => format!("standby of {url}, which reads a base"),
+        (BackupRole::Promoting, _) => format!("standby of {url}, which is being promoted"),
+        (BackupRole::Fenced, _) => return "fenced: a standby has taken over".to_owned(),
+        (BackupRole::Awaiting, _) => return "awaits a restore".to_owned(),
+        (_, Some(time)) => format!("a restore from {url} reaches {time}"),
+        (_, None) => format!("{url} has nothing of this cluster yet"),
+    }];
+    clauses.extend(status.gap.as_ref().map(|gap| match gap.until {
+        Some(until) => format!("it had a gap from {} to {}", written(gap.from.0), written(until.0)),
+        None => "it has a gap since".to_owned(),
+    }));
+    clauses.extend(status.problem.clone().filter(|_| !status.stuck));
+    printable(&clauses.join("; "))
+}
+
+fn outcome(promoted: &Promoted) -> String {
+    let time = written(promoted.reaches.0);
+    let former = match promoted {
+        Promoted { rehearsal: true, .. } => "this is a rehearsal: the original goes on, and sinks are paused here",
+        Promoted { handed_over: true, .. } => "the former cluster had stopped by then, and is fenced",
+        Promoted { fenced: true, .. } => {
+            "the former cluster has not answered; it is fenced, and stops when it reaches the store"
+        }
+        _ => "the former cluster is NOT fenced: stop it yourself",
+    };
+    format!("promoted: nothing is lost up to {time}\n{former}")
+}
+
+/// Asks until the status is as wanted, or has had a problem for too long.
+fn wait(
+    mut status: ContinuousBackup,
+    config: &Config,
+    is_done: fn(&ContinuousBackup) -> bool,
+    advice: &str,
+) -> Result<ContinuousBackup, Failure> {
+    let bar = progress::bar(None).with_finish(indicatif::ProgressFinish::AndClear);
+    let mut was_well = Instant::now();
+    while !is_done(&status) {
+        bar.tick();
+        std::thread::sleep(LOOK_EVERY);
+        let problem = match client::operate(config, calls::show_continuous_backup()) {
+            Ok(next) => {
+                status = next;
+                status.problem.clone()
+            }
+            Err(failure) => Some(failure.sentence),
+        };
+        match problem {
+            Some(problem) if !is_done(&status) && (status.stuck || was_well.elapsed() >= PROBLEM_MAX) => {
+                return Err(Failure::new(
+                    failure::DEGRADED,
+                    printable(&format!("{problem}; {advice}")),
+                ));
+            }
+            Some(_) => {}
+            None => was_well = Instant::now(),
+        }
+    }
+    Ok(status)
+}
