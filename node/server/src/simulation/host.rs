@@ -80,6 +80,8 @@ pub(super) struct Host {
     /// The highest feature level of the program that is installed.
     pub(super) feature_level: u32,
     pub(super) config: Config,
+    /// The store of backups.
+    pub(super) objects: Option<Arc<dyn heronry_node_backup::ObjectStore>>,
     network: Network,
     data: TempDir,
     store: MemoryStore,
@@ -118,6 +120,7 @@ impl Host {
             feature_level: heronry_broker::levels::HIGHEST,
             data: tempfile::tempdir().expect("a directory"),
             config,
+            objects: None,
             network,
             store,
             process: None,
@@ -145,6 +148,7 @@ impl Host {
         let (plug, store) = (self.network.at(self.number), self.store.clone());
         let (level, number, is_edge) = (self.feature_level, self.number, self.is_edge);
         let (slot, opened) = (Arc::clone(&node), Arc::clone(&is_open));
+        let objects = self.objects.clone();
         runtime.spawn(async move {
             let machine = Platform {
                 store: Arc::new(store),
@@ -152,6 +156,7 @@ impl Host {
                 clock: Clock::with_wall(|| TIME.with_borrow(|time| time.corrected(wall()))),
                 threads: Run::Together,
                 feature_level: level,
+                objects,
             };
             let started = Arc::new(start::start(config, machine).await.expect("a node starts"));
             let _ = slot.set(Arc::clone(&started));

@@ -24,19 +24,24 @@
 //! | `maker.rs` | a fleet in a domain of its own, whose maker searches, updates and erases through the admin API |
 //! | `shadow.rs` | a thing that reports to its shadow |
 //! | `sparkplug.rs` | an edge node of Sparkplug, whose topics have a format and a schema |
+//! | `ledger.rs` | meters whose readings wait for a reader that is away |
+//! | `backups.rs` | a continuous backup, whose marks are restored and judged |
 //! | `plant.rs` | a world for stories, with clients that keep their connections |
 //! | `splits.rs` | stories of splits |
+//! | `standbys.rs` | stories of backups and standbys |
 //! | `cuts.rs` | stories of single links that are cut for long |
 //! | `weather.rs` | what goes wrong, when |
 //! | `world.rs` | all of them |
 
 mod back_end;
+mod backups;
 mod board;
 mod commands;
 mod cuts;
 mod device;
 mod ending;
 mod host;
+mod ledger;
 mod maker;
 mod mqtt;
 mod net;
@@ -45,6 +50,7 @@ mod roamer;
 mod shadow;
 mod sparkplug;
 mod splits;
+mod standbys;
 mod weather;
 mod world;
 

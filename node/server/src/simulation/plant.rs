@@ -48,10 +48,7 @@ pub(super) fn play(layout: Layout, story: impl FnOnce(&mut Plant) + Send + 'stat
 impl Plant {
     fn start(mut world: World) -> Self {
         world.found();
-        world.until("no shard moves", |world| {
-            let hosts = || world.hosts.values();
-            hosts().all(|host| leads_as_planned(host) && problems(host, Kind::FewReplicas).is_empty())
-        });
+        world.until("no shard moves", |world| world.hosts.values().all(is_placed));
         world.people();
         let clients = world.edges().into_iter().cycle().take(CLIENTS).enumerate();
         let clients: Vec<_> = clients
@@ -119,6 +116,11 @@ pub(super) fn problems(host: &Host, kind: Kind) -> Vec<String> {
     let problems = node.broker.verdict().problems.into_iter();
     let of_kind = problems.filter(|problem| problem.kind == kind);
     of_kind.map(|problem| problem.sentence).collect()
+}
+
+/// Whether no shard of a node has to move.
+pub(super) fn is_placed(host: &Host) -> bool {
+    leads_as_planned(host) && problems(host, Kind::FewReplicas).is_empty()
 }
 
 /// Whether every shard has the voters that the map wants, and the node leads those that it should.

@@ -26,9 +26,11 @@ use tokio::runtime::Runtime;
 
 use super::{
     back_end::{BackEnds, WILL_GRACE},
+    backups::Backup,
     commands::Commands,
     device::{Device, Devices, Identity, keys},
     host::{C2S_PORT, Host, PEER_PORT, run_for, runtime},
+    ledger::Ledger,
     maker::Maker,
     net::{HostId, Network, Plug, address},
     roamer,
@@ -41,7 +43,7 @@ use super::{
 pub(super) const STEP: u64 = 5;
 
 /// The devices' machine.
-const DEVICES: HostId = 200;
+pub(super) const DEVICES: HostId = 200;
 
 /// Milliseconds that anything may take that has to come about.
 const PATIENCE: u64 = 240_000;
@@ -63,6 +65,8 @@ pub(super) enum Layout {
 /// A simulation.
 pub(super) struct World {
     pub(super) hosts: BTreeMap<HostId, Host>,
+    /// The machines of another cluster, which has no weather.
+    pub(super) others: BTreeMap<HostId, Host>,
     pub(super) network: Network,
     pub(super) devices: Arc<Devices>,
     pub(super) now: u64,
@@ -86,6 +90,7 @@ impl World {
         let network = Network::new(random.fork());
         let mut world = Self {
             hosts: BTreeMap::new(),
+            others: BTreeMap::new(),
             network,
             devices: Arc::new(Devices {
                 history: Mutex::default(),
@@ -153,6 +158,7 @@ impl World {
         for host in self.hosts.values_mut() {
             host.config.gateway.mqtt.will_grace = WILL_GRACE;
         }
+        let backup = self.has("a continuous backup", 3).then(|| Backup::of(self));
         self.found();
         self.until("every shard has three replicas", |world| world.is_replicated());
         self.people();
@@ -163,10 +169,13 @@ impl World {
         let commands = self.has("commands", 2).then(|| Commands::start(self));
         let maker = self.has("a maker's fleet", 3).then(|| Maker::start(self));
         roamer::start(self);
+        let edges = self.edges();
+        let mut backup = backup.map(|backup| (backup, Ledger::start(self, &edges)));
         let mut weather = Weather::new(self.now, &mut self.random);
         while weather.goes_on(self) {
             commands.iter().for_each(|commands| commands.step(self));
             maker.iter().for_each(|maker| maker.step(self));
+            backup.iter_mut().for_each(|(backup, _)| backup.step(self));
             self.step();
         }
         self.until("no split is under way", |world| {
@@ -188,7 +197,9 @@ impl World {
         if let Some(edge_node) = edge_node {
             edge_node.judge(self);
         }
-        self.end()
+        let history = self.end();
+        backup.iter().for_each(|(backup, ledger)| backup.judge(self, ledger));
+        history
     }
 
     /// Draws whether it has a feature, as one world in so many does.
@@ -210,18 +221,47 @@ impl World {
             .hosts
             .values()
             .filter(|host| host.stopped.is_none() && host.is_open());
-        let (node, runtime) = open
-            .find_map(|host| host.node().zip(host.runtime()))
-            .expect("a process");
-        let asking = runtime.spawn(async move {
+        let host = open.next().expect("a process").number;
+        let answer = self.on_node(host, "an operator is answered", |node| async move {
             let broker = node.broker();
             patiently(|| broker.ask_shard(ShardId(shard), request.clone())).await
         });
-        self.until("an operator is answered", |_| asking.is_finished());
-        futures::FutureExt::now_or_never(asking)
+        answer.expect("an answer")
+    }
+
+    /// A machine of either cluster.
+    pub(super) fn host(&mut self, number: HostId) -> &mut Host {
+        self.hosts
+            .get_mut(&number)
+            .or_else(|| self.others.get_mut(&number))
+            .expect("a machine")
+    }
+
+    /// The result of a task in a node's process.
+    pub(super) fn on_node<F>(&mut self, host: HostId, what: &str, task: impl FnOnce(Arc<crate::Node>) -> F) -> F::Output
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let host = self.host(host);
+        let (node, runtime) = host.node().zip(host.runtime()).expect("a process");
+        let task = runtime.spawn(task(node));
+        self.result(what, task)
+    }
+
+    /// The result of a task on the devices' machine.
+    pub(super) fn on_devices<F>(&mut self, what: &str, task: impl FnOnce(Plug) -> F) -> F::Output
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let task = self.runtime.spawn(task(self.network.at(DEVICES)));
+        self.result(what, task)
+    }
+
+    fn result<T>(&mut self, what: &str, task: tokio::task::JoinHandle<T>) -> T {
+        self.until(what, |_| task.is_finished());
+        futures::FutureExt::now_or_never(task)
             .expect("it has ended")
             .expect("a task")
-            .expect("an answer")
     }
 
     /// Switches all machines on, and waits until devices can log in at each.
@@ -253,7 +293,7 @@ impl World {
         self.now += STEP;
         self.devices.now.store(self.now, Ordering::Release);
         self.network.carry(self.now);
-        for host in self.hosts.values_mut() {
+        for host in self.hosts.values_mut().chain(self.others.values_mut()) {
             host.step(self.now, STEP);
         }
         run_for(&self.runtime, STEP);
