@@ -153,6 +153,17 @@ web:
     sessionAffinity: ""
     annotations: {}
 
+# Continuous backup (docs/backup.md). Endpoint, region and intervals are in config.backup.
+backup:
+  # s3://BUCKET/PATH. Empty: none. A new release with the path of another waits to be restored from it, or to become its standby.
+  to: ""
+  # How far back a restore can go, such as 30d. Empty: 7d.
+  keep: ""
+  # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, for the cores. With `single`, uploads use these too.
+  existingSecret: ""
+  # A secret whose key `key` encrypts the backup. Keep a copy elsewhere: nothing can be restored without it.
+  keySecret: ""
+
 # File uploads (docs/uploads.md).
 upload:
   # Where clients reach `port` of the Service NAME-web, such as https://files.example.org:5443. Empty: no uploads.

@@ -244,6 +244,18 @@ tests:
           - {labels: '{instance="bad"}', value: 1}
           - {labels: '{instance="bad, given up"}', value: 1}
 
+  - name: HeronryBackupBehind
+    interval: 1m
+    input_series:
+      - {series: 'heronry_backup_lag_seconds{job="bad", instance="1"}', values: '1+60x10'}
+      - {series: 'heronry_backup_lag_seconds{job="bad", instance="2"}', values: '0x10'}
+      - {series: 'heronry_backup_lag_seconds{job="good", instance="1"}', values: '60x10'}
+      - {series: 'heronry_backup_lag_seconds{job="good", instance="2"}', values: '1+60x10'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryBackupBehind", alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
   - name: HeronryDiskFull
     interval: 1m
     input_series:

@@ -194,6 +194,17 @@ groups:
           description: The store of {{ $labels.instance }} cannot write. Its shards have one replica fewer, or have stopped if it is alone.
           runbook_url: docs/runbook.md#heronrydiskfails
 
+      # An idle cluster tells its standby so once a minute. A node that is cut off knows an older time than the others.
+      - alert: HeronryBackupBehind
+        expr: min by (namespace, job) (heronry_backup_lag_seconds > 0) > 120
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: The backup, or a standby, is behind
+          description: A disaster would lose the last {{ $value | humanizeDuration }} of {{ $labels.job }}.
+          runbook_url: docs/runbook.md#heronrybackupbehind
+
       - alert: HeronryDiskFull
         expr: heronry_health_problems{kind="disk_full"} > 0
         for: 1m

@@ -1,6 +1,9 @@
 {{/* What a pod of the broker has: dict "root" $ "role" core|edge|single "values" .Values.cores|edges "grace" SECONDS. */}}
 {{- define "heronry.pod" -}}
-{{- $name := include "heronry.fullname" .root -}}
+{{- $name := include "heronry.fullname" .root }}
+{{- /* Only cores reach the store of backups. */}}
+{{- $backup := .root.Values.backup | default dict }}
+{{- if eq .role "edge" }}{{ $backup = pick $backup "to" }}{{ end -}}
 metadata:
   labels:
     {{- include "heronry.selector" .root | nindent 4 }}
@@ -42,6 +45,11 @@ spec:
         - name: HERONRY_GATEWAY__MQTT__WILL_GRACE
           value: {{ quote $willGrace }}
         {{- end }}
+        {{- range $key, $value := dict "TO" $backup.to "KEEP" $backup.keep "KEY_FILE" (and $backup.keySecret "/etc/heronry/backup/key") }}
+        {{- if $value }}
+        - {name: HERONRY_BACKUP__{{ $key }}, value: {{ quote $value }}}
+        {{- end }}
+        {{- end }}
         {{- if and (dig "pods" "count" 0 (.root.Values.sinks | default dict)) (ne .role "edge") }}
         - {name: HERONRY_SINKS__RUN, value: "false"}
         {{- end }}
@@ -63,7 +71,7 @@ spec:
         - name: HERONRY_PEER__ZONE
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
         {{- end }}
-      {{- $secrets := compact (list (ne .role "core" | ternary .root.Values.upload.existingSecret "") .values.envSecret) }}
+      {{- $secrets := compact (list (ne .role "core" | ternary .root.Values.upload.existingSecret "") $backup.existingSecret .values.envSecret) }}
       {{- with $secrets }}
       envFrom:
         {{- range . }}
@@ -123,6 +131,9 @@ spec:
         {{- if .root.Values.files.existingSecret }}
         - {name: files, mountPath: /etc/heronry/files, readOnly: true}
         {{- end }}
+        {{- if $backup.keySecret }}
+        - {name: backup, mountPath: /etc/heronry/backup, readOnly: true}
+        {{- end }}
   volumes:
     - name: config
       configMap: {name: {{ $name }}-{{ .role }}}
@@ -136,6 +147,10 @@ spec:
     {{- end }}
     {{- with .root.Values.files.existingSecret }}
     - name: files
+      secret: {secretName: {{ quote . }}, defaultMode: 0440}
+    {{- end }}
+    {{- with $backup.keySecret }}
+    - name: backup
       secret: {secretName: {{ quote . }}, defaultMode: 0440}
     {{- end }}
     {{- if eq .role "edge" }}
