@@ -4,7 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::TryStreamExt as _;
 use heronry_broker::{
-    account::management::AccountRow, admin_access::Credential, devices::Certificate, erasure::Erasure, tables::Table,
+    account::{management::AccountRow, registration::keys::RegistrationKey},
+    admin_access::Credential,
+    devices::Certificate,
+    erasure::Erasure,
+    tables::Table,
     trust::Withdrawal,
 };
 use heronry_cluster::{Key, Value, Write};
@@ -15,6 +19,9 @@ use crate::{Head, Result, Store, written};
 
 /// By so many microseconds a shard's clock may be behind that of the runner.
 const SKEW: u64 = 60_000_000;
+
+/// What the key of a gateways' token has behind its account.
+const TOKENS: &str = "tokens\0";
 
 /// The revocations and erasures between a mark and the end of its backup. Removed accounts, roles and rules are none:
 /// they may be the mistake.
@@ -32,6 +39,10 @@ pub struct Later {
     pub withdrawals: Vec<Withdrawal>,
     /// Accounts with what they have published.
     pub erasures: Vec<Erasure>,
+    /// The writes that revoke registration keys and tokens of gateways. They follow those of the mark.
+    pub writes: Vec<Write>,
+    /// Whether the backup has a gap since, in which tokens may have been revoked.
+    pub has_gap: bool,
 }
 
 /// The rows that tell of them. Its size grows with their number, and not with the backup.
@@ -54,6 +65,7 @@ impl Later {
         now.read(store, mark, mark).await?;
         let (mut then, mut series) = (now.clone(), mark.clone());
         let mut segments = store.segments(mark.number + 1..=last.number);
+        let mut tokens = Vec::new();
         while let Some(segment) = segments.try_next().await? {
             if segment.head.base.is_some() && !segment.head.is_of_series(&series) {
                 // Only a base has what was done in a gap.
@@ -61,19 +73,26 @@ impl Later {
                 now.rows.retain(|key, _| Table::of_key(key) != Some(Table::ApiKey));
                 now.read(store, &series, mark).await?;
             }
-            now.take(segment.into_writes()?, mark);
+            let writes = segment.into_writes()?;
+            tokens.extend(revoked_tokens(&writes));
+            now.take(writes, mark);
         }
         if now.accounts.len() > then.accounts.len() {
             // Only now is it known whose former rows are needed.
             then.accounts.clone_from(&now.accounts);
             then.read(store, mark, mark).await?;
         }
-        Ok(Self::between(&then, now))
+        let mut later = Self::between(&then, now);
+        later.writes.extend(tokens);
+        later.has_gap = series.number != mark.number;
+        Ok(later)
     }
 
     /// Drops what concerns only other domains.
     pub fn keep_only(&mut self, domain: &str) {
         self.keys.retain(|key| key.domain == domain);
+        self.writes
+            .retain(|write| split(write.key()).0.split('@').nth(1) == Some(domain));
         self.disabled.retain(|account| account.domain() == domain);
         self.passwords.retain(|(account, _)| account.domain() == domain);
         self.erasures.retain(|erasure| erasure.domain() == domain);
@@ -102,6 +121,13 @@ impl Later {
             Withdrawal::Obsolete(id) => format!("the identity {id} became obsolete"),
             Withdrawal::Compromised(id) => format!("the identity {id} was compromised"),
         }));
+        all.extend(self.writes.iter().map(|write| {
+            let (account, id) = split(write.key());
+            match id.strip_prefix(TOKENS) {
+                Some(id) => format!("the token {id} of {account} was revoked"),
+                None => format!("the registration key {id} was revoked"),
+            }
+        }));
         all.extend(self.disabled.iter().map(|it| format!("{it} was disabled")));
         all.extend(
             self.passwords
@@ -120,11 +146,11 @@ impl Later {
             withdrawals: now.withdrawals.difference(&then.withdrawals).cloned().collect(),
             ..Self::default()
         };
+        let is_new = |key: &Key| Table::of_key(key) == Some(Table::RegistrationKey) && !then.rows.contains_key(key);
+        let revoked = now.rows.into_iter().filter(|(key, _)| is_new(key));
+        later.writes.extend(revoked.map(|(key, row)| Write::Put(key, row)));
         for (key, row) in now.accounts {
-            let name = std::str::from_utf8(&key[3..])
-                .unwrap_or_default()
-                .trim_end_matches('\0');
-            if let Ok(account) = BareJid::parse(name)
+            if let Ok(account) = BareJid::parse(split(&key).0)
                 && let Some(old) = then.accounts.get(&key).filter(|old| old.version != row.version)
             {
                 let keys = Vec::from_iter(row.scram_keys());
@@ -160,6 +186,11 @@ impl Witness {
                 {
                     self.rows.insert(own(key), own(row));
                 }
+                (Some(Table::RegistrationKey), Write::Put(key, row))
+                    if RegistrationKey::decode(&row[..]).is_ok_and(|it| it.revoked) =>
+                {
+                    self.rows.insert(own(key), own(row));
+                }
                 (Some(Table::Account), Write::Put(key, row)) => {
                     let has_changed = |row: &AccountRow| row.version > row.created() && row.version + SKEW > mark.time;
                     let row = AccountRow::decode(&row[..]).ok().filter(|row| row.created() <= mark.at);
@@ -188,4 +219,27 @@ impl Witness {
         });
         lacking.collect()
     }
+}
+
+/// The deletions of tokens among the writes of a segment. Unlike the removal of an account, they count its records anew.
+fn revoked_tokens(writes: &[Write]) -> Vec<Write> {
+    let (mut counted, mut deleted) = (BTreeSet::new(), Vec::new());
+    for write in writes
+        .iter()
+        .filter(|it| Table::of_key(it.key()) == Some(Table::GatewayRecord))
+    {
+        match (write, split(write.key())) {
+            (Write::Put(..), (account, "")) => counted.extend([account]),
+            (Write::Delete(key), (account, id)) if id.starts_with(TOKENS) => deleted.push((account, key)),
+            _ => {}
+        }
+    }
+    deleted.retain(|(account, _)| counted.contains(account));
+    Vec::from_iter(deleted.iter().map(|(_, key)| Write::Delete(Key::copy_from_slice(key))))
+}
+
+/// The account in a key, and what follows it. Both are empty unless they are text.
+fn split(key: &[u8]) -> (&str, &str) {
+    let text = std::str::from_utf8(&key[3..]).unwrap_or_default();
+    text.split_once('\0').unwrap_or((text, ""))
 }

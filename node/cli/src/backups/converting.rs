@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use futures::{StreamExt as _, stream::LocalBoxStream};
+use futures::{
+    StreamExt as _,
+    stream::{self, LocalBoxStream},
+};
 use heronry_cluster::Write;
 use heronry_node_admin::backup::{BackupError, manifest::Manifest, scratch::Scratch};
 use heronry_node_backup::{Error, Head, Later, Mirror, Store, written};
@@ -11,7 +14,7 @@ use heronry_node_server::Node;
 use serde::{Deserialize, Serialize};
 
 use super::work::Work;
-use crate::{Failure, progress};
+use crate::{Failure, note, progress};
 
 /// What is wanted of a continuous backup.
 pub(super) struct Wanted<'a> {
@@ -67,16 +70,20 @@ impl Wanted<'_> {
             later: later.as_ref().map(Later::in_words),
             ..Converted::default()
         };
+        if later.as_ref().is_some_and(|later| later.has_gap) {
+            note("the backup has a gap since then, and does not know which tokens of gateways were revoked in it");
+        }
+        let mut later = later.filter(|_| self.repeats_later).unwrap_or_default();
+        let revoking = stream::iter([Ok(std::mem::take(&mut later.writes))]);
         let prepare = async |scratch: &Scratch| {
             if self.at.is_some() {
                 let paused = scratch.pause(self.domain).await?;
                 (converted.paused_devices, converted.paused_rollouts) = (paused.devices, paused.rollouts);
             }
-            Ok(scratch
-                .repeat(later.filter(|_| self.repeats_later).unwrap_or_default())
-                .await?)
+            Ok(scratch.repeat(later).await?)
         };
-        through_scratch((&mark, store.replay(&mark)), prepare, config, work, directory).await?;
+        let writes = store.replay(&mark).chain(revoking).boxed_local();
+        through_scratch((&mark, writes), prepare, config, work, directory).await?;
         Ok(converted)
     }
 }
