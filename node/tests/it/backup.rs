@@ -420,9 +420,9 @@ fn a_cluster_that_cannot_take_a_backup_is_left_as_it_is() {
             "the backup is of a broker that serves capulet.example, and this one does not: add it to `domains` at every node, or nobody there could log in",
         ),
         (
-            "\"feature_level\": 24",
+            "\"feature_level\": 25",
             "\"feature_level\": 77",
-            "the backup needs feature level 77, but this cluster is at 24, and this program knows 24: upgrade it first",
+            "the backup needs feature level 77, but this cluster is at 25, and this program knows 25: upgrade it first",
         ),
     ] {
         copy(&whole, &changed);
@@ -469,6 +469,7 @@ async fn a_restore_that_broke_off_goes_on_and_nobody_is_let_in_before() {
         feature_level: 1,
         domains: vec!["localhost".to_owned()],
         added_domains: Vec::new(),
+        only_domain: String::new(),
         at: 0,
     });
     let token = format!("Bearer {}", new.token()).parse().unwrap();
@@ -544,4 +545,14 @@ async fn no_room_for_a_backup_is_6_and_leaves_none() {
         .status()
         .unwrap();
     assert_eq!(manifest.code(), Some(1));
+}
+
+#[test]
+fn times_domains_and_disks_are_restored_for_a_strangers_clients() {
+    crate::web::checks("../backups/restores.py", 8);
+}
+
+#[test]
+fn standbys_take_over_a_strangers_clients() {
+    crate::web::checks("../backups/standbys.py", 3);
 }

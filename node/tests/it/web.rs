@@ -8,19 +8,17 @@ use crate::{
 };
 
 /// Runs a script, which starts its own brokers, and counts the checks that hold.
-fn checks(script: &str, expected: usize) {
+pub(crate) fn checks(script: &str, expected: usize) {
     checks_of(script, "", expected);
 }
 
 /// The same for the checks whose names have this part.
 fn checks_of(script: &str, only: &str, expected: usize) {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/web");
     let output = Command::new(python())
         .arg("-B")
-        .arg(
-            Path::new(env!("CARGO_MANIFEST_DIR"))
-                .join("tests/interop/web")
-                .join(script),
-        )
+        .arg(folder.join(script))
+        .env("PYTHONPATH", folder)
         .args([
             "--heronry",
             env!("CARGO_BIN_EXE_heronry"),

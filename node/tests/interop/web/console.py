@@ -59,7 +59,7 @@ def check_streams(bench: Bench) -> None:
 
 
 def check_devices(bench: Bench) -> None:
-    drive(bench, "devices.mjs", single(bench))
+    drive(bench, "devices.mjs", single(bench, f"backup.to={bench.directory}/backup"))
 
 
 def check_things(bench: Bench) -> None:

@@ -116,5 +116,6 @@ await run({
     await until(async () => (await api("GET", "/audit?act=backup")).items.length > 0);
     await user.open("node");
     await page.getByRole("table", { name: "Backups" }).waitFor();
+    await page.locator("dt:text('A restore reaches') + dd time").waitFor();
   },
 });

@@ -1,0 +1,203 @@
+"""Restores from a continuous backup, from a single one in S3, and from disks."""
+
+import base64
+import http.client
+import json
+
+from nodes import PASSWORD, run, until
+from sites import TRY_LATER, WRONG_PASSWORD, Device, Site, encrypted_s3, has_all, populate, three
+
+
+def shipping(bench, *settings):
+    folder = str(bench.directory / "backup")
+    return Site(bench, 0, f"backup.to={folder}", *settings).up(), folder
+
+
+def check_both_kinds_of_backup_come_back_from_s3_and_only_with_their_key(bench):
+    s3 = encrypted_s3(bench)
+    old = Site(bench, 0, "backup.to=s3://bucket/all", *s3).up()
+    populate(old)
+    old.command("ban", "add", "127.9.9.0/24")
+    old.command("backup", "s3://bucket/one")
+    old.refuses(2, "has a backup already", "backup", "s3://bucket/one")
+    old.reached()
+    assert old.metric("heronry_backup_objects_total") > 0 and old.metric("heronry_backup_reach_timestamp_seconds") > 0
+    old.kill()
+    (bench.directory / "other").write_text("1e" * 32)
+    for number, url in enumerate(["s3://bucket/all", "s3://bucket/one"], 1):
+        new = Site(bench, number, "limits.group.shards=3", "backup.await_restore=true", *s3).up()
+        Site(bench, number, s3[0]).refuses(2, "is encrypted: set", "restore", url)
+        Site(bench, number, s3[0], f"backup.key_file={bench.directory}/other").refuses(2, "another key", "restore", url)
+        assert new.login("meter") == TRY_LATER
+        assert new.json("restore", url)["accounts"] == 3
+        has_all(new)
+        assert new.login("stranger") == WRONG_PASSWORD and "127.9.9.0/24" in new.command("ban", "list")
+        assert not list(new.data.glob("heronry-work*"))
+
+
+def check_publishers_keep_their_order_in_other_shards_after_a_split(bench):
+    old, folder = shipping(bench)
+    meters = [f"meter{number}" for number in range(8)]
+    old.add("worker", *meters).command("stream", "add", "readings", "--topics", "readings/#")
+    old.command("consumer", "add", "readings", "billing", "--ordered")
+
+    def report(site, first):
+        for name in meters:
+            with Device(site, name) as meter:
+                meter.publish(f"readings/{name}", *(f"{name} {number:02}" for number in range(first, first + 5)))
+
+    report(old, 0)
+    old.command("cluster", "split", "--shards", "4")
+    report(old, 5)
+    old.reached()
+    new = Site(bench, 1, "limits.group.shards=3").up()
+    new.command("restore", folder)
+    report(new, 10)
+    with Device(new, "worker") as worker:
+        worker.subscribe("$queue/readings/billing/#")
+        got = sorted(worker.take(120), key=lambda reading: reading.split()[0])
+    assert got == [f"{name} {number:02}" for name in meters for number in range(15)]
+
+
+def check_an_earlier_time_lets_nobody_back_in_and_sends_no_command(bench):
+    old, folder = shipping(bench)
+    populate(old.add("erased", "disabled", "robbed", "pump"))
+    key = old.json("api-key", "add", "leaked", "--role", "reader")["secret"]
+    with Device(old, "erased") as erased, Device(old, "pump") as pump:
+        erased.publish("state/erased", "private", retain=True)
+        pump.subscribe("do/pump")
+    old.command("command", "send", "pump", "--topic", "do/pump", "--payload", "open", "--no-answer")
+    old.command("thing", "add", "lamp", "MODEL=lamp", "KEY=7f3a9c1e55d2")
+    old.command("rollout", "add", "lamps", "MODEL=lamp", "--document", "{}")
+    before = old.reached()
+    for line in ("user erase erased --yes", "user disable disabled", "user passwd robbed --password another", "api-key remove leaked",
+                 f"certificate revoke --id {'ab' * 16}", "user delete away", "stream remove readings --yes"):
+        old.command(*line.split())
+    old.add("later").reached()
+
+    def takes_key(site):
+        return site.http("admin.listen", "GET", "/api/v1/status", headers={"Authorization": f"Bearer {key}"}).status == 200
+
+    new = Site(bench, 1).up()
+    told = new.json("restore", folder, "--at", before)["continuous"]
+    assert (len(told["later"]), told["paused_devices"], len(told["paused_rollouts"])) == (5, 1, 1), told
+    assert not {"erased@localhost", "later@localhost"} & new.accounts() and not takes_key(new)
+    assert "Success" not in (new.login("disabled"), new.login("robbed")) and new.login("robbed", "another") == "Success"
+    assert "ab" * 16 in new.command("certificate", "list") and new.json("rollout", "show", "lamps")["state"] == "paused"
+    has_all(new)
+    with Device(new, "pump") as pump:
+        pump.subscribe("state/erased")
+        pump.publish("do/pump", "nothing before")
+        assert pump.take(1) == ["nothing before"]
+        new.command("command", "resume")
+        assert pump.take(1) == ["open"]
+
+    plain = Site(bench, 2).up()
+    assert "NOT repeated:\n  erased@localhost was erased" in plain.command("restore", folder, "--at", before, "--without-later")
+    assert {plain.login(name) for name in ("erased", "disabled", "robbed")} == {"Success"} and takes_key(plain)
+
+
+def check_tokens_and_registration_keys_stay_revoked_but_those_of_a_removed_account_return(bench):
+    settings = [f"gateway.http.listen={bench.host}:5398", f"gateway.secret={'s' * 32}", "registration.signed=true"]
+
+    def tokens(method, authorization, path=""):
+        connection = http.client.HTTPConnection(bench.host, 5398)
+        connection.request(method, f"/v1/tokens{path}", "{}" if method == "POST" else None, {"Authorization": authorization})
+        return connection.getresponse()
+
+    old, folder = shipping(bench, *settings)
+    old.add("robbed", "removed").command("key", "add", "batch", "--quota", "5")
+    logins = ["Basic " + base64.b64encode(f"{name}:{PASSWORD}".encode()).decode() for name in ("robbed", "robbed", "removed")]
+    made = [json.load(tokens("POST", login)) for login in logins]
+    before = old.reached()
+    assert tokens("DELETE", logins[0], f"/{made[0]['id']}").status == 204
+    old.command("key", "revoke", "batch")
+    old.command("user", "delete", "removed")
+    old.reached()
+    old.kill()
+    new = Site(bench, 1, *settings).up()
+    assert len(new.json("restore", folder, "--at", before)["continuous"]["later"]) == 2
+    until(lambda: tokens("GET", f"Bearer {made[1]['token']}").status == 200)
+    assert [tokens("GET", f"Bearer {it['token']}").status for it in made] == [401, 200, 200]
+    assert "revoked" in new.command("key", "list")
+
+
+def check_a_removed_domain_comes_back_alone(bench):
+    site, folder = shipping(bench)
+    for domain in ("acme.example", "other.example"):
+        site.command("domain", "add", domain)
+        populate(site, domain)
+    before = site.add("gone").reached()
+    site.command("user", "delete", "gone@localhost")
+    site.reached()
+    site.refuses(12, "has that domain", "restore", folder, "--domain", "acme.example")
+    site.command("domain", "remove", "acme.example", "--yes")
+    site.reached()
+    site.refuses(2, "has no domain", "restore", folder, "--domain", "acme.example")
+    with Device(site, "meter@other.example") as bystander:
+        assert site.json("restore", folder, "--at", before, "--domain", "acme.example")["accounts"] == 3
+        bystander.publish("still", "connected")
+    assert "gone@localhost" not in site.accounts()
+    site.kill()
+    has_all(site.up(), "acme.example")
+    has_all(site, "other.example")
+
+
+def check_bad_objects_and_times_are_refused_before_anything_is_written(bench):
+    old, folder = shipping(bench)
+    old.reached()
+    populate(old)
+    old.reached()
+    old.kill()
+    new = Site(bench, 1).up()
+    assert len(new.json("restore", folder, "--check")["times"]) == 1
+    new.refuses(2, "does not have 2001", "restore", folder, "--at", "2001-01-01T00:00:00Z")
+    new.refuses(2, "before 2101", "restore", folder, "--at", "2101-01-01T00:00:00Z")
+    for path in (sorted(bench.directory.glob("backup/log/*/*"))[-2], next(bench.directory.glob("backup/base/*/*"))):
+        whole = path.read_bytes()
+        for content in (None, whole[:-1], whole[:-1] + bytes([whole[-1] ^ 1])):
+            path.write_bytes(content) if content else path.unlink()
+            for flags in ([], ["--check"]):
+                new.refuses(4, f"{path} is {'cut or altered' if content else 'missing'}", "restore", folder, *flags)
+        path.write_bytes(whole)
+    assert new.accounts() == set()
+    new.command("restore", folder)
+    has_all(new)
+
+
+def check_a_second_cluster_leaves_a_path_alone(bench):
+    first, folder = shipping(bench)
+    first.add("first").reached()
+    Site(bench, 1).up().add("second").kill()
+    second = Site(bench, 1, f"backup.to={folder}").up()
+    until(lambda: "another cluster" in (second.backup().get("problem") or ""))
+    assert second.attempt("status").returncode == 1 and second.login("second") == "Success"
+    first.reached()
+    empty = Site(bench, 2, f"backup.to={folder}").up()
+    assert empty.login("first") == TRY_LATER
+    empty.command("restore", folder)
+    assert empty.accounts() == {"first@localhost"} and empty.login("first") == "Success"
+    empty.command("cluster", "promote", "--force")
+    empty.reached()
+    until(lambda: first.login("first") == TRY_LATER)
+
+
+def check_the_disk_of_the_last_of_three_nodes_is_rescued(bench):
+    last, *lost = three(bench)
+    lost[0].kill()
+    until(lambda: last.attempt("user", "list").returncode == 0)
+    populate(last)
+    lost[1].kill()
+    new, backup = Site(bench, 3).up(), str(bench.directory / "rescued")
+    new.refuses(2, "name each stopped node once", "backup", backup, "--from-data", str(last.data))
+    new.refuses(2, "no data directory", "backup", backup, "--from-data", str(bench.directory))
+    last.kill()
+    assert new.json("backup", backup, "--from-data", str(last.data))["rescue"] == {"missing": [], "may_be_behind": [0, 1]}
+    both = new.json("backup", f"{backup}-2", "--from-data", str(lost[0].data), str(last.data))
+    assert (both["accounts"], both["rescue"]["may_be_behind"]) == (3, [])
+    new.command("restore", backup)
+    has_all(new)
+
+
+if __name__ == "__main__":
+    run(globals())

@@ -1,0 +1,94 @@
+"""Standbys that follow a backup in S3, and their promotion."""
+
+import http.server
+import json
+import threading
+
+from nodes import PASSWORD, run, until
+from sites import TRY_LATER, Device, Site, encrypted_s3, has_all, populate
+from streams import WebSocket
+
+URL = "s3://bucket/site"
+
+
+def web_server(bench):
+    """Its URL, and the payloads that sinks have posted there."""
+    payloads = []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            lines = self.rfile.read(int(self.headers["Content-Length"])).splitlines()
+            payloads.extend(json.loads(line)["payload"] for line in lines)
+            self.send_response_only(204)
+            self.end_headers()
+
+    server = bench.enter_context(http.server.ThreadingHTTPServer((bench.host, 0), Handler))
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return f"http://{bench.host}:{server.server_port}/", payloads
+
+
+def check_a_rehearsal_changes_nothing_and_a_planned_switch_loses_nothing(bench):
+    settings, (target, posted) = [f"backup.to={URL}", *encrypted_s3(bench)], web_server(bench)
+    original = Site(bench, 0, *settings).up().with_accounts()
+    original.reached()
+    drill, standby = (Site(bench, number, *settings).up() for number in (1, 2))
+    for site in (drill, standby):
+        assert site.json("restore", URL, "--follow")["role"] == "standby"
+    populate(original)
+    original.command("sink", "add", "web", "--stream", "readings", "--to", target)
+    until(lambda: original.json("sink", "list")[0]["lag"] == 0 and posted == list("abcd"))
+    original.reached()
+    assert standby.login("meter") == TRY_LATER and f"standby of {URL}, up to" in standby.command("status")
+    standby.refuses(12, "is a standby", "user", "add", "early", "--password", PASSWORD)
+
+    assert not drill.json("cluster", "promote", "--rehearsal")["fenced"]
+    has_all(drill)
+    assert drill.json("sink", "list")[0]["paused"] and original.login("meter") == "Success"
+
+    standby.kill()
+    standby.up()
+    with Device(original, "meter") as meter:
+        meter.publish("last", "word", retain=True)
+        assert standby.json("cluster", "promote")["handed_over"]
+        until(lambda: not meter.client.is_connected())
+    assert original.login("meter") == TRY_LATER and "fenced" in original.attempt("status").stdout
+    has_all(standby)
+    with Device(standby, "meter") as meter:
+        meter.subscribe("last")
+        assert meter.take(1) == ["word"]
+    WebSocket(standby).log_in()
+    until(lambda: posted == list("abcde"))
+    standby.reached()
+
+
+def check_a_cluster_that_could_not_serve_is_refused_as_a_standby(bench):
+    folder, secret = str(bench.directory / "backup"), f"gateway.secret={'s' * 32}"
+    (bench.directory / "provider").write_text("p" * 32)
+    provider = ["trust.enabled=true", f"trust.secret_file={bench.directory}/provider"]
+    original = Site(bench, 0, f"backup.to={folder}", secret, *provider).up().add("meter")
+    original.reached()
+    original.refuses(12, "a standby is made of a new one", "restore", folder, "--follow")
+    original.refuses(12, "is no standby", "cluster", "promote")
+    lacks = {"`gateway.secret`": provider, "`trust.secret_file`": [secret], "shards = 2": [secret, *provider, "limits.group.shards=3"]}
+    for number, (words, settings) in enumerate(lacks.items(), 1):
+        Site(bench, number, *settings).up().refuses(12, words, "restore", folder, "--follow")
+    Site(bench, 4, secret, *provider).up().command("restore", folder, "--follow")
+
+
+def check_a_standby_without_its_store_is_promoted_only_by_force(bench):
+    folder = bench.directory / "backup"
+    original, standby = Site(bench, 0, f"backup.to={folder}").up(), Site(bench, 1).up()
+    populate(original)
+    original.reached()
+    original.kill()
+    standby.command("restore", str(folder), "--follow")
+    folder.rename(bench.directory / "gone")
+    folder.touch()
+    standby.refuses(12, "--force", "cluster", "promote")
+    assert standby.login("meter") == TRY_LATER
+    assert "NOT fenced" in standby.command("cluster", "promote", "--force")
+    has_all(standby)
+
+
+if __name__ == "__main__":
+    run(globals())
