@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup rocksdb build build-quick build-incremental pgo package run cluster cluster-demo bikes pipeline docs book clean
+.PHONY: help setup rocksdb build build-quick build-incremental pgo package run cluster cluster-demo bikes pipeline disaster docs book clean
 .PHONY: bench million scale-out console-at-scale simulate control-plane fuzz instructions deny check lint clippy rustdoc
 .PHONY: test test-rust test-packages test-clients test-build test-built test-doc test-licences test-operations test-operations-tools test-quick
 .PHONY: verify test-long test-measuring test-semver test-api test-fleet test-zigbee2mqtt test-upgrade test-kubernetes test-install test-shipped test-first-run
@@ -25,6 +25,7 @@ help:
 	@echo 'make cluster  start three cores and two edges on this machine, for people to try'
 	@echo 'make cluster-demo  kill cores of such a cluster under load, and see that no device notices; a minute'
 	@echo 'make pipeline 2 000 devices write into PostgreSQL while a core, an edge, the sink and the database are killed; then count'
+	@echo 'make disaster the same devices lose their whole cluster with its disks, and go on at its standby; then count'
 	@echo 'make bikes    500 simulated e-bikes, their riders and a live map (ARGS="--bikes 50 --once" adds flags)'
 	@echo 'make build    leave target/release/heronry and target/release/heronry-loadtest'
 	@echo 'make build-quick  the programs of make run in target/quick, without starting them'
@@ -82,7 +83,7 @@ run: build-quick
 
 # These try what `make run` builds, or the two programs in BIN=DIRECTORY.
 TRIED = $(or $(BIN),target/quick)
-cluster cluster-demo pipeline bikes test-api test-fleet test-zigbee2mqtt: $(if $(BIN),,build-quick)
+cluster cluster-demo pipeline disaster bikes test-api test-fleet test-zigbee2mqtt: $(if $(BIN),,build-quick)
 
 cluster:
 	@exec tools/cluster.sh $(TRIED)/heronry
@@ -92,6 +93,9 @@ cluster-demo:
 
 pipeline:
 	@exec loadtest/compare/pipeline.py --bin $(TRIED) $(ARGS)
+
+disaster:
+	@exec loadtest/compare/disaster.py --bin $(TRIED) $(ARGS)
 
 bikes:
 	@exec tools/bikes.sh $(TRIED) $(ARGS)
@@ -129,7 +133,7 @@ test:
 	@tools/test.sh
 
 # What `make test` has no time for, the short parts first.
-PARTS = deny book test-shipped cluster-demo pipeline test-api test-fleet test-zigbee2mqtt test-kubernetes test-upgrade control-plane test-long test-install test-first-run
+PARTS = deny book test-shipped cluster-demo pipeline disaster test-api test-fleet test-zigbee2mqtt test-kubernetes test-upgrade control-plane test-long test-install test-first-run
 verify: setup_for := tests
 verify: setup
 	@tools/verify.sh $(PARTS)

@@ -136,9 +136,15 @@ class Cluster:
         return self
 
     def start(self):
+        self.found()
+        self.is_ready()
+
+    def found(self):
         for node in self.nodes.values():
             node.start()
         self.hurry()
+
+    def is_ready(self):
         until(START_SECONDS, lambda: all(node.ask("status", "--json") for node in self.nodes.values()))
         self.is_placed()
         until(START_SECONDS, lambda: all(self.nodes[edge].serves() for edge in self.edges))

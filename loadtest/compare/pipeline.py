@@ -82,6 +82,12 @@ def start_devices(options: argparse.Namespace, cluster: Cluster) -> "subprocess.
     return subprocess.Popen([options.bin / "heronry-loadtest", *line.split()], stdout=subprocess.PIPE, text=True)
 
 
+def has_no_lag(cluster: Cluster) -> bool:
+    """Whether its sink has written all records."""
+    sinks = cluster.nodes[1].ask("sink", "list", "--json")
+    return bool(sinks) and sinks[0]["complete"] and sinks[0]["lag"] == 0
+
+
 def main(options: argparse.Namespace) -> bool:
     host.raise_open_files()
     os.environ["HERONRY_ADMIN_TOKEN"] = os.urandom(24).hex()
@@ -143,12 +149,7 @@ def main(options: argparse.Namespace) -> bool:
         if devices.returncode != 0:
             raise RuntimeError("the devices have given up")
         result = json.loads(report)["result"]
-
-        def has_no_lag() -> bool:
-            sinks = cluster.nodes[1].ask("sink", "list", "--json")
-            return bool(sinks) and sinks[0]["complete"] and sinks[0]["lag"] == 0
-
-        until(PATIENCE_SECONDS, has_no_lag)
+        until(PATIENCE_SECONDS, lambda: has_no_lag(cluster))
         repeats = json.loads(cluster.nodes[1].tell("stream", "show", "readings", "--json"))["repeats"]
         counts = count(result["acknowledged"], ((int(device), int(number)) for device, number in postgres.query(READINGS)))
 

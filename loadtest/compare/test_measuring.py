@@ -19,6 +19,7 @@ import bench_manual
 import bench_streams
 import bench_tables
 import command
+import disaster
 import million_fleet
 import pipeline
 from bench_tables import Target, row, scaled_row
@@ -171,6 +172,11 @@ class Verdicts(unittest.TestCase):
     def test_the_pipeline_counts_each_kind_of_wrong_row(self) -> None:
         self.assertEqual(pipeline.count([2, 1], [(0, 0), (1, 0), (0, 1)]), pipeline.Counts(3, 3, 0, 0, 0, 0))
         self.assertEqual(pipeline.count([4, 1], [(0, 1), (0, 0), (0, 1), (0, 3), (1, 0), (1, 1)]), pipeline.Counts(5, 6, 1, 1, 1, 1))
+
+    def test_a_disaster_excuses_only_its_last_moments(self) -> None:
+        readings = [disaster.Reading(0, number, *times) for number, times in enumerate([(1, 2), (9, 11), (15, 30), (31, 32)])]
+        self.assertEqual(disaster.count(readings, [(0, 0), (0, 2), (0, 2), (0, 3)], 10, 20), disaster.Counts(4, 4, 1, 1, 1, 0, 0, 0))
+        self.assertEqual(disaster.count(readings, [(0, 1), (0, 1), (1, 0)], 10, 20), disaster.Counts(4, 3, 0, 1, 0, 3, 1, 1))
 
     def test_targets_are_judged_by_ratio_and_never_without_a_figure(self) -> None:
         self.assertEqual(row("", 20, Target(1, "mosquitto"), Target(1.5, "relay"), mosquitto=25, relay=10)[1:],

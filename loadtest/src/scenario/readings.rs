@@ -3,9 +3,12 @@
 use std::{
     cell::{Cell, RefCell},
     collections::VecDeque,
+    fs::File,
+    io::{self, BufWriter, Write as _},
     net::SocketAddr,
+    path::PathBuf,
     rc::Rc,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use anyhow::Context;
@@ -48,6 +51,9 @@ pub struct ReadingsOptions {
     /// Further addresses of the server. Devices take turns in where they go first, and go to the next when that is gone.
     #[arg(long, value_name = "HOST:PORT", value_parser = address, value_delimiter = ',')]
     pub also: Vec<SocketAddr>,
+    /// Addresses that come after those, and where no device goes first.
+    #[arg(long, value_name = "HOST:PORT", value_parser = address, value_delimiter = ',')]
+    pub standby: Vec<SocketAddr>,
     /// Devices, each with an account and a persistent session.
     #[arg(long, default_value_t = 2000, value_parser = value_parser!(u32).range(1..))]
     pub devices: u32,
@@ -70,6 +76,9 @@ pub struct ReadingsOptions {
     /// End sooner, after so many readings of all devices together.
     #[arg(long)]
     pub count: Option<u64>,
+    /// Write a line for each reading: device, number, and when it was first sent and when acknowledged, in µs since 1970.
+    #[arg(long, value_name = "FILE")]
+    pub times: Option<PathBuf>,
 }
 
 /// What was found.
@@ -104,6 +113,8 @@ enum Firmware {
 struct Load {
     /// One for each address.
     fleets: Vec<Fleet>,
+    /// How many of them get first attempts.
+    serving: usize,
     is_mixed: bool,
     interval: Duration,
     window: usize,
@@ -113,6 +124,8 @@ struct Load {
     reconnections: Cell<u64>,
     repeats: Cell<u64>,
     latencies: RefCell<Latencies>,
+    /// The file of `--times`, or its first error.
+    times: RefCell<Option<io::Result<BufWriter<File>>>>,
 }
 
 struct Device {
@@ -166,6 +179,11 @@ pub async fn run(options: &ReadingsOptions) -> anyhow::Result<Report<Readings>> 
         () = stop => anyhow::bail!("the last readings were not acknowledged within {PATIENCE:?}"),
     }
     let verdict = watch.end()?;
+    load.times
+        .take()
+        .map(|file| file?.flush())
+        .transpose()
+        .context("--times")?;
     let found = Readings {
         readings_per_second: acknowledged.iter().sum::<u64>() as f64 / verdict.wall_seconds,
         acknowledged,
@@ -185,9 +203,18 @@ impl Load {
             };
             Fleet::new(&options, false)
         };
-        let addresses = std::iter::once(options.server.server).chain(options.also.iter().copied());
+        let addresses =
+            std::iter::once(options.server.server).chain(options.also.iter().chain(&options.standby).copied());
+        let times = options
+            .times
+            .as_ref()
+            .map(File::create)
+            .transpose()
+            .context("--times")?;
         Ok(Self {
+            times: RefCell::new(times.map(|file| Ok(BufWriter::new(file)))),
             fleets: addresses.map(fleet_at).collect::<anyhow::Result<_>>()?,
+            serving: 1 + options.also.len(),
             is_mixed: options.mixed_firmware,
             interval: options.interval,
             window: options.window.into(),
@@ -201,7 +228,7 @@ impl Load {
 
     /// Connects a device at the address that is its turn after so many attempts.
     async fn connect(&self, index: usize, attempts: usize) -> anyhow::Result<Client> {
-        let fleet = &self.fleets[(index + attempts) % self.fleets.len()];
+        let fleet = &self.fleets[(index % self.serving + attempts) % self.fleets.len()];
         let name = fleet.server().user(index);
         let account = match self.firmware(index) {
             Firmware::Careful => return Client::connect(fleet, index, Some(name)).await,
@@ -211,6 +238,19 @@ impl Load {
             Firmware::Shared => index % 4,
         };
         Client::connect_as(fleet, account, &format!("{name}-{attempts}"), true).await
+    }
+
+    /// Notes that a reading is acknowledged now.
+    fn record(&self, device: usize, number: u64, took: Duration) {
+        self.latencies.borrow_mut().record(took);
+        let mut times = self.times.borrow_mut();
+        if let Some(Ok(file)) = &mut *times {
+            let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+            let (sent, now) = (now.saturating_sub(took).as_micros(), now.as_micros());
+            if let Err(error) = writeln!(file, "{device} {number} {sent} {now}") {
+                *times = Some(Err(error));
+            }
+        }
     }
 
     fn firmware(&self, index: usize) -> Firmware {
@@ -265,7 +305,7 @@ impl Device {
             // PUBACKs come in the order of the publishes (§4.6).
             for _ in packets.iter().filter(|packet| matches!(packet, Packet::PubAck(_))) {
                 let sent = self.in_flight.pop_front().context("a PUBACK too many")?;
-                load.latencies.borrow_mut().record(sent.elapsed());
+                load.record(self.index, self.acknowledged, sent.elapsed());
                 self.acknowledged += 1;
             }
         }
