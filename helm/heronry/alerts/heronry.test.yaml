@@ -256,6 +256,16 @@ tests:
         eval_time: 8m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
 
+  - name: HeronryBackupGap
+    interval: 1m
+    input_series:
+      - {series: 'heronry_backup_gaps_total{job="bad", instance="1"}', values: '0x70 1x10'}
+      - {series: 'heronry_backup_gaps_total{job="good", instance="1"}', values: '0 1x80'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryBackupGap", alertstate="firing"})
+        eval_time: 75m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
   - name: HeronryDiskFull
     interval: 1m
     input_series:

@@ -205,6 +205,15 @@ groups:
           description: A disaster would lose the last {{ $value | humanizeDuration }} of {{ $labels.job }}.
           runbook_url: docs/runbook.md#heronrybackupbehind
 
+      - alert: HeronryBackupGap
+        expr: sum by (namespace, job) (increase(heronry_backup_gaps_total[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The backup has a gap
+          description: Some times of {{ $labels.job }} cannot be restored.
+          runbook_url: docs/runbook.md#heronrybackupgap
+
       - alert: HeronryDiskFull
         expr: heronry_health_problems{kind="disk_full"} > 0
         for: 1m

@@ -20,7 +20,7 @@ pub const METRICS: &[Metric] = &[
     Metric::counter("heronry_backup_bytes_total", "The bytes of those objects"),
     Metric::counter(
         "heronry_backup_gaps_total",
-        "How often this node has begun a new base because entries were gone before they were shipped",
+        "How often this node has begun a new base because entries were gone before they were shipped, or objects after it",
     ),
 ];
 

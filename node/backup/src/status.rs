@@ -43,7 +43,17 @@ impl Backups {
             )),
             _ => None,
         });
-        if !problem.is_empty() && (status.is_stuck || self.now() >= status.problem_since + micros(TOLERATED)) {
+        let has_lasted = !problem.is_empty() && self.now() >= status.problem_since + micros(TOLERATED);
+        let due = self
+            .now()
+            .saturating_sub(micros(TOLERATED + self.config.backup.mark_interval));
+        let is_late = status.role() == Role::Shipping && (1..due).contains(&status.reaches);
+        if status.is_stuck || has_lasted || is_late {
+            let problem = if problem.is_empty() {
+                "the store or a core is slow"
+            } else {
+                problem
+            };
             let what = match status.role() {
                 Role::Standby | Role::Promoting => "this standby of",
                 _ => "the backup to",

@@ -32,6 +32,9 @@ const HEARTBEAT: Duration = Duration::from_secs(60);
 /// The longest time between two runs of retention.
 const RETAIN_EVERY: Duration = Duration::from_secs(600);
 
+/// How often it looks whether the store still has what it was given.
+const LIST_EVERY: Duration = Duration::from_secs(15);
+
 /// The pause after a base has failed.
 const BASE_PAUSE: Duration = Duration::from_secs(5);
 
@@ -42,6 +45,8 @@ pub(crate) struct Shipper<'c> {
     head: Head,
     /// When that was last known to be the newest; `None`: it has to be read.
     checked: Option<Instant>,
+    /// When objects were last listed, and how often.
+    listed: (Instant, u64),
     marker: Marker,
     /// The time of the last mark, written or not.
     marked: u64,
@@ -82,6 +87,7 @@ impl<'c> Shipper<'c> {
             checked: None,
             marker: Marker::default(),
             marked: 0,
+            listed: (Instant::now(), 0),
             secrets: None,
             base: None,
             whole_base: None,
@@ -121,6 +127,7 @@ impl<'c> Shipper<'c> {
             self.try_conditional_write().await?;
             self.secrets = Some(self.cluster.backups.secrets(&self.head.cluster).await?);
         }
+        self.notice_deletions().await?;
         self.tend_base().await?;
         self.tend_retention().await?;
         let backups = &self.cluster.backups;
@@ -135,15 +142,29 @@ impl<'c> Shipper<'c> {
             && backups.map()?.bans <= self.head.bans
             && mark.time < self.head.time + micros(HEARTBEAT);
         if (is_urgent || !is_idle) && !self.ship(&mark).await? {
-            tracing::warn!(
-                since = written(self.head.reach_time),
-                "the backup has a gap: a new base is written"
-            );
-            metrics::gaps(1);
-            return self.begin_series().await;
+            return self.begin_after_gap("entries were gone before they were shipped").await;
         }
         self.marked = mark.time;
         Ok(())
+    }
+
+    async fn notice_deletions(&mut self) -> Result<()> {
+        let Some(base) = self.head.base.filter(|_| self.listed.0.elapsed() >= LIST_EVERY) else {
+            return Ok(());
+        };
+        self.listed = (Instant::now(), self.listed.1 + 1);
+        let Some(name) = self.store.lacking(&self.head, self.listed.1).await? else {
+            return Ok(());
+        };
+        self.head.reach_time = base.time;
+        self.begin_after_gap(&format!("the store has lost {name}")).await
+    }
+
+    async fn begin_after_gap(&mut self, cause: &str) -> Result<()> {
+        let since = written(self.head.reach_time);
+        tracing::warn!(since, cause, "the backup has a gap: a new base is written");
+        metrics::gaps(1);
+        self.begin_series().await
     }
 
     /// Whether there is anything to write. The cluster stops if a standby has asked for that, or has taken over.
@@ -173,14 +194,18 @@ impl<'c> Shipper<'c> {
         if self.is_awaiting || !is_own {
             self.await_restore(!is_own).await?;
         }
-        match is_own {
-            true => Ok(true),
-            false => Err(Error::Unusable(format!(
-                "the path has the backup of another cluster ({}): name another in `backup.to`, or take it over with \
-                 `heronry cluster promote --force`, which stops that cluster",
-                self.head.cluster
-            ))),
-        }
+        let advice = match (is_own, self.is_awaiting) {
+            (true, _) => return Ok(true),
+            (false, true) => "`heronry restore URL` brings that in, and with --follow makes this cluster its standby",
+            (false, false) => {
+                "name another in `backup.to`; only if that cluster is to stop for good, take it over with \
+                `heronry cluster promote --force`"
+            }
+        };
+        let other = &self.head.cluster;
+        Err(Error::Unusable(format!(
+            "the path has the backup of another cluster ({other}): {advice}"
+        )))
     }
 
     async fn read_head(&mut self, id: &str) -> Result<()> {

@@ -1,8 +1,9 @@
 //! The store of a backup: a path in a bucket, or a directory.
 //!
-//! `seal` is the form of an object and `head` its content. `reading` finds marks and replays them, `retention` deletes, and
-//! `single` keeps the files of a single backup.
+//! `seal` is the form of an object and `head` its content. `reading` finds marks and replays them, `checking` finds damage,
+//! `retention` deletes, and `single` keeps the files of a single backup.
 
+mod checking;
 mod head;
 mod reading;
 mod retention;
@@ -24,7 +25,7 @@ use prost::Message as _;
 
 pub(crate) use self::head::{Base, Object};
 use self::seal::{SealKey, Unsealed};
-pub use self::{head::Head, reading::Checked};
+pub use self::{checking::Checked, head::Head};
 use crate::{Error, Result, error::unavailable, metrics};
 
 /// Bytes of writes after which an object ends.
@@ -115,7 +116,7 @@ impl Store {
 
     /// Writes the next segment; [`Error::Overtaken`] if it exists.
     pub(crate) async fn append(&self, head: &Head, writes: Bytes) -> Result<()> {
-        if let Some(directory) = self.directory.clone().filter(|_| head.number == 1) {
+        if let Some(directory) = self.directory.clone() {
             // With the keys in a backup, passwords can be guessed.
             let make = move || {
                 [LOG, BASES].map(|name| {
@@ -155,8 +156,15 @@ impl Store {
 
     /// The number of the last segment; 0 if there is none.
     pub(crate) async fn last_number(&self) -> Result<u64> {
-        for (_, folder) in self.numbered(&LOG.into()).await?.iter().rev() {
-            if let Some((last, _)) = self.numbered(folder).await?.last() {
+        self.number_before(u64::MAX).await
+    }
+
+    /// The same for those below a number.
+    async fn number_before(&self, end: u64) -> Result<u64> {
+        for (thousand, folder) in self.numbered(&LOG.into()).await?.iter().rev() {
+            if *thousand <= end / FOLDER_SEGMENTS
+                && let Some((last, _)) = self.numbered(folder).await?.iter().rfind(|(number, _)| *number < end)
+            {
                 return Ok(*last);
             }
         }
@@ -209,7 +217,7 @@ impl Store {
     async fn get(&self, name: String) -> Result<Bytes> {
         let (key, url) = (self.key.clone(), format!("{}/{name}", self.url));
         let object = match self.objects.get(&Path::from(&*name)).await {
-            Err(object_store::Error::NotFound { .. }) => return Err(Error::Damaged(format!("{url} is missing"))),
+            Err(object_store::Error::NotFound { .. }) => return Err(self.missing(&name)),
             Ok(found) if found.meta.size > seal::BYTES_MAX => Ok(Bytes::new()),
             Ok(found) => found.bytes().await,
             Err(error) => Err(error),
@@ -234,6 +242,10 @@ impl Store {
         M::decode(content).map_err(|error| Error::Damaged(format!("{}/{name} cannot be read: {error}", self.url)))
     }
 
+    fn missing(&self, name: &str) -> Error {
+        Error::Damaged(format!("{}/{name} is missing", self.url))
+    }
+
     /// The sentence has the root of the error, without the library's account of its retries.
     fn failed(&self, error: &(dyn std::error::Error + 'static)) -> Error {
         let root = std::iter::successors(Some(error), |error| error.source()).last();
@@ -241,14 +253,27 @@ impl Store {
         let message = text.split_once("<Message>").and_then(|(_, rest)| rest.split_once('<'));
         let cause = message.map_or(&*text, |(message, _)| message).chars();
         let cause = String::from_iter(cause.filter(|it| !it.is_control()).take(200));
-        unavailable(format!("{} cannot be used: {cause}", self.url))
+        let advice = match text.contains("403 Forbidden") {
+            true => "; check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their rights",
+            false => "",
+        };
+        let cause = cause.trim_end_matches([' ', ':', '.']);
+        unavailable(format!("{} cannot be used: {cause}{advice}", self.url))
     }
 }
 
+fn log_folder(segment: u64) -> String {
+    format!("{LOG}/{:09}", segment / FOLDER_SEGMENTS)
+}
+
 fn segment_name(number: u64) -> String {
-    format!("{LOG}/{:09}/{number:012}", number / FOLDER_SEGMENTS)
+    format!("{}/{number:012}", log_folder(number))
+}
+
+fn base_folder(after: u64) -> String {
+    format!("{BASES}/{after:012}")
 }
 
 fn part_name(after: u64, part: u64) -> String {
-    format!("{BASES}/{after:012}/{part:06}")
+    format!("{}/{part:06}", base_folder(after))
 }

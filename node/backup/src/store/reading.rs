@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
+use futures::{StreamExt as _, stream, stream::BoxStream};
 use heronry_broker::levels;
 use heronry_cluster::{Write, decode_batches};
 
@@ -10,21 +10,10 @@ use super::{Base, Head, Object, Store, part_name, segment_name};
 use crate::{Error, Result, written};
 
 /// Objects that are fetched at a time.
-const AHEAD: usize = 8;
+pub(super) const AHEAD: usize = 8;
 
 /// Damaged segments in a row that a search steps over.
 const DAMAGED_MAX: u64 = 64;
-
-/// What a continuous backup has.
-#[derive(Clone, Debug, Default)]
-pub struct Checked {
-    /// Its newest head.
-    pub last: Head,
-    /// The times that can be restored, the oldest first.
-    pub times: Vec<RangeInclusive<u64>>,
-    /// The objects that were read.
-    pub objects: u64,
-}
 
 impl Object {
     pub(crate) fn into_writes(self) -> Result<Vec<Write>> {
@@ -61,31 +50,6 @@ impl Store {
         base.chain(self.replay_after(after, mark)).boxed()
     }
 
-    /// Reads every object that is kept, and calls `count` for each.
-    ///
-    /// # Errors
-    /// At the first that is missing or damaged, with the times before it.
-    pub async fn check(&self, count: impl Fn()) -> Result<Checked> {
-        loop {
-            let end = self.end().await?;
-            let mut checked = Checked {
-                last: self.readable_head(end).await?,
-                ..Checked::default()
-            };
-            self.reach_of(&checked.last)?;
-            return match (self.check_up_to(end, &mut checked, &count).await, checked.times.last()) {
-                // Retention has passed the reading.
-                (Err(_), _) if self.last().await.is_ok_and(|last| last.floor > checked.last.floor) => continue,
-                (Err(Error::Damaged(problem)), Some(times)) => Err(Error::Damaged(format!(
-                    "{problem}; before it, {} to {} can be restored with --at and --without-later",
-                    written(*times.start()),
-                    written(*times.end())
-                ))),
-                (result, _) => result.map(|()| checked),
-            };
-        }
-    }
-
     /// The newest head.
     pub(crate) async fn last(&self) -> Result<Head> {
         Ok(self.segment(self.end().await?).await?.head)
@@ -108,7 +72,14 @@ impl Store {
         let (mut low, mut high, mut found) = (last.floor.max(1), last.number, None);
         while low <= high {
             let middle = low.midpoint(high);
-            let head = self.readable_head(middle).await?;
+            let head = match self.readable_head(middle).await {
+                // All objects up to there are gone.
+                Err(Error::Damaged(_)) if self.number_before(middle).await? == 0 => {
+                    low = middle + 1;
+                    continue;
+                }
+                head => head?,
+            };
             match head.time <= time {
                 true => (low, found) = (middle + 1, Some(head)),
                 false => high = middle - 1,
@@ -130,51 +101,20 @@ impl Store {
         }
         Err(Error::Unusable(match at > last.reach_time {
             true => format!(
-                "{} ends at {}, before {}",
+                "{} ends at {}, before {}: without --at, that end is restored",
                 self.url,
                 written(last.reach_time),
                 written(at)
             ),
             false => format!(
-                "{} does not have {}: --check lists the times that it has",
+                "{} does not have {}: --check without --at lists the times that it has",
                 self.url,
                 written(at)
             ),
         }))
     }
 
-    async fn check_up_to(&self, end: u64, checked: &mut Checked, count: &impl Fn()) -> Result<()> {
-        let floor = checked.last.floor.max(1);
-        let (mut segments, mut before, mut mark) = (self.segments(floor..=end), None, Head::default());
-        while let Some(Object { head, writes }) = segments.try_next().await? {
-            decode_batches(writes)?;
-            if head.series != head.number && before.is_some_and(|before| !head.is_of_series(&before)) {
-                return Err(self.foreign(&segment_name(head.number)));
-            }
-            if let Some(base) = head
-                .base
-                .filter(|base| head.reach == head.number && base.after >= floor)
-            {
-                if mark.base != head.base {
-                    let mut parts = self.writes((0..base.parts).map(|part| part_name(base.after, part)), &head);
-                    while parts.try_next().await?.is_some() {
-                        count();
-                    }
-                    checked.objects += base.parts;
-                }
-                let known = checked.times.pop_if(|_| head.is_of_series(&mark));
-                checked
-                    .times
-                    .push(known.map_or(head.time, |times| *times.start())..=head.time);
-                mark = head.clone();
-            }
-            (before, checked.objects) = (Some(head), checked.objects + 1);
-            count();
-        }
-        Ok(())
-    }
-
-    fn writes<'s>(
+    pub(super) fn writes<'s>(
         &'s self,
         names: impl Iterator<Item = String> + Send + 's,
         mark: &'s Head,
@@ -195,17 +135,18 @@ impl Store {
     }
 
     /// The head of a segment or, if that is damaged, of the nearest one before it.
-    async fn readable_head(&self, number: u64) -> Result<Head> {
-        let mut read = self.segment(number).await;
-        for earlier in (number.saturating_sub(DAMAGED_MAX).max(1)..number).rev() {
-            if matches!(read, Err(Error::Damaged(_))) {
+    pub(super) async fn readable_head(&self, number: u64) -> Result<Head> {
+        let (mut read, mut earlier) = (self.segment(number).await, number);
+        for _ in 0..DAMAGED_MAX {
+            if matches!(read, Err(Error::Damaged(_))) && earlier > 0 {
+                earlier = self.number_before(earlier).await?;
                 read = self.segment(earlier).await.or(read);
             }
         }
         Ok(read?.head)
     }
 
-    async fn end(&self) -> Result<u64> {
+    pub(super) async fn end(&self) -> Result<u64> {
         match self.last_number().await? {
             0 => Err(Error::Unusable(format!(
                 "there is no continuous backup at {}",
@@ -215,7 +156,7 @@ impl Store {
         }
     }
 
-    fn reach_of(&self, last: &Head) -> Result<u64> {
+    pub(super) fn reach_of(&self, last: &Head) -> Result<u64> {
         match last.reach {
             0 => Err(Error::Unavailable(format!(
                 "the first base at {} is not whole yet",
@@ -225,7 +166,7 @@ impl Store {
         }
     }
 
-    fn foreign(&self, name: &str) -> Error {
+    pub(super) fn foreign(&self, name: &str) -> Error {
         Error::Damaged(format!("{}/{name} is of another backup", self.url))
     }
 }
