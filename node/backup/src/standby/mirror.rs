@@ -16,6 +16,7 @@ use heronry_node_control::ShardOfMap;
 use prost::Message as _;
 use tokio::time::sleep;
 
+use super::flags::Flags;
 use crate::{Cluster, Error, Head, Result, bans, error::unavailable, store::OBJECT_BYTES};
 
 /// Shards that are written at a time.
@@ -120,7 +121,7 @@ impl<'c> Mirror<'c> {
     pub(super) async fn promote(&self, mark: &Head, at: u64, is_rehearsal: bool) -> Result<()> {
         self.cluster.broker.announce_revocations().await?;
         let shards = self.cluster.shards()?;
-        try_join_all(shards.iter().map(|shard| self.prepare(*shard, at, is_rehearsal))).await?;
+        try_join_all(shards.iter().map(|shard| self.prepare(*shard, mark, at, is_rehearsal))).await?;
         let step = Step::Promote(Promotion { term: mark.term, at });
         try_join_all(shards.iter().map(|shard| self.cluster.step(*shard, Some(step.clone())))).await?;
         // A shard answers again when it has loaded its sessions.
@@ -130,7 +131,7 @@ impl<'c> Mirror<'c> {
     }
 
     /// Deletes the copies of a split that the original had not cut, and tells its streams that they are restored.
-    async fn prepare(&self, shard: ShardOfMap, at: u64, is_rehearsal: bool) -> Result<()> {
+    async fn prepare(&self, shard: ShardOfMap, mark: &Head, at: u64, is_rehearsal: bool) -> Result<()> {
         if self.cluster.step(shard, None).await?.state() != State::Following {
             return Ok(());
         }
@@ -143,6 +144,11 @@ impl<'c> Mirror<'c> {
                 _ => None,
             };
             self.rewrite(shard, Some(Table::StreamCatalog), restored).await?;
+        }
+        let flags = Flags::of(&self.cluster.id()?);
+        for table in if mark.is_last { &Flags::TABLES[..] } else { &[] } {
+            let exact = |key: Key, row: Value| flags.remove(&key, &row).map(|row| Write::Put(key, row));
+            self.rewrite(shard, Some(*table), exact).await?;
         }
         for table in if is_rehearsal { &OUTWARD[..] } else { &[] } {
             let at_rest = |key: Key, row: Value| match Outward::of(&key, &row)?.at_rest {
@@ -197,7 +203,8 @@ impl<'c> Mirror<'c> {
             .iter()
             .any(|write| Table::of_key(write.key()) == Some(Table::Domain));
         let (map, mut by_shard) = (self.cluster.broker.shard_map()?, BTreeMap::<_, Vec<_>>::new());
-        for write in writes.into_iter().filter_map(|write| self.adapted(write)) {
+        let flags = Flags::of(&self.cluster.id()?);
+        for write in writes.into_iter().filter_map(|write| self.adapted(write, &flags)) {
             by_shard
                 .entry(ShardOfMap::new(map.shard_of_key(write.key()), &map))
                 .or_default()
@@ -213,22 +220,19 @@ impl<'c> Mirror<'c> {
     }
 
     /// A write as it holds in a cluster that may have missed the last moments of its original.
-    fn adapted(&self, write: Write) -> Option<Write> {
+    fn adapted(&self, write: Write, flags: &Flags) -> Option<Write> {
         let Write::Put(key, mut value) = write else {
             return Some(write);
         };
         match Table::of_key(&key) {
             Some(table) if table.on_restore() == OnRestore::LeftOut(LeftOut::Tokens) => return None,
-            Some(Table::MqttSession) => {
-                if let Ok(mut row) = SessionRow::decode(value.clone()) {
-                    (row.is_restored, row.was_present) = (true, true);
-                    row.will.take_if(|_| self.is_scratch);
-                    value = row.encode_to_vec().into();
-                }
+            Some(Table::MqttSession) if self.is_scratch => {
+                let without_will = |row| SessionRow { will: None, ..row }.encode_to_vec().into();
+                value = SessionRow::decode(value.clone()).map_or(value, without_will);
             }
-            Some(Table::MqttReceived) if is_packet_id(&key) => value = true.encode_to_vec().into(),
             _ => {}
         }
+        let value = flags.add(&key, value);
         Some(Write::Put(key, value))
     }
 
@@ -282,12 +286,4 @@ fn deletions(key: &[u8], goes: impl Fn(Table) -> bool) -> Vec<Write> {
     let bound = |table: u8| Key::from(vec![key[0], key[1], table]);
     runs.map(|run| Write::DeleteRange(bound(run[0] as u8), bound(run[run.len() - 1] as u8 + 1)))
         .collect()
-}
-
-/// Whether a key of [`Table::MqttReceived`] has a packet identifier behind its client.
-fn is_packet_id(key: &[u8]) -> bool {
-    key[3..]
-        .splitn(2, |byte| *byte == 0)
-        .nth(1)
-        .is_some_and(|rest| rest.len() == size_of::<u32>())
 }

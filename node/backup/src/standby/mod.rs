@@ -1,5 +1,6 @@
 //! A standby: the runner follows a store from mark to mark through a `mirror`, keeps its `progress`, and ends with a `promotion`.
 
+mod flags;
 mod mirror;
 mod progress;
 mod promotion;
@@ -38,7 +39,7 @@ impl<'c> Follower<'c> {
     pub(crate) async fn check(cluster: &Cluster, url: &str) -> Result<()> {
         let mark = cluster.backups.store(url)?.mark(None).await?;
         if mark.cluster == cluster.id()? || !cluster.is_empty().await? {
-            let sentence = "this cluster has accounts or a backup already: a standby is made of a new one";
+            let sentence = "this cluster has accounts or a backup already: a standby is made of a new one, with empty data directories";
             return Err(Error::Unusable(sentence.to_owned()));
         }
         fits(cluster, &mark)?;

@@ -90,9 +90,9 @@ class Device:
         self.client.disconnect()
         self.client.loop_stop()
 
-    def subscribe(self, topics):
-        self.client.subscribe(topics, 1)
-        assert self.answers.get(timeout=PATIENCE) == [1]
+    def subscribe(self, topics, qos=1):
+        self.client.subscribe(topics, qos)
+        assert self.answers.get(timeout=PATIENCE) == [qos]
 
     def publish(self, topic, *payloads, retain=False):
         for payload in payloads:

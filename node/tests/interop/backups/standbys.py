@@ -35,6 +35,8 @@ def check_a_rehearsal_changes_nothing_and_a_planned_switch_loses_nothing(bench):
     for site in (drill, standby):
         assert site.json("restore", URL, "--follow")["role"] == "standby"
     populate(original)
+    with Device(original, "romeo") as exact:
+        exact.subscribe("exact", 2)
     original.command("sink", "add", "web", "--stream", "readings", "--to", target)
     until(lambda: original.json("sink", "list")[0]["lag"] == 0 and posted == list("abcd"))
     original.reached()
@@ -56,6 +58,9 @@ def check_a_rehearsal_changes_nothing_and_a_planned_switch_loses_nothing(bench):
     with Device(standby, "meter") as meter:
         meter.subscribe("last")
         assert meter.take(1) == ["word"]
+    # Only a cluster that may have missed something has a client forget its packet identifiers.
+    with Device(standby, "romeo") as exact, Device(drill, "romeo") as unsure:
+        assert exact.has_session and not unsure.has_session
     WebSocket(standby).log_in()
     until(lambda: posted == list("abcde"))
     standby.reached()
