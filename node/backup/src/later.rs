@@ -43,6 +43,8 @@ pub struct Later {
     pub writes: Vec<Write>,
     /// Whether the backup has a gap since, in which tokens may have been revoked.
     pub has_gap: bool,
+    /// The end of the backup, in microseconds since 1970.
+    pub until: u64,
 }
 
 /// The rows that tell of them. Its size grows with their number, and not with the backup.
@@ -84,7 +86,7 @@ impl Later {
         }
         let mut later = Self::between(&then, now);
         later.writes.extend(tokens);
-        later.has_gap = series.number != mark.number;
+        (later.has_gap, later.until) = (series.number != mark.number, last.reach_time);
         Ok(later)
     }
 
@@ -198,7 +200,8 @@ impl Witness {
                     self.accounts.extend(row.map(|row| (own(key), row)));
                 }
                 (Some(Table::Trust), Write::Put(key, row)) => self.withdrawals.extend(Withdrawal::in_row(key, row)),
-                (Some(Table::RevokedCertificate | Table::ApiKey), _) => write.apply_to(&mut self.rows),
+                // The keys of a domain that is removed go as a range.
+                (Some(Table::RevokedCertificate | Table::ApiKey), Write::Delete(_)) => write.apply_to(&mut self.rows),
                 _ => {}
             }
         }

@@ -31,6 +31,8 @@ pub(super) struct Converted {
     pub(super) at: String,
     /// The later revocations and erasures; `None` if they could not be read.
     pub(super) later: Option<Vec<String>>,
+    /// The time up to which they are known.
+    pub(super) later_until: Option<String>,
     pub(super) paused_devices: u64,
     pub(super) paused_rollouts: Vec<String>,
 }
@@ -68,6 +70,7 @@ impl Wanted<'_> {
         let mut converted = Converted {
             at: written(mark.time),
             later: later.as_ref().map(Later::in_words),
+            later_until: self.at.and(later.as_ref()).map(|later| written(later.until)),
             ..Converted::default()
         };
         if later.as_ref().is_some_and(|later| later.has_gap) {

@@ -32,7 +32,10 @@ impl From<Error> for Failure {
 fn url_of(place: &Path) -> Option<String> {
     match place.canonicalize() {
         Ok(directory) => Store::is_in(&directory).then(|| directory.display().to_string()),
-        Err(_) => place.to_str().filter(|text| text.contains("://")).map(str::to_owned),
+        Err(_) => place
+            .to_str()
+            .filter(|text| text.contains("://") || text.starts_with("s3:"))
+            .map(str::to_owned),
     }
 }
 

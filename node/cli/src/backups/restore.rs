@@ -88,6 +88,9 @@ pub(crate) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
     if !args.how.check {
         // The broker is missed before the long part.
         client::call(config, Client::status, StatusRequest {})?;
+        if args.at.is_some() && wanted.repeats_later {
+            standby::until_shipped(&url, config)?;
+        }
     } else if !has_single && args.at.is_none() && domain.is_none() {
         return with_store(&url, config, async |store| list_times(store, args.json).await);
     }
@@ -283,6 +286,11 @@ fn report_later(converted: &Converted, is_left: bool) {
                 ));
             }
         }
+    }
+    if let Some(time) = &converted.later_until {
+        say(format_args!(
+            "the backup knows of revocations and erasures up to {time}"
+        ));
     }
     if converted.paused_devices > 0 {
         say(format_args!(

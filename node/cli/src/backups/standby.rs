@@ -11,6 +11,7 @@ use heronry_node_backup::written;
 use heronry_node_config::Config;
 use serde_json::json;
 
+use super::url_of;
 use crate::{Failure, client, failure, note, printable, progress, say};
 
 /// How often the cluster is asked how far it is.
@@ -71,6 +72,26 @@ pub(crate) fn promote(args: &PromoteArgs, config: &Config) -> Result<(), Failure
     Ok(())
 }
 
+/// Waits until the cluster's own backup has all up to now, if it is at this URL.
+pub(super) fn until_shipped(url: &str, config: &Config) -> Result<(), Failure> {
+    let is_there = |own: &String| url_of(own.as_ref()).as_deref() == Some(url.trim_end_matches('/'));
+    let is_own =
+        |it: &ContinuousBackup| it.role == BackupRole::Shipping && it.reaches.is_some() && it.url.iter().any(is_there);
+    let Some(mut status) = status(config).filter(is_own) else {
+        return Ok(());
+    };
+    // The next mark may have been taken already.
+    for _ in 0..2 {
+        let reach = |it: &ContinuousBackup| it.reaches.map(|time| time.0);
+        let (known, advice) = (
+            reach(&status),
+            "the latest revocations are unknown, and --without-later does without all",
+        );
+        status = wait(status, config, |it| reach(it) > known, advice)?;
+    }
+    Ok(())
+}
+
 /// The status, unless the broker has none to give.
 pub(crate) fn status(config: &Config) -> Option<ContinuousBackup> {
     let status = client::operate(config, calls::show_continuous_backup()).ok();
@@ -115,7 +136,7 @@ fn outcome(promoted: &Promoted) -> String {
 fn wait(
     mut status: ContinuousBackup,
     config: &Config,
-    is_done: fn(&ContinuousBackup) -> bool,
+    is_done: impl Fn(&ContinuousBackup) -> bool,
     advice: &str,
 ) -> Result<ContinuousBackup, Failure> {
     let bar = progress::bar(None).with_finish(indicatif::ProgressFinish::AndClear);

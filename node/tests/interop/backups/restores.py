@@ -3,6 +3,7 @@
 import base64
 import http.client
 import json
+import shutil
 
 from nodes import PASSWORD, run, until
 from sites import TRY_LATER, WRONG_PASSWORD, Device, Site, encrypted_s3, has_all, populate, three
@@ -18,6 +19,7 @@ def check_both_kinds_of_backup_come_back_from_s3_and_only_with_their_key(bench):
     old = Site(bench, 0, "backup.to=s3://bucket/all", *s3).up()
     populate(old)
     old.command("ban", "add", "127.9.9.0/24")
+    old.refuses(2, "is neither", "backup", "s3:/bucket/one")
     old.command("backup", "s3://bucket/one")
     old.refuses(2, "has a backup already", "backup", "s3://bucket/one")
     old.reached()
@@ -123,21 +125,24 @@ def check_tokens_and_registration_keys_stay_revoked_but_those_of_a_removed_accou
 
 
 def check_a_removed_domain_comes_back_alone(bench):
-    site, folder = shipping(bench)
+    site, folder = shipping(bench, "backup.mark_interval=2s")
     for domain in ("acme.example", "other.example"):
         site.command("domain", "add", domain)
         populate(site, domain)
-    before = site.add("gone").reached()
+    site.command("api-key", "add", "of-acme", "--role", "reader", "--domain", "acme.example")
+    before = site.add("gone", "disabled@acme.example").reached()
     site.command("user", "delete", "gone@localhost")
     site.reached()
     site.refuses(12, "has that domain", "restore", folder, "--domain", "acme.example")
-    site.command("domain", "remove", "acme.example", "--yes")
+    site.refuses(2, "has no domain", "restore", folder, "--domain", "acne.example")
     site.reached()
-    site.refuses(2, "has no domain", "restore", folder, "--domain", "acme.example")
+    site.command("user", "disable", "disabled@acme.example")
+    site.command("domain", "remove", "acme.example", "--yes")
     with Device(site, "meter@other.example") as bystander:
-        assert site.json("restore", folder, "--at", before, "--domain", "acme.example")["accounts"] == 3
+        assert site.json("restore", folder, "--at", before, "--domain", "acme.example")["accounts"] == 4
         bystander.publish("still", "connected")
-    assert "gone@localhost" not in site.accounts()
+    assert "gone@localhost" not in site.accounts() and site.login("disabled@acme.example") != "Success"
+    assert "of-acme" in site.command("api-key", "list")
     site.kill()
     has_all(site.up(), "acme.example")
     has_all(site, "other.example")
@@ -162,6 +167,21 @@ def check_bad_objects_and_times_are_refused_before_anything_is_written(bench):
         path.write_bytes(whole)
     assert new.accounts() == set()
     new.command("restore", folder)
+    has_all(new)
+
+
+def check_a_store_that_was_emptied_gets_a_new_base(bench):
+    old, folder = shipping(bench)
+    populate(old)
+    old.reached()
+    shutil.move(folder, bench.directory / "gone")
+    until(lambda: (old.backup()["gap"] or {}).get("until"))
+    before = old.reached()
+    old.add("later").reached()
+    assert old.metric("heronry_backup_gaps_total") == 1
+    new = Site(bench, 1).up()
+    new.refuses(4, f"is missing; {old.backup()['gap']['until'][:19]}", "restore", folder, "--check")
+    assert new.json("restore", folder, "--at", before)["accounts"] == 3
     has_all(new)
 
 

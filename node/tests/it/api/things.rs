@@ -361,8 +361,8 @@ fn what_would_not_do_as_it_reads_is_refused() {
     for (line, advice) in [
         ("thing rule pump deny control role:", "is no role"),
         ("rollout add a FIRMWARE<1.9 --document {}", "1.10 is before 1.9"),
-        ("backup s3://bucket/monday", "no URL"),
-        ("restore s3://bucket/monday", "no URL"),
+        ("backup gs://bucket/monday", "is neither"),
+        ("restore gs://bucket/monday", "is neither"),
     ] {
         let ended = run(&place, line);
         assert!(ended.code != Some(0) && ended.stderr.contains(advice), "{ended:?}");
