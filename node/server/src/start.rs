@@ -47,7 +47,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Everything but the listeners for devices.
 pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Result<Node, StartError> {
-    Backups::check(&config)?;
+    if machine.objects.is_none() {
+        Backups::check(&config)?;
+    }
     let addresses = Addresses::take(&config)?;
     let store = Arc::clone(&machine.store);
     let node = NodeId(store.node_id().0);

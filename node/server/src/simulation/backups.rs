@@ -28,6 +28,8 @@ pub(super) struct Backup {
     pub(super) store: Store,
     /// Then the time of a mark says little.
     had_wrong_clock: bool,
+    /// The time of a mark that has the ledger's reader.
+    since: u64,
 }
 
 impl Backup {
@@ -47,7 +49,21 @@ impl Backup {
             objects,
             store,
             had_wrong_clock: false,
+            since: 0,
         }
+    }
+
+    /// Starts a ledger, and waits for the first mark that has it.
+    pub(super) fn with_ledger(mut self, world: &mut World) -> (Self, Ledger) {
+        let ledger = Ledger::start(world, &world.edges());
+        let (now, reach) = (BEGUN + 1000 * world.now, || {
+            finish(self.store.mark(None)).map_or(0, |mark| mark.time)
+        });
+        world.until("a mark has the ledger", |world| {
+            world.now.is_multiple_of(200) && reach() > now
+        });
+        self.since = reach();
+        (self, ledger)
     }
 
     /// The original's next writes take so long.
@@ -71,7 +87,7 @@ impl Backup {
         let times = self.times();
         for count in 0..6 {
             let times = world.random.choice(&times).expect("a time").clone();
-            let mark = self.mark(Some(world.random.u64(times)));
+            let mark = self.mark(Some(world.random.u64(times).max(self.since)));
             self.check_cut(&mark);
             if count < 2 {
                 self.restore(world, &mark, ledger);

@@ -30,7 +30,6 @@ use super::{
     commands::Commands,
     device::{Device, Devices, Identity, keys},
     host::{C2S_PORT, Host, PEER_PORT, run_for, runtime},
-    ledger::Ledger,
     maker::Maker,
     net::{HostId, Network, Plug, address},
     roamer,
@@ -169,8 +168,7 @@ impl World {
         let commands = self.has("commands", 2).then(|| Commands::start(self));
         let maker = self.has("a maker's fleet", 3).then(|| Maker::start(self));
         roamer::start(self);
-        let edges = self.edges();
-        let mut backup = backup.map(|backup| (backup, Ledger::start(self, &edges)));
+        let mut backup = backup.map(|backup| backup.with_ledger(self));
         let mut weather = Weather::new(self.now, &mut self.random);
         while weather.goes_on(self) {
             commands.iter().for_each(|commands| commands.step(self));
