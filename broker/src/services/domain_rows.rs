@@ -7,6 +7,7 @@ use prost::Message as _;
 use crate::mqtt::payload_in;
 use crate::pubsub::shard::{node_of_leftover, subscriber_of_digest};
 use heronry_broker_engine::admin_access::domain_id;
+use heronry_broker_engine::engine::account::gateway_store::service_record;
 use heronry_broker_engine::engine::streams::{digests, rows};
 use heronry_broker_engine::link::Durable;
 use heronry_broker_engine::link::pubsub::PubsubEffect;
@@ -56,6 +57,9 @@ impl DomainRows {
     }
 
     fn decide(&mut self, key: &[u8], row: &Value) -> Option<bool> {
+        if let Some(account) = account_behind(key, row) {
+            return Some(self.has(&account));
+        }
         Some(match Table::of_key(key)? {
             // These only take rights away, and do not say whose.
             Table::Exclusion | Table::RevokedCertificate => true,
@@ -87,5 +91,19 @@ impl DomainRows {
             table if table.on_restore() == OnRestore::WithPart => self.streams.contains(&rows::part_in(key)?.stream),
             _ => self.has(std::str::from_utf8(key[3..].split(|byte| *byte == 0).next()?).ok()?),
         })
+    }
+}
+
+/// The account that a row of the gateways' own leads to: the claim of its job, or its PSK identity.
+fn account_behind(key: &[u8], row: &[u8]) -> Option<String> {
+    let (name, value) = service_record(key, row)?;
+    match name.split_once('\0')? {
+        ("claims", job) => job.split('/').find(|part| part.contains('@')).map(str::to_owned),
+        ("psk", _) => Some(
+            serde_json::from_slice::<serde_json::Value>(&value).ok()?["account"]
+                .as_str()?
+                .to_owned(),
+        ),
+        _ => None,
     }
 }

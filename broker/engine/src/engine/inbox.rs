@@ -367,6 +367,10 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) -> Stanza {
         let (reply, ..) = self.engine.evaluate(sender, account, Target::Other, request, io);
+        // A gateway would delete the claims and the PSK identities of an account that is still to come.
+        if self.engine.restores(account.domain()) && gateway_store::is_request(&self.engine.config, request) {
+            return request.error(&StanzaError::recipient_unavailable()).unwrap_or(reply);
+        }
         refusal(request, reply)
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::operations::restored;
 use crate::sessions::repeats::command;
 use heronry_broker::domains::{DomainAnswer, DomainChange, DomainRow, DomainState, DomainStep, Purge};
-use heronry_broker::shard::{Administer, Administered};
+use heronry_broker::shard::{Administer, Administered, Restore};
 use heronry_broker::testkit::conversation::How;
 use heronry_broker::testkit::{Device, Fault};
 use heronry_xmpp::jid::BareJid;
@@ -432,4 +432,30 @@ fn a_stream_records_its_own_domain_and_goes_with_it() {
     }
     assert_eq!(rows(&world), [3, 1]);
     assert_eq!(world.recorded("s"), ["t <a xmlns='example.org'/>"]);
+}
+
+#[test]
+fn gateways_wait_for_an_account_whose_domain_is_being_restored() {
+    let gateway = "heronry-gateway@example.org";
+    let mut world = World::of(Topology::Apart, 1, vec![Device::told(&desk_of(gateway))]);
+    for shard in 0..world.disks().count() {
+        let (at, domain) = (Some(Default::default()), ACME.to_owned());
+        world.carried_out(
+            shard,
+            Administer::Restore(Restore::BeginDomain { backup: 1, at, domain }),
+        );
+    }
+    world.change_domain(DomainChange::to(ACME, DomainState::Added));
+    world.connect(&desk_of(gateway), How::Unmanaged);
+    for (account, error) in [
+        (YVE, "recipient-unavailable"),
+        (ZED, "recipient-unavailable"),
+        (ANN, "service-unavailable"),
+    ] {
+        let get = "<store xmlns='urn:heronry:gateway:0' op='get' key='YQ=='></store>";
+        assert_in(
+            &world.sent_by(gateway, &format!("<iq type='get' id='1' to='{account}'>{get}</iq>")),
+            error,
+        );
+    }
 }

@@ -1,12 +1,10 @@
 """Restores from a continuous backup, from a single one in S3, and from disks."""
 
-import base64
-import http.client
 import json
 import shutil
 
-from nodes import PASSWORD, run, until
-from sites import TRY_LATER, WRONG_PASSWORD, Device, Site, encrypted_s3, has_all, populate, three
+from nodes import run, until
+from sites import TRY_LATER, WRONG_PASSWORD, Device, Site, ask_gateway, encrypted_s3, gateway_settings, has_all, populate, three, web_server
 
 
 def shipping(bench, *settings):
@@ -100,27 +98,20 @@ def check_an_earlier_time_lets_nobody_back_in_and_sends_no_command(bench):
 
 
 def check_tokens_and_registration_keys_stay_revoked_but_those_of_a_removed_account_return(bench):
-    settings = [f"gateway.http.listen={bench.host}:5398", f"gateway.secret={'s' * 32}", "registration.signed=true"]
-
-    def tokens(method, authorization, path=""):
-        connection = http.client.HTTPConnection(bench.host, 5398)
-        connection.request(method, f"/v1/tokens{path}", "{}" if method == "POST" else None, {"Authorization": authorization})
-        return connection.getresponse()
-
+    settings = [*gateway_settings(bench), "registration.signed=true"]
     old, folder = shipping(bench, *settings)
     old.add("robbed", "removed").command("key", "add", "batch", "--quota", "5")
-    logins = ["Basic " + base64.b64encode(f"{name}:{PASSWORD}".encode()).decode() for name in ("robbed", "robbed", "removed")]
-    made = [json.load(tokens("POST", login)) for login in logins]
+    made = [json.load(ask_gateway(bench, name, "POST /tokens", {})) for name in ("robbed", "robbed", "removed")]
     before = old.reached()
-    assert tokens("DELETE", logins[0], f"/{made[0]['id']}").status == 204
+    assert ask_gateway(bench, "robbed", f"DELETE /tokens/{made[0]['id']}").status == 204
     old.command("key", "revoke", "batch")
     old.command("user", "delete", "removed")
     old.reached()
     old.kill()
     new = Site(bench, 1, *settings).up()
     assert len(new.json("restore", folder, "--at", before)["continuous"]["later"]) == 2
-    until(lambda: tokens("GET", f"Bearer {made[1]['token']}").status == 200)
-    assert [tokens("GET", f"Bearer {it['token']}").status for it in made] == [401, 200, 200]
+    until(lambda: ask_gateway(bench, made[1]["token"], "GET /tokens").status == 200)
+    assert [ask_gateway(bench, it["token"], "GET /tokens").status for it in made] == [401, 200, 200]
     assert "revoked" in new.command("key", "list")
 
 
@@ -146,6 +137,25 @@ def check_a_removed_domain_comes_back_alone(bench):
     site.kill()
     has_all(site.up(), "acme.example")
     has_all(site, "other.example")
+
+
+def check_a_domain_brings_its_webhooks_and_psk_identities(bench):
+    (old, folder), (url, topics) = shipping(bench, *gateway_settings(bench)), web_server(bench, "topic")
+    owner, psk = "owner@acme.example", {"psk_identity": "urn:imei:1", "psk_key_hex": "00" * 16}
+    old.command("domain", "add", "acme.example")
+    old.add(owner)
+    assert ask_gateway(bench, owner, "POST /tokens", psk).status == 201
+    assert ask_gateway(bench, owner, "PUT /webhooks/alarms", {"url": url, "topics": ["alarms"]}).status < 300
+    old.reached()
+    old.kill()
+    new = Site(bench, 1, *gateway_settings(bench)).up()
+    new.command("restore", folder, "--domain", "acme.example")
+    assert ask_gateway(bench, owner, "POST /tokens", psk).status == 409
+    # A running gateway looks for jobs only once a minute.
+    new.kill()
+    with Device(new.up(), owner) as device:
+        device.publish("alarms", "fire")
+    until(lambda: topics == ["alarms"])
 
 
 def check_bad_objects_and_times_are_refused_before_anything_is_written(bench):

@@ -1,13 +1,18 @@
 """What the checks of backups share: brokers with MQTT, and paho's clients as their devices."""
 
+import base64
+import http.client
+import http.server
 import json
 import queue
+import threading
 from datetime import datetime, timezone
 
 import paho.mqtt.client as paho
 from clustered import object_store
 from nodes import PASSWORD, PATIENCE, Node, port, until
 
+HTTP_PORT = 5398
 TRY_LATER, WRONG_PASSWORD = "Server unavailable", "Bad user name or password"
 
 
@@ -67,6 +72,35 @@ def encrypted_s3(bench):
     """The settings for an S3 server and a key."""
     (bench.directory / "key").write_text("0f" * 32 + "\n")
     return [object_store(bench)[1].replace("upload.", "backup."), f"backup.key_file={bench.directory}/key"]
+
+
+def web_server(bench, field):
+    """Its URL, and this field of each line that is posted there."""
+    payloads = []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            lines = self.rfile.read(int(self.headers["Content-Length"])).splitlines()
+            payloads.extend(json.loads(line)[field] for line in lines)
+            self.send_response_only(204)
+            self.end_headers()
+
+    server = bench.enter_context(http.server.ThreadingHTTPServer((bench.host, 0), Handler))
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return f"http://{bench.host}:{server.server_port}/", payloads
+
+
+def gateway_settings(bench):
+    return [f"gateway.http.listen={bench.host}:{HTTP_PORT}", f"gateway.secret={'s' * 32}", f"gateway.callbacks.allow={bench.host}"]
+
+
+def ask_gateway(bench, login, request, body=None):
+    """A request such as `GET /tokens`, as an account or with a token."""
+    method, path = request.split()
+    proof = f"Bearer {login}" if login.startswith("heronry.") else "Basic " + base64.b64encode(f"{login}:{PASSWORD}".encode()).decode()
+    connection = http.client.HTTPConnection(bench.host, HTTP_PORT, timeout=PATIENCE)
+    connection.request(method, f"/v1{path}", None if body is None else json.dumps(body), {"Authorization": proof})
+    return connection.getresponse()
 
 
 class Device:

@@ -1,34 +1,14 @@
 """Standbys that follow a backup in S3, and their promotion."""
 
-import http.server
-import json
-import threading
-
 from nodes import PASSWORD, run, until
-from sites import TRY_LATER, Device, Site, encrypted_s3, has_all, populate
+from sites import TRY_LATER, Device, Site, encrypted_s3, has_all, populate, web_server
 from streams import WebSocket
 
 URL = "s3://bucket/site"
 
 
-def web_server(bench):
-    """Its URL, and the payloads that sinks have posted there."""
-    payloads = []
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_POST(self):
-            lines = self.rfile.read(int(self.headers["Content-Length"])).splitlines()
-            payloads.extend(json.loads(line)["payload"] for line in lines)
-            self.send_response_only(204)
-            self.end_headers()
-
-    server = bench.enter_context(http.server.ThreadingHTTPServer((bench.host, 0), Handler))
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return f"http://{bench.host}:{server.server_port}/", payloads
-
-
 def check_a_rehearsal_changes_nothing_and_a_planned_switch_loses_nothing(bench):
-    settings, (target, posted) = [f"backup.to={URL}", *encrypted_s3(bench)], web_server(bench)
+    settings, (target, posted) = [f"backup.to={URL}", *encrypted_s3(bench)], web_server(bench, "payload")
     original = Site(bench, 0, *settings).up().with_accounts()
     original.reached()
     drill, standby = (Site(bench, number, *settings).up() for number in (1, 2))

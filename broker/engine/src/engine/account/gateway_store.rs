@@ -76,6 +76,15 @@ pub(crate) fn is_request(config: &Config, stanza: &Stanza) -> bool {
         && stanza.from.as_ref().is_some_and(|from| config.is_gateway(from))
 }
 
+/// The name and the value of a record of the service account; `None` for any other row.
+pub fn service_record<'k>(key: &'k [u8], row: &[u8]) -> Option<(&'k str, Vec<u8>)> {
+    let (account, name) = std::str::from_utf8(key.get(3..)?).ok()?.split_once('\0')?;
+    if Table::of_key(key)? != Table::GatewayRecord || account.split_once('@')?.0 != SERVICE_ACCOUNT {
+        return None;
+    }
+    Some((name, RecordRow::decode(row).ok()?.value))
+}
+
 impl Feature for GatewayStore {
     fn spec(&self) -> &'static Spec {
         &Spec {
