@@ -98,7 +98,7 @@ async fn a_time_is_the_mark_before_it_unless_that_is_out_of_range_or_before_a_ga
     }
     assert_eq!(
         written.at(33.0).await,
-        " ends at 1970-01-01T00:00:32.000Z, before 1970-01-01T00:00:33.000Z"
+        " ends at 1970-01-01T00:00:32.000Z, before 1970-01-01T00:00:33.000Z: without --at, that end is restored"
     );
 }
 

@@ -71,3 +71,10 @@ fn years_later_only_what_expires_is_gone_after_a_split() {
 fn every_metric_is_there_with_its_labels() {
     check(&mut script("use.py"), "every_metric_is_there_with_its_labels");
 }
+
+#[test]
+fn a_standby_a_rescue_and_single_domains_bring_it_back() {
+    for name in ["a_standby_has_all", "a_rescue_has_all", "the_domains_together_have_all"] {
+        check(&mut script("recover.py"), name);
+    }
+}
