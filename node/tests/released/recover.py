@@ -2,26 +2,42 @@
 
 import json
 import shutil
-import signal
 
 import use
+from areas.trust import may_read
 from clients import HOST, PLANT, Bench, Mqtt, Node, isolate, run, until
 
 
-def replaced(bench: Bench) -> tuple[Node, str]:
-    """An empty broker in place of the release's, and the continuous backup of that one."""
-    backup = str(bench.directory / "backup")
-    bench.environment["HERONRY_BACKUP__TO"] = backup
+def reached(node: Node) -> str:
+    """The time of a mark that was begun after now."""
+    seen: set[str] = {""}
+    while len(seen) < 4:
+        until(lambda: reach(node) not in seen)
+        seen.add(reach(node))
+    return max(seen)
+
+
+def reach(node: Node) -> str:
+    return json.loads(node.attempt("status", "--json").stdout).get("backup", {}).get("reaches") or ""
+
+
+def shipping(bench: Bench) -> tuple[Node, str]:
+    """A broker with the release's data, and its continuous backup."""
+    backup = bench.environment["HERONRY_BACKUP__TO"] = str(bench.directory / "backup")
     node = use.start(bench, 30)
     del bench.environment["HERONRY_BACKUP__TO"]
     # The edge that hung during the recording.
     until(lambda: node.attempt("cluster", "evict", f"{HOST}:5316").returncode == 0)
     node.command("cluster", "upgrade")
-    until(lambda: json.loads(node.attempt("status", "--json").stdout).get("backup", {}).get("reaches"))
-    node.process.send_signal(signal.SIGTERM)
-    node.process.wait()
+    return node, backup
+
+
+def replace(node: Node) -> None:
+    """Puts an empty broker in its place."""
+    reached(node)
+    node.kill()
     shutil.rmtree(node.data)
-    return node.start().ready(), backup
+    node.start().ready()
 
 
 def has_all(node: Node) -> None:
@@ -33,7 +49,8 @@ def has_all(node: Node) -> None:
 
 
 def check_a_standby_has_all(bench: Bench) -> None:
-    node, backup = replaced(bench)
+    node, backup = shipping(bench)
+    replace(node)
     node.command("restore", backup, "--follow")
     node.command("cluster", "promote")
     use.what_never_expires(node)
@@ -42,7 +59,8 @@ def check_a_standby_has_all(bench: Bench) -> None:
 
 
 def check_a_rescue_has_all(bench: Bench) -> None:
-    node, rescued = replaced(bench)[0], str(bench.directory / "rescued")
+    node, rescued = shipping(bench)[0], str(bench.directory / "rescued")
+    replace(node)
     shutil.unpack_archive(use.RELEASE / "data.tar.gz", bench.directory / "disk")
     node.command("backup", rescued, "--from-data", str(bench.directory / "disk/data"))
     node.command("restore", rescued)
@@ -50,10 +68,24 @@ def check_a_rescue_has_all(bench: Bench) -> None:
 
 
 def check_the_domains_together_have_all(bench: Bench) -> None:
-    node, backup = replaced(bench)
+    node, backup = shipping(bench)
+    replace(node)
     for domain in ("acme.example", PLANT, "localhost"):
         node.command("restore", backup, "--domain", domain)
     has_all(node)
+
+
+def check_an_ended_contract_stays_ended(bench: Bench) -> None:
+    node, backup = shipping(bench)
+    before, contract, identity = reached(node), use.NOTES["contract"], use.NOTES["identity"]
+    assert may_read(node, "lat")
+    node.command("trust", "contract", "end", contract)
+    node.command("trust", "identity", "compromised", identity)
+    replace(node)
+    # The command takes the services from the broker.
+    node.flags = [f"--data={node.data}", "--set=admin.listen={}:{}".format(*node.address("admin.listen"))]
+    assert f"the contract {contract} was ended" in node.command("restore", backup, "--at", before)
+    assert not may_read(node, "lat") and "compromised" in node.command("trust", "identity", "show", identity)
 
 
 if __name__ == "__main__":

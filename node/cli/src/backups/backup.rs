@@ -119,6 +119,7 @@ fn rescue(args: &BackupArgs, config: &Config, work: &Work, directory: &Path) -> 
             written(disks.head.time)
         ));
     }
+    note("this command's configuration decides what has expired: it should be that of the nodes");
     backup::prepare(directory)?;
     let source = (&disks.head, stream::iter(disks.writes()).boxed_local());
     Ok((

@@ -6,6 +6,7 @@
 pub(crate) mod backup;
 mod converting;
 pub(crate) mod restore;
+mod settings;
 pub(crate) mod standby;
 mod work;
 

@@ -22,7 +22,7 @@ use serde_json::json;
 use super::{
     backup::note_left_out,
     converting::{Converted, Wanted},
-    standby, url_of, with_store,
+    settings, standby, url_of, with_store,
     work::{Work, unusable},
 };
 use crate::{
@@ -94,6 +94,10 @@ pub(crate) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
     } else if !has_single && args.at.is_none() && domain.is_none() {
         return with_store(&url, config, async |store| list_times(store, args.json).await);
     }
+    let settings = match args.how.check || has_single {
+        true => config.clone(),
+        false => settings::of_broker(config)?,
+    };
     // A time such as `15m` is another one in each attempt, so it is the command's words that name the folder.
     let mut work = Work::take(
         args.work.as_deref(),
@@ -102,7 +106,7 @@ pub(crate) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
     )?;
     let converted = with_store(&url, config, async |store| match has_single {
         true => Ok(store.download(&work.empty("backup")?).await.map(|()| None)?),
-        false => convert_once(&wanted, store, config, &work).await.map(Some),
+        false => convert_once(&wanted, store, &settings, &work).await.map(Some),
     })?;
     let restored = from_directory(args, config, &work.path("backup"), converted.as_ref(), began);
     let has_broken_off = |failure: &Failure| matches!(failure.code, 1 | failure::UNREACHABLE);

@@ -74,7 +74,12 @@ fn every_metric_is_there_with_its_labels() {
 
 #[test]
 fn a_standby_a_rescue_and_single_domains_bring_it_back() {
-    for name in ["a_standby_has_all", "a_rescue_has_all", "the_domains_together_have_all"] {
+    for name in [
+        "a_standby_has_all",
+        "a_rescue_has_all",
+        "the_domains_together_have_all",
+        "an_ended_contract_stays_ended",
+    ] {
         check(&mut script("recover.py"), name);
     }
 }
