@@ -79,7 +79,7 @@ def tell(cluster: Cluster, line: str) -> str:
 def destroy(cluster: Cluster) -> float:
     """Kills all nodes at once and deletes their disks. Gives the time of that in microseconds."""
     for node in cluster.nodes.values():
-        node.process.kill()
+        os.kill(node.pid, signal.SIGKILL)
     died = time.time() * 1e6
     cluster.kill()
     shutil.rmtree(cluster.directory)

@@ -162,6 +162,8 @@ class Pod:
         fields = {"metadata.name": self.name, "status.podIP": self.ip}
         fields |= {f"metadata.labels['{name}']": value for name, value in self.labels.items()}
         known = dict(services or {})
+        for whole in self.container.get("envFrom", []):
+            known |= {name: value.decode() for name, value in self._secret(whole["secretRef"]["name"]).items()}
         for variable in self.container.get("env", []):
             source = variable.get("valueFrom", {})
             if "secretKeyRef" in source:

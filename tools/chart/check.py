@@ -95,9 +95,15 @@ def stand_ins(manifests: list[Manifest]) -> list[Manifest]:
     return [secret | {"metadata": {"name": name}} for secret in secrets for name in others[secret["metadata"]["name"]]]
 
 
+def secret_with(name: str, *keys: str) -> Manifest:
+    """A secret of a kind that the chart never makes. Each key has 36 letters."""
+    return {"kind": "Secret", "metadata": {"name": name}, "data": dict.fromkeys(keys, "YWJj" * 12)}
+
+
 def accepted(binary: Path) -> list[str]:
     problems = []
     secrets = stand_ins(render())
+    secrets += [secret_with("my-key", "key"), secret_with("my-s3", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")]
     for values in sorted((HERE / "accepted").glob("*.yaml")):
         found: list[str] = []
         try:
