@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What a continuous backup costs, and how a restore grows with it. Takes about six minutes, alone on the machine.
+"""What a continuous backup costs, and how a restore grows with it. It wants the machine alone.
 
 shipping: two clusters of three cores and an edge record the same readings at the same time, and one writes an encrypted backup to S3.
 objects:  what a lone node writes in a second, under load and idle, with few shards and with many.
