@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# tools/bikes.sh PROGRAMS [FLAGS]: the bike rental of docs/guides/bikes.md, on a broker of its own that leaves nothing behind.
+# tools/bikes.sh PROGRAMS [FLAGS]: the bike rental of docs/things/bikes.md, on a broker of its own that leaves nothing behind.
 # PROGRAMS is the directory of heronry and heronry-loadtest; FLAGS are those of `heronry-loadtest bikes`.
 set -euo pipefail
 programs=${1:?usage: tools/bikes.sh PROGRAMS [FLAGS]}

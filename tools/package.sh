@@ -21,7 +21,7 @@ install -D --strip "$program" "$root/usr/bin/heronry"
 install -D -t "$root/DEBIAN" packaging/debian/{postinst,prerm,postrm}
 put etc/heronry/heronry.toml <packaging/debian/heronry.toml
 put usr/lib/systemd/system/heronry.service <packaging/debian/heronry.service
-put usr/share/doc/heronry/command-line.md <docs/command-line.md
+put usr/share/doc/heronry/command-line.md <docs/reference/command-line.md
 put usr/share/doc/heronry/copyright <packaging/debian/copyright
 put DEBIAN/conffiles <<</etc/heronry/heronry.toml
 "$program" manual | gzip --best --no-name | put usr/share/man/man1/heronry.1.gz

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks alerts, their runbook and the chart's dashboards against each other and against docs/metrics.md. No broker is needed.
+# Checks alerts, their runbook and the chart's dashboards against each other and against docs/reference/metrics.md. No broker is needed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 rules=helm/heronry/alerts/heronry.yaml
@@ -49,14 +49,14 @@ for dashboard in "${dashboards[@]}"; do
   python3 -m json.tool "$dashboard" /dev/null || fail "is not JSON" "$dashboard"
 done
 
-# Names on docs/metrics.md are with or without the prefix that they are served with; histograms are asked for by their parts.
-sed -n 's/^| .\([a-z0-9_]*\). | \(counter\|gauge\|histogram\) |.*/\1 \2/p' docs/metrics.md | while read -r name kind; do
+# Names on docs/reference/metrics.md are with or without the prefix that they are served with; histograms are asked for by their parts.
+sed -n 's/^| .\([a-z0-9_]*\). | \(counter\|gauge\|histogram\) |.*/\1 \2/p' docs/reference/metrics.md | while read -r name kind; do
   case $name in heronry_* | process_*) ;; *) name=heronry_$name ;; esac
   [ "$kind" != histogram ] || printf '%s\n' "$name"_{bucket,count,sum}
   [ "$kind" = histogram ] || echo "$name"
 done | sort -u >"$work/known"
 grep -ohE '\b(heronry|process)_[a-z0-9_]+' "$rules" "$tests" "${dashboards[@]}" | sort -u >"$work/used"
-fail "is used and not on docs/metrics.md" "$(comm -13 "$work/known" "$work/used")"
+fail "is used and not on docs/reference/metrics.md" "$(comm -13 "$work/known" "$work/used")"
 # Without a prefix they are served for older dashboards only.
 sed -n 's/^heronry_//p' "$work/known" | grep -v '^build_info$' >"$work/bare"
 fail "is used without its prefix heronry_" "$(grep -ohwFf "$work/bare" "$rules" "${dashboards[@]}" | sort -u)"

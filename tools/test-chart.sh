@@ -3,7 +3,7 @@
 #   check   what the chart renders for tools/chart/accepted is good for Helm, Kubernetes and the broker; tools/chart/refused is refused
 #   lives   its pods live as processes in network namespaces, under load: they found a cluster, grow, shrink, are killed, and lose a disk
 #   cluster Helm installs and upgrades it at a real API server, scheduler and controller manager; no pod runs
-#   update  writes the keys of docs/configuration.md into the chart's schema
+#   update  writes the keys of docs/reference/configuration.md into the chart's schema
 set -euo pipefail
 cd "$(dirname "$0")/.."
 case ${1:-check} in

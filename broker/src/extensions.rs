@@ -29,7 +29,7 @@ static HTTP_OVER_XMPP: Spec = Spec {
     account_features: &[],
 };
 
-/// All documents that the broker follows, for disco, docs/extensions.md and the DOAP file: stream-level extensions
+/// All documents that the broker follows, for disco, docs/reference/extensions.md and the DOAP file: stream-level extensions
 /// first, [`FEATURES`] last.
 pub fn specs() -> impl Iterator<Item = &'static Spec> {
     let streams = [

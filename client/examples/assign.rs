@@ -2,7 +2,7 @@
 //! `cargo run -p heronry-client --example assign -- ACCOUNT PASSWORD SERVICE SERIAL FACTORY_ACCOUNT DEVICE_ACCOUNT
 //! DEVICE_PASSWORD`
 //!
-//! `docs/guides/bootstrap.md` explains it.
+//! `docs/access/bootstrap.md` explains it.
 
 use std::{env, error::Error};
 

@@ -3,7 +3,7 @@
 //!
 //! It logs in with what it was made with, waits at the node with its serial number for an assignment, changes over, and
 //! follows the nodes that it was given. When its own account does not let it in any more it is back at the factory's.
-//! `docs/guides/bootstrap.md` is the owner's side.
+//! `docs/access/bootstrap.md` is the owner's side.
 
 use std::{env, error::Error, fs, io, path::PathBuf, time::Duration};
 

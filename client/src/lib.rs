@@ -103,8 +103,8 @@ pub use trust::{Trust, TrustError};
 
 /// The guides, so that their code is compiled.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/guides/device-sdk.md")]
-#[doc = include_str!("../../docs/guides/bootstrap.md")]
-#[doc = include_str!("../../docs/guides/things-sdk.md")]
-#[cfg_attr(feature = "serverless", doc = include_str!("../../docs/serverless.md"))]
+#[doc = include_str!("../../docs/connect/device-sdk.md")]
+#[doc = include_str!("../../docs/access/bootstrap.md")]
+#[doc = include_str!("../../docs/things/things-sdk.md")]
+#[cfg_attr(feature = "serverless", doc = include_str!("../../docs/connect/serverless.md"))]
 struct Guides;

@@ -1,4 +1,4 @@
-# Three nodes that hold shards and take clients. docs/kubernetes.md says what is to be there first, and why it is so.
+# Three nodes that hold shards and take clients. docs/operate/kubernetes.md says what is to be there first, and why it is so.
 apiVersion: v1
 kind: Service
 metadata:

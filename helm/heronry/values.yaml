@@ -1,4 +1,4 @@
-# Everything that can be set, with its default. docs/kubernetes.md is the manual.
+# Everything that can be set, with its default. docs/operate/kubernetes.md is the manual.
 
 # The part of addresses behind the @. Empty: localhost, for trying out.
 domain: ""
@@ -8,7 +8,7 @@ furtherDomains: []
 # One pod with one volume in place of cores and edges. What one machine can promise is promised; clients notice each restart.
 single: false
 
-# The broker's own keys, in sections as in docs/configuration.md, for example {auth: {registration: true}}. Those that the chart sets itself
+# The broker's own keys, in sections as in docs/reference/configuration.md, for example {auth: {registration: true}}. Those that the chart sets itself
 # (domains, roles, certificates, addresses) are not among them.
 config: {}
 
@@ -21,7 +21,7 @@ clusterSettings:
   # New cores get their share of the replicas.
   rebalance: always
 
-# Domains and policies, as `heronry apply` takes them (docs/apply.md). A job applies them after each installation, upgrade and rollback.
+# Domains and policies, as `heronry apply` takes them (docs/operate/apply.md). A job applies them after each installation, upgrade and rollback.
 apply:
   # The text of the file, for example by --set-file apply.file=cluster.toml. Empty: there is no job.
   file: ""
@@ -31,7 +31,7 @@ apply:
   # How long the job waits for the cluster. Helm waits for the job as long as its --timeout says.
   waitSeconds: 240
 
-# A load test as a job, which `helm test` starts (docs/load-tests.md).
+# A load test as a job, which `helm test` starts (docs/operate/load-tests.md).
 loadTest:
   # The name of a scenario that the load tool knows, or the text of one, for example by --set-file. With neither there is no job.
   scenario: ""
@@ -132,7 +132,7 @@ service:
   c2s: 5222
   c2sTls: 5223
 
-# Streams with other servers, through the Service above. Partners and trust are in config.federation (docs/federation.md).
+# Streams with other servers, through the Service above. Partners and trust are in config.federation (docs/operate/federation.md).
 federation:
   enabled: false
   # Ports for STARTTLS and for TLS from the first byte.
@@ -141,7 +141,7 @@ federation:
   # Whether the certificate names the services of each domain (pubsub, conference, things, upload). The issuer must be able to verify them.
   certifyServices: true
 
-# WebSocket, BOSH and host-meta (docs/web.md), at the Service NAME-web. `tls` and `service` apply to uploads, too.
+# WebSocket, BOSH and host-meta (docs/connect/web.md), at the Service NAME-web. `tls` and `service` apply to uploads, too.
 web:
   enabled: false
   port: 443
@@ -153,7 +153,7 @@ web:
     sessionAffinity: ""
     annotations: {}
 
-# Continuous backup (docs/backup.md). Endpoint, region and intervals are in config.backup.
+# Continuous backup (docs/operate/backup.md). Endpoint, region and intervals are in config.backup.
 backup:
   # s3://BUCKET/PATH. Empty: none. A new release with the path of another waits to be restored from it, or to become its standby.
   to: ""
@@ -164,7 +164,7 @@ backup:
   # A secret whose key `key` encrypts the backup. Keep a copy elsewhere: nothing can be restored without it.
   keySecret: ""
 
-# File uploads (docs/uploads.md).
+# File uploads (docs/messaging/uploads.md).
 upload:
   # Where clients reach `port` of the Service NAME-web, such as https://files.example.org:5443. Empty: no uploads.
   url: ""
@@ -174,7 +174,7 @@ upload:
   # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   existingSecret: ""
 
-# Protocols other than XMPP (docs/gateways/README.md). Their other settings are in config.gateway.
+# Protocols other than XMPP (docs/connect/gateways.md). Their other settings are in config.gateway.
 gateways:
   # Ports at the Service NAME for MQTT, and at NAME-gateways for the others. 0: off. Those without Tls take passwords in clear.
   ports:
@@ -211,7 +211,7 @@ gateways:
     tolerations: []
     affinity: {}
 
-# Where the sinks of streams run (docs/sinks.md). They read their passwords from files.existingSecret.
+# Where the sinks of streams run (docs/data/sinks.md). They read their passwords from files.existingSecret.
 sinks:
   pods:
     # Pods of their own; with two, one takes over from the other within seconds. 0: the cores run them.

@@ -1,4 +1,4 @@
-"""`heronry-loadtest run` against a cluster of cluster.py, and what the nodes use meanwhile. docs/load-tests.md has the formats."""
+"""`heronry-loadtest run` against a cluster of cluster.py, and what the nodes use meanwhile. docs/operate/load-tests.md has the formats."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-//! The reader of devices' payloads (`docs/payloads.md`). It has no I/O.
+//! The reader of devices' payloads (`docs/data/payloads.md`). It has no I/O.
 //!
 //! A [`Reader`] turns the bytes of any [`Format`] into a [`Document`], which is JSON text, and checks that against a
 //! schema. [`Readers`] has one for each topic of a domain, by the domain's [`Definitions`].

@@ -24,7 +24,7 @@ def lint() -> list[str]:
 def keys_of_the_broker() -> list[str]:
     if schema.SCHEMA.read_text() == schema.current():
         return []
-    return ["values.schema.json does not have the keys of docs/configuration.md: run 'tools/test-chart.sh update'"]
+    return ["values.schema.json does not have the keys of docs/reference/configuration.md: run 'tools/test-chart.sh update'"]
 
 
 def schemas(manifests: list[Manifest], version: str) -> list[str]:

@@ -1,6 +1,6 @@
 """Keeps `config` in the chart's schema equal to the broker's keys, so that Helm refuses one that does not exist.
 
-As a program it writes the schema; docs/configuration.md, which the broker writes, has the keys.
+As a program it writes the schema; docs/reference/configuration.md, which the broker writes, has the keys.
 """
 
 import json
@@ -10,7 +10,7 @@ from typing import Any
 from chart import CHART
 
 SCHEMA = CHART / "values.schema.json"
-PAGE = CHART.parents[1] / "docs/configuration.md"
+PAGE = CHART.parents[1] / "docs/reference/configuration.md"
 # What the chart sets itself, from values of its own.
 OURS = {
     "domains",
@@ -78,7 +78,7 @@ def config() -> Schema:
     """The schema of `config`."""
     schema: Schema = {
         "type": "object",
-        "description": "Keys of the broker: docs/configuration.md",
+        "description": "Keys of the broker: docs/reference/configuration.md",
         "additionalProperties": False,
         "properties": {},
     }

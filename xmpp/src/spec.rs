@@ -1,7 +1,7 @@
 //! Documents that are implemented: a line each, from which disco#info, the table of extensions and the DOAP file are
 //! computed.
 
-/// What a feature is: its line in disco, in docs/extensions.md and in the DOAP file.
+/// What a feature is: its line in disco, in docs/reference/extensions.md and in the DOAP file.
 #[derive(Debug)]
 pub struct Spec {
     /// The document, such as `XEP-0199` or `RFC 6121`.

@@ -1,5 +1,5 @@
 //! Conditions on devices, such as `reported.battery<20`: how they are written, and when they hold
-//! (`docs/finding-devices.md`). Their caller knows where the values are.
+//! (`docs/things/finding-devices.md`). Their caller knows where the values are.
 
 mod field;
 mod operand;

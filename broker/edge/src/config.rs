@@ -29,7 +29,7 @@ pub struct Config {
 
 /// `[limits.edge]`: what an edge does and keeps for one connection.
 ///
-/// The comments of its keys are the text of `docs/configuration.md`. The node enforces those about sockets, TLS and
+/// The comments of its keys are the text of `docs/reference/configuration.md`. The node enforces those about sockets, TLS and
 /// passwords.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "Edge")]

@@ -50,7 +50,7 @@ pub trait Shards {
     fn leading(&self, slot: u16) -> Option<(ShardId, Term)>;
 
     /// Whether that shard is evaluated on another node: then a delivery is confirmed as soon as it is here, for its
-    /// sender waits until two nodes have it (docs/design.md §4.2). A shard on this node commits it before it sends it.
+    /// sender waits until two nodes have it (docs/reference/design.md §4.2). A shard on this node commits it before it sends it.
     fn is_elsewhere(&self, slot: u16) -> bool;
 }
 

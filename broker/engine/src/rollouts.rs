@@ -1,4 +1,4 @@
-//! Rollouts as operators ask about them (`docs/guides/rollouts.md`).
+//! Rollouts as operators ask about them (`docs/things/rollouts.md`).
 //!
 //! These types are also the wire format between nodes, and parts of rows. They need [a feature level](Request::level).
 //! Times are the shard's microseconds.

@@ -1,4 +1,4 @@
-//! Rooms: Multi-User Chat (XEP-0045) and its extensions (`docs/rooms.md`, `docs/decisions/0019-rooms.md`).
+//! Rooms: Multi-User Chat (XEP-0045) and its extensions (`docs/messaging/rooms.md`, `docs/decisions/0019-rooms.md`).
 //!
 //! A room is an entity in the slot of its address, and all of its state is [`rows`]. A stanza is evaluated on a
 //! [`room::Room`]: [`routing`] picks the use case, whose file writes rows and adds steps to a [`dispatch`]. [`shard`]

@@ -1,5 +1,5 @@
 //! XEP-0314: Security Labels in PubSub: the label that an item gets, the labels that a node takes, and the items that a
-//! requester may see (`docs/labels.md`).
+//! requester may see (`docs/access/labels.md`).
 //!
 //! A publisher's own shard has compared its clearance, and a subscriber's shard compares that of the subscriber.
 

@@ -1,4 +1,4 @@
-//! Access rules at the nodes of a service (`docs/policy.md`): the right that each request needs, and the topics that a
+//! Access rules at the nodes of a service (`docs/access/policy.md`): the right that each request needs, and the topics that a
 //! notification reveals.
 //!
 //! Rules only narrow what a node allows. [`super::unowned`] has the nodes that leave it all to them.

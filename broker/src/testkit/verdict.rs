@@ -12,7 +12,7 @@ use heronry_xmpp::jid::Jid;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Leniency {
     /// A device's session and its edge may die together, so what was accepted for it may die with them, and a message
-    /// may come a second time after the device had to bind anew (docs/design.md §4).
+    /// may come a second time after the device had to bind anew (docs/reference/design.md §4).
     pub sessions_die: bool,
     /// Two nodes may die at once, so what was accepted may die with them.
     pub two_may_die: bool,

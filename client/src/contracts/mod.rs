@@ -1,4 +1,4 @@
-//! Identities and contracts, at Heronry's trust providers `trust.DOMAIN` (`docs/trust.md`).
+//! Identities and contracts, at Heronry's trust providers `trust.DOMAIN` (`docs/access/trust.md`).
 //!
 //! ```no_run
 //! use heronry_client::contracts::{self, requests::GetContract};

@@ -6,7 +6,7 @@
 //! the calls of an [`Owner`](crate::things::Owner) reach a peer on a direct stream, with TLS in which both ends prove
 //! those keys (XEP-0250). The streams end when the server is back.
 //!
-//! `docs/serverless.md` is the guide.
+//! `docs/connect/serverless.md` is the guide.
 
 mod discovery;
 mod file;

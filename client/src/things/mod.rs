@@ -2,7 +2,7 @@
 //! ([`Owner`]).
 //!
 //! Both use the service `things.DOMAIN` as registry (XEP-0347) and for access decisions (XEP-0324).
-//! `docs/guides/things-sdk.md` is the guide.
+//! `docs/things/things-sdk.md` is the guide.
 
 pub(crate) mod access;
 mod device;

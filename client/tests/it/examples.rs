@@ -183,7 +183,7 @@ fn assignment(password: &str) -> String {
 
 #[test]
 fn the_guide_shows_the_owners_side_as_it_is() {
-    let guide = include_str!("../../../docs/guides/bootstrap.md");
+    let guide = include_str!("../../../docs/access/bootstrap.md");
     let (_, shown) = guide.split_once("```rust\n").expect("a block");
     let (shown, _) = shown.split_once("\n```").expect("its end");
     assert!(include_str!("../../examples/assign.rs").contains(shown));

@@ -1,7 +1,7 @@
 //! The CoAP gateway: topics, messages, things and LwM2M registration over UDP, DTLS, TCP and TLS.
 //!
 //! `transport` turns sockets into one `link` for each client. A `peer` answers that client's requests in order, from
-//! `topics`, `things`, `observe` and `lwm2m`. The manual is `docs/gateways/coap.md`.
+//! `topics`, `things`, `observe` and `lwm2m`. The manual is `docs/connect/coap.md`.
 
 mod blocks;
 mod config;

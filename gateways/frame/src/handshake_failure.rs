@@ -1,4 +1,4 @@
-//! Failed TLS handshakes: their reasons as few words, and their lines in the log (`docs/connections.md`).
+//! Failed TLS handshakes: their reasons as few words, and their lines in the log (`docs/operate/connections.md`).
 
 use std::{io, net::IpAddr, sync::Mutex, time::Instant};
 

@@ -1,5 +1,5 @@
 //! The log of refused logins, for all protocols of a process: lines of the target `login`, which fail2ban reads
-//! (`docs/connections.md`).
+//! (`docs/operate/connections.md`).
 
 use std::{
     collections::BTreeMap,

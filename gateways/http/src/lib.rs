@@ -1,6 +1,6 @@
 //! The HTTP gateway: a REST API with server-sent events, webhooks, and the web pages of devices (XEP-0332).
 //!
-//! `openapi.json` describes the API, `docs/gateways/http.md` is its manual.
+//! `openapi.json` describes the API, `docs/connect/http.md` is its manual.
 
 mod commands;
 mod config;

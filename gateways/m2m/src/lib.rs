@@ -2,7 +2,7 @@
 //!
 //! Both standards are views of one resource `tree`, in which a container is a topic and a content instance is an item.
 //! `onem2m` and `etsi` translate addresses and representations, and `remote` is the client of a foreign CSE or SCL.
-//! The manual is `docs/gateways/onem2m.md`.
+//! The manual is `docs/connect/onem2m.md`.
 
 mod config;
 mod etsi;

@@ -1,4 +1,4 @@
-//! Relayed records: the user properties with which a record crosses a bridge (`docs/sink-targets.md`).
+//! Relayed records: the user properties with which a record crosses a bridge (`docs/data/sink-targets.md`).
 
 use std::{collections::BTreeMap, fmt};
 

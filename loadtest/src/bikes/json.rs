@@ -1,4 +1,4 @@
-//! Bikes that are things in JSON, over MQTT or CoAP (`docs/guides/things-mqtt.md`, `docs/gateways/coap.md`).
+//! Bikes that are things in JSON, over MQTT or CoAP (`docs/things/things-mqtt.md`, `docs/connect/coap.md`).
 
 use std::{convert::Infallible, net::SocketAddr, time::Duration};
 

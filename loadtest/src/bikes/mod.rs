@@ -1,5 +1,5 @@
 //! Bike rental: e-bikes that reach the broker through their riders' phones, stations, and an owner with a live map
-//! (`docs/guides/bikes.md`).
+//! (`docs/things/bikes.md`).
 //!
 //! [`run`] plays each step of the story and checks its outcome.
 

@@ -1,4 +1,4 @@
-//! Demo: a small waterworks, with which a broker of `heronry run --try` has something to show (`docs/first-steps.md`).
+//! Demo: a small waterworks, with which a broker of `heronry run --try` has something to show (`docs/start/first-steps.md`).
 //!
 //! `broker` makes its accounts and its policy through the admin API, `devices` are its MQTT clients, and `staff` its
 //! XMPP clients and things. `maker` records, commands and updates them.

@@ -1,5 +1,5 @@
 //! The capacity model: nodes, memory, disk and network for a fleet, extrapolated from measurements, and the
-//! limit that it reaches first (docs/capacity.md).
+//! limit that it reaches first (docs/operate/capacity.md).
 
 mod demand;
 mod limits;
@@ -75,7 +75,7 @@ pub struct PlanOptions {
     /// Percent of a node's processors and memory that may be in use while another node is down.
     #[arg(long, default_value_t = 50, value_parser = value_parser!(u8).range(1..=100))]
     utilization: u8,
-    /// Measurements of your own hardware instead of the built-in ones (docs/capacity.md).
+    /// Measurements of your own hardware instead of the built-in ones (docs/operate/capacity.md).
     #[arg(long, value_name = "FILE")]
     measurements: Option<PathBuf>,
     /// Print JSON instead of the tables.

@@ -1,4 +1,4 @@
-//! The scenario as it is written in TOML (`docs/load-tests.md`). A key that a behaviour may fill in is an `Option`.
+//! The scenario as it is written in TOML (`docs/operate/load-tests.md`). A key that a behaviour may fill in is an `Option`.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 

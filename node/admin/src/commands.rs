@@ -1,4 +1,4 @@
-//! Commands for devices in the Admin service (`docs/commands.md`). The shard of a device's account has them.
+//! Commands for devices in the Admin service (`docs/things/commands.md`). The shard of a device's account has them.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Erasures in the Admin service: an account is removed, and then each shard is led through the steps that remove what
-//! it has published (`docs/erasure.md`).
+//! it has published (`docs/access/erasure.md`).
 
 use std::time::Duration;
 

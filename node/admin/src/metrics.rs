@@ -43,7 +43,7 @@ pub const METRICS: &[Metric] = &[
     .each(&[&["created", "replaced", "kept", "refused"]]),
     Metric::counter(
         "heronry_admin_incidents_forgotten_total",
-        "Devices whose [incidents](why-not.md) were forgotten to make room (`limits.incident_bytes_max`)",
+        "Devices whose [incidents](../operate/why-not.md) were forgotten to make room (`limits.incident_bytes_max`)",
     ),
     Metric::counter(
         "heronry_admin_backup_bytes_total",

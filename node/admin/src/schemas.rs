@@ -1,4 +1,4 @@
-//! Schemas in the Admin service: their list, their changes, and trials on the records of a stream (`docs/payloads.md`).
+//! Schemas in the Admin service: their list, their changes, and trials on the records of a stream (`docs/data/payloads.md`).
 
 use std::{cmp::Reverse, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The trust provider in the Admin service (`docs/managing-trust.md`).
+//! The trust provider in the Admin service (`docs/access/managing-trust.md`).
 //!
 //! Each act is an [errand](super::errands) with one of the provider's requests, from the domain as its operator or in the
 //! name of an account. Commands and routes both pass [`OFFERS`], which has the role and the audit entry of each request.

@@ -33,12 +33,12 @@ fn areas() -> [(&'static str, &'static str, &'static [Metric]); 27] {
         ("mqtt", "MQTT clients.", edge::mqtt::METRICS),
         (
             "domain",
-            "The usage of each [domain](tenants.md#usage-and-quotas).",
+            "The usage of each [domain](../access/tenants.md#usage-and-quotas).",
             quotas::METRICS,
         ),
         (
             "stream",
-            "All [streams](streams.md), consumers and sinks, at the node that leads the first shard: take the `max` \
+            "All [streams](../data/streams.md), consumers and sinks, at the node that leads the first shard: take the `max` \
              over nodes.",
             heronry_node_admin::streams::METRICS,
         ),
@@ -76,17 +76,17 @@ fn areas() -> [(&'static str, &'static str, &'static [Metric]); 27] {
         ),
         (
             "sinks",
-            "The [sinks](sinks.md) that this process runs.",
+            "The [sinks](../data/sinks.md) that this process runs.",
             heronry_node_sinks::metrics::METRICS,
         ),
         (
             "split",
-            "[Splits](cluster.md#splitting-shards) of shards.",
+            "[Splits](../operate/cluster.md#splitting-shards) of shards.",
             heronry_node_server::SPLIT_METRICS,
         ),
         (
             "backup",
-            "The [continuous backup](backup.md#continuous-backup), and standbys.",
+            "The [continuous backup](../operate/backup.md#continuous-backup), and standbys.",
             heronry_node_backup::METRICS,
         ),
         ("raft", "Agreement of a shard's replicas.", heronry_cluster::METRICS),
@@ -163,7 +163,7 @@ const HEAD: &str = "\
 seconds and bytes, what ends in `_total` counts since the process started, and a name without a unit is a number of things. No label
 has an unbounded set of values: none is an address, a session or a shard.
 
-Counters are there from the start, with each value that their labels can have, so `increase()` sees the first event. [dashboards.md](dashboards.md)
+Counters are there from the start, with each value that their labels can have, so `increase()` sees the first event. [dashboards.md](../operate/dashboards.md)
 shows them in Grafana.
 
 Each is also there under the name that it had without the prefix, `edge_connections` for `heronry_edge_connections`, for dashboards and alerts that
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn the_page_is_up_to_date() {
         // `make docs` writes it.
-        expect_test::expect_file!["../../../docs/metrics.md"].assert_eq(&markdown());
+        expect_test::expect_file!["../../../docs/reference/metrics.md"].assert_eq(&markdown());
     }
 
     #[test]

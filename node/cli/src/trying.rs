@@ -1,4 +1,4 @@
-//! `heronry run --try`: MQTT and HTTP on loopback, a demo account, and three things to paste (`docs/first-steps.md`).
+//! `heronry run --try`: MQTT and HTTP on loopback, a demo account, and three things to paste (`docs/start/first-steps.md`).
 
 use std::{
     fs, io,

@@ -2,7 +2,7 @@
 //!
 //! The struct of a section, here or in its service or gateway, is the only place that declares a key; `sections` lists
 //! them. [`keys`] reads names, docs, defaults and expected types out of their schema; loading, `heronry config show`
-//! and `docs/configuration.md` are computed from that list.
+//! and `docs/reference/configuration.md` are computed from that list.
 //!
 //! Precedence: flag, then environment, then file, then default. An unknown key is an error in each of them.
 

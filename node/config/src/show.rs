@@ -1,4 +1,4 @@
-//! The configuration for people: `heronry config show`, and the page `docs/configuration.md`.
+//! The configuration for people: `heronry config show`, and the page `docs/reference/configuration.md`.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -174,6 +174,6 @@ mod tests {
     #[test]
     fn the_page_is_up_to_date() {
         // `make docs` writes it.
-        expect_test::expect_file!["../../../docs/configuration.md"].assert_eq(&markdown());
+        expect_test::expect_file!["../../../docs/reference/configuration.md"].assert_eq(&markdown());
     }
 }

@@ -116,7 +116,7 @@ impl StartError {
         }
     }
 
-    /// The process's exit code; the table is in docs/command-line.md.
+    /// The process's exit code; the table is in docs/reference/command-line.md.
     pub const fn exit_code(&self) -> u8 {
         match self {
             Self::Failed(_) => 1,

@@ -1,4 +1,4 @@
-//! Verification of tokens, and of passwords by the HTTP hook (docs/logins.md). The broker's edge asks, and the account's
+//! Verification of tokens, and of passwords by the HTTP hook (docs/access/logins.md). The broker's edge asks, and the account's
 //! shard admits what is verified here.
 
 mod hook;

@@ -20,7 +20,7 @@ pub const METRICS: &[Metric] = &[
         ("method", "`jwt`, `hook`, `certificate`"),
         (
             "outcome",
-            "`admitted`, `unavailable` (the client is to try again), or a reason of [logins.md](logins.md#why-a-login-is-refused)",
+            "`admitted`, `unavailable` (the client is to try again), or a reason of [logins.md](../access/logins.md#why-a-login-is-refused)",
         ),
     ])
     .each(&[&["jwt", "hook", "certificate"], &["admitted", "unavailable"]]),

@@ -12,7 +12,7 @@ from app_server import AppServer
 from client import PATIENCE, Client, run
 from services import ADMIN, execute, refused
 
-DOCS = pathlib.Path(__file__).resolve().parents[3] / "docs"
+DOCS = pathlib.Path(__file__).resolve().parents[3] / "docs/messaging"
 
 
 async def session(options, name, available=True):
@@ -105,7 +105,7 @@ async def the_data_policy_states_the_retention(options):
 
 async def an_aggregator_publishes_its_window(options):
     romeo = await session(options, "romeo")
-    await follow(romeo, "guides/aggregators.md")
+    await follow(romeo, "aggregators.md")
     async with asyncio.timeout(PATIENCE):
         aggregate = None
         while aggregate is None:

@@ -1,4 +1,4 @@
-"""Components of others against a broker that is configured as docs/components.md says: biboumi, and slixmpp's."""
+"""Components of others against a broker that is configured as docs/connect/components.md says: biboumi, and slixmpp's."""
 
 import asyncio
 import re
@@ -12,7 +12,7 @@ from slixmpp.exceptions import IqError
 from slixmpp.xmlstream.handler import Callback
 from slixmpp.xmlstream.matcher import MatchXPath
 
-PAGE = Path(__file__).parents[3] / "docs/components.md"
+PAGE = Path(__file__).parents[3] / "docs/connect/components.md"
 DELEGATION = "urn:xmpp:delegation:2"
 WEATHER = "urn:example:weather"
 

@@ -6,7 +6,7 @@ use crate::process::Place;
 
 #[test]
 fn the_settings_of_the_manual_are_taken() {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/messaging");
     let pages = ["archives.md", "push.md"]
         .map(|page| fs::read_to_string(docs.join(page)).unwrap())
         .concat();

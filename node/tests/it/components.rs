@@ -18,11 +18,11 @@ use crate::{
     process::{PATIENCE, Place, ended},
 };
 
-/// The broker is configured with the TOML of `docs/components.md`.
+/// The broker is configured with the TOML of `docs/connect/components.md`.
 #[test]
 fn biboumi_and_slixmpp_components_serve_accounts() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let page = fs::read_to_string(root.join("docs/components.md")).unwrap();
+    let page = fs::read_to_string(root.join("docs/connect/components.md")).unwrap();
     let toml: String = page
         .split("```toml")
         .skip(1)

@@ -1,5 +1,5 @@
 //! `heronry.doap` says in a form for programs which extensions the broker speaks (XEP-0453): xmpp.org and others read
-//! it. Computed from the same lines as disco#info and the table in docs/extensions.md.
+//! it. Computed from the same lines as disco#info and the table in docs/reference/extensions.md.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

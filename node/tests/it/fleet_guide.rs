@@ -24,7 +24,7 @@ fn a_maker_finds_commands_updates_and_erases_while_a_core_dies() {
     };
     let place = Place::new();
     let directory = place.directory.path();
-    let text = fs::read_to_string(page("fleet.md")).unwrap();
+    let text = fs::read_to_string(page("things/fleet.md")).unwrap();
     let text = text
         .replace("127.0.0.1", &place.ip.to_string())
         .replace("pumps=5000", &format!("pumps={pumps}"));

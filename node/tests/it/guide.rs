@@ -106,27 +106,27 @@ pub(crate) fn follow(page: &Path) -> Followed {
 }
 
 pub(crate) fn page(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name)
 }
 
 #[test]
 fn devices_in_python() {
-    follow(&page("slixmpp.md"));
+    follow(&page("connect/slixmpp.md"));
 }
 
 #[test]
 fn services_between_devices() {
-    follow(&page("device-services.md"));
+    follow(&page("connect/device-services.md"));
 }
 
 #[test]
 fn registration_as_written() {
-    follow(&page("../registration.md"));
+    follow(&page("access/registration.md"));
 }
 
 #[test]
 fn devices_in_javascript() {
-    follow(&page("xmpp-js.md"));
+    follow(&page("connect/xmpp-js.md"));
 }
 
 /// What a page shows as XML: the stanzas that devices send.
@@ -169,7 +169,7 @@ async fn publish_and_subscribe_as_written() {
         .create(&NodeConfig::new().collection())
         .await
         .unwrap();
-    let stanzas = stanzas(&page("pubsub.md"));
+    let stanzas = stanzas(&page("messaging/pubsub.md"));
     assert!(stanzas.len() >= 6, "{stanzas:?}");
     for stanza in stanzas {
         let mut xml = String::new();

@@ -99,7 +99,7 @@ fn a_file_is_read_in_any_unicode_and_one_with_a_mistake_changes_nothing() {
 fn the_rules_of_the_manual_are_tried_out_applied_explained_and_enforced() {
     let place = crate::gateways::mqtt::place();
     let _broker = place.start();
-    let manual = include_str!("../../../docs/policy.md");
+    let manual = include_str!("../../../docs/access/policy.md");
     let rules = manual.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     let file = saved(&place, rules.as_bytes());
     place.run(&["user", "add", "pump-7", "--password", "secret"]).ok();
@@ -180,7 +180,7 @@ async fn the_rules_of_an_owner_cover_the_topics_of_a_thing_that_was_claimed_befo
     let read = for_romeo(Action::Read);
     owner.set_rule(&Rule { partial, ..read }).await.unwrap();
 
-    let (_, manual) = include_str!("../../../docs/policy.md")
+    let (_, manual) = include_str!("../../../docs/access/policy.md")
         .split_once("### Owners of things")
         .unwrap();
     let block = |kind: &str, text: &str| {

@@ -8,9 +8,9 @@ use std::{
 use crate::{guide, process::ended};
 
 const README: &str = "README.md";
-const FIRST_STEPS: &str = "docs/first-steps.md";
-const COMMAND_LINE: &str = "docs/command-line.md";
-const EXTENSIONS: &str = "docs/extensions.md";
+const FIRST_STEPS: &str = "docs/start/first-steps.md";
+const COMMAND_LINE: &str = "docs/reference/command-line.md";
+const EXTENSIONS: &str = "docs/reference/extensions.md";
 
 /// Where a page is, by its path in the repository.
 fn path(page: &str) -> PathBuf {

@@ -1,4 +1,4 @@
-//! The SDK's pubsub with a real broker, and the recipe of `docs/guides/bootstrap.md`.
+//! The SDK's pubsub with a real broker, and the recipe of `docs/access/bootstrap.md`.
 
 use std::time::Duration;
 

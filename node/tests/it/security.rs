@@ -1,4 +1,4 @@
-//! `docs/security.md` says for each lesson which test shows that it was learnt. They exist.
+//! `docs/reference/security.md` says for each lesson which test shows that it was learnt. They exist.
 
 use std::{fs, path::Path};
 
@@ -26,7 +26,7 @@ fn exists(repository: &Path, named: &str) -> bool {
 #[test]
 fn every_lesson_has_a_test_or_a_reason() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let page = fs::read_to_string(repository.join("docs/security.md")).unwrap();
+    let page = fs::read_to_string(repository.join("docs/reference/security.md")).unwrap();
     let mut lessons = 0;
     for paragraph in page.split("\n\n") {
         let named = paragraph.split('`').skip(1).step_by(2);

@@ -42,14 +42,14 @@ fn an_unknown_generation_is_refused_at_the_start() {
 
 #[test]
 fn the_guide_can_be_followed() {
-    let followed = follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/things.md"));
+    let followed = follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/things/things.md"));
     let label = std::fs::read_to_string(followed.place.directory.path().join("label.svg")).unwrap();
     assert!(label.contains("<svg "), "{label}");
 }
 
 #[test]
 fn mosquitto_plays_a_tasmota_lamp_as_the_page_on_profiles_says() {
-    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/profiles.md"));
+    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/things/profiles.md"));
 }
 
 #[test]

@@ -61,6 +61,11 @@ def file_of(commit: str, path: str) -> str:
     return subprocess.check_output(["git", "show", f"{commit}:{path}"], cwd=HERE, text=True)
 
 
+def released_page(name: str) -> str:
+    """A generated page of the last release's manual."""
+    return file_of(LAST_RELEASE, f"docs/{name}.md")
+
+
 def program(bench: Bench, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs the program without any setting."""
     words = [bench.options.heronry, *arguments]
@@ -340,6 +345,6 @@ def metrics(node: Node) -> Metrics:
 
 
 def declared(page: str) -> Metrics:
-    """Each metric of docs/metrics.md, which a test compares with the program, with its type and its labels' names."""
+    """Each metric of docs/reference/metrics.md, which a test compares with the program, with its type and its labels' names."""
     rows = re.findall(r"^\| `(\w+)` \| (counter|gauge|histogram) \| (.*)", page, re.MULTILINE)
     return defaultdict(set, {name: {kind, *re.findall(r"; `(\w+)`:", means)} for name, kind, means in rows})

@@ -12,7 +12,7 @@ FILES = {
     openapi: "openapi.json.gz",
     protobuf: "protobuf.txt.gz",
 }
-# Losses as a check prints them, which are intended and which docs/upgrading.md announces.
+# Losses as a check prints them, which are intended and which docs/operate/upgrading.md announces.
 ANNOUNCED = {"limits.things.twin_fields_max is 2500, and was 128"}
 
 

@@ -20,7 +20,7 @@ from clients import (
     API_PORT, COMPONENT_PORT, HERE, HOST, LAST_RELEASE, MQTT_PORT, PASSWORD, PLANT, PROTOCOL, PUBSUB, ROOM, SECRETS,
     THINGS, WEBHOOK_PORT,
     Bench, Component, Metrics, Mqtt, Node, Notes, Xmpp,
-    api, attribute, command, declared, file_of, form, has, isolate, metrics, pubsub, run, silence_dns, until,
+    api, attribute, command, declared, file_of, form, has, isolate, metrics, pubsub, released_page, run, silence_dns, until,
 )  # fmt: skip
 from compare import FILES
 
@@ -379,7 +379,7 @@ def check_data(bench: Bench) -> None:
     shown = Node(bench, 0, *SETTINGS, *SECRETS).command("config", "show").replace(str(node.data), "heronry-data")
     (folder / "heronry.toml").write_text("".join(f"{line}\n" for line in shown.splitlines() if line and line[0] != "#"))
     (folder / "metrics.txt").write_text(lines(served))
-    (folder / "metrics-declared.txt").write_text(lines(declared(file_of(LAST_RELEASE, "docs/metrics.md"))))
+    (folder / "metrics-declared.txt").write_text(lines(declared(released_page("metrics"))))
     source = file_of(LAST_RELEASE, "broker/src/tables/mod.rs")
     tables = sorted((int(number), name) for name, number in re.findall(r"^    (\w+) = (\d+),$", source, re.MULTILINE))
     (folder / "tables.txt").write_text("".join(f"{number} {name}\n" for number, name in tables))

@@ -270,7 +270,7 @@ def missing(file: str, present: Metrics) -> Metrics:
 
 def check_every_metric_is_there_with_its_labels(bench: Bench) -> None:
     # Some are served only by a cluster, or when something is wrong.
-    undeclared = missing("metrics-declared.txt", declared((ROOT / "docs/metrics.md").read_text()))
+    undeclared = missing("metrics-declared.txt", declared((ROOT / "docs/reference/metrics.md").read_text()))
     assert not undeclared, undeclared
     # The same use, for gauges and histograms come with their first value.
     node, _ = fill(bench)

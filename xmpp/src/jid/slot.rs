@@ -1,4 +1,4 @@
-//! Address → slot: the fixed hash by which accounts, sessions and nodes are spread (docs/design.md §1).
+//! Address → slot: the fixed hash by which accounts, sessions and nodes are spread (docs/reference/design.md §1).
 
 /// How many slots there are. Row keys start with a slot, so this number and [`slot`] can never change.
 pub const SLOTS: u16 = 4096;

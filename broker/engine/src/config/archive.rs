@@ -80,7 +80,7 @@ pub struct Policies {
 
 /// `[limits.archive]`: the message archives of accounts and rooms.
 ///
-/// The comments of its keys are the text of `docs/configuration.md`.
+/// The comments of its keys are the text of `docs/reference/configuration.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "Archive")]
 pub struct Limits {

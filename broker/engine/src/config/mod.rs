@@ -247,7 +247,7 @@ impl Config {
 
 /// `[limits.shard]`: what a shard keeps for accounts and their sessions.
 ///
-/// The comments of its keys are the text of `docs/configuration.md`. The node enforces those from `inbox_messages_max`
+/// The comments of its keys are the text of `docs/reference/configuration.md`. The node enforces those from `inbox_messages_max`
 /// on, and fills the limits of services from their own sections.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "Shard")]

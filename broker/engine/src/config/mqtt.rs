@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// `[limits.mqtt]`: what cores keep for MQTT clients.
 ///
-/// The comments of its keys are the text of `docs/configuration.md`.
+/// The comments of its keys are the text of `docs/reference/configuration.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "MqttLimits")]
 pub struct Limits {

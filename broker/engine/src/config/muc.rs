@@ -20,7 +20,7 @@ pub struct Settings {
 
 /// `[muc]`: rooms (XEP-0045).
 ///
-/// The comments of its keys are the text of `docs/configuration.md`.
+/// The comments of its keys are the text of `docs/reference/configuration.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "Muc")]
 pub struct Section {
@@ -73,7 +73,7 @@ impl Section {
 
 /// `[limits.muc]`: what rooms keep and do.
 ///
-/// The comments of its keys are the text of `docs/configuration.md`.
+/// The comments of its keys are the text of `docs/reference/configuration.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "Muc")]
 pub struct Limits {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// `[limits.pubsub]`: what pubsub nodes keep and do.
 ///
-/// The comments of its keys are the text of `docs/configuration.md`.
+/// The comments of its keys are the text of `docs/reference/configuration.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "Pubsub")]
 pub struct Limits {

@@ -37,7 +37,7 @@ impl Default for Settings {
 
 /// `[limits.things]`: what the things service keeps and does.
 ///
-/// The comments of its keys are the text of `docs/configuration.md`.
+/// The comments of its keys are the text of `docs/reference/configuration.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "ThingLimits")]
 pub struct Limits {

@@ -47,7 +47,7 @@ impl Default for Settings {
 
 /// `[limits.trust]`: what the trust provider of one domain keeps and does.
 ///
-/// The comments of its keys are the text of `docs/configuration.md`.
+/// The comments of its keys are the text of `docs/reference/configuration.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "TrustLimits")]
 pub struct Limits {

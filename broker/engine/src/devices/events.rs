@@ -1,4 +1,4 @@
-//! Connection events: their topics and their JSON (`docs/connection-events.md`).
+//! Connection events: their topics and their JSON (`docs/data/connection-events.md`).
 
 use std::borrow::Cow;
 use std::fmt::Write as _;

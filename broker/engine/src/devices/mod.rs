@@ -1,4 +1,4 @@
-//! Devices as operators look for them (`docs/why-not.md`). A device is a session, or an account that has none.
+//! Devices as operators look for them (`docs/operate/why-not.md`). A device is a session, or an account that has none.
 //!
 //! A [`Search`] finds devices in the rows of a shard. An [`Incident`] says what has gone wrong for one: edges and shards
 //! put it out where they refuse, lose or disconnect, and their caller keeps the record. `events` has the form

@@ -1,4 +1,4 @@
-//! Domains as tenants: those that are added while the cluster runs, and the settings of all (`docs/tenants.md`).
+//! Domains as tenants: those that are added while the cluster runs, and the settings of all (`docs/access/tenants.md`).
 //!
 //! Each shard has a copy of every domain as a row, and in its [`Config`], where evaluations read it. No question about
 //! one address looks at more than one domain's row.

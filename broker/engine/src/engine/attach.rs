@@ -1,4 +1,4 @@
-//! Session attachment at the beginning of a term (docs/design.md §4.5). Session rows name the edges that held sessions;
+//! Session attachment at the beginning of a term (docs/reference/design.md §4.5). Session rows name the edges that held sessions;
 //! each of them attaches the sessions that it still holds or counts as dead. Nothing is evaluated until then, so no
 //! connected device is reported as gone.
 //!

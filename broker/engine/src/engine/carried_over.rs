@@ -1,7 +1,7 @@
 //! Deliveries in flight across terms: they are carried over when a shard starts over, on this replica or another.
 //!
 //! A message that an edge on another node has confirmed is safe because it has two copies, at that edge and in the
-//! shard (docs/design.md §4.2). Neither side may drop its copy alone. A shard that begins another round of its term
+//! shard (docs/reference/design.md §4.2). Neither side may drop its copy alone. A shard that begins another round of its term
 //! therefore keeps its deliveries in flight until each edge has attached. A replica that becomes a follower keeps them
 //! until the next leader reports them safe. It sends them to that leader during the catch-up, in time for the sessions
 //! whose edge does not attach. Deliveries that an edge or a former leader still holds for a session that has ended

@@ -1,5 +1,5 @@
 //! Connection events: streams record that a device connects and disconnects, in the batch of its session's row
-//! (`docs/connection-events.md`).
+//! (`docs/data/connection-events.md`).
 //!
 //! A connected device has a row that names the streams which have its `connected`, and exactly those get its
 //! `disconnected`. So the two alternate in every stream, however often a step is repeated. Each event also goes to the

@@ -1,7 +1,7 @@
 //! Session detachment: how sessions lose their socket, and how they end.
 //!
 //! A resumable session commits its queue and continues without a socket: until its device is back, every stanza for it
-//! is a row before it is accepted (docs/design.md §4.4). Any other session ends: its row is deleted, and its
+//! is a row before it is accepted (docs/reference/design.md §4.4). Any other session ends: its row is deleted, and its
 //! undelivered stanzas are treated as for an unavailable resource (XEP-0198 §4). Messages are stored, and requests are
 //! answered with an error.
 

@@ -141,7 +141,7 @@ impl<H: Hooks> Router<'_, H> {
             Disposition::Deliver(indexes) => {
                 self.engine
                     .carbons_of_received(transaction, &account, &indexes, forward, io);
-                // The message is safe once one session has it (docs/design.md §4.2); delivery to the others is best
+                // The message is safe once one session has it (docs/reference/design.md §4.2); delivery to the others is best
                 // effort.
                 let mut pending_receipt = Some((receipt, forward.settled));
                 for index in indexes {

@@ -398,7 +398,7 @@ impl Engine {
         }
     }
 
-    /// The next timestamp of the shard. Stamps strictly increase (docs/design.md §4.8).
+    /// The next timestamp of the shard. Stamps strictly increase (docs/reference/design.md §4.8).
     #[inline]
     pub fn stamp(&mut self, io: &Io<'_>) -> Timestamp {
         self.clock = io.now.0.max(self.clock + 1);

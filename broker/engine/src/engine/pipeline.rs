@@ -1,7 +1,7 @@
 //! Commit pipeline: batches in flight, and the effects that wait for them.
 //!
 //! A batch gets the next number when it is evaluated. An entity's effects wait until all its batches so far are
-//! committed, even if the stanza that caused them wrote nothing (docs/design.md §4.3). Otherwise a reply could report a
+//! committed, even if the stanza that caused them wrote nothing (docs/reference/design.md §4.3). Otherwise a reply could report a
 //! state that a failure undoes.
 
 use std::collections::BTreeMap;

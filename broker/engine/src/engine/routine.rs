@@ -73,7 +73,7 @@ impl Engine {
     }
 
     /// Whether a stanza goes straight to an online device of this shard, and is accepted without a commit
-    /// (docs/design.md §4.2).
+    /// (docs/reference/design.md §4.2).
     pub(super) fn is_routine_to_receive<H: Hooks>(&self, hooks: &H, stanza: &Stanza) -> bool {
         let Some(to) = stanza.to.as_ref().filter(|_| is_one_to_one(stanza)) else {
             return false;

@@ -1,7 +1,7 @@
 //! Feature trait: how an extension describes itself to the broker, and all it may see and cause.
 //!
 //! A feature is a plain function: a request, rows and the time in; writes, a reply and consequences out. It never waits
-//! and never sends. disco#info, the table in docs/extensions.md and the DOAP file are computed from [`Spec`]s.
+//! and never sends. disco#info, the table in docs/reference/extensions.md and the DOAP file are computed from [`Spec`]s.
 
 mod consequence;
 mod context;

@@ -1,4 +1,4 @@
-//! Formats of topics: the reader that a domain's policy gives to each (`docs/payloads.md`).
+//! Formats of topics: the reader that a domain's policy gives to each (`docs/data/payloads.md`).
 
 use heronry_payload::{Definitions, Invalid, Reader};
 

@@ -1,4 +1,4 @@
-//! Security labels: a domain's catalogue of ordered levels, and what it decides (`docs/labels.md`).
+//! Security labels: a domain's catalogue of ordered levels, and what it decides (`docs/access/labels.md`).
 //!
 //! The functions here only compare. `engine::rights` combines them with the other mechanisms.
 

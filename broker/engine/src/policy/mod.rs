@@ -1,4 +1,4 @@
-//! Policies: a domain's access rules, and its settings for topics by filter (`docs/policy.md`).
+//! Policies: a domain's access rules, and its settings for topics by filter (`docs/access/policy.md`).
 //!
 //! The node reads the file. Each shard has a copy of every domain's policy as a row, and in its [`Config`], where
 //! evaluations read it.

@@ -1,4 +1,4 @@
-//! Access rules: whether a domain's `[[rule]]` entries let a subject do something (`docs/policy.md`).
+//! Access rules: whether a domain's `[[rule]]` entries let a subject do something (`docs/access/policy.md`).
 
 use std::collections::BTreeSet;
 

@@ -13,7 +13,7 @@ pub(crate) const SHIPPED: [(&str, &str); 3] = [
     ("tasmota", include_str!("shipped/tasmota.toml")),
 ];
 
-/// How the topics and payloads of a kind of device map to fields and controls (`docs/guides/profiles.md`).
+/// How the topics and payloads of a kind of device map to fields and controls (`docs/things/profiles.md`).
 #[derive(Clone, Debug)]
 pub struct Profile {
     /// See [`Self::name`].

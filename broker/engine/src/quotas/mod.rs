@@ -1,4 +1,4 @@
-//! Usage figures and quotas of domains (`docs/tenants.md`, `docs/decisions/0037-tenants.md`).
+//! Usage figures and quotas of domains (`docs/access/tenants.md`, `docs/decisions/0037-tenants.md`).
 //!
 //! A process has the [`Totals`] of each domain: what its own shards and its edge count, and what the other cluster
 //! nodes have reported. Each shard adds its part through a `Meter`, which also takes places within a quota.

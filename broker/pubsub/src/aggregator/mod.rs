@@ -1,4 +1,4 @@
-//! Aggregators: leaf nodes whose items are reductions of the items of other nodes (`docs/guides/aggregators.md`).
+//! Aggregators: leaf nodes whose items are reductions of the items of other nodes (`docs/messaging/aggregators.md`).
 //!
 //! The sources of an aggregator are its children, as if it were a collection (XEP-0248), so each publish reaches it
 //! exactly once, as a durable effect. The batch that notes the effect also changes the reduction, and the batch that

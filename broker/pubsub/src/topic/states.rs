@@ -1,5 +1,5 @@
 //! States of devices: the retained values below `$events/`, which only the broker publishes
-//! (`docs/connection-events.md`).
+//! (`docs/data/connection-events.md`).
 //!
 //! A state is a closed topic of the device's account, so access rules open it as they open any other. The shard of the
 //! session sends each event as a durable effect. The state of a disconnected device expires, and its node with it.

@@ -153,7 +153,7 @@ pub(super) fn command_by_profile_window(loss: Loss) -> Rounds {
 }
 
 /// Dan's aggregator copies the lamp's values, and Fay reads the copy. The source's owner has chosen the aggregator, so
-/// only access rules have a say (`docs/guides/pubsub.md`).
+/// only access rules have a say (`docs/messaging/pubsub.md`).
 pub(super) fn aggregator_copy(loss: Loss) -> Rounds {
     let mut scene = Scene::at_home(loss);
     let mut fields = vec![

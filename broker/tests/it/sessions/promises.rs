@@ -1,4 +1,4 @@
-//! The promises of docs/design.md §4, with something going wrong at every step.
+//! The promises of docs/reference/design.md §4, with something going wrong at every step.
 
 use proptest::prelude::*;
 
@@ -202,7 +202,7 @@ fn an_edge_ends_its_streams_at_every_step() {
     }
 }
 
-/// docs/design.md §4.2: what is accepted is in a shard and at an edge. The shard starts over, and the edge dies before
+/// docs/reference/design.md §4.2: what is accepted is in a shard and at an edge. The shard starts over, and the edge dies before
 /// it has attached.
 #[test]
 fn a_shard_starts_over_and_an_edge_dies_at_every_step() {

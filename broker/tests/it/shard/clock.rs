@@ -24,7 +24,7 @@ impl Rows for Empty {
     }
 }
 
-/// docs/design.md §4.8.
+/// docs/reference/design.md §4.8.
 #[test]
 fn time_does_not_go_back_when_the_clock_does() {
     let mut shard = Shard::new(ShardId(0), Arc::new(Config::alone("example.org", 1)));

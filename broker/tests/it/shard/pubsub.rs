@@ -245,7 +245,7 @@ fn below_the_feature_level_there_is_no_service() {
     assert!(broker.rows_of("pubsub.example.org/n").is_empty());
 }
 
-/// Devices sign what they publish: prefixes, quotes, references and white space are theirs (docs/design.md §3).
+/// Devices sign what they publish: prefixes, quotes, references and white space are theirs (docs/reference/design.md §3).
 #[test]
 fn payloads_arrive_as_they_were_written() {
     let (mut broker, juliet, romeo) = broker();

@@ -1,4 +1,4 @@
-//! What other servers went through with strangers, by its number in `docs/security.md`.
+//! What other servers went through with strangers, by its number in `docs/reference/security.md`.
 
 use super::*;
 use heronry_broker::shard::Account;

@@ -33,7 +33,7 @@ fn leads(shard: &mut Shard, term: u64) -> Term {
     shard.term()
 }
 
-/// docs/design.md §4.6: what was said before must not be taken for what is said now.
+/// docs/reference/design.md §4.6: what was said before must not be taken for what is said now.
 #[test]
 fn a_leader_that_follows_and_leads_again_in_the_same_term_begins_another_round() {
     let mut shard = Shard::new(ShardId(0), Arc::new(Config::alone("example.org", 1)));
@@ -98,7 +98,7 @@ fn an_edge_that_attaches_late_hears_that_its_sessions_are_no_more() {
     assert!(matches!(out.as_slice(), [Output::Count(Event::Fenced)]), "{out:?}");
 }
 
-/// docs/design.md §4.6: `Safe` from an earlier leader does not cover later deliveries.
+/// docs/reference/design.md §4.6: `Safe` from an earlier leader does not cover later deliveries.
 #[test]
 fn only_who_leads_later_lets_a_leader_forget_what_was_under_way() {
     let mut shard = Shard::new(ShardId(0), Arc::new(Config::alone("example.org", 1)));

@@ -28,7 +28,7 @@ fn watched(topology: Topology, seed: u64) -> World {
     world
 }
 
-/// An event as its consumers read it (`docs/connection-events.md`).
+/// An event as its consumers read it (`docs/data/connection-events.md`).
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
 struct ConnectionEvent {
     event: Kind,

@@ -1,4 +1,4 @@
-//! Things that speak JSON through a gateway (`docs/gateways/http.md`): `<json request='…'/>` has what an MQTT client
+//! Things that speak JSON through a gateway (`docs/connect/http.md`): `<json request='…'/>` has what an MQTT client
 //! publishes below `$things/`, or fetches the events.
 //!
 //! Events are made from the rows when they are fetched, under the rules of that moment. So a gateway keeps none, and

@@ -1,5 +1,5 @@
 //! Things that speak JSON over MQTT: what they publish below `$things/`, and the events that they get
-//! (`docs/guides/things-mqtt.md`).
+//! (`docs/things/things-mqtt.md`).
 //!
 //! No event is kept. A thing that subscribes or returns is told what holds then: its owner, waiting control, the delta, its jobs.
 

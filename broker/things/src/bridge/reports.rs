@@ -1,5 +1,5 @@
 //! Reports as records: the values that reach a twin, in one JSON form for all protocols, for the streams that ask for
-//! them (`docs/streams.md`).
+//! them (`docs/data/streams.md`).
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! Commands of accounts: `<commands request='…'/>` at the address of a device's twin, as the HTTP gateway sends it
-//! (`docs/gateways/http.md`). Its text and that of its result are [JSON](super::json).
+//! (`docs/connect/http.md`). Its text and that of its result are [JSON](super::json).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,4 +1,4 @@
-//! Standing: the rights to a device that rules of the domain's policy give, whoever owns it (`docs/standing.md`).
+//! Standing: the rights to a device that rules of the domain's policy give, whoever owns it (`docs/things/standing.md`).
 
 use std::collections::BTreeMap;
 

@@ -95,7 +95,7 @@ fn assert_unknown_key<T: Debug>(result: Result<T, RequestError>) {
 
 #[test]
 fn the_guide_shows_the_example() {
-    let guide = include_str!("../../../../docs/serverless.md");
+    let guide = include_str!("../../../../docs/connect/serverless.md");
     let example = include_str!("../../../examples/stairwell.rs");
     let functions = &example[example.find("pub fn").unwrap()..example.find("\n#[tokio::main]").unwrap()];
     assert!(guide.contains(functions));

@@ -1,4 +1,4 @@
-//! Commands that an account sends to a device, and their answers (`docs/commands.md`).
+//! Commands that an account sends to a device, and their answers (`docs/things/commands.md`).
 
 use std::time::Duration;
 

@@ -94,7 +94,7 @@ fn passed(text: &str, arguments: &str) -> Outcome {
 
 #[test]
 fn the_scenario_of_the_manual_runs() {
-    let page = include_str!("../../../../docs/load-tests.md");
+    let page = include_str!("../../../../docs/operate/load-tests.md");
     let text = page.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     let outcome = passed(
         text,

@@ -1,4 +1,4 @@
-//! Access to the admin port: which caller a request's token, key or cookie stands for (`docs/admin-access.md`).
+//! Access to the admin port: which caller a request's token, key or cookie stands for (`docs/access/admin-access.md`).
 //!
 //! The token is compared here, so it works whatever state the cluster is in. Keys and sessions are rows of the first
 //! shard, whose leader is asked for each request.

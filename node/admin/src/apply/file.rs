@@ -1,4 +1,4 @@
-//! The file of `heronry apply`: TOML, with an entry for each thing that it declares (`docs/apply.md`).
+//! The file of `heronry apply`: TOML, with an entry for each thing that it declares (`docs/operate/apply.md`).
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -1,4 +1,4 @@
-//! `heronry apply` in the Admin service: domains, policies and streams become what a file says (`docs/apply.md`).
+//! `heronry apply` in the Admin service: domains, policies and streams become what a file says (`docs/operate/apply.md`).
 //!
 //! `file` reads the file, `plan` and `streams` compare it with the cluster and try each step, and only then are the
 //! steps taken, by the functions that the single commands use.

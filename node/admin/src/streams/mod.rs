@@ -1,4 +1,4 @@
-//! Streams, consumers and sinks in the Admin service (`docs/streams.md`).
+//! Streams, consumers and sinks in the Admin service (`docs/data/streams.md`).
 //!
 //! Commands, the API and `heronry apply` share one set of settings, and commands and the API one set of answers. So a
 //! command travels as a [`Call`] in JSON, and each route calls the function that its call does.

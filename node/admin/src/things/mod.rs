@@ -1,4 +1,4 @@
-//! Things in the Admin service: what an operator does for a thing's account or for an owner (`docs/managing-things.md`).
+//! Things in the Admin service: what an operator does for a thing's account or for an owner (`docs/things/managing-things.md`).
 //!
 //! Each act is an errand (`errands.rs`).
 

@@ -1,4 +1,4 @@
-//! Rollouts in the Admin service (`docs/guides/rollouts.md`). The shard of a domain's things service has them.
+//! Rollouts in the Admin service (`docs/things/rollouts.md`). The shard of a domain's things service has them.
 
 use std::collections::BTreeMap;
 

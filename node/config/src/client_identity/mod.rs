@@ -1,5 +1,5 @@
 //! Identities in client certificates: which listeners ask for one, the account that it names, and the roles and
-//! attributes that it gives (`docs/logins.md`).
+//! attributes that it gives (`docs/access/logins.md`).
 
 mod addresses;
 mod template;

@@ -1,4 +1,4 @@
-//! The hook's answer, as docs/logins.md describes it.
+//! The hook's answer, as docs/access/logins.md describes it.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -312,7 +312,7 @@ impl ConnectionRegistry {
         self.read.load(Ordering::Relaxed)
     }
 
-    /// A shard says something to a connection. What is not of its highest term is refused (docs/design.md §4.6).
+    /// A shard says something to a connection. What is not of its highest term is refused (docs/reference/design.md §4.6).
     /// Connections that are to wake for it are added to `woken`, for [`Self::wake`].
     pub(crate) fn take_from(
         &self,

@@ -1,4 +1,4 @@
-//! Incidents of devices that this node's edge and shards have seen (`docs/why-not.md`).
+//! Incidents of devices that this node's edge and shards have seen (`docs/operate/why-not.md`).
 //!
 //! They are in memory only, and stay here when a shard gets another leader. So an operator's question goes to all nodes.
 

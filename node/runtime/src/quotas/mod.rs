@@ -1,4 +1,4 @@
-//! The ledger of a node: the usage figures of each domain, and the pace of its messages (`docs/tenants.md`).
+//! The ledger of a node: the usage figures of each domain, and the pace of its messages (`docs/access/tenants.md`).
 //!
 //! Shards and connections add to a domain's [`Totals`]. [`exchange`] brings in those of other nodes, [`sample`] derives
 //! rates and averages, and [`pace`] turns the quota of messages into waiting times.

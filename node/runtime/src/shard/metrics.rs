@@ -91,7 +91,7 @@ pub const METRICS: &[Metric] = &[
         .with(&[("reason", "one for each limit, such as `session-queue-full`, `store-full`, `forwards-full`")])
     .each(&[RefusalReason::NAMES]),
     Metric::counter("heronry_messages_lost_total", "Acknowledged messages that did not reach a recipient")
-        .with(&[("cause", "one for each row of the [table of losses](promises/acknowledged.md#losses)")])
+        .with(&[("cause", "one for each row of the [table of losses](../promises/acknowledged.md#losses)")])
         .each(&[LOSSES]),
     Metric::counter("heronry_shard_sessions_ended_total", "Sessions that ended")
         .with(&[("reason", "a fixed list, such as `closed`, `not-resumed`, `replaced`, `too-slow`, `account-removed`")])

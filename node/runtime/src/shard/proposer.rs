@@ -1,5 +1,5 @@
 //! Proposer. From batches to entries: whatever is pending is proposed as one entry, a few entries at a time
-//! (docs/design.md §7).
+//! (docs/reference/design.md §7).
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-"""Checks of what docs/guides/other-domains.md describes, between servers. checks.py runs them."""
+"""Checks of what docs/messaging/other-domains.md describes, between servers. checks.py runs them."""
 
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ from servers import Heronry, Prosody, start
 from streams import Device, expect
 
 A, B = "127.0.0.2", "127.0.0.3"
-GUIDE = Path(__file__).resolve().parents[4] / "docs/guides/other-domains.md"
+GUIDE = Path(__file__).resolve().parents[4] / "docs/messaging/other-domains.md"
 MOOD = "http://jabber.org/protocol/mood"
 CAPS = "<c xmlns='http://jabber.org/protocol/caps' hash='sha-1' node='urn:example' ver='/NbNO4gwnn0R9H4XngG3nLZ3mM4='/>"
 INFO = f"""<query xmlns='http://jabber.org/protocol/disco#info' node='urn:example#/NbNO4gwnn0R9H4XngG3nLZ3mM4='>

@@ -1,4 +1,4 @@
-"""contracts.py HERONRY: follows docs/guides/contracts.md with two federated brokers, in a network of its own.
+"""contracts.py HERONRY: follows docs/access/contracts.md with two federated brokers, in a network of its own.
 
 The word after a block's language is the broker whose operator it is for, or the file that it goes into.
 """
@@ -18,7 +18,7 @@ from network import PATIENCE, black_hole, certificate, run_isolated, serve_names
 from servers import HERONRY, Heronry, start
 from streams import expect, is_a
 
-GUIDE = (Path(__file__).resolve().parents[4] / "docs/guides/contracts.md").read_text()
+GUIDE = (Path(__file__).resolve().parents[4] / "docs/access/contracts.md").read_text()
 ADDRESSES = {"bikes": "127.0.0.2", "city": "127.0.0.3"}
 USES, UNDER_WAY = 10_000, 200
 # The second is for how long a refusal names the exhausted contract.

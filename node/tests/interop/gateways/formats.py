@@ -1,4 +1,4 @@
-"""Formats and schemas, with the files of docs/payloads.md and the bytes of other projects' encoders."""
+"""Formats and schemas, with the files of docs/data/payloads.md and the bytes of other projects' encoders."""
 
 import json
 import re
@@ -15,7 +15,7 @@ from one_value import PORTS
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[3]
-SCHEMA, POLICY, VERDICT, DECLARED = re.findall(r"```\w+\n(.*?)```", (ROOT / "docs/payloads.md").read_text(), re.S)
+SCHEMA, POLICY, VERDICT, DECLARED = re.findall(r"```\w+\n(.*?)```", (ROOT / "docs/data/payloads.md").read_text(), re.S)
 TOPIC = "pumps/7/state"
 
 

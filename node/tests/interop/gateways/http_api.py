@@ -225,7 +225,7 @@ def check_things_are_read_set_and_commanded(bench: Bench) -> None:
 
 def check_the_manual(bench: Bench) -> None:
     _, api = single(bench, f"gateway.callbacks.allow={bench.host}")
-    page = (Path(__file__).parents[4] / "docs/gateways/http.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/connect/http.md").read_text()
     script = "".join(re.findall("```sh\n(.*?)```", page, re.DOTALL)).replace("https://app.example.org", Receiver(bench).url)
     prologue = f'API={api.url}/v1; curl() {{ command curl -fsS "$@"; }}\n'
     assert b'"text":"21.5"' in subprocess.check_output(["sh", "-ec", prologue + script], env=bench.environment)

@@ -97,7 +97,7 @@ def check_the_manual(bench: Bench) -> None:
     node, api = single(bench)
     node.command("stream", "add", "readings", "--topics", "devices/#")
     publish(api, "a")
-    page = (Path(__file__).parents[4] / "docs/queues.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/data/queues.md").read_text()
     script = "".join(re.findall("```sh\n(.*?)```", page[page.index("## Over HTTP") :], re.DOTALL))
     prologue = f'API={api.url}/v1; curl() {{ command curl -fsS "$@"; }}\n'
     assert b'"text":"a"' in subprocess.check_output(["sh", "-ec", prologue + script], env=bench.environment)

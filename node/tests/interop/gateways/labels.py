@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 from bench import PASSWORD, PATIENCE, Bench, Node, Receiver, run, xmpp
 from curl import Api, single
 
-MANUAL = Path(__file__).parents[4] / "docs" / "labels.md"
+MANUAL = Path(__file__).parents[4] / "docs/access/labels.md"
 LABEL, CATALOG = "urn:xmpp:sec-label:0", "urn:xmpp:sec-label:catalog:2"
 SERVICE = "pubsub.localhost"
 

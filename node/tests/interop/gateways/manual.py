@@ -9,7 +9,7 @@ from bench import PATIENCE, Bench
 
 def follow(bench: Bench, page: str) -> str:
     """Starts a broker with the settings of the first example, runs the others, and returns their output."""
-    text = (Path(__file__).parents[4] / "docs/gateways" / page).read_text().replace("127.0.0.1", bench.host)
+    text = (Path(__file__).parents[4] / "docs/connect" / page).read_text().replace("127.0.0.1", bench.host)
     start, *examples = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)
     node = bench.single(*re.findall(r"--set (\S+)", start))
     for configuration in re.findall(r"```toml\n(.*?)```", text, re.DOTALL):

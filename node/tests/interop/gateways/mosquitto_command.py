@@ -101,7 +101,7 @@ def check_values_that_are_missing_are_named(bench: Bench) -> None:
 
 
 def check_the_page_as_written(bench: Bench) -> None:
-    page = (Path(__file__).parents[4] / "docs/guides/mosquitto.md").read_text().replace("127.0.0.1", bench.host)
+    page = (Path(__file__).parents[4] / "docs/start/mosquitto.md").read_text().replace("127.0.0.1", bench.host)
     bench.directory.chmod(0o755)
     bench.environment["PATH"] = f"{Path(bench.options.heronry).parent}:{bench.environment['PATH']}:/usr/sbin"
     for key, port in [("ADMIN__LISTEN", 5280), ("EDGE__C2S", 5222), ("EDGE__C2S_TLS", 5223)]:

@@ -12,7 +12,7 @@ from slixmpp.plugins.xep_0323.device import Device as Sensor
 from slixmpp.plugins.xep_0325.device import Device as Actuator
 from things import ask, inbox, take
 
-PAGE = Path(__file__).parents[4] / "docs/gateways/omi.md"
+PAGE = Path(__file__).parents[4] / "docs/connect/omi.md"
 NODE, PARTNER = "omi.localhost", "acme@omi.localhost"
 
 

@@ -213,7 +213,7 @@ def check_refused_logins_are_logged_for_the_filter_of_the_manual(bench: Bench) -
     line = 'address=127.0.0.2 protocol=mqtt reason=not-authorized account="juliet@localhost" client="garage"'
     assert line in log.read_text() and "wrong" not in log.read_text()
 
-    manual = (ROOT / "docs/connections.md").read_text()
+    manual = (ROOT / "docs/operate/connections.md").read_text()
     [definition] = re.findall(r"```ini\n(# /etc/fail2ban/filter.d.*?)```", manual, re.S)
     (bench.directory / "heronry.conf").write_text(definition)
     found = subprocess.check_output(["fail2ban-regex", "-o", "ip", log, bench.directory / "heronry.conf"], text=True)

@@ -1,4 +1,4 @@
-"""What the fields of an entity are after a message, by Python's Jinja2 and the table in docs/guides/profiles.md."""
+"""What the fields of an entity are after a message, by Python's Jinja2 and the table in docs/things/profiles.md."""
 
 import ast
 import functools

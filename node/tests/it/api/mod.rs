@@ -138,7 +138,7 @@ impl Answer {
 fn the_commands_of_the_manual_work() {
     let place = Place::new();
     let _broker = place.start();
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/api.md")).unwrap();
+    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operate/api.md")).unwrap();
     let blocks = page.split("```sh\n").skip(1);
     let script: String = blocks.map(|rest| rest.split_once("```").unwrap().0).collect();
     let script = script.replace("127.0.0.1", &place.ip.to_string());

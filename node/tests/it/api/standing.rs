@@ -12,7 +12,7 @@ use crate::{guide::follow, process::Place};
 
 #[test]
 fn the_page_can_be_followed() {
-    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/standing.md"));
+    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/things/standing.md"));
 }
 
 #[test]

@@ -288,7 +288,7 @@ fn a_tenant_gets_neither_the_trust_nor_the_secrets_of_a_sink_nor_another_domain(
 
 #[test]
 fn the_file_of_the_manual_is_applied_once_and_records_are_pruned_only_by_name() {
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/apply.md")).unwrap();
+    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operate/apply.md")).unwrap();
     let file = page.split("```toml\n").nth(2).unwrap().split_once("```").unwrap().0;
     let place = Place::new();
     let database = TcpListener::bind((place.ip, 0)).unwrap();

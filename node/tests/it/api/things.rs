@@ -340,12 +340,12 @@ fn a_rollout_stops_at_failures_and_goes_on_when_it_is_resumed() {
 
 #[test]
 fn the_page_of_rollouts_can_be_followed() {
-    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/rollouts.md"));
+    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/things/rollouts.md"));
 }
 
 #[test]
 fn the_page_can_be_followed() {
-    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/managing-things.md"));
+    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/things/managing-things.md"));
 }
 
 #[test]

@@ -159,5 +159,5 @@ fn a_provider_that_is_off_and_a_file_with_a_mistake_are_named() {
 
 #[test]
 fn the_page_can_be_followed() {
-    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/managing-trust.md"));
+    follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/access/managing-trust.md"));
 }

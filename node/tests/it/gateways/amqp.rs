@@ -12,5 +12,5 @@ fn rhea_publishes_subscribes_and_is_refused() {
 
 #[test]
 fn the_page_works_as_it_is_written() {
-    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/gateways/amqp.md"));
+    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/connect/amqp.md"));
 }

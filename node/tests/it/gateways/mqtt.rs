@@ -174,12 +174,12 @@ fn until_metric(place: &Place, line: &str) {
 
 #[test]
 fn the_page_works_as_written() {
-    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/gateways/mqtt.md"));
+    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/connect/mqtt.md"));
 }
 
 #[test]
 fn mosquitto_and_paho_consume_a_queue_as_its_page_says() {
-    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/queues.md"));
+    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/data/queues.md"));
 }
 
 #[test]

@@ -23,5 +23,5 @@ fn xmpp_users_things_and_partners_take_part() {
 
 #[test]
 fn the_page_works_as_it_is_written() {
-    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/gateways/omi.md"));
+    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/connect/omi.md"));
 }

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from clients import LAST_RELEASE, Bench, file_of, program
+from clients import Bench, program, released_page
 
 NOT_SET = "not set"
 # A key without a default takes one of these.
@@ -12,7 +12,7 @@ SAMPLES = ["1", "true", "1s", "1MiB", "127.0.0.1:1", "example.org", "https://exa
 
 def describe(bench: Bench) -> str:
     lines = [f"{key} = {value}" for key, value in shown(bench).items()]
-    for entry in file_of(LAST_RELEASE, "docs/configuration.md").split("\n### `")[1:]:
+    for entry in released_page("configuration").split("\n### `")[1:]:
         values = re.findall("`(.*?)`", "".join(re.findall("\n- takes .*one of (.*)", entry)))
         lines += [f"{entry.split('`')[0]} takes {value}" for value in values]
     return "".join(f"{line}\n" for line in sorted(lines))

@@ -1,4 +1,4 @@
-//! Trust provider (`urn:heronry:trust:0`): identities, contracts and statements (`docs/trust.md`).
+//! Trust provider (`urn:heronry:trust:0`): identities, contracts and statements (`docs/access/trust.md`).
 //!
 //! The provider of a domain is `trust.DOMAIN`. A [`Request`] is an iq whose element has the request's name, and JSON as its
 //! text. What somebody vouches for is a [`Document`]: canonical JSON (RFC 8785), signed as a JWS (RFC 7515).

@@ -75,7 +75,7 @@ pub enum Balance {
 
 /// `[limits.component]`: bounds for components, in place of those for a device. Their traffic counts against no rate of devices.
 ///
-/// The comments of its keys are the text of `docs/configuration.md`.
+/// The comments of its keys are the text of `docs/reference/configuration.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "Component")]
 pub struct Limits {

@@ -1,5 +1,5 @@
 //! Durable effects: work that a shard passes to another shard or to itself, done exactly once and in order
-//! (docs/design.md §4.7).
+//! (docs/reference/design.md §4.7).
 //!
 //! An effect is a row in its shard's [outbox], numbered per pair of shards and written by the batch that causes it. The
 //! target notes the number in its [inbox], in the batch that carries the effect out. At most one window of effects is

@@ -1,6 +1,6 @@
 //! The frames of one session: numbered by its edge, accepted as a prefix.
 
-/// How many frames a stream may have that are not accepted yet; beyond it the edge does not read (docs/design.md §3).
+/// How many frames a stream may have that are not accepted yet; beyond it the edge does not read (docs/reference/design.md §3).
 pub(crate) const FRAMES_MAX: u64 = 32;
 
 /// Which frames have come and which of them are done.

@@ -1,7 +1,7 @@
 //! Session: one bound resource of an account, with its frames, its deliveries and its row.
 //!
 //! The existence of a session is replicated as its row. Its latest state is not: its edge keeps a copy and attaches it
-//! again (docs/design.md §4.4). This module is the record; the logic that changes it is in [`crate::engine`].
+//! again (docs/reference/design.md §4.4). This module is the record; the logic that changes it is in [`crate::engine`].
 
 mod inbound;
 mod outbound;

@@ -1,5 +1,5 @@
 //! Duplicate detection: the origins of a device's recent deliveries, so that a repeat after a failover does not reach
-//! it (docs/design.md §4.7).
+//! it (docs/reference/design.md §4.7).
 //!
 //! The session's edge drops repeats. Its record moves with the session: to a new leader on attachment, from there into
 //! the session's row when the socket is lost, and to the edge at which the session is resumed.

@@ -1,4 +1,4 @@
-//! Connection events, as `docs/connection-events.md` shows them.
+//! Connection events, as `docs/data/connection-events.md` shows them.
 
 use serde_json::Value;
 

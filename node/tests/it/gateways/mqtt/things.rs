@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn the_page_works_as_written() {
-    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/things-mqtt.md"));
+    guide::follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/things/things-mqtt.md"));
 }
 
 #[test]

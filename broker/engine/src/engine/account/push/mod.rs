@@ -44,7 +44,7 @@ pub struct Settings {
 
 /// `[limits.push]`: registrations for push notifications, and retries.
 ///
-/// The comments of its keys are the text of `docs/configuration.md`.
+/// The comments of its keys are the text of `docs/reference/configuration.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename = "Push")]
 pub struct Limits {
