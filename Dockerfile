@@ -41,7 +41,7 @@ RUN ldd /image/usr/local/bin/* | grep -o '/lib[^ ]*' | sort -u | xargs cp --dere
  && mkdir /data
 
 FROM scratch AS heronry
-ARG VERSION=0.1.0
+ARG VERSION=1.0.0
 ARG REVISION=
 LABEL org.opencontainers.image.title="Heronry" \
       org.opencontainers.image.description="A clustered XMPP broker for things" \

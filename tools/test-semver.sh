@@ -3,5 +3,5 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 checks=$(tools/crate.sh cargo-semver-checks 0.51.0)
-# The version number has not changed, so the kind of release is named.
+# The kind of release is named, since a new major number would allow any change.
 "$checks" semver-checks --package heronry-client --package heronry-xmpp --baseline-rev "$(<tools/released.txt)" --release-type minor

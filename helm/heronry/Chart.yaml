@@ -2,8 +2,8 @@ apiVersion: v2
 name: heronry
 description: A clustered XMPP broker for things
 type: application
-version: 0.1.0
-appVersion: 0.1.0
+version: 1.0.0
+appVersion: 1.0.0
 kubeVersion: ">=1.27.0-0"
 keywords: [xmpp, iot, broker, pubsub]
 annotations:
