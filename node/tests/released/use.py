@@ -264,7 +264,8 @@ def missing(file: str, present: Metrics) -> Metrics:
     released: Metrics = {}
     for path in HERE.glob(f"*/{file}"):
         for name, *words in map(str.split, path.read_text().splitlines()):
-            released.setdefault(name, set()).update(words)
+            # The program's version is the one value that a release changes.
+            released.setdefault(name, set()).update(word for word in words if name != "heronry_build_info" or "=" not in word)
     return {name: facts - present[name] for name, facts in released.items() if facts - present[name]}
 
 
