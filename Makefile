@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup rocksdb build build-quick build-incremental pgo package run cluster cluster-demo bikes pipeline disaster docs book clean
-.PHONY: bench million scale-out console-at-scale simulate control-plane fuzz instructions deny check lint clippy rustdoc
+.PHONY: bench million soak scale-out console-at-scale simulate control-plane fuzz instructions deny check lint clippy rustdoc
 .PHONY: test test-rust test-packages test-clients test-build test-built test-doc test-licences test-operations test-operations-tools test-quick
 .PHONY: verify test-long test-measuring test-semver test-api test-fleet test-zigbee2mqtt test-upgrade test-kubernetes test-install test-shipped test-first-run
 .NOTPARALLEL:
@@ -33,6 +33,7 @@ help:
 	@echo 'make pgo      record the execution profile by which make build optimizes (make build PGO=no does without)'
 	@echo 'make bench    costs of a node and a cluster, beside mosquitto and RabbitMQ; 15 minutes (ARGS="--only cluster" for one table)'
 	@echo 'make million  a million devices report into a stream while a core is killed; with an HTML report (SESSIONS=50000 for fewer)'
+	@echo 'make soak     three nodes and 10 000 devices for two hours, with a fault every few minutes (ARGS="--minutes 20" for less)'
 	@echo 'make scale-out  a cluster grows from 3 to 12 cores: how evenly they share the load, and what they would carry'
 	@echo 'make console-at-scale  the time of each page at 100 000 sessions (SESSIONS=), and what ten open consoles cost'
 	@echo 'make package  a Debian package of what make build leaves, in target/package'
@@ -102,7 +103,7 @@ bikes:
 
 # These measure what `make build` leaves, or the two programs in BIN=DIRECTORY.
 MEASURED = --bin $(or $(BIN),target/release) $(ARGS)
-bench million scale-out console-at-scale: $(if $(BIN),,build)
+bench million soak scale-out console-at-scale: $(if $(BIN),,build)
 
 bench:
 	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
@@ -110,6 +111,9 @@ bench:
 
 million:
 	@exec loadtest/compare/million.py $(if $(SESSIONS),--sessions $(SESSIONS)) $(MEASURED)
+
+soak:
+	@exec loadtest/compare/soak.py $(MEASURED)
 
 scale-out:
 	@exec loadtest/compare/scale_out.py $(MEASURED)
