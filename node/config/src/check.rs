@@ -62,6 +62,7 @@ pub(super) fn values(config: &Config) -> Result<(), Problem> {
     super::federation::check(config)?;
     let problem = "is empty: nobody could log in";
     require(!config.auth.mechanisms.is_empty(), "auth.mechanisms", problem)?;
+    config.memory.check()?;
     config.admin.check()?;
     config.auth.jwt.check()?;
     config.auth.http.check()?;

@@ -13,6 +13,7 @@ mod auth;
 mod backup;
 mod check;
 pub mod client_identity;
+mod common_keys;
 mod component;
 mod contact;
 pub mod data;
@@ -31,6 +32,7 @@ mod listeners;
 mod load;
 mod location;
 mod logins;
+mod memory;
 mod origins;
 mod peer;
 mod problem;
@@ -81,12 +83,13 @@ pub use self::{
     limits::{BeforeAuth, Federation as FederationLimits, Group as GroupLimits, Rate, Store as StoreLimits},
     load::{ConfigError, Loaded, Source, Sources},
     logins::{HttpHook, Jwt},
+    memory::{Budget, Memory},
     peer::Peer,
     pubsub::{Creators, Pubsub},
     push::Push,
     registration::{Inviters, Registration},
     sections::{Config, Limits},
-    show::{markdown, toml},
+    show::{duration_text, markdown, toml},
     sinks::Sinks,
     start_error::StartError,
     tls::{ExpiredList, Tls, TlsVersion},

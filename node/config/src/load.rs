@@ -16,6 +16,7 @@ use toml::{
 use super::{
     Config, check, former_keys,
     keys::{self, Key, Kind},
+    memory,
     problem::Problem,
 };
 use crate::text_file;
@@ -180,14 +181,14 @@ impl Loaded {
         }
         given.expand_paths(&sources.environment)?;
         let mut loaded = given.merge(sources.clone())?;
-        loaded.follow_payload();
+        loaded.follow_sizes();
         check::prepare(&mut loaded.config).map_err(|problem| loaded.refusal(problem))?;
         check::values(&loaded.config).map_err(|problem| loaded.refusal(problem))?;
         Ok(loaded)
     }
 
-    /// Sets the sizes that follow from `limits.payload_bytes_max`.
-    fn follow_payload(&mut self) {
+    /// Sets the sizes that follow from `limits.payload_bytes_max` and from `memory.budget`.
+    fn follow_sizes(&mut self) {
         let is_named = |key: &str| self.sources.contains_key(key);
         let (limits, mqtt) = (&mut self.config.limits, &mut self.config.gateway.mqtt);
         limits.follow_payload(&is_named);
@@ -195,6 +196,8 @@ impl Loaded {
             mqtt.backlog_bytes_max = mqtt.backlog_bytes_max.max(limits.payload_bytes_max.saturating_mul(4));
         }
         self.notices.extend(limits.payload_notice(&is_named));
+        let container = memory::container_limit(Path::new("/"));
+        self.notices.extend(self.config.follow_budget(container, &is_named));
     }
 
     /// Where the value of `key` came from.
@@ -202,7 +205,8 @@ impl Loaded {
         self.sources.get(key).cloned().unwrap_or(Source::Default)
     }
 
-    /// Sentences for the operator about keys that were written with a former name, or that hold payloads back.
+    /// Sentences for the operator about keys that were written with a former name, that hold payloads back, or that
+    /// follow a container.
     pub fn notices(&self) -> impl Iterator<Item = &str> {
         self.notices.iter().map(String::as_str)
     }

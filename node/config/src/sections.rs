@@ -79,6 +79,8 @@ pub struct Config {
     pub peer: Peer,
     /// `[storage]`
     pub storage: Storage,
+    /// `[memory]`
+    pub memory: crate::Memory,
     /// `[backup]`
     pub backup: crate::Backup,
     /// `[log]`
@@ -119,6 +121,7 @@ impl Default for Config {
             admin: Admin::default(),
             peer: Peer::default(),
             storage: Storage::default(),
+            memory: crate::Memory::default(),
             log: Log::default(),
             telemetry: Telemetry::default(),
             limits: Limits::default(),

@@ -1,10 +1,13 @@
 //! The configuration for people: `heronry config show`, and the page `docs/reference/configuration.md`.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use super::{
-    Config, Loaded, Source, former_keys,
+    Config, Loaded, Source,
+    common_keys::COMMON_KEYS,
+    former_keys,
     keys::{self, Key, Section},
+    units,
 };
 
 /// Every key with its doc, default, value and where that came from, as TOML that can be used as a configuration file.
@@ -25,10 +28,10 @@ pub fn toml(loaded: &Loaded) -> String {
             } else {
                 format!("; set by {source}")
             };
-            let default = key.default.as_ref().map_or_else(|| "not set".to_owned(), text);
+            let default = default_text(key, "");
             let _ = writeln!(out, "# Default: {default}{origin}");
             let _ = match value(&values, &key.name) {
-                Some(value) => writeln!(out, "{} = {}\n", last(&key.name), text(value)),
+                Some(value) => writeln!(out, "{} = {}\n", last(&key.name), text(key, value)),
                 None => writeln!(out, "# {} =\n", last(&key.name)),
             };
         }
@@ -45,10 +48,11 @@ pub fn without_secrets(config: &Config) -> BTreeMap<String, String> {
     let values = toml::Value::try_from(config).expect("a configuration is TOML");
     let changed = keys::all().keys.iter().filter_map(|key| {
         let value = value(&values, &key.name).filter(|value| Some(*value) != key.default.as_ref())?;
+        let text = value.to_string();
         let is_text = !(value.is_bool() || value.is_integer() || value.is_float());
-        let is_secret = SECRET_WORDS.iter().any(|word| key.name.contains(word)) || text(value).contains(['@', '?']);
+        let is_secret = SECRET_WORDS.iter().any(|word| key.name.contains(word)) || text.contains(['@', '?']);
         let is_hidden = is_text && is_secret;
-        let shown = if is_hidden { "(hidden)".to_owned() } else { text(value) };
+        let shown = if is_hidden { "(hidden)".to_owned() } else { text };
         Some((key.name.clone(), shown))
     });
     changed.collect()
@@ -57,6 +61,15 @@ pub fn without_secrets(config: &Config) -> BTreeMap<String, String> {
 /// The page that documents every key.
 pub fn markdown() -> String {
     let mut out = String::from(HEAD);
+    for (name, purpose) in COMMON_KEYS {
+        let default = default_text(keys::all().key(name).expect("a common key exists"), "`");
+        let _ = writeln!(
+            out,
+            "| [`{name}`](#{}) | {purpose} | {default} |",
+            name.replace('.', "")
+        );
+    }
+    out.push_str(SOURCES);
     for (section, keys) in by_section() {
         match section.name.as_str() {
             "" => out.push_str("\n## Top level\n"),
@@ -70,11 +83,7 @@ pub fn markdown() -> String {
         for key in keys {
             let _ = writeln!(out, "\n### `{}`\n\n{}\n", key.name, key.doc.trim());
             let _ = writeln!(out, "- takes {}", key.expected);
-            let default = key
-                .default
-                .as_ref()
-                .map_or_else(|| "not set".to_owned(), |value| format!("`{}`", text(value)));
-            let _ = writeln!(out, "- default: {default}");
+            let _ = writeln!(out, "- default: {}", default_text(key, "`"));
             let _ = writeln!(out, "- environment: `{}`", variable(key));
             if let Some(former) = former_keys::former_name(&key.name) {
                 let _ = writeln!(out, "- former name, which works too: `{former}`");
@@ -89,7 +98,17 @@ const HEAD: &str = "\
 
 # Configuration
 
-Heronry needs no configuration to try it out. What is set comes from four places; the first that has a key wins:
+Heronry needs no configuration to try it out, and `heronry init DIR` writes one [for production](../operate/production.md).
+These are the keys that people set; all others can keep their defaults.
+
+| key | for | default |
+|---|---|---|
+";
+
+const SOURCES: &str = "
+## Setting a key
+
+What is set comes from four places; the first that has a key wins:
 
 1. flags: `--set section.key=value`, as often as needed; `--data DIR` is `--set storage.data=DIR`
 2. environment: `HERONRY_SECTION__KEY`, two underscores between section and key; a top-level key is `HERONRY_KEY`
@@ -126,8 +145,31 @@ fn value<'v>(values: &'v toml::Value, name: &str) -> Option<&'v toml::Value> {
     name.split('.').try_fold(values, |value, part| value.get(part))
 }
 
-fn text(value: &toml::Value) -> String {
-    value.to_string()
+/// A duration as people write it, in days at most: `90d`, `1h30m`, `250ms`. Keys and flags read it back exactly.
+pub fn duration_text(duration: Duration) -> String {
+    const DAY: u64 = 24 * 3600;
+    let days = duration.as_secs() / DAY;
+    let rest = Duration::new(duration.as_secs() % DAY, duration.subsec_nanos());
+    let rest_text = humantime::format_duration(rest).to_string().replace(' ', "");
+    match days {
+        0 => rest_text,
+        _ if rest.is_zero() => format!("{days}d"),
+        _ => format!("{days}d{rest_text}"),
+    }
+}
+
+/// A key's value as TOML. A duration has no months or years, which are no whole days.
+fn text(key: &Key, value: &toml::Value) -> String {
+    let is_long =
+        |text: &&str| key.expected.starts_with("a duration") && (text.contains("month") || text.contains("year"));
+    let long = value.as_str().filter(is_long).and_then(units::duration::parse);
+    long.map_or_else(|| value.to_string(), |long| format!("\"{}\"", duration_text(long)))
+}
+
+/// A key's default between these marks.
+fn default_text(key: &Key, mark: &str) -> String {
+    let marked = |value| format!("{mark}{}{mark}", text(key, value));
+    key.default.as_ref().map_or_else(|| "not set".to_owned(), marked)
 }
 
 fn last(name: &str) -> &str {
@@ -169,6 +211,15 @@ mod tests {
         .unwrap();
         assert_eq!(read.config, shown.config);
         assert_ne!(read.config, Config::default());
+    }
+
+    #[test]
+    fn durations_are_shown_as_they_are_written() {
+        for text in ["0s", "250ms", "1h30m", "90d", "730d", "1d1s500ms"] {
+            assert_eq!(duration_text(units::duration::parse(text).unwrap()), text);
+        }
+        let shown = toml(&Loaded::load(&Sources::default()).unwrap());
+        assert!(shown.contains("# Default: \"90d\"\naudit_retention = \"90d\""));
     }
 
     #[test]

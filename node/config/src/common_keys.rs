@@ -1,0 +1,36 @@
+//! The keys that people set, with which the page of the configuration begins.
+
+/// Each key, and what it is for.
+#[rustfmt::skip]
+pub(super) const COMMON_KEYS: [(&str, &str); 30] = [
+    ("domains", "the names that the broker serves"),
+    ("storage.data", "where its data is"),
+    ("memory.budget", "the size of all caches"),
+    ("log.filter", "what is logged"),
+    ("gateway.mqtt.listen_tls", "MQTT with TLS"),
+    ("gateway.mqtt.listen", "MQTT without TLS"),
+    ("gateway.mqtt.listen_websocket_tls", "MQTT for browsers"),
+    ("gateway.mqtt.will_grace", "how long a will waits for its device's return"),
+    ("edge.c2s", "XMPP with STARTTLS"),
+    ("edge.c2s_tls", "XMPP with direct TLS"),
+    ("edge.proxies", "the load balancers that send the PROXY protocol"),
+    ("limits.payload_bytes_max", "the largest message"),
+    ("tls.certificate", "the broker's certificate"),
+    ("tls.key", "its private key"),
+    ("tls.client_ca", "logins by certificate"),
+    ("auth.jwt.jwks_url", "logins by token"),
+    ("auth.http.url", "logins that your own service judges"),
+    ("admin.listen", "commands, console, API and metrics"),
+    ("admin.tls", "TLS on that port"),
+    ("backup.to", "the continuous backup"),
+    ("backup.key_file", "its encryption"),
+    ("roles", "whether a node holds connections, data or both"),
+    ("limits.group.shards", "the shards of a new cluster"),
+    ("peer.listen", "where other nodes reach this one"),
+    ("peer.seeds", "where it finds them"),
+    ("peer.bootstrap", "how many nodes found the cluster"),
+    ("peer.zone", "which nodes may fail together"),
+    ("peer.certificate", "the node's certificate among its peers"),
+    ("peer.key", "its private key"),
+    ("peer.ca", "the authority of the peers' certificates"),
+];
