@@ -1,4 +1,4 @@
-//! Inspection of sessions and subscribers: the calls behind `heronry session` and `heronry pubsub show`.
+//! Inspection of sessions and subscribers: the calls behind `heronry session` and `heronry topic show`.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use heronry_broker::{

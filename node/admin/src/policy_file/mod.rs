@@ -260,12 +260,12 @@ fn only_keys(table: &DeTable<'_>, known: &[&str]) -> Result<(), Problem> {
     };
     let name = shortened(key.get_ref());
     let advice = match nearest(&name, known) {
-        _ if name == "isolated" => "write `heronry domain set DOMAIN --isolated` instead".to_owned(),
+        _ if name == "isolated" => "write `heronry domain change DOMAIN --isolated` instead".to_owned(),
         _ if name == "admins" || name == "admin" => {
-            "write `heronry domain set DOMAIN --admin ACCOUNT` instead".to_owned()
+            "write `heronry domain change DOMAIN --admin ACCOUNT` instead".to_owned()
         }
         _ if name == "quotas" || name == "quota" => {
-            "quotas are options of `heronry domain set DOMAIN`, such as `--max-connections`".to_owned()
+            "quotas are options of `heronry domain change DOMAIN`, such as `--max-connections`".to_owned()
         }
         _ if name == "domain" => "a file with `[[domain]]` is for `heronry apply`".to_owned(),
         _ if name == "label" && known == TOPICS_KEYS => "did you mean `default_label`?".to_owned(),
@@ -436,7 +436,7 @@ mod tests {
         for setting in ["isolated = true\n", "admins = ['ann']\n", "[quotas]\ntopics = 9\n"] {
             for text in [[setting, CLEAN].concat(), [CLEAN, setting].concat()] {
                 let error = parse(&text).unwrap_err();
-                assert!(error.contains("`heronry domain set DOMAIN"), "{error}");
+                assert!(error.contains("`heronry domain change DOMAIN"), "{error}");
             }
         }
     }
