@@ -2,10 +2,10 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup rocksdb build build-quick build-incremental pgo package run cluster cluster-demo bikes pipeline disaster docs book clean
+.PHONY: help setup rocksdb build build-quick build-incremental pgo package dist run cluster cluster-demo bikes pipeline disaster docs book clean
 .PHONY: bench million soak scale-out console-at-scale simulate control-plane fuzz instructions deny check lint clippy rustdoc
 .PHONY: test test-rust test-packages test-clients test-build test-built test-doc test-licences test-operations test-operations-tools test-quick
-.PHONY: verify test-long test-measuring test-semver test-api test-fleet test-zigbee2mqtt test-upgrade test-kubernetes test-install test-shipped test-first-run
+.PHONY: verify test-long test-measuring test-semver test-api test-fleet test-zigbee2mqtt test-upgrade test-kubernetes test-install test-shipped test-examples test-first-run
 .NOTPARALLEL:
 MAKEFLAGS += --no-print-directory
 
@@ -37,6 +37,7 @@ help:
 	@echo 'make scale-out  a cluster grows from 3 to 12 cores: how evenly they share the load, and what they would carry'
 	@echo 'make console-at-scale  the time of each page at 100 000 sessions (SESSIONS=), and what ten open consoles cost'
 	@echo 'make package  a Debian package of what make build leaves, in target/package'
+	@echo 'make dist     a release in target/dist: archive, Debian package, image, chart, bill of materials, notices and checksums'
 	@echo 'make simulate whole nodes in virtual time, SEEDS=1000 of them'
 	@echo 'make control-plane  map, placement and controller of 300 nodes with 1 024 shards, and what they cost'
 	@echo 'make fuzz     search for input that breaks something: TIME=60 seconds for each target, or TARGET=sasl'
@@ -50,6 +51,8 @@ help:
 	@echo 'make test-upgrade  a cluster of the last release is upgraded under load (OLD=PATH names its program, else it is built)'
 	@echo 'make test-kubernetes  the chart at a real API server, scheduler and controller manager'
 	@echo 'make test-install  cargo install into a folder outside of the checkout, and try the result'
+	@echo 'make test-shipped  make dist, and try each of its files; the package in a fresh Debian 12'
+	@echo 'make test-examples  the files in examples/, with HAProxy, certbot and PostgreSQL (ARGS=haproxy for one)'
 	@echo 'make test-first-run  make run in a fresh Debian 12, and how long it takes'
 	@echo 'make check    formatting, lints and links only'
 	@echo 'make docs     write the pages that the program generates'
@@ -76,15 +79,22 @@ build-quick build-incremental: build-%: setup
 pgo: setup
 	@tools/pgo/record.sh
 
-package: build
-	@tools/package.sh release
+# These ship what `make build` leaves, or the two programs in BIN=DIRECTORY.
+SHIPPED = $(or $(BIN),target/release)
+package dist: $(if $(BIN),,build)
+
+package:
+	@tools/package.sh $(SHIPPED) target/package
+
+dist:
+	@tools/dist.sh $(SHIPPED)
 
 run: build-quick
 	@exec target/quick/heronry run --try $(ARGS)
 
 # These try what `make run` builds, or the two programs in BIN=DIRECTORY.
 TRIED = $(or $(BIN),target/quick)
-cluster cluster-demo pipeline disaster bikes test-api test-fleet test-zigbee2mqtt: $(if $(BIN),,build-quick)
+cluster cluster-demo pipeline disaster bikes test-examples test-api test-fleet test-zigbee2mqtt: $(if $(BIN),,build-quick)
 
 cluster:
 	@exec tools/cluster.sh $(TRIED)/heronry
@@ -102,7 +112,7 @@ bikes:
 	@exec tools/bikes.sh $(TRIED) $(ARGS)
 
 # These measure what `make build` leaves, or the two programs in BIN=DIRECTORY.
-MEASURED = --bin $(or $(BIN),target/release) $(ARGS)
+MEASURED = --bin $(SHIPPED) $(ARGS)
 bench million soak scale-out console-at-scale: $(if $(BIN),,build)
 
 bench:
@@ -137,7 +147,7 @@ test:
 	@tools/test.sh
 
 # What `make test` has no time for, the short parts first.
-PARTS = deny book test-shipped cluster-demo pipeline disaster test-api test-fleet test-zigbee2mqtt test-kubernetes test-upgrade control-plane test-long test-install test-first-run
+PARTS = deny book test-shipped test-examples cluster-demo pipeline disaster test-api test-fleet test-zigbee2mqtt test-kubernetes test-upgrade control-plane test-long test-install test-first-run
 verify: setup_for := tests
 verify: setup
 	@tools/verify.sh $(PARTS)
@@ -242,13 +252,14 @@ test-operations:
 	@tools/test-verify.sh
 	@tools/test-alerts.sh
 	@export HERONRY_BIN=$$PWD/target/debug/heronry; tools/test-chart.sh && tools/test-chart.sh lives && tools/test-image.sh
-	@tools/test-package.sh dev
+	@tools/test-package.sh
 
-# The image and the package of the release build.
 test-shipped: setup_for := tests
-test-shipped: build
-	@HERONRY_BIN=$$PWD/target/release/heronry tools/test-image.sh
-	@tools/test-package.sh release
+test-shipped: setup dist
+	@tools/test-dist.sh
+
+test-examples:
+	@tools/test-examples.sh $(TRIED) $(ARGS)
 
 test-first-run:
 	@tools/test-first-run.sh

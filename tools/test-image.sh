@@ -1,18 +1,17 @@
 #!/usr/bin/env bash
-# test-image.sh: builds the last stages of the Dockerfile around the broker in $HERONRY_BIN, or the one that was built last, and the load tool
-# beside it, and runs them there.
+# test-image.sh [ARCHIVE]: loads an image and runs its programs. Without an archive, it makes one of the broker in $HERONRY_BIN, or the one that
+# was built last, and the load tool beside it.
 #
-# The stages that compile are left out. Debian's image is made here, once, so that no registry of images is needed. Where the machine
-# does not allow buildah to work at all, or this is not root, it says so and is content.
+# Where the machine does not allow buildah to work at all, or this is not root, it says so and is content.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 say() { echo "heronry: $*" >&2; }
 
-binary=${HERONRY_BIN:-}
+archive=${1:-} binary=${HERONRY_BIN:-}
 for built in target/release/heronry target/quick/heronry target/debug/heronry; do
   if [ -z "$binary" ] && [ -x "$built" ]; then binary=$built; fi
 done
-[ -x "$binary" ] || { say "there is no broker to put into an image: run 'make build', or name one with HERONRY_BIN"; exit 1; }
+[ -n "$archive" ] || [ -x "$binary" ] || { say "there is no broker to put into an image: run 'make build', or name one with HERONRY_BIN"; exit 1; }
 
 if [ "$(id -u)" != 0 ]; then say "only root can make a Debian for the image, so the image is not tested"; exit 0; fi
 
@@ -35,25 +34,12 @@ if ! { buildah "${store[@]}" from scratch && buildah "${store[@]}" bud --isolati
   exit 0
 fi
 
-# Debian's smallest system, under the name that the Dockerfile knows.
-release=$(sed -n 's/^ARG DEBIAN=//p' Dockerfile)
-base=$(tools/debian-base.sh "$release")
-mkdir "$work/base"
-ln "$base" "$work/base/base.tar" 2>/dev/null || cp "$base" "$work/base/base.tar"
-printf 'FROM scratch\nADD base.tar /\n' >"$work/base/Dockerfile"
-buildah "${store[@]}" bud --quiet --isolation chroot --tag "docker.io/library/debian:$release-slim" "$work/base" >/dev/null
-
-# The Dockerfile without its compilers: what they leave is there already.
-mkdir "$work/image"
-strip --strip-debug -o "$work/image/heronry.stripped" "$binary"
-strip --strip-debug -o "$work/image/heronry-loadtest.stripped" "$binary-loadtest"
-cp /etc/ssl/certs/ca-certificates.crt "$work/image/"
-{
-  printf '%s\n' "ARG DEBIAN=$release" 'FROM scratch AS build' 'COPY *.stripped /' 'COPY ca-certificates.crt /etc/ssl/certs/'
-  sed -n '/^FROM debian/,$p' Dockerfile
-} >"$work/image/Dockerfile"
-buildah "${store[@]}" bud --quiet --isolation chroot --pull-never --format docker --tag localhost/heronry "$work/image" >/dev/null
-container=$(buildah "${store[@]}" from --pull-never localhost/heronry)
+if [ -z "$archive" ]; then
+  archive=$work/image.tar
+  tools/dist/materials.py notices >"$work/notices"
+  tools/dist/image.sh "$(dirname "$binary")" "$work/notices" >"$archive"
+fi
+container=$(buildah "${store[@]}" from --quiet "docker-archive:$archive")
 within() { buildah "${store[@]}" run --isolation chroot "$container" -- "$@"; }
 
 # Ports are the machine's own, so the broker gets an address that nobody else has.
@@ -81,7 +67,9 @@ root=$(buildah "${store[@]}" mount "$container")
 expect 'the user of the process' "$(awk '/^Uid/ { print $2 }' "/proc/$pid/status")" 5222
 expect 'what it has written elsewhere' "$(find "$root" -path "$root/var/lib/heronry" -prune -o -user 5222 -print)" ''
 expect 'programs' "$(find "$root" -path "$root/etc" -prune -o -type f -executable ! -name '*.so*' -printf '%f\n' | sort | xargs)" 'heronry heronry-loadtest'
-inspect() { buildah "${store[@]}" inspect --type image --format "$1" localhost/heronry; }
+expect 'its licences' "$(find "$root/usr/share/doc" -type f -size +0 -printf '%P\n' | LC_ALL=C sort | xargs)" \
+  'heronry/LICENSE heronry/THIRD-PARTY-NOTICES.txt libc6/copyright libstdc++6/copyright'
+inspect() { buildah "${store[@]}" inspect --format "$1" "$container"; }
 expect 'the signal that ends it' "$(inspect '{{.Docker.Config.StopSignal}}')" SIGTERM
 expect 'its health check' "$(inspect '{{.Docker.Config.Healthcheck.Test}}')" '[CMD heronry probe healthz]'
 expect 'its volume' "$(inspect '{{.Docker.Config.Volumes}}')" 'map[/var/lib/heronry:{}]'

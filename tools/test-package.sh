@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# test-package.sh [PROFILE]: installs the Debian package of a broker that has been built (default: dev) in a Debian of its own, runs it there, upgrades, removes and purges it.
+# test-package.sh [DEB]: installs this Debian package, or one of the programs in target/debug, in a Debian of its own, runs it there, upgrades, removes and purges it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-profile=${1:-dev}
 say() { echo "heronry: $*" >&2; }
 if [ "$(id -u)" != 0 ]; then say "only root can install a package, so it is not tested"; exit 0; fi
 
@@ -20,18 +19,19 @@ tar -C "$root" -xf "$base"
 mkdir -p "$root/dev"
 [ -e "$root/dev/null" ] || : >"$root/dev/null"
 chmod 666 "$root/dev/null"
-cp "$(tools/package.sh "$profile")" "$work/first.deb"
+package=${1:-$(tools/package.sh target/debug "$work" none)}
 # The next version: the same files.
-dpkg-deb -R "$work/first.deb" "$work/next"
+dpkg-deb -R "$package" "$work/next"
 sed -i 's/^Version: .*/Version: 99.0.0-1/' "$work/next/DEBIAN/control"
 dpkg-deb --root-owner-group -Znone -b "$work/next" "$root/next.deb" >/dev/null
-cp "$work/first.deb" "$root/first.deb"
+cp "$package" "$root/first.deb"
 
 within() { chroot "$root" /usr/bin/env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive "$@"; }
 dpkg_() { within dpkg "$@" >"$work/dpkg.log" 2>&1 || { cat "$work/dpkg.log" >&2; say "dpkg $1 ends with an error"; exit 1; }; }
 
 ip=127.$((RANDOM % 200 + 20)).$((RANDOM % 250)).1
-flags=(--config /etc/heronry/heronry.toml --set "admin.listen=$ip:5280" --set "edge.c2s=$ip:5222" --set "edge.c2s_tls=$ip:5223")
+flags=(--config /etc/heronry/heronry.toml --set "admin.listen=$ip:5280" --set "edge.c2s=$ip:5222" --set "edge.c2s_tls=$ip:5223"
+  --set "gateway.mqtt.listen_tls=$ip:8883")
 # As the service does: as its own user, in no directory that it may write to.
 start() {
   : >"$work/out"

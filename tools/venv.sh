@@ -12,7 +12,7 @@ if [ ! -f "$venv/complete" ]; then
   exec 9>"$venv.lock"
   flock 9
   if [ ! -f "$venv/complete" ]; then
-    echo "heronry: installing $(grep -v '^#' "$requirements" | tr '\n' ' ')for the interoperability tests" >&2
+    echo "heronry: installing $(grep -v '^#' "$requirements" | tr '\n' ' ')for tests" >&2
     rm -rf "$venv"
     python3 -m venv "$venv"
     "$venv/bin/pip" install --quiet --disable-pip-version-check -r "$requirements" >&2

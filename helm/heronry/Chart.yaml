@@ -1,10 +1,10 @@
 apiVersion: v2
 name: heronry
-description: A clustered XMPP broker for things
+description: A clustered MQTT and XMPP broker for things
 type: application
 version: 1.0.0
 appVersion: 1.0.0
 kubeVersion: ">=1.27.0-0"
-keywords: [xmpp, iot, broker, pubsub]
+keywords: [mqtt, xmpp, iot, broker, pubsub]
 annotations:
   artifacthub.io/license: Apache-2.0
