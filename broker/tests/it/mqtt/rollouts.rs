@@ -129,6 +129,16 @@ fn a_plain_account_waits_for_its_turn_and_is_judged_by_its_answer() {
 }
 
 #[test]
+fn the_account_of_the_gateways_is_no_device() {
+    let users = USERS.map(|user| format!("{user}/desk connects\n")).concat();
+    let logins = Conversation::read(&(users + "heronry-gateway/pod connects\n")).unwrap();
+    let mut world = World::stage(Topology::Apart, 1, &logins);
+    conversation::play(&logins, &mut world).unwrap();
+    create(&mut world, command("name=*y", "", &[]));
+    assert_eq!(after(&mut world, 2), "running: 2 queued");
+}
+
+#[test]
 fn a_cancelled_rollout_takes_back_the_commands_that_have_had_no_turn() {
     let mut world = world();
     create(&mut world, command("name=*y", "", &[]));

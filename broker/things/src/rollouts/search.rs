@@ -1,6 +1,7 @@
 //! Search of a rollout. It reads the records of things, or the accounts, slot by slot.
 
 use bytes::Bytes;
+use heronry_xmpp::xep::gateway_store::SERVICE_ACCOUNT;
 
 use super::tasks::target;
 use super::{SLICE, SLICE_MAX};
@@ -62,6 +63,7 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
             let fits =
                 |record: RecordRow| record.node.is_device() && of_tags.iter().all(|tag| tag.matches(domain, &record));
             if thing.domain() == domain
+                && thing.local() != Some(SERVICE_ACCOUNT)
                 && record.is_none_or(fits)
                 && (conditions.is_empty() || find::account_meets(cx, &thing, &conditions)?)
             {
