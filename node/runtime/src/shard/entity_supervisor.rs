@@ -87,7 +87,10 @@ impl EntitySupervisor {
                 scan
             });
             let scan = home.scheduler.run(scan).await;
-            let scan = scan.inspect_err(|error| tracing::error!(%error, "a request to read rows has broken off"));
+            // It is cancelled only when the process ends.
+            if let Some(error) = scan.as_ref().err().filter(|error| !error.is_cancelled()) {
+                tracing::error!(%error, "a request to read rows has broken off");
+            }
             home.hand_over(Control::Scanned { term, scan: scan.ok() }).await;
         });
     }
