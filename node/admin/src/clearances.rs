@@ -4,13 +4,12 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::TryStreamExt as _;
-use heronry_broker::policy::{CLEARANCE, FIRST_SHARD, PolicyRequest, PolicyRow};
+use heronry_broker::policy::{CLEARANCE, PolicyRow};
 use heronry_proto::admin::UserListRequest;
 use heronry_xmpp::jid::BareJid;
 use tokio::time::Instant;
 
 use super::service::AdminService;
-use crate::policy_file;
 
 /// Different clearances that one request is warned of.
 const WARNINGS_MAX: usize = 20;
@@ -40,7 +39,7 @@ impl Clearances {
             return;
         };
         if !self.labels.contains_key(account.domain()) {
-            let labels = admin.labels_in_force(account.domain()).await;
+            let labels = labels_of(&admin.policy_in_force(account.domain()).await);
             self.labels.insert(account.domain().to_owned(), labels);
         }
         self.compare(account, clearance);
@@ -120,18 +119,6 @@ impl AdminService {
         let mut warnings = clearances.warnings();
         warnings.extend((!is_whole).then(|| format!("not all clearances in {domain} were compared with its labels")));
         warnings
-    }
-
-    /// The names of a domain's labels; none if its policy cannot be read now.
-    pub(super) async fn labels_in_force(&self, domain: &str) -> Vec<String> {
-        let request = PolicyRequest {
-            domain: domain.to_owned(),
-            wants_text: true,
-            ..PolicyRequest::default()
-        };
-        let held = self.ask_about_policy(FIRST_SHARD, &request, Instant::now()).await;
-        let policy = held.ok().and_then(|held| policy_file::parse(&held.text, u32::MAX).ok());
-        policy.as_ref().map(labels_of).unwrap_or_default()
     }
 }
 

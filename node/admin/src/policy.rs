@@ -121,6 +121,13 @@ impl AdminService {
             .await
     }
 
+    /// A domain's policy, for warnings; an empty one if it cannot be read now.
+    pub(super) async fn policy_in_force(&self, domain: &str) -> PolicyRow {
+        let held = self.held_policy(domain, true, Duration::ZERO).await;
+        let policy = held.ok().and_then(|held| policy_file::parse(&held.text, u32::MAX).ok());
+        policy.unwrap_or_default()
+    }
+
     /// The formats and schemas of a prepared domain.
     pub(crate) async fn payload_definitions(&self, domain: &str) -> Result<Definitions, Status> {
         Ok(self.held_policy(domain, false, PATIENCE).await?.payloads)
@@ -134,9 +141,10 @@ impl AdminService {
         policy.is_provisional = !self.config().pubsub.open_topics;
         let (topics, rules) = (policy.topics.len() as u64, policy.rule_count() as u64);
         let labels = labels_of(&policy);
-        let former_labels = match labels.is_empty() {
-            true => Vec::new(),
-            false => self.labels_in_force(&domain).await,
+        let is_open = policy.rules.is_empty();
+        let former = match is_open || !labels.is_empty() {
+            true => self.policy_in_force(&domain).await,
+            false => PolicyRow::default(),
         };
         let request = PolicyRequest {
             domain: domain.clone(),
@@ -148,7 +156,12 @@ impl AdminService {
         let service = self.clone();
         let spread = tokio::spawn(async move { service.spread_policy(request, &change).await }).await;
         spread.map_err(|_| Status::unavailable("the broker is stopping: apply the policy again"))??;
-        let warnings = self.warn_of_labels(&domain, &former_labels, labels).await;
+        let mut warnings = self.warn_of_labels(&domain, &labels_of(&former), labels).await;
+        if is_open && !former.rules.is_empty() {
+            warnings.push(format!(
+                "no access rule protects the topics of {domain} any more: a policy replaces all of the former one"
+            ));
+        }
         Ok(PolicyApplyReply {
             domain,
             topics,

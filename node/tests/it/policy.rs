@@ -56,6 +56,18 @@ fn a_policy_holds_over_a_restart_and_in_a_restore_to_other_shards() {
 }
 
 #[test]
+fn a_policy_that_ends_all_access_rules_is_warned_of() {
+    let place = Place::new();
+    let _broker = place.start();
+    let rules = "[[rule]]\nwho = ['*']\nallow = ['publish']\ntopics = ['a']\n";
+    let warned = [POLICY, rules, rules, POLICY, POLICY].map(|text| {
+        let applied = place.run(&["policy", "apply", &saved(&place, text.as_bytes())]).ok();
+        applied.stderr.contains("no access rule protects")
+    });
+    assert_eq!(warned, [false, false, false, true, false]);
+}
+
+#[test]
 fn a_file_is_read_in_any_unicode_and_one_with_a_mistake_changes_nothing() {
     let place = Place::new();
     let _broker = place.start();
