@@ -11,7 +11,9 @@ use super::{
     Failure,
     audit::{moment_ahead, written},
     client::{self, Client},
-    note, say,
+    note,
+    output::{Form, Preview},
+    say,
 };
 
 #[derive(Debug, Subcommand)]
@@ -46,6 +48,8 @@ pub(super) enum ApiKeyCommand {
         name: String,
         #[command(flatten)]
         of: OfDomain,
+        #[command(flatten)]
+        preview: Preview,
     },
 }
 
@@ -57,7 +61,7 @@ pub(super) struct OfDomain {
     domain: Option<String>,
 }
 
-pub(super) fn run(command: ApiKeyCommand, config: &Config) -> Result<(), Failure> {
+pub(super) fn run(command: ApiKeyCommand, form: Form, config: &Config) -> Result<(), Failure> {
     match command {
         ApiKeyCommand::Add {
             name,
@@ -75,13 +79,24 @@ pub(super) fn run(command: ApiKeyCommand, config: &Config) -> Result<(), Failure
             add(request, json, config)
         }
         ApiKeyCommand::List { of, json } => list(of.domain.unwrap_or_default(), json, config),
-        ApiKeyCommand::Remove { name, of } => {
+        ApiKeyCommand::Remove { name, of, preview } if preview.dry_run => {
+            let domain = of.domain.clone().unwrap_or_default();
+            let keys = client::call(config, Client::api_key_list, ApiKeyListRequest { domain })?.keys;
+            let found = keys
+                .iter()
+                .find(|key| key.name == name && key.domain.is_empty() == of.domain.is_none());
+            let missing = || Failure::refused(format!("there is no key {name:?}; one of a domain needs its --domain"));
+            let role = &found.ok_or_else(missing)?.role;
+            form.would(format_args!("remove the key {name} ({role}), and end its sessions"));
+            Ok(())
+        }
+        ApiKeyCommand::Remove { name, of, .. } => {
             let request = ApiKeyRemoveRequest {
                 name: name.clone(),
                 domain: of.domain.unwrap_or_default(),
             };
             client::call(config, Client::api_key_remove, request)?;
-            say(format_args!("key {name} removed"));
+            form.print(json!({ "removed": name }), format_args!("key {name} removed"));
             Ok(())
         }
     }

@@ -15,11 +15,12 @@ use serde_json::{Value, json};
 
 use super::{
     Failure, client, failure, note,
-    policy::{counted, invalid, name, read, refusal_of},
+    output::{Form, counted},
+    policy::{invalid, name, read, refusal_of},
     printable, say,
 };
 
-/// The exit code of `--diff` when the cluster differs from the file. No failure has it then.
+/// The exit code of `--dry-run` when the cluster differs from the file. No failure has it then.
 const DIFFERS: u8 = 1;
 
 /// The pause before a broker that cannot answer is asked again.
@@ -30,10 +31,10 @@ pub(super) struct ApplyArgs {
     /// A TOML file that declares domains; - is standard input
     file: PathBuf,
     /// Only print what would change: exit code 0 nothing, 1 something, more for a failure
-    #[arg(long)]
-    diff: bool,
+    #[arg(long, alias = "diff")]
+    dry_run: bool,
     /// Only check the file, which needs no running broker
-    #[arg(long, conflicts_with_all = ["diff", "json"])]
+    #[arg(long, conflicts_with = "dry_run")]
     check: bool,
     /// Remove the added domains that the file does not name, and the settings and policies that it leaves out of the others,
     /// with their schemas, streams, consumers and sinks
@@ -56,19 +57,19 @@ pub(super) fn run(args: &ApplyArgs, config: &Config) -> Result<ExitCode, Failure
     if args.check {
         let outcome = apply::check(&text, config).map_err(|problem| invalid(&args.file, problem))?;
         warn(&outcome.into());
-        say(format_args!("{} is valid", name(&args.file)));
+        Form { json: args.json }.print(json!({ "valid": true }), format_args!("{} is valid", name(&args.file)));
         return Ok(ExitCode::SUCCESS);
     }
     let reply = ask_patiently(args, &text, config).map_err(|failure| match failure.code {
-        DIFFERS if args.diff => Failure::usage(failure.sentence),
+        DIFFERS if args.dry_run => Failure::usage(failure.sentence),
         _ => failure,
     })?;
     warn(&reply);
     match args.json {
         true => say(to_json(&reply)),
-        false => print(&reply.changes, args.diff),
+        false => print(&reply.changes, args.dry_run),
     }
-    Ok(match args.diff && !reply.changes.is_empty() {
+    Ok(match args.dry_run && !reply.changes.is_empty() {
         true => ExitCode::from(DIFFERS),
         false => ExitCode::SUCCESS,
     })
@@ -95,7 +96,7 @@ fn ask(args: &ApplyArgs, text: &str, config: &Config) -> Result<ApplyReply, Fail
         allow_removal: args.allow_removal.clone(),
     };
     let reply = client::ask_within(config, None, async |admin| {
-        let reply = match args.diff {
+        let reply = match args.dry_run {
             true => admin.apply_diff(request).await,
             false => admin.apply(request).await,
         };
@@ -110,7 +111,7 @@ fn warn(reply: &ApplyReply) {
     }
 }
 
-fn print(changes: &[ApplyChange], is_diff: bool) {
+fn print(changes: &[ApplyChange], is_dry_run: bool) {
     for change in changes {
         let name = if change.name.is_empty() {
             String::new()
@@ -125,8 +126,8 @@ fn print(changes: &[ApplyChange], is_diff: bool) {
             say(format_args!("  {}", printable(&line.replace('\t', "    ")).trim_end()));
         }
     }
-    let count = counted(changes.len() as u64, "change");
-    match (changes, is_diff) {
+    let count = counted(changes.len(), "change");
+    match (changes, is_dry_run) {
         ([], _) => say("nothing to change"),
         (_, true) => say(format_args!("{count} would be made")),
         (_, false) => say(format_args!("{count} made")),

@@ -9,8 +9,13 @@ use clap::Subcommand;
 use heronry_node_admin::{BANS_AT_ONCE_MAX, backup};
 use heronry_node_config::Config;
 use heronry_proto::admin::{BanChangeManyRequest, BannedNetwork};
+use serde_json::json;
 
-use super::{Failure, client, networks, progress, say};
+use super::{
+    Failure, client, networks,
+    output::{Form, counted},
+    progress, say,
+};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BanCommand {
@@ -42,21 +47,21 @@ pub(super) struct Networks {
     file: Option<PathBuf>,
 }
 
-pub(super) fn run(command: BanCommand, config: &Config) -> Result<(), Failure> {
+pub(super) fn run(command: BanCommand, form: Form, config: &Config) -> Result<(), Failure> {
     match command {
         BanCommand::Add { networks, lasts } => {
             // What lasts less than a second lasts one.
             let seconds = lasts.map_or(0, |lasts| lasts.as_secs().max(1));
-            change(networks, true, seconds, config)
+            change(networks, true, seconds, form, config)
         }
-        BanCommand::Remove(networks) => change(networks, false, 0, config),
+        BanCommand::Remove(networks) => change(networks, false, 0, form, config),
         BanCommand::List { json } => client::ask_for_long(config, async |admin| {
             backup::each_ban(admin, |network| match json {
                 false => say(network.network),
                 true => {
                     let until = UNIX_EPOCH + Duration::from_secs(network.until);
                     let until = (network.until > 0).then(|| humantime::format_rfc3339_seconds(until).to_string());
-                    say(serde_json::json!({ "network": network.network, "until": until }));
+                    say(json!({ "network": network.network, "until": until }));
                 }
             })
             .await
@@ -64,7 +69,7 @@ pub(super) fn run(command: BanCommand, config: &Config) -> Result<(), Failure> {
     }
 }
 
-fn change(networks: Networks, banned: bool, seconds: u64, config: &Config) -> Result<(), Failure> {
+fn change(networks: Networks, banned: bool, seconds: u64, form: Form, config: &Config) -> Result<(), Failure> {
     let Networks { networks, file } = networks;
     let listed = match &file {
         Some(file) => networks::read(file).map_err(Failure::usage)?,
@@ -93,12 +98,16 @@ fn change(networks: Networks, banned: bool, seconds: u64, config: &Config) -> Re
     bar.finish_and_clear();
     changed?;
     let what = if banned { "banned" } else { "allowed" };
+    if form.json {
+        say(json!({ what: all }));
+        return Ok(());
+    }
     for network in networks {
         say(format_args!("{network} {what}"));
     }
     if file.is_some() {
-        let (count, took) = (listed.len(), began.elapsed().as_secs_f64());
-        say(format_args!("{count} networks of the list {what} in {took:.1} s"));
+        let (count, took) = (counted(listed.len(), "network"), began.elapsed().as_secs_f64());
+        say(format_args!("{count} of the list {what} in {took:.1} s"));
     }
     Ok(())
 }

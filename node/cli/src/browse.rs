@@ -1,4 +1,4 @@
-//! `heronry pubsub watch` and `heronry room`.
+//! `heronry topic watch` and `heronry room`.
 
 use std::time::Duration;
 
@@ -16,16 +16,18 @@ use super::{
     cluster::table,
     note,
     operate::time,
-    printable, say, write_line,
+    output::{Form, Preview, counted},
+    printable,
+    pubsub::Service,
+    say, write_line,
 };
 
 #[derive(Debug, Args)]
 pub(super) struct WatchArgs {
     /// A topic, or an MQTT filter such as 'plant/#'
     filter: String,
-    /// The pubsub service, for example pubsub.example.org [default: that of the first domain]
-    #[arg(long, value_name = "JID", default_value = "", hide_default_value = true)]
-    service: String,
+    #[command(flatten)]
+    service: Service,
     /// End after this time, for example 30s
     #[arg(long = "for", value_name = "TIME", value_parser = humantime::parse_duration)]
     duration: Option<Duration>,
@@ -56,25 +58,37 @@ pub(super) enum RoomCommand {
     List(SearchArgs),
     /// Print a room and its occupants
     Show {
-        /// For example hall@conference.example.org, or hall in the first domain
-        room: String,
+        #[command(flatten)]
+        room: RoomName,
         /// Print JSON
         #[arg(long)]
         json: bool,
     },
     /// Remove a room with its archive; its occupants are told
-    Destroy {
-        /// For example hall@conference.example.org, or hall in the first domain
-        room: String,
+    #[command(alias = "destroy")]
+    Remove {
+        #[command(flatten)]
+        room: RoomName,
         /// What the occupants are told
         #[arg(long, default_value = "", hide_default_value = true)]
         reason: String,
+        #[command(flatten)]
+        preview: Preview,
     },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RoomName {
+    /// For example hall@conference.example.org, or hall
+    room: String,
+    /// The domain of a room that is named without its service [default: the first]
+    #[arg(long)]
+    domain: Option<String>,
 }
 
 pub(super) fn watch(args: &WatchArgs, config: &Config) -> Result<(), Failure> {
     let request = WatchRequest {
-        service: args.service.clone(),
+        service: args.service.address(config),
         filter: args.filter.clone(),
     };
     client::ask_for_long(config, async |admin| {
@@ -86,7 +100,10 @@ pub(super) fn watch(args: &WatchArgs, config: &Config) -> Result<(), Failure> {
             let written = shown.try_for_each(|publish| write_line(publish_line(publish, args.json)));
             wanted = wanted.saturating_sub(reply.publishes.len());
             if reply.skipped > 0 {
-                note(format!("{} messages came too fast to be shown", reply.skipped));
+                note(format!(
+                    "{} came too fast to be shown",
+                    counted(reply.skipped, "message")
+                ));
             }
             let shards = reply.interrupted_shards;
             if shards != interrupted && !shards.is_empty() {
@@ -101,7 +118,7 @@ pub(super) fn watch(args: &WatchArgs, config: &Config) -> Result<(), Failure> {
     })
 }
 
-pub(super) fn room(command: RoomCommand, config: &Config) -> Result<(), Failure> {
+pub(super) fn room(command: RoomCommand, form: Form, config: &Config) -> Result<(), Failure> {
     match command {
         RoomCommand::List(args) => {
             let mut rooms: Vec<Room> = client::ask_for_long(config, async |admin| {
@@ -114,11 +131,23 @@ pub(super) fn room(command: RoomCommand, config: &Config) -> Result<(), Failure>
                 false => say(room_table(&rooms)),
             }
         }
-        RoomCommand::Show { room, json } => show_room(room, json, config)?,
-        RoomCommand::Destroy { room, reason } => {
-            let address = room.clone();
-            client::call(config, Client::room_destroy, RoomRequest { address, reason })?;
-            say(format!("{room} destroyed"));
+        RoomCommand::Show { room, json } => show_room(room.address(config)?, json, config)?,
+        RoomCommand::Remove { room, reason, preview } => {
+            let room = room.address(config)?;
+            let request = RoomRequest {
+                address: room.clone(),
+                reason,
+            };
+            if preview.dry_run {
+                let Room { address, occupants, .. } = client::call(config, Client::room_show, request)?;
+                let occupants = counted(occupants, "occupant");
+                form.would(format_args!(
+                    "remove the room {address} with its archive and {occupants}"
+                ));
+            } else {
+                client::call(config, Client::room_destroy, request)?;
+                form.print(json!({ "removed": room }), format_args!("{room} destroyed"));
+            }
         }
     }
     Ok(())
@@ -143,6 +172,16 @@ fn show_room(address: String, json: bool, config: &Config) -> Result<(), Failure
         say(table("nickname address role affiliation", occupants.iter().map(row)));
     }
     Ok(())
+}
+
+impl RoomName {
+    fn address(self, config: &Config) -> Result<String, Failure> {
+        match self.domain {
+            None => Ok(self.room),
+            Some(_) if self.room.contains('@') => Err(Failure::usage("the address has a domain: leave out --domain")),
+            Some(domain) => Ok(format!("{}@{}.{domain}", self.room, config.muc.service)),
+        }
+    }
 }
 
 impl SearchArgs {

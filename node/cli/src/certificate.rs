@@ -11,7 +11,7 @@ use heronry_node_admin::{
 use heronry_node_config::Config;
 use serde_json::json;
 
-use super::{Failure, client, operate::utc, say};
+use super::{Failure, client, operate::utc, output::Form, say};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CertificateCommand {
@@ -43,7 +43,7 @@ pub(super) struct RevokeArgs {
     file: Option<PathBuf>,
 }
 
-pub(super) fn run(command: CertificateCommand, config: &Config) -> Result<(), Failure> {
+pub(super) fn run(command: CertificateCommand, form: Form, config: &Config) -> Result<(), Failure> {
     match command {
         CertificateCommand::Revoke(RevokeArgs { device, id, file }) => {
             let pem = file.as_deref().map(certificates_in).transpose()?;
@@ -51,7 +51,7 @@ pub(super) fn run(command: CertificateCommand, config: &Config) -> Result<(), Fa
                 config,
                 calls::revoke_certificate(&CertificateRevocation { device, id, pem }),
             )?;
-            say(format_args!("revoked {}", line(&revoked)));
+            form.print(json!(revoked), format_args!("revoked {}", line(&revoked)));
         }
         CertificateCommand::List { json } => {
             for revoked in client::list(config, calls::list_revoked_certificates)? {
@@ -65,7 +65,10 @@ pub(super) fn run(command: CertificateCommand, config: &Config) -> Result<(), Fa
         CertificateCommand::Restore { id } => {
             let which = CertificateName { id };
             client::operate(config, calls::restore_certificate(&which))?;
-            say(format_args!("{} is no longer revoked", which.id));
+            form.print(
+                json!({ "restored": which.id }),
+                format_args!("{} is no longer revoked", which.id),
+            );
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! `heronry cluster init|status|check|shards|drain|evict|rebalance|split|settings|set|upgrade|promote`.
+//! `heronry cluster init|status|check|shards|drain|evict|rebalance|split|settings|change|upgrade|promote`.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -20,7 +20,9 @@ use super::{
     Failure,
     backups::standby,
     client::{self, Client},
-    failure, progress, quorum, say,
+    failure,
+    output::{Form, counted},
+    progress, quorum, say,
     split::{self, SplitArgs},
     status::health,
 };
@@ -38,16 +40,14 @@ pub(super) enum ClusterCommand {
     },
     /// The cluster at a glance, or what this node waits for
     Status {
-        #[command(flatten)]
-        form: FormArgs,
         /// End with exit code 1 when something is not as it should be
         #[arg(long)]
         check: bool,
     },
     /// Whether the loss of one more node would stop a shard: exit code 1 if so
-    Check(FormArgs),
+    Check,
     /// Where the shards are
-    Shards(FormArgs),
+    Shards,
     /// Have a node give away its shards and devices, and leave
     Drain {
         /// The node's id, as much of its beginning as only it has, or its address
@@ -76,9 +76,10 @@ pub(super) enum ClusterCommand {
     /// Make more shards while the cluster runs, so that more cores can lead; there is no way back
     Split(SplitArgs),
     /// Print what is set for the whole cluster
-    Settings(FormArgs),
-    /// Change a setting of the whole cluster, for example: heronry cluster set replace_after 30m
-    Set {
+    Settings,
+    /// Change a setting of the whole cluster, for example: heronry cluster change replace_after 30m
+    #[command(alias = "set")]
+    Change {
         /// Its name, as `heronry cluster settings` prints it
         name: String,
         /// Its value; without it, the default holds again
@@ -91,22 +92,15 @@ pub(super) enum ClusterCommand {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct FormArgs {
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-}
-
-#[derive(Debug, Args)]
 pub(super) struct NodeArg {
     /// The node's id, as much of its beginning as only it has, or its address
     node: String,
 }
 
-pub(super) fn run(command: ClusterCommand, config: &Config) -> Result<(), Failure> {
+pub(super) fn run(command: ClusterCommand, form: Form, config: &Config) -> Result<(), Failure> {
     match command {
-        ClusterCommand::Init { force } => init(force, config),
-        ClusterCommand::Status { form, check } => {
+        ClusterCommand::Init { force } => init(force, form, config),
+        ClusterCommand::Status { check } => {
             let status = client::ask(config, ask)?;
             say(match form.json {
                 true => format!("{:#}", json!(ClusterStatus::from(&status))),
@@ -117,23 +111,24 @@ pub(super) fn run(command: ClusterCommand, config: &Config) -> Result<(), Failur
                 false => Ok(()),
             }
         }
-        ClusterCommand::Shards(FormArgs { json }) => shards(json, config),
-        ClusterCommand::Check(FormArgs { json }) => quorum::check(json, config),
-        ClusterCommand::Drain { node, cancel: true, .. } => cancel_drain(node.unwrap_or_default(), config),
-        ClusterCommand::Drain { node, wait, .. } => drain(node.unwrap_or_default(), wait, config),
+        ClusterCommand::Shards => shards(form.json, config),
+        ClusterCommand::Check => quorum::check(form.json, config),
+        ClusterCommand::Drain { node, cancel: true, .. } => cancel_drain(node.unwrap_or_default(), form, config),
+        ClusterCommand::Drain { node, wait, .. } => drain(node.unwrap_or_default(), wait, form, config),
         ClusterCommand::Evict { node, force } => {
             let request = ClusterEvictRequest { node: node.node, force };
             let evicted = client::call(config, Client::cluster_evict, request)?;
-            say(format_args!("node {} is evicted", name(evicted.node_id)));
+            report(evicted.node_id, "evicted", "is evicted", form);
             Ok(())
         }
-        ClusterCommand::Settings(FormArgs { json }) => settings(ClusterSettingsRequest::default(), json, config),
-        ClusterCommand::Set { name, value } => settings(ClusterSettingsRequest { name, value }, false, config),
+        ClusterCommand::Settings => settings(ClusterSettingsRequest::default(), form.json, config),
+        ClusterCommand::Change { name, value } => settings(ClusterSettingsRequest { name, value }, form.json, config),
         ClusterCommand::Promote(args) => standby::promote(&args, config),
         ClusterCommand::Upgrade => {
             let ClusterUpgradeReply { before, after } =
                 client::call(config, Client::cluster_upgrade, ClusterUpgradeRequest {})?;
             say(match before == after {
+                _ if form.json => json!({ "before": before, "after": after }).to_string(),
                 true => format!(
                     "the cluster is at feature level {after} already, the highest that this node's program knows"
                 ),
@@ -144,7 +139,10 @@ pub(super) fn run(command: ClusterCommand, config: &Config) -> Result<(), Failur
         ClusterCommand::Split(args) => split::run(&args, config),
         ClusterCommand::Rebalance => {
             client::call(config, Client::cluster_rebalance, ClusterRebalanceRequest {})?;
-            say("replicas are moved until they are balanced: `heronry cluster status` says what is to do");
+            form.print(
+                json!({ "rebalancing": true }),
+                "replicas are moved until they are balanced: `heronry cluster status` says what is to do",
+            );
             Ok(())
         }
     }
@@ -154,11 +152,12 @@ pub(super) async fn ask(admin: &mut Client) -> Result<ClusterStatusReply, Status
     Ok(admin.cluster_status(ClusterStatusRequest {}).await?.into_inner())
 }
 
-fn init(force: bool, config: &Config) -> Result<(), Failure> {
+fn init(force: bool, form: Form, config: &Config) -> Result<(), Failure> {
     let request = ClusterInitRequest { force };
     let reply = client::call(config, Client::cluster_init, request)?;
     let (name, cluster) = (&reply.name, &reply.cluster);
     say(match reply.founded {
+        founded if form.json => json!({ "name": name, "cluster": cluster, "founded": founded }).to_string(),
         true => format!("cluster {name} ({cluster}) begins at this node"),
         false => format!("this node is a member of cluster {name} ({cluster}) already"),
     });
@@ -220,27 +219,36 @@ fn settings(request: ClusterSettingsRequest, json: bool, config: &Config) -> Res
     Ok(())
 }
 
-pub(super) fn drain(node: String, wait: bool, config: &Config) -> Result<(), Failure> {
+pub(super) fn drain(node: String, wait: bool, form: Form, config: &Config) -> Result<(), Failure> {
     let request = ClusterDrainRequest { node };
     let reply = client::call(config, Client::cluster_drain, request)?;
     let node = reply.node_id;
     if !reply.notice.is_empty() {
-        say(&reply.notice);
+        form.print(json!({ "notice": reply.notice }), &reply.notice);
     }
     if !wait {
-        say(format_args!("node {} gives away what it has, and leaves", name(node)));
+        report(node, "draining", "gives away what it has, and leaves", form);
         return Ok(());
     }
     client::ask_for_long(config, async |admin| until_left(admin, node).await)?;
-    say(format_args!("node {} has left", name(node)));
+    report(node, "left", "has left", form);
     Ok(())
 }
 
-fn cancel_drain(node: String, config: &Config) -> Result<(), Failure> {
+fn cancel_drain(node: String, form: Form, config: &Config) -> Result<(), Failure> {
     let request = ClusterDrainRequest { node };
     let reply = client::call(config, Client::cluster_cancel_drain, request)?;
-    say(format_args!("node {} stays", name(reply.node_id)));
+    report(reply.node_id, "active", "stays", form);
     Ok(())
+}
+
+/// Prints the state that a node has now: its word in JSON, or a clause.
+fn report(node: u64, state: &str, clause: &str, form: Form) {
+    let node = name(node);
+    form.print(
+        json!({ "node": node, "state": state }),
+        format_args!("node {node} {clause}"),
+    );
 }
 
 /// Waits until a node that is drained has left the cluster.
@@ -281,7 +289,11 @@ async fn until_left(admin: &mut Client, id: u64) -> Result<(), Status> {
         let total = bar.length().unwrap_or_default().max(left);
         bar.set_length(total);
         bar.set_position(total - left);
-        bar.set_message(format!("{replicas} replicas, {streams} streams"));
+        bar.set_message(format!(
+            "{}, {}",
+            counted(replicas, "replica"),
+            counted(streams, "connection")
+        ));
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
@@ -337,7 +349,7 @@ pub(super) fn nodes_as_text(nodes: &[ClusterNode]) -> String {
             node.streams.to_string(),
         ]
     });
-    let header = "node state alive roles zone address version replicas leads streams";
+    let header = "node state alive roles zone address version replicas leads clients";
     table(header, nodes)
 }
 
@@ -376,11 +388,14 @@ fn to_do(progress: ClusterProgress) -> String {
     if progress == ClusterProgress::default() {
         return "nothing".to_owned();
     }
-    let moves =
-        format!("{replicas_to_come} replicas to come, {replicas_to_go} to go, {leaders_to_change} leaders to change");
+    let moves = format!(
+        "{} to come, {replicas_to_go} to go, {} to change",
+        counted(replicas_to_come, "replica"),
+        counted(leaders_to_change, "leader")
+    );
     match nodes_to_join {
         0 => moves,
-        nodes => format!("{moves}, {nodes} nodes to join"),
+        nodes => format!("{moves}, {} to join", counted(nodes, "node")),
     }
 }
 
@@ -458,12 +473,12 @@ mod tests {
         expect_test::expect![[r#"
             cluster   heronry (00ff)
             map       version 12, feature level 1
-            to do     1 replicas to come, 0 to go, 0 leaders to change, 2 nodes to join
+            to do     1 replica to come, 0 to go, 0 leaders to change, 2 nodes to join
             stopped   without a leader: metadata
             health    degraded
               - the metadata group has no leader
 
-            node              state     alive  roles      zone  address        version  replicas  leads  streams
+            node              state     alive  roles      zone  address        version  replicas  leads  clients
             0000000000000001  active    yes    edge+core  a     10.0.0.1:5269  1.2.3    2         0      0
             0000000000000002  draining  NO     edge+core  -     10.0.0.2:5269  1.2.3    2         0      0
             0000000000000003  evicted   -      edge+core  -     10.0.0.3:5269  1.2.3    2         0      0"#]]

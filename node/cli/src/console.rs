@@ -3,15 +3,18 @@
 use heronry_node_admin::LINK_LIFETIME;
 use heronry_node_config::Config;
 use heronry_proto::admin::ConsoleLinkRequest;
+use serde_json::json;
 
 use super::{
     Failure,
     client::{self, Client},
-    note, say,
+    note,
+    output::Form,
 };
 
-pub(super) fn run(config: &Config) -> Result<(), Failure> {
-    say(link(config)?);
+pub(super) fn run(form: Form, config: &Config) -> Result<(), Failure> {
+    let link = link(config)?;
+    form.print(json!({ "link": link }), &link);
     let minutes = LINK_LIFETIME.as_secs() / 60;
     note(format_args!("this link logs in once, within {minutes} minutes"));
     Ok(())

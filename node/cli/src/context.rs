@@ -14,7 +14,7 @@ use heronry_node_config::{Config, Loaded, Sources, data, text_file};
 use heronry_node_tls as tls;
 use serde_json::{Value, json};
 
-use super::{ConfigurationArgs, Failure, say};
+use super::{ConfigurationArgs, Failure, output::Form, say};
 
 /// The configuration file in a context's directory.
 const FILE: &str = "heronry.toml";
@@ -53,19 +53,19 @@ pub(super) enum ContextCommand {
     },
 }
 
-pub(super) fn run(command: ContextCommand, args: &ConfigurationArgs) -> Result<(), Failure> {
+pub(super) fn run(command: ContextCommand, form: Form, args: &ConfigurationArgs) -> Result<(), Failure> {
     match command {
-        ContextCommand::Add { name, token_file } => add(&name, token_file.as_deref(), args),
-        ContextCommand::Use { name } => make_current(name.as_deref()),
+        ContextCommand::Add { name, token_file } => add(&name, token_file.as_deref(), form, args),
+        ContextCommand::Use { name } => make_current(name.as_deref(), form),
         ContextCommand::List { json } => list(json),
         ContextCommand::Remove { name } => {
             file_of(&name)?;
             if current().as_ref() == Some(&name) {
-                make_current(None)?;
+                make_current(None, form)?;
             }
             let directory = directory_of(&name)?;
             fs::remove_dir_all(&directory).map_err(failed(&directory))?;
-            say(format_args!("context {name} removed"));
+            form.print(json!({ "removed": name }), format_args!("context {name} removed"));
             Ok(())
         }
     }
@@ -85,7 +85,7 @@ pub(super) fn file_of(name: &str) -> Result<PathBuf, Failure> {
         .ok_or_else(unknown)
 }
 
-fn add(name: &str, token_file: Option<&Path>, args: &ConfigurationArgs) -> Result<(), Failure> {
+fn add(name: &str, token_file: Option<&Path>, form: Form, args: &ConfigurationArgs) -> Result<(), Failure> {
     let (directory, config) = (directory_of(name)?, args.load()?.config);
     let token = token_file
         .map(|file| text_file::read(file, BYTES_MAX).map_err(failed(file)))
@@ -107,7 +107,10 @@ fn add(name: &str, token_file: Option<&Path>, args: &ConfigurationArgs) -> Resul
         )
     };
     write().map_err(failed(&directory))?;
-    say(format_args!("context {name} is the broker at {address}"));
+    form.print(
+        json!({ "name": name, "address": address }),
+        format_args!("context {name} is the broker at {address}"),
+    );
     Ok(())
 }
 
@@ -127,12 +130,13 @@ fn tls_keys(config: &Config) -> io::Result<String> {
     Ok(lines)
 }
 
-fn make_current(name: Option<&str>) -> Result<(), Failure> {
+fn make_current(name: Option<&str>, form: Form) -> Result<(), Failure> {
     name.map(file_of).transpose()?;
     let root = root()?;
     let written = data::make(&root).and_then(|()| fs::write(root.join(CURRENT), name.unwrap_or_default()));
     written.map_err(failed(&root))?;
     match name {
+        _ if form.json => say(json!({ "current": name })),
         Some(name) => say(format_args!("commands use context {name}")),
         None => say("commands use no context"),
     }

@@ -19,7 +19,9 @@ use crate::{
     Failure,
     audit::moment_ahead,
     client::{self, Connection},
-    note, printable, quoted, say,
+    note,
+    output::{Form, counted},
+    printable, quoted, say,
     thing::table,
 };
 
@@ -47,7 +49,7 @@ pub(super) enum Verb {
         /// The device's account
         device: Option<String>,
         /// Only those of this domain
-        #[arg(long, conflicts_with = "device")]
+        #[arg(long)]
         domain: Option<String>,
     },
 }
@@ -68,7 +70,7 @@ pub(super) struct ListArgs {
     /// The device's account
     device: Option<String>,
     /// Only those of this domain
-    #[arg(long, conflicts_with = "device")]
+    #[arg(long)]
     domain: Option<String>,
     /// Only those in this state: waiting, sent, answered, failed, unanswered, expired, cancelled or refused
     #[arg(long)]
@@ -126,16 +128,18 @@ pub(super) struct SendArgs {
     json: bool,
 }
 
-pub(super) fn run(verb: Verb, config: &Config) -> Result<(), Failure> {
+pub(super) fn run(verb: Verb, form: Form, config: &Config) -> Result<(), Failure> {
     let (wait, is_json, call) = match verb {
         Verb::List(args) => return list(args, config),
         Verb::Resume { device, domain } => {
             let which = PausedCommands {
+                domain: domain.filter(|_| device.is_none()).unwrap_or_default(),
                 device: device.unwrap_or_default(),
-                domain: domain.unwrap_or_default(),
             };
-            let resumed = client::operate_for_long(config, calls::resume_commands(&which));
-            return resumed.map(|it| say(format_args!("the commands of {} devices are resumed", it.devices)));
+            let resumed = client::operate_for_long(config, calls::resume_commands(&which))?;
+            let devices = counted(resumed.devices, "device");
+            form.print(json!(resumed), format_args!("the commands of {devices} are resumed"));
+            return Ok(());
         }
         Verb::Send(args) => (args.wait, args.json, calls::send_command(&args.into_command()?)),
         Verb::Show {
@@ -219,7 +223,8 @@ impl SendArgs {
 }
 
 fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
-    let [device, domain, state] = [args.device, args.domain, args.state].map(Option::unwrap_or_default);
+    let domain = args.domain.filter(|_| args.device.is_none());
+    let [device, domain, state] = [args.device, domain, args.state].map(Option::unwrap_or_default);
     let query = CommandQuery { device, domain, state };
     let commands = client::list(config, |page| calls::list_commands(&query, page))?;
     let row = |it: Command| {

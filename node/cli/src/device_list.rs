@@ -1,5 +1,7 @@
 //! `heronry device list`: the devices that meet conditions, or their number.
 
+use std::io::IsTerminal as _;
+
 use clap::Args;
 use heronry_node_admin::{
     calls,
@@ -13,6 +15,7 @@ use super::{
     client::{self, ANSWER_TIMEOUT, Connection},
     note,
     operate::utc,
+    output::counted_as,
     printable, say, write_line,
 };
 
@@ -23,6 +26,9 @@ Operators: = != < <= > >=. After = and !=, * is any text. A value with two dots 
 
 Example:
   heronry device list --where 'offline_for>1d' --where 'reported.battery<20' --count-by tag.FIRMWARE";
+
+/// The columns, with their widths on a terminal. Rows are printed as they arrive, so the longest is not known.
+const COLUMNS: [(&str, usize); 4] = [("device", 36), ("state", 8), ("protocol", 8), ("since", 20)];
 
 #[derive(Debug, Args)]
 #[command(after_help = FIELDS)]
@@ -79,14 +85,24 @@ pub(super) fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
     if args.count || args.count_by.is_some() {
         return count(wanted, &args, config);
     }
+    // A script takes every line for a device, so only a terminal gets a table.
+    let is_table = !args.json && std::io::stdout().is_terminal();
+    let names = COLUMNS
+        .iter()
+        .map(|(name, _)| (*name).to_owned())
+        .chain(args.field.clone());
     // The header waits for the broker's answer, which may be a refusal.
-    let (mut header, mut is_empty) = (args.csv.then(|| csv_header(&args.field)), true);
+    let mut header = match args.csv {
+        true => Some(csv_header(&args.field)),
+        false => is_table.then(|| aligned(names)),
+    };
+    let mut is_empty = true;
     let mut print = |device: FoundDevice| {
         is_empty = false;
         header
             .take()
             .into_iter()
-            .chain([line(&device, &args)])
+            .chain([line(&device, &args, is_table)])
             .try_for_each(write_line)
     };
     let connection = Connection::open(config, args.sort.is_none().then_some(ANSWER_TIMEOUT))?;
@@ -146,14 +162,17 @@ fn count(wanted: DeviceExport, args: &ListArgs, config: &Config) -> Result<(), F
                 });
             }
             if count.other > 0 {
-                note(format_args!("{} devices have rarer values", count.other));
+                note(format_args!(
+                    "{} rarer values",
+                    counted_as(count.other, "device has", "devices have")
+                ));
             }
         }
     }
     Ok(())
 }
 
-fn line(device: &FoundDevice, args: &ListArgs) -> String {
+fn line(device: &FoundDevice, args: &ListArgs, is_table: bool) -> String {
     if args.json {
         return json!(device).to_string();
     }
@@ -172,10 +191,19 @@ fn line(device: &FoundDevice, args: &ListArgs) -> String {
         .iter()
         .filter_map(|field| device.values.get(field))
         .map(shown);
-    values.fold(
-        format!("{}  {state}  {protocol}  {since}", printable(&device.device)),
-        |line, value| format!("{line}  {value}"),
-    )
+    let cells = [printable(&device.device), state.to_owned(), protocol.to_owned(), since]
+        .into_iter()
+        .chain(values);
+    match is_table {
+        true => aligned(cells),
+        false => Vec::from_iter(cells).join("  "),
+    }
+}
+
+fn aligned(cells: impl Iterator<Item = String>) -> String {
+    let widths = COLUMNS.iter().map(|(_, width)| *width).chain(std::iter::repeat(16));
+    let line = String::from_iter(cells.zip(widths).map(|(cell, width)| format!("{cell:width$}  ")));
+    line.trim_end().to_owned()
 }
 
 fn shown(value: &Value) -> String {

@@ -1,14 +1,18 @@
-//! `heronry domain add|list|show|set|remove`.
+//! `heronry domain add|list|show|change|remove`.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
 use clap::{ArgAction, Args, Subcommand};
 use heronry_node_config::Config;
-use heronry_proto::admin::{Domain, DomainChangeRequest, DomainListRequest, DomainRemoveRequest};
+use heronry_proto::admin::{Domain, DomainChangeRequest, DomainListRequest, DomainRemoveRequest, UserListRequest};
 use heronry_xmpp::jid::BareJid;
 use serde_json::{Value, json};
 
-use super::{Failure, client, note, quotas, say};
+use super::{
+    Failure, client, note,
+    output::{Form, Preview, counted},
+    quotas, say,
+};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DomainCommand {
@@ -34,7 +38,8 @@ pub(super) enum DomainCommand {
         json: bool,
     },
     /// Change a domain's settings; the others stay
-    Set {
+    #[command(alias = "set")]
+    Change {
         /// Which domain; also one of the configuration
         domain: String,
         #[command(flatten)]
@@ -50,6 +55,8 @@ pub(super) enum DomainCommand {
         /// Do not ask for confirmation
         #[arg(long, short = 'y', visible_alias = "force")]
         yes: bool,
+        #[command(flatten)]
+        preview: Preview,
         /// Print a JSON object
         #[arg(long)]
         json: bool,
@@ -80,7 +87,7 @@ pub(super) fn run(command: DomainCommand, config: &Config) -> Result<(), Failure
             };
             change(request, settings.json, config)
         }
-        DomainCommand::Set {
+        DomainCommand::Change {
             domain,
             settings,
             remove_admin,
@@ -96,7 +103,10 @@ pub(super) fn run(command: DomainCommand, config: &Config) -> Result<(), Failure
             show(&named(&domain, config)?, json);
             Ok(())
         }
-        DomainCommand::Remove { domain, yes, json } => remove(domain, yes, json, config),
+        DomainCommand::Remove {
+            domain, preview, json, ..
+        } if preview.dry_run => preview_removal(&domain, Form { json }, config),
+        DomainCommand::Remove { domain, yes, json, .. } => remove(domain, yes, json, config),
     }
 }
 
@@ -136,7 +146,10 @@ fn list(json: bool, config: &Config) -> Result<(), Failure> {
         let (name, width) = (&domain.name, width.unwrap_or_default());
         let isolated = if domain.isolated { "  isolated" } else { "" };
         let usage = quotas::lines(domain)
-            .map(|(name, value)| format!("{value} {name}"))
+            .map(|(name, value)| match name {
+                "connections" | "topics" => counted(value, name.trim_end_matches('s')),
+                _ => format!("{value} {name}"),
+            })
             .join(", ");
         say(format_args!("{name:width$}  {:10}  {usage}{isolated}", state(domain)));
     }
@@ -166,11 +179,27 @@ fn remove(name: String, is_confirmed: bool, json: bool, config: &Config) -> Resu
     let request = DomainRemoveRequest { name };
     let removed = client::ask_for_long(config, async |admin| admin.domain_remove(request).await)?.into_inner();
     let (name, accounts) = (removed.name, removed.accounts);
-    match (json, accounts) {
-        (true, _) => say(json!({ "domain": name, "accounts": accounts })),
-        (false, 1) => say(format_args!("{name} removed, with 1 account")),
-        (false, _) => say(format_args!("{name} removed, with {accounts} accounts")),
+    let text = format!("{name} removed, with {}", counted(accounts, "account"));
+    Form { json }.print(json!({ "domain": name, "accounts": accounts }), text);
+    Ok(())
+}
+
+fn preview_removal(name: &str, form: Form, config: &Config) -> Result<(), Failure> {
+    let Domain { name, configured, .. } = named(name, config)?;
+    if configured {
+        return Err(Failure::refused(format!(
+            "{name} is in the configuration, so it cannot be removed"
+        )));
     }
+    let request = UserListRequest {
+        domain: name.clone(),
+        ..UserListRequest::default()
+    };
+    let count = client::ask_for_long(config, async |admin| admin.user_count(request).await)?;
+    let accounts = counted(count.into_inner().users, "account");
+    form.would(format_args!(
+        "remove the domain {name} with {accounts}, and its topics, streams, rooms and policy"
+    ));
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use heronry_node_admin::{
 use heronry_node_config::Config;
 use serde_json::json;
 
-use super::{Failure, client, domain::confirm, note, operate::utc, printable, say, thing::table};
+use super::{Failure, client, domain::confirm, note, operate::utc, output::counted, printable, say, thing::table};
 
 #[derive(Debug, Args)]
 pub(super) struct EraseArgs {
@@ -20,7 +20,7 @@ pub(super) struct EraseArgs {
     #[arg(long, value_name = "FILTER")]
     topics: Vec<String>,
     /// Do not ask
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     yes: bool,
     /// Print JSON
     #[arg(long)]
@@ -69,8 +69,12 @@ pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
         note(DISOWNED);
     }
     say(format!(
-        "{} erased, with {} retained values, {} values of history, {} records and {} dead letters",
-        erasure.account, removed.retained_values, removed.history, removed.records, removed.dead_letters
+        "{} erased, with {}, {} of history, {} and {}",
+        erasure.account,
+        counted(removed.retained_values, "retained value"),
+        counted(removed.history, "value"),
+        counted(removed.records, "record"),
+        counted(removed.dead_letters, "dead letter")
     ));
     say(format!(
         "unreadable now, and off the disks by {}\nnot reached:",

@@ -11,11 +11,13 @@ use clap::Args;
 use heronry_node_admin::account_file;
 use heronry_node_config::Config;
 use heronry_proto::admin::UserListRequest;
+use serde_json::json;
 
 use super::{
     Failure,
     client::{self, Interruption},
-    progress, say,
+    output::{Form, counted},
+    progress,
     user::FilterArgs,
 };
 
@@ -31,9 +33,12 @@ pub(super) struct ExportArgs {
     force: bool,
 }
 
-pub(super) fn run(args: ExportArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn run(args: ExportArgs, form: Form, config: &Config) -> Result<(), Failure> {
     let ExportArgs { file, filter, force } = args;
     if file == Path::new("-") {
+        if form.json {
+            return Err(Failure::usage("the accounts are CSV: name a file, or leave out --json"));
+        }
         return export(io::stdout().lock(), "standard output", filter.request(), config).map(drop);
     }
     let name = file.display().to_string();
@@ -47,7 +52,10 @@ pub(super) fn run(args: ExportArgs, config: &Config) -> Result<(), Failure> {
     let unfinished = Unfinished::create(&file).map_err(unwritable)?;
     let users = export(&unfinished.file, &name, filter.request(), config)?;
     unfinished.finish(&file).map_err(unwritable)?;
-    say(format_args!("{users} accounts in {name}"));
+    form.print(
+        json!({ "accounts": users, "file": name }),
+        format_args!("{} in {name}", counted(users, "account")),
+    );
     Ok(())
 }
 
@@ -72,7 +80,7 @@ fn export(out: impl Write, name: &str, filter: UserListRequest, config: &Config)
             }
             users += page.users.len() as u64;
             bar.set_position(users);
-            bar.set_message(format!("{users} accounts"));
+            bar.set_message(counted(users, "account"));
         }
         Ok::<_, Interruption>(users)
     });

@@ -11,7 +11,7 @@ use heronry_node_admin::reports::cluster::{is_member, stopped_without};
 use heronry_node_config::{Config, Role};
 use heronry_proto::admin::{ClusterNode, Health};
 
-use super::{Failure, client, cluster, failure, probe, say};
+use super::{Failure, client, cluster, failure, output::Form, probe, say};
 
 /// The pause before the cluster is asked again.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ pub(super) fn run(command: HookCommand, load: impl FnOnce() -> Result<Config, Fa
         HookCommand::PreStop { timeout } if config.roles.contains(&Role::Core) => {
             repeat(timeout, || can_be_spared(config))
         }
-        HookCommand::PreStop { timeout } => repeat(timeout, || cluster::drain(String::new(), true, config)),
+        HookCommand::PreStop { timeout } => repeat(timeout, || cluster::drain(String::new(), true, Form::TEXT, config)),
         HookCommand::PreUpgrade { cores } => may_be_upgraded(&cores, config),
     }
 }

@@ -1,4 +1,4 @@
-//! `heronry user set|show`: roles and attributes of accounts.
+//! `heronry user change|show`: roles and attributes of accounts.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +12,7 @@ use super::{
     client::{self, Client},
     note,
     operate::utc,
+    output::Form,
     printable, say, user,
 };
 
@@ -72,7 +73,7 @@ impl IdentityArgs {
     }
 }
 
-pub(super) fn set(args: SetArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn set(args: SetArgs, form: Form, config: &Config) -> Result<(), Failure> {
     let mut change = IdentityChange {
         remove_roles: args.remove_roles.iter().map(|role| role.trim().to_owned()).collect(),
         clear_roles: args.clear_roles,
@@ -95,7 +96,7 @@ pub(super) fn set(args: SetArgs, config: &Config) -> Result<(), Failure> {
             "name a change: --role, --remove-role, --attribute or --remove-attribute",
         ));
     }
-    user::each(args.jids, "changed", |jid| {
+    user::each(args.jids, "changed", form, |jid| {
         let change = Some(change.clone());
         client::call(config, Client::user_set, UserSetRequest { jid, change }).map(|reply| warn(&reply.warnings))
     })

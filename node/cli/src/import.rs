@@ -4,6 +4,7 @@
 //! line that cannot be used by its number, an account that the broker refuses by the number of its first line.
 
 use std::{
+    collections::HashSet,
     fs::File,
     io::{self, Read, Write as _},
     path::{Path, PathBuf},
@@ -17,15 +18,19 @@ use heronry_node_admin::{
     credentials,
 };
 use heronry_node_config::Config;
-use heronry_proto::admin::{ExistingUsers, ImportedUser, StatusRequest, UserImportReply, UserImportRequest};
+use heronry_proto::admin::{
+    ExistingUsers, ImportedUser, StatusRequest, UserImportReply, UserImportRequest, UserListRequest,
+};
 use indicatif::ProgressBar;
+use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{
     Failure,
     client::{self, Client},
-    progress, say,
+    output::{Form, counted, counted_as},
+    progress,
 };
 
 /// Requests that wait to be sent.
@@ -45,6 +50,9 @@ pub(super) struct ImportArgs {
     /// Only read the file and name the lines that cannot be used; no broker is needed
     #[arg(long)]
     check: bool,
+    /// As --check, and ask the broker how many of the accounts are new and how many exist
+    #[arg(long, conflicts_with = "check")]
+    dry_run: bool,
     /// The code page of a file that is neither UTF-8 nor UTF-16, for example windows-1250
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     encoding: Option<&'static Encoding>,
@@ -70,7 +78,7 @@ struct Sums {
     refused: u64,
 }
 
-pub(super) fn run(args: &ImportArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn run(args: &ImportArgs, form: Form, config: &Config) -> Result<(), Failure> {
     let name = if args.file == Path::new("-") {
         "standard input".to_owned()
     } else {
@@ -83,9 +91,10 @@ pub(super) fn run(args: &ImportArgs, config: &Config) -> Result<(), Failure> {
         blanks: args.blanks,
     };
     let bar = progress::bar(bytes);
-    let accounts = NamedAccounts::new(Accounts::new(file, reading).map_err(unusable)?, bar.clone());
-    if args.check {
-        return check(accounts, config, &name).map_err(unusable)?;
+    let accounts = NamedAccounts::new(Accounts::new(file, reading).map_err(unusable)?, bar.clone(), form);
+    if args.check || args.dry_run {
+        let present = args.dry_run.then(|| present_accounts(config)).transpose()?;
+        return check(accounts, present, config, &name).map_err(unusable)?;
     }
 
     let began = Instant::now();
@@ -96,7 +105,7 @@ pub(super) fn run(args: &ImportArgs, config: &Config) -> Result<(), Failure> {
         let mut replies = admin.user_import(ReceiverStream::new(requests)).await?.into_inner();
         let mut sums = Sums::default();
         while let Some(reply) = replies.message().await? {
-            sums.add(reply, &bar);
+            sums.add(reply, &bar, form);
         }
         Ok(sums)
     });
@@ -106,12 +115,15 @@ pub(super) fn run(args: &ImportArgs, config: &Config) -> Result<(), Failure> {
         .unwrap_or_else(|_| (0, Err("it could not be read".to_owned())));
     let mut sums = asked?;
     sums.refused += read.0;
-    sums.report(began.elapsed());
+    sums.report(began.elapsed(), form);
     read.1.map_err(unusable)?;
     if sums.refused == 0 {
         return Ok(());
     }
-    let sentence = format!("{} accounts or lines were refused; the others are there", sums.refused);
+    let sentence = format!(
+        "{} refused; the others are there",
+        counted_as(sums.refused, "account or line was", "accounts or lines were")
+    );
     Err(Failure::refused(sentence))
 }
 
@@ -133,16 +145,18 @@ pub(super) fn open(file: &Path) -> io::Result<(Box<dyn Read + Send>, Option<u64>
 struct NamedAccounts {
     accounts: Accounts,
     bar: ProgressBar,
+    form: Form,
     /// Lines that could not be used.
     bad: u64,
     guess_said: bool,
 }
 
 impl NamedAccounts {
-    fn new(accounts: Accounts, bar: ProgressBar) -> Self {
+    fn new(accounts: Accounts, bar: ProgressBar, form: Form) -> Self {
         Self {
             accounts,
             bar,
+            form,
             bad: 0,
             guess_said: false,
         }
@@ -172,7 +186,7 @@ impl NamedAccounts {
 
     fn refuse(&mut self, line: &BadLine) {
         self.bad += 1;
-        name(line, &self.bar);
+        name(line, &self.bar, self.form);
     }
 
     fn show_progress(&self) {
@@ -211,12 +225,36 @@ fn read(
     (accounts.bad, end)
 }
 
-/// Reads the file and says how it is.
-fn check(mut accounts: NamedAccounts, config: &Config, file: &str) -> Result<Result<(), Failure>, String> {
-    let (mut good, mut domains) = (0_u64, Domains::Configured(&config.domains));
+/// The addresses of the broker's accounts.
+fn present_accounts(config: &Config) -> Result<HashSet<String>, Failure> {
+    client::ask_for_long(config, async |admin| {
+        let mut pages = admin.user_list(UserListRequest::default()).await?.into_inner();
+        let mut all = HashSet::new();
+        while let Some(page) = pages.message().await? {
+            all.extend(page.users.into_iter().map(|user| user.jid));
+        }
+        Ok(all)
+    })
+}
+
+/// Reads the file and says how it is; with the `present` accounts, also how many of its own are new.
+fn check(
+    mut accounts: NamedAccounts,
+    mut present: Option<HashSet<String>>,
+    config: &Config,
+    file: &str,
+) -> Result<Result<(), Failure>, String> {
+    // A dry run goes by the broker's domains alone.
+    let configured: &[String] = if present.is_some() { &[] } else { &config.domains };
+    let (mut good, mut new, mut domains) = (0_u64, 0_u64, Domains::Configured(configured));
     while let Some(account) = accounts.next()? {
         match domains.serve(&account, config) {
-            Ok(()) => good += 1,
+            Ok(()) => {
+                good += 1;
+                if let Some(present) = &mut present {
+                    new += u64::from(present.insert(credentials::address(&account.jid)?.to_string()));
+                }
+            }
             Err(problem) => accounts.refuse(&BadLine {
                 line: account.number,
                 problem: format!("{}: {problem}", account.jid),
@@ -228,12 +266,20 @@ fn check(mut accounts: NamedAccounts, config: &Config, file: &str) -> Result<Res
     }
     accounts.bar.finish_and_clear();
     let bad = accounts.bad;
-    say(format_args!("{file}: {good} accounts, {bad} lines that cannot be used"));
+    let mut object = json!({ "accounts": good, "refused": bad });
+    let lines = counted(bad, "line");
+    let mut text = format!("{file}: {}, {lines} that cannot be used", counted(good, "account"));
+    if present.is_some() {
+        (object["dry_run"], object["new"], object["existing"]) = (json!(true), json!(new), json!(good - new));
+        text += &format!(
+            "; {new} would be created, {} already",
+            counted_as(good - new, "exists", "exist")
+        );
+    }
+    accounts.form.print(object, text);
     Ok(match bad {
         0 => Ok(()),
-        _ => Err(Failure::refused(format!(
-            "{bad} lines cannot be used; nothing was sent"
-        ))),
+        _ => Err(Failure::refused(format!("{lines} cannot be used; nothing was sent"))),
     })
 }
 
@@ -264,8 +310,13 @@ impl Domains<'_> {
     }
 }
 
-fn name(line: &BadLine, bar: &ProgressBar) {
-    bar.suspend(|| say(format_args!("line {}: {}", line.line, line.problem)));
+fn name(BadLine { line, problem }: &BadLine, bar: &ProgressBar, form: Form) {
+    bar.suspend(|| {
+        form.print(
+            json!({ "line": line, "reason": problem }),
+            format_args!("line {line}: {problem}"),
+        )
+    });
 }
 
 impl ExistingArg {
@@ -279,7 +330,7 @@ impl ExistingArg {
 }
 
 impl Sums {
-    fn add(&mut self, reply: UserImportReply, bar: &ProgressBar) {
+    fn add(&mut self, reply: UserImportReply, bar: &ProgressBar, form: Form) {
         self.created += reply.created;
         self.replaced += reply.replaced;
         self.kept += reply.kept;
@@ -287,15 +338,15 @@ impl Sums {
             bar.suspend(|| super::identity::warn(&reply.warnings));
         }
         self.refused += reply.refusals.len() as u64;
-        bar.set_message(format!("{} accounts", self.created + self.replaced + self.kept));
+        bar.set_message(counted(self.created + self.replaced + self.kept, "account"));
         for refusal in reply.refusals {
             let problem = format!("{}: {}", refusal.jid, refusal.reason);
             let line = refusal.number;
-            name(&BadLine { line, problem }, bar);
+            name(&BadLine { line, problem }, bar, form);
         }
     }
 
-    fn report(&self, took: Duration) {
+    fn report(&self, took: Duration, form: Form) {
         let Self {
             created,
             replaced,
@@ -304,8 +355,7 @@ impl Sums {
         } = self;
         let seconds = took.as_secs_f64();
         let rate = (created + replaced + kept + refused) as f64 / seconds.max(1e-9);
-        say(format_args!(
-            "{created} created, {replaced} replaced, {kept} kept, {refused} refused in {seconds:.1} s ({rate:.0} a second)"
+        form.print(json!({ "created": created, "replaced": replaced, "kept": kept, "refused": refused }), format_args!("{created} created, {replaced} replaced, {kept} kept, {refused} refused in {seconds:.1} s ({rate:.0} a second)"
         ));
     }
 }

@@ -1,4 +1,4 @@
-//! `heronry key add|invite|import|list|quota|revoke`.
+//! `heronry key add|invite|import|list|change|remove`.
 
 use std::{
     io,
@@ -15,10 +15,12 @@ use heronry_node_admin::{
 use heronry_node_config::{Config, text_file};
 use heronry_node_runtime::wire;
 use heronry_xmpp::{jid::BareJid, xep::date_time::date_time};
+use serde_json::json;
 
 use super::{
     Failure,
     client::{self, Client},
+    output::{Form, Preview, counted},
     say,
 };
 
@@ -54,6 +56,9 @@ pub(super) enum KeyCommand {
     Import {
         /// The file; - is standard input
         file: PathBuf,
+        /// Only check the file, which needs no running broker
+        #[arg(long)]
+        check: bool,
     },
     /// Print keys and invitations, without their secrets
     List {
@@ -62,20 +67,32 @@ pub(super) enum KeyCommand {
         json: bool,
     },
     /// Change how many accounts a key may register in all
+    Change {
+        /// The key
+        id: String,
+        /// The new number
+        #[arg(long)]
+        quota: u64,
+    },
+    /// The same as `change --quota`
+    #[command(hide = true)]
     Quota {
         /// The key
         id: String,
         /// The new number
         quota: u64,
     },
-    /// Revoke a key for good; the accounts that it has registered stay
-    Revoke {
+    /// Revoke a key for good; it stays in the list, and the accounts that it has registered stay
+    #[command(alias = "revoke")]
+    Remove {
         /// The key
         id: String,
+        #[command(flatten)]
+        preview: Preview,
     },
 }
 
-pub(super) fn run(command: KeyCommand, config: &Config) -> Result<(), Failure> {
+pub(super) fn run(command: KeyCommand, form: Form, config: &Config) -> Result<(), Failure> {
     match command {
         KeyCommand::Add {
             id,
@@ -85,7 +102,7 @@ pub(super) fn run(command: KeyCommand, config: &Config) -> Result<(), Failure> {
         } => {
             let secret = new_secret();
             let key = RegistrationKey {
-                id,
+                id: id.clone(),
                 secret: secret.clone(),
                 accounts,
                 quota,
@@ -93,22 +110,37 @@ pub(super) fn run(command: KeyCommand, config: &Config) -> Result<(), Failure> {
                 ..RegistrationKey::default()
             };
             add(config, &[key])?;
-            say(secret);
+            form.print(json!({ "id": id, "secret": secret }), &secret);
         }
         KeyCommand::Invite { domain, quota, lasts } => {
             let (key, uri) = invitation(&domain, quota, from_now(lasts));
-            add(config, &[key])?;
-            say(uri);
+            add(config, std::slice::from_ref(&key))?;
+            form.print(json!({ "id": key.id, "uri": uri }), &uri);
         }
-        KeyCommand::Import { file } => {
+        KeyCommand::Import { file, check } => {
             let keys = read(&file)
                 .map_err(|problem| Failure::usage(format!("{}: {problem}; nothing was imported", file.display())))?;
-            add(config, &keys)?;
-            say(format_args!("{} keys imported", keys.len()));
+            if !check {
+                add(config, &keys)?;
+            }
+            let (count, done) = (keys.len(), if check { "checked" } else { "imported" });
+            form.print(json!({ done: count }), format_args!("{} {done}", counted(count, "key")));
         }
-        KeyCommand::List { json } => list(config, json)?,
-        KeyCommand::Quota { id, quota } => change(config, &id, &keys::KeyCommand::SetQuota(id.clone(), quota))?,
-        KeyCommand::Revoke { id } => change(config, &id, &keys::KeyCommand::Revoke(id.clone()))?,
+        KeyCommand::List { json } => each(config, |key| print(key, json))?,
+        KeyCommand::Change { id, quota } | KeyCommand::Quota { id, quota } => {
+            change(config, &id, &keys::KeyCommand::SetQuota(id.clone(), quota), form)?;
+        }
+        KeyCommand::Remove { id, preview } if preview.dry_run => {
+            let mut used = None;
+            each(config, |key| {
+                if key.id == id {
+                    used = Some(key.used);
+                }
+            })?;
+            let accounts = counted(used.ok_or_else(|| missing(&id))?, "account");
+            form.would(format_args!("revoke the key {id}, which has registered {accounts}"));
+        }
+        KeyCommand::Remove { id, .. } => change(config, &id, &keys::KeyCommand::Revoke(id.clone()), form)?,
     }
     Ok(())
 }
@@ -135,19 +167,21 @@ fn add(config: &Config, keys: &[RegistrationKey]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn change(config: &Config, id: &str, command: &keys::KeyCommand) -> Result<(), Failure> {
-    let key = ask(config, command)?
-        .pop()
-        .ok_or_else(|| Failure::refused(format!("there is no key {id}")))?;
-    print(&key, false);
+fn change(config: &Config, id: &str, command: &keys::KeyCommand, form: Form) -> Result<(), Failure> {
+    let key = ask(config, command)?.pop().ok_or_else(|| missing(id))?;
+    print(&key, form.json);
     Ok(())
 }
 
-fn list(config: &Config, json: bool) -> Result<(), Failure> {
+fn missing(id: &str) -> Failure {
+    Failure::refused(format!("there is no key {id}"))
+}
+
+fn each(config: &Config, mut take: impl FnMut(&RegistrationKey)) -> Result<(), Failure> {
     let mut after = String::new();
     loop {
         let mut page = ask(config, &keys::KeyCommand::List(after))?;
-        page.iter().for_each(|key| print(key, json));
+        page.iter().for_each(&mut take);
         let Some(last) = page.pop() else { return Ok(()) };
         after = last.id;
     }
@@ -159,7 +193,7 @@ fn print(key: &RegistrationKey, json: bool) {
     let expires = key.expires.map(date_time);
     if json {
         return say(
-            serde_json::json!({ "id": id, "state": state, "used": used, "quota": quota, "accounts": accounts, "expires": expires }),
+            json!({ "id": id, "state": state, "used": used, "quota": quota, "accounts": accounts, "expires": expires }),
         );
     }
     let until = expires.map(|expires| format!(" until {expires}")).unwrap_or_default();

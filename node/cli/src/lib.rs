@@ -31,10 +31,12 @@ pub mod metrics;
 mod migrate;
 mod networks;
 mod operate;
+mod output;
 mod party;
 mod policy;
 mod probe;
 mod progress;
+mod publish;
 mod pubsub;
 mod quorum;
 mod quotas;
@@ -48,6 +50,7 @@ mod split;
 mod status;
 mod streams;
 mod thing;
+mod tree;
 mod trust;
 mod trying;
 mod user;
@@ -55,14 +58,18 @@ mod watch;
 
 use std::{path::PathBuf, process::ExitCode};
 
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use heronry_node_config::{Loaded, Sources};
 
-use self::failure::Failure;
+use self::{
+    failure::Failure,
+    output::{Form, Verbs},
+};
 
-/// A clustered XMPP broker for things.
+/// A clustered MQTT and XMPP broker for devices.
 #[derive(Debug, Parser)]
 #[command(name = "heronry", version, max_term_width = 110, disable_help_subcommand = true)]
+#[command(after_help = "`heronry COMMAND --help` describes a command. To try the broker: heronry run --try")]
 struct Cli {
     #[command(flatten)]
     configuration: ConfigurationArgs,
@@ -87,54 +94,70 @@ struct ConfigurationArgs {
     context: Option<String>,
 }
 
+// The help keeps this order, and `tree::GROUPS` says where each of its groups begins.
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Start the broker
     Run(run::BrokerArgs),
-    /// Run gateways in a process of their own
-    Gateway(gateway::GatewayArgs),
-    /// Accounts of a running broker
-    #[command(subcommand)]
-    User(user::UserCommand),
-    /// Domains of a running broker, with their administrators and isolation
-    #[command(subcommand)]
-    Domain(domain::DomainCommand),
-    /// Make the domains, policies and streams of a running broker what a file says
-    Apply(apply::ApplyArgs),
-    /// Keys and invitations with which clients make their own accounts
-    #[command(subcommand)]
-    Key(key::KeyCommand),
-    /// Addresses from which no connection is taken
-    #[command(subcommand)]
-    Ban(ban::BanCommand),
-    /// Revoke the certificate of a client
-    #[command(subcommand)]
-    Certificate(certificate::CertificateCommand),
-    /// What the topics of a domain keep, and for how long
-    #[command(subcommand)]
-    Policy(policy::PolicyCommand),
-    /// What the payloads of topics have to fit
-    Schema(schema::SchemaArgs),
-    /// Devices of a running broker, online or not
+    /// Print the broker's health: exit code 0 healthy, 1 degraded, 2 cannot be asked
+    Status(status::StatusArgs),
+    /// Print a link that logs in to the console once
+    Console(Form),
+    /// Accounts, with which devices and people log in
+    User(Verbs<user::UserCommand>),
+    /// Find devices, online or not
     #[command(subcommand)]
     Device(device::DeviceCommand),
-    /// Commands that wait for their devices, and the answers
-    #[command(subcommand, name = "command")]
-    ForDevice(device_commands::Verb),
     /// Say why a device does not connect or does not get its messages
     WhyNot(device::WhyNotArgs),
-    /// Sessions of a running broker
+    /// Topics (pubsub nodes in XMPP), with their values and subscribers
+    #[command(subcommand, alias = "pubsub")]
+    Topic(pubsub::PubsubCommand),
+    /// Publish a message to a topic, which is created if there is none
+    Publish(publish::PublishArgs),
+    /// Stop a running broker, as SIGTERM does
+    Stop,
+    /// Check or print the configuration
     #[command(subcommand)]
-    Session(operate::SessionCommand),
-    /// Say how many messages wait for an account, or drop them
-    Messages(operate::MessagesArgs),
-    /// Send a message to an account
-    Send(operate::SendArgs),
-    /// Pubsub nodes of a running broker
+    Config(config::ConfigCommand),
+    /// Make the domains, policies and streams of a running broker what a file says
+    Apply(apply::ApplyArgs),
+    /// Domains (tenants), with their administrators, quotas and isolation
     #[command(subcommand)]
-    Pubsub(pubsub::PubsubCommand),
-    /// Publish an item to a pubsub node, which is created if there is none
-    Publish(pubsub::PublishArgs),
+    Domain(domain::DomainCommand),
+    /// Move the clients of another broker into a running one
+    #[command(subcommand)]
+    Migrate(migrate::MigrateCommand),
+    /// Names for brokers, in place of flags
+    Context(Verbs<context::ContextCommand>),
+    /// Print what a shell needs to complete commands
+    ///
+    /// For example: heronry completion bash > /etc/bash_completion.d/heronry
+    Completion {
+        /// Which shell
+        shell: clap_complete::Shell,
+    },
+    /// Print the manual page
+    ///
+    /// For example: heronry manual > /usr/local/share/man/man1/heronry.1
+    Manual,
+    /// Access rules of a domain, and what its topics keep
+    #[command(subcommand)]
+    Policy(policy::PolicyCommand),
+    /// Registration keys and invitations, with which clients make their own accounts
+    Key(Verbs<key::KeyCommand>),
+    /// Revoke the certificate of a client
+    Certificate(Verbs<certificate::CertificateCommand>),
+    /// Addresses from which no connection is taken
+    Ban(Verbs<ban::BanCommand>),
+    /// API keys for the admin port, each with a role
+    ApiKey(Verbs<api_key::ApiKeyCommand>),
+    /// Print who has changed what, the latest first
+    Audit(audit::AuditArgs),
+    /// The trust provider: its keys, identities, templates, contracts and statements
+    Trust(trust::TrustArgs),
+    /// Log in as an account to get an identity, and to propose, sign and end contracts
+    Party(party::PartyArgs),
     /// Streams, which record all publishes to some topics
     #[command(subcommand)]
     Stream(streams::StreamCommand),
@@ -144,76 +167,59 @@ enum Command {
     /// Sinks, which write a stream's records to a database or another system
     #[command(subcommand)]
     Sink(streams::SinkCommand),
-    /// Chat rooms of a running broker
-    #[command(subcommand)]
-    Room(browse::RoomCommand),
-    /// Add, claim, read and control things, set their owners' rules, and print their labels
-    #[command(subcommand)]
-    Thing(thing::ThingCommand),
+    /// Schemas that the payloads of topics have to fit
+    Schema(schema::SchemaArgs),
+    /// Commands that wait for their devices, and the answers
+    #[command(name = "command")]
+    ForDevice(Verbs<device_commands::Verb>),
+    /// Things: devices with owners, tags, rules and twins
+    Thing(Verbs<thing::ThingCommand>),
     /// Rollouts, which send an update or another job to many things
     #[command(subcommand)]
     Rollout(thing::rollouts::RolloutCommand),
-    /// Log in as an account to get an identity, to propose, sign and end contracts, and to read what they grant
-    Party(party::PartyArgs),
-    /// The trust provider: its keys, identities, templates, contracts and statements
-    Trust(trust::TrustArgs),
-    /// Print each step of the stanzas and MQTT packets from and to an address, as they happen
-    Trace(watch::TraceArgs),
-    /// Show a node's rates, its busiest shards and entities, and the cluster's members, again and again
-    Top(watch::TopArgs),
-    /// Log in with a temporary account and send it a message, as a device would
-    SelfTest(self_test::SelfTestArgs),
-    /// Collect status, settings, configuration and metrics for a report, without secrets
-    DebugBundle(bundle::BundleArgs),
-    /// Print a link that logs in to the console once
-    Console,
-    /// Named keys for the admin port, each with a role
+    /// Sessions, with their subscriptions and queues
+    Session(Verbs<operate::SessionCommand>),
+    /// Say how many messages wait for an account, or drop them
+    Messages(operate::MessagesArgs),
+    /// Send a message to an account
+    Send(operate::SendArgs),
+    /// Chat rooms
+    Room(Verbs<browse::RoomCommand>),
+    /// Connections with other XMPP servers
     #[command(subcommand)]
-    ApiKey(api_key::ApiKeyCommand),
-    /// Print who has changed what, the latest first
-    Audit(audit::AuditArgs),
-    /// Names for brokers, in place of flags
-    #[command(subcommand)]
-    Context(context::ContextCommand),
+    Federation(federation::FederationCommand),
+    /// The nodes, shards and settings of a cluster
+    Cluster(Verbs<cluster::ClusterCommand>),
+    /// Write everything that a cluster keeps to a directory or to S3
+    Backup(backups::backup::BackupArgs),
+    /// Bring back a cluster or one domain from a backup, or make a standby
+    Restore(backups::restore::RestoreArgs),
+    /// Run gateways in a process of their own
+    Gateway(gateway::GatewayArgs),
     /// What Kubernetes runs before it stops a node or upgrades a cluster
     #[command(subcommand)]
     Hook(hook::HookCommand),
+    /// Watch a node's rates, its busiest shards and the cluster's members
+    ///
+    /// A topic or a session is listed only while it is busy enough to have an actor.
+    Top(watch::TopArgs),
+    /// Print each step of the MQTT packets and stanzas from and to an address
+    Trace(watch::TraceArgs),
     /// Say what a running broker logs, or change it until it ends
     Log(operate::LogArgs),
-    /// Stop a running broker, as SIGTERM does
-    Stop,
+    /// Log in with a temporary account and send it a message, as a device would
+    ///
+    /// The broker's certificate is not verified.
+    SelfTest(self_test::SelfTestArgs),
     /// Ask a running broker as a load balancer does: exit code 0 for 200, else 1
     Probe(probe::ProbeArgs),
-    /// Print what a shell needs to complete commands, for example: heronry completion bash > /etc/bash_completion.d/heronry
-    Completion {
-        /// Which shell
-        shell: clap_complete::Shell,
-    },
-    /// Print the manual page, for example: heronry manual > /usr/local/share/man/man1/heronry.1
-    Manual,
-    /// How a running broker is: exit code 0 healthy, 1 degraded, 2 cannot be asked
-    Status(status::StatusArgs),
-    /// The cluster of a running broker
-    #[command(subcommand)]
-    Cluster(cluster::ClusterCommand),
-    /// Streams with other servers
-    #[command(subcommand)]
-    Federation(federation::FederationCommand),
-    /// Write everything that a cluster keeps to a directory or to S3, also from the disks of stopped nodes
-    Backup(backups::backup::BackupArgs),
-    /// Bring a backup into a new cluster, as of any time; bring back one domain; or make a standby
-    Restore(backups::restore::RestoreArgs),
-    /// Move the clients of another broker into a running one
-    #[command(subcommand)]
-    Migrate(migrate::MigrateCommand),
-    /// The configuration
-    #[command(subcommand)]
-    Config(config::ConfigCommand),
+    /// Collect status, configuration and metrics for a report, without secrets
+    DebugBundle(bundle::BundleArgs),
 }
 
 /// Does what the arguments say and gives the process's exit code.
 pub fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match tree::parse(&Vec::from_iter(std::env::args_os())) {
         Ok(cli) => cli,
         // Help and version are "errors" that go to standard output and mean success.
         Err(error) => {
@@ -229,27 +235,27 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
     match command {
         Command::Run(args) => run::run(&args, flags.load()?, &flags.flags())?,
         Command::Gateway(args) => gateway::run(&args, &flags.load()?)?,
-        Command::User(command) => user::run(command, &flags.load_with_context()?)?,
+        Command::User(Verbs { verb, form }) => user::run(verb, form, &flags.load_with_context()?)?,
         Command::Domain(command) => domain::run(command, &config()?)?,
         Command::Apply(args) => return apply::run(&args, &config()?),
-        Command::Key(command) => key::run(command, &config()?)?,
-        Command::Ban(command) => ban::run(command, &config()?)?,
+        Command::Key(Verbs { verb, form }) => key::run(verb, form, &config()?)?,
+        Command::Ban(Verbs { verb, form }) => ban::run(verb, form, &config()?)?,
         Command::Policy(command) => return policy::run(command, &config()?),
         Command::Schema(args) => return schema::run(args, &config()?),
-        Command::Certificate(command) => certificate::run(command, &config()?)?,
+        Command::Certificate(Verbs { verb, form }) => certificate::run(verb, form, &config()?)?,
         Command::Device(command) => device::run(command, &config()?)?,
-        Command::ForDevice(verb) => device_commands::run(verb, &config()?)?,
+        Command::ForDevice(Verbs { verb, form }) => device_commands::run(verb, form, &config()?)?,
         Command::WhyNot(args) => device::why_not(args, &config()?)?,
-        Command::Session(command) => operate::session(command, &config()?)?,
+        Command::Session(Verbs { verb, form }) => operate::session(verb, form, &config()?)?,
         Command::Messages(args) => operate::messages(args, &config()?)?,
         Command::Send(args) => operate::send(args, &config()?)?,
-        Command::Pubsub(command) => pubsub::run(command, &config()?)?,
-        Command::Publish(args) => pubsub::publish(args, &config()?)?,
+        Command::Topic(command) => pubsub::run(command, &config()?)?,
+        Command::Publish(args) => publish::run(args, &config()?)?,
         Command::Stream(command) => streams::stream(command, &config()?)?,
         Command::Consumer(command) => streams::consumer(command, &config()?)?,
         Command::Sink(command) => streams::sink(command, flags)?,
-        Command::Room(command) => browse::room(command, &config()?)?,
-        Command::Thing(command) => thing::run(command, config)?,
+        Command::Room(Verbs { verb, form }) => browse::room(verb, form, &config()?)?,
+        Command::Thing(Verbs { verb, form }) => thing::run(verb, form, config)?,
         Command::Rollout(command) => thing::rollouts::run(command, &config()?)?,
         Command::Party(args) => party::run(args, flags)?,
         Command::Trust(args) => trust::run(args, &config()?)?,
@@ -257,19 +263,19 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::Top(args) => watch::top(&args, &config()?)?,
         Command::SelfTest(args) => self_test::run(&args, &config()?)?,
         Command::DebugBundle(args) => bundle::run(&args, &config()?)?,
-        Command::Console => console::run(&config()?)?,
-        Command::ApiKey(command) => api_key::run(command, &config()?)?,
+        Command::Console(form) => console::run(form, &config()?)?,
+        Command::ApiKey(Verbs { verb, form }) => api_key::run(verb, form, &config()?)?,
         Command::Audit(args) => audit::run(args, &config()?)?,
-        Command::Context(command) => context::run(command, flags)?,
+        Command::Context(Verbs { verb, form }) => context::run(verb, form, flags)?,
         Command::Hook(command) => hook::run(command, || Ok(flags.load()?.config))?,
         Command::Log(args) => operate::log(args, &config()?)?,
         Command::Stop => operate::stop(&config()?)?,
         Command::Probe(args) => probe::run(&args, &config()?)?,
         Command::Completion { shell } => {
-            clap_complete::generate(shell, &mut Cli::command(), "heronry", &mut std::io::stdout());
+            clap_complete::generate(shell, &mut tree::command(), "heronry", &mut std::io::stdout());
         }
         Command::Manual => manual()?,
-        Command::Cluster(command) => cluster::run(command, &config()?)?,
+        Command::Cluster(Verbs { verb, form }) => cluster::run(verb, form, &config()?)?,
         Command::Federation(command) => federation::run(command, &config()?)?,
         Command::Backup(args) => backups::backup::run(&args, &config()?)?,
         Command::Restore(args) => backups::restore::run(&args, &config()?)?,
@@ -329,7 +335,7 @@ impl ConfigurationArgs {
 
 /// A word as a shell takes it.
 fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@[]".contains(c);
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         word.to_owned()
     } else {
@@ -339,7 +345,7 @@ fn quoted(word: &str) -> String {
 
 /// Writes the manual page of the program, and those of its commands behind it.
 fn manual() -> Result<(), Failure> {
-    let mut program = Cli::command();
+    let mut program = tree::command();
     // Gives each command its whole name.
     program.build();
     let commands = program.get_subcommands().cloned();
@@ -384,7 +390,6 @@ fn printable(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
 
     #[test]
     fn flags_are_given_back_as_a_shell_takes_them() {
@@ -402,12 +407,7 @@ mod tests {
         let cli = super::Cli::try_parse_from(words).unwrap();
         assert_eq!(
             cli.configuration.flags(),
-            " --data '/a b' --set edge.c2s=[::1]:1 --set 'domains=it'\\''s'"
+            " --data '/a b' --set 'edge.c2s=[::1]:1' --set 'domains=it'\\''s'"
         );
-    }
-
-    #[test]
-    fn the_commands_are_consistent() {
-        super::Cli::command().debug_assert();
     }
 }

@@ -9,14 +9,17 @@ use heronry_node_admin::{
     sessions::{Ending, Listing, NewMessage, Session, SessionDetails},
     stored_messages::{AccountName, StoredMessages},
 };
-use heronry_node_config::Config;
+use heronry_node_config::{Config, duration_text};
 use heronry_proto::admin::{LogFilterRequest, StopRequest};
+use heronry_xmpp::jid::BareJid;
 use serde_json::{Value, json};
 
 use super::{
     Failure,
     client::{self, Client},
-    note, printable, say,
+    note,
+    output::{Form, Preview, counted},
+    printable, say,
 };
 
 #[derive(Debug, Subcommand)]
@@ -38,6 +41,8 @@ pub(super) enum SessionCommand {
         /// Sessions or accounts, for example juliet@localhost/balcony or juliet@localhost
         #[arg(required = true, value_name = "JID")]
         jids: Vec<String>,
+        #[command(flatten)]
+        preview: Preview,
     },
 }
 
@@ -45,6 +50,9 @@ pub(super) enum SessionCommand {
 pub(super) struct ListArgs {
     /// Only those of this account; without it, all of the cluster
     jid: Option<String>,
+    /// Only those of this domain
+    #[arg(long)]
+    domain: Option<String>,
     /// Print a JSON array of objects: jid, node, since (UTC), detached_since (UTC, null: connected), resumable,
     /// priority (null: not available), unconfirmed, queued_bytes, protocol
     #[arg(long)]
@@ -70,30 +78,52 @@ pub(super) struct SendArgs {
     /// The body
     #[arg(allow_negative_numbers = true)]
     text: String,
+    #[command(flatten)]
+    form: Form,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct LogArgs {
     /// A level, or levels by module as in `log.filter`: debug, or warn,heronry_node=debug. Without it the filter is printed
     filter: Option<String>,
+    #[command(flatten)]
+    form: Form,
 }
 
-pub(super) fn session(command: SessionCommand, config: &Config) -> Result<(), Failure> {
+pub(super) fn session(command: SessionCommand, form: Form, config: &Config) -> Result<(), Failure> {
     match command {
         SessionCommand::List(args) => list(args, config),
         SessionCommand::Show { jid, json } => show(&jid, json, config),
-        SessionCommand::End { jids } => jids.into_iter().try_for_each(|jid| {
+        SessionCommand::End { jids, preview } if preview.dry_run => jids.iter().try_for_each(|jid| {
+            for session in sessions_at(jid, config)? {
+                form.would(format_args!("end the session {}", session.jid));
+            }
+            Ok(())
+        }),
+        SessionCommand::End { jids, .. } => jids.into_iter().try_for_each(|jid| {
             let request = Ending { jid: jid.clone() };
             let ended = client::operate_for_long(config, calls::end_sessions(&request))?.ended;
-            say(format_args!("{jid}: {ended} ended"));
+            form.print(
+                json!({ "jid": jid, "ended": ended }),
+                format_args!("{jid}: {ended} ended"),
+            );
             Ok(())
         }),
     }
 }
 
 fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
+    let prepared = |name: &str| BareJid::new(None, name).map_err(|_| Failure::usage(format!("{name:?} is no domain")));
+    let domain = args.domain.as_deref().map(prepared).transpose()?;
+    let is_wanted = |session: &Session| {
+        let account = session.jid.split('/').next().unwrap_or_default();
+        domain
+            .as_ref()
+            .is_none_or(|it| account.rsplit('@').next() == Some(it.as_str()))
+    };
     let mut all = Vec::new();
     each_session(args.jid.unwrap_or_default(), false, config, |session| match args.json {
+        _ if !is_wanted(&session) => {}
         true => all.push(Value::from_iter(fields(&session))),
         false => say(line(&session)),
     })?;
@@ -103,18 +133,24 @@ fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-fn show(jid: &str, json: bool, config: &Config) -> Result<(), Failure> {
+/// The sessions at an address with their details; a refusal if there is none.
+fn sessions_at(jid: &str, config: &Config) -> Result<Vec<Session>, Failure> {
     if jid.is_empty() {
         return Err(Failure::refused("\"\" is not an address"));
     }
-    let mut found: Vec<Vec<_>> = Vec::new();
-    each_session(jid.to_owned(), true, config, |session| {
-        let details = session.details.iter().flat_map(details);
-        found.push(fields(&session).into_iter().chain(details).collect());
-    })?;
+    let mut found = Vec::new();
+    each_session(jid.to_owned(), true, config, |session| found.push(session))?;
     if found.is_empty() {
         return Err(Failure::refused(format!("there is no session {jid}")));
     }
+    Ok(found)
+}
+
+fn show(jid: &str, json: bool, config: &Config) -> Result<(), Failure> {
+    let found = Vec::from_iter(sessions_at(jid, config)?.iter().map(|session| {
+        let details = session.details.iter().flat_map(details);
+        Vec::from_iter(fields(session).into_iter().chain(details))
+    }));
     if json {
         say(found.into_iter().map(Value::from_iter).collect::<Value>());
         return Ok(());
@@ -191,7 +227,7 @@ fn line(session: &Session) -> String {
         None => "connected".to_owned(),
         Some(at) => {
             let gone = SystemTime::now().duration_since(time(at.0)).unwrap_or_default();
-            let gone = humantime::format_duration(Duration::from_secs(gone.as_secs()));
+            let gone = duration_text(Duration::from_secs(gone.as_secs()));
             format!("without a connection for {gone}")
         }
     };
@@ -219,10 +255,15 @@ pub(super) fn messages(args: MessagesArgs, config: &Config) -> Result<(), Failur
         return Ok(());
     }
     let what = if drop { "dropped" } else { "stored" };
-    say(format_args!("{jid}: {messages} messages {what}, {bytes} bytes"));
+    say(format_args!(
+        "{jid}: {} {what}, {}",
+        counted(messages, "message"),
+        counted(bytes, "byte")
+    ));
     if queued > 0 {
         say(format_args!(
-            "{jid}: {queued} messages queued in MQTT sessions, which `heronry session end` drops"
+            "{jid}: {} queued in MQTT sessions, which `heronry session end` drops",
+            counted(queued, "message")
         ));
     }
     if !lost.is_empty() {
@@ -234,17 +275,20 @@ pub(super) fn messages(args: MessagesArgs, config: &Config) -> Result<(), Failur
     Ok(())
 }
 
-pub(super) fn send(SendArgs { jid, text }: SendArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn send(SendArgs { jid, text, form }: SendArgs, config: &Config) -> Result<(), Failure> {
     let request = NewMessage { to: jid.clone(), text };
     let reply = client::operate(config, calls::send_message(&request))?;
-    say(format_args!("message {} sent to {jid}", reply.id));
+    form.print(
+        json!({ "id": reply.id, "to": jid }),
+        format_args!("message {} sent to {jid}", reply.id),
+    );
     Ok(())
 }
 
 pub(super) fn log(args: LogArgs, config: &Config) -> Result<(), Failure> {
     let request = LogFilterRequest { filter: args.filter };
     let reply = client::call(config, Client::log_filter, request)?;
-    say(reply.filter);
+    args.form.print(json!({ "filter": reply.filter }), &reply.filter);
     Ok(())
 }
 

@@ -1,16 +1,9 @@
-//! `heronry pubsub list|show|items|clear|delete` and `heronry publish`: requests of XEP-0060 with an owner's rights.
+//! `heronry topic list|show|items|clear|remove`: requests of XEP-0060 with an owner's rights.
 
-use std::{
-    ffi::OsString,
-    fs::File,
-    io::{self, Read, Write as _},
-    os::unix::ffi::OsStringExt as _,
-    path::{Path, PathBuf},
-};
+use std::io::{self, Write as _};
 
-use clap::{Args, Subcommand};
-use heronry_broker::mqtt::is_topic;
-use heronry_node_admin::node_requests::{self as requests, attribute, entries, payload_of, xml};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
+use heronry_node_admin::node_requests::{self as requests, attribute, entries, xml};
 use heronry_node_config::Config;
 use heronry_proto::admin::{MqttSubscription, PubsubListRequest, PubsubSubscribersRequest};
 use heronry_xmpp::{
@@ -23,33 +16,43 @@ use tonic::Code;
 use super::{
     Failure,
     client::{self, Client},
-    note, printable, say,
+    note,
+    output::{Form, Preview},
+    printable, say,
 };
-
-/// Bytes that are read of a payload's file; far more than a node takes.
-const FILE_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PubsubCommand {
-    /// Print the nodes of a service, one a line: id, title
+    /// Print the topics of a domain, one a line: name, title
     List(ServiceArgs),
-    /// Print a node's configuration, affiliations and subscriptions, and the MQTT sessions whose filters match it
+    /// Print a topic's configuration, affiliations and subscriptions, and the MQTT sessions whose filters match it
     Show(NodeArgs),
-    /// Print a node's newest items, one a line: id, payload
+    /// Print a topic's newest items, one a line: id, payload
     Items(ItemsArgs),
     /// Print what is published to a topic or a filter in any protocol, as it happens
     Watch(super::browse::WatchArgs),
-    /// Remove a node's items and its retained value
-    Clear(NodeArgs),
-    /// Delete a node with its items; its subscribers are notified
-    Delete(NodeArgs),
+    /// Remove a topic's items and its retained value
+    Clear(RemoveArgs),
+    /// Remove a topic with its items; its subscribers are notified
+    #[command(alias = "delete")]
+    Remove(RemoveArgs),
+}
+
+/// The pubsub service that has the topics.
+#[derive(Debug, Args)]
+pub(super) struct Service {
+    /// Which domain [default: the caller's own, or the first]
+    #[arg(long, conflicts_with = "service", value_parser = NonEmptyStringValueParser::new())]
+    pub(super) domain: Option<String>,
+    /// The domain's pubsub service in place of --domain, for example pubsub.example.org
+    #[arg(long, value_name = "JID")]
+    service: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct ServiceArgs {
-    /// The pubsub service, for example pubsub.example.org [default: that of the first domain]
-    #[arg(long, value_name = "JID", default_value = "", hide_default_value = true)]
-    service: String,
+    #[command(flatten)]
+    pub(super) service: Service,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -57,10 +60,19 @@ pub(super) struct ServiceArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
-    /// The id of the pubsub node
-    node: String,
+    /// The topic, which in XMPP is the id of a pubsub node
+    #[arg(value_name = "TOPIC")]
+    pub(super) node: String,
     #[command(flatten)]
-    at: ServiceArgs,
+    pub(super) at: ServiceArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RemoveArgs {
+    #[command(flatten)]
+    node: NodeArgs,
+    #[command(flatten)]
+    preview: Preview,
 }
 
 #[derive(Debug, Args)]
@@ -78,111 +90,38 @@ pub(super) struct ItemsArgs {
     raw: bool,
 }
 
-#[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("bytes").multiple(true))]
-pub(super) struct PublishArgs {
-    #[command(flatten)]
-    node: NodeArgs,
-    /// An XML element; or JSON or any other text, which travels as JSON (XEP-0335): ON arrives as "ON"
-    #[arg(
-        allow_negative_numbers = true,
-        required_unless_present = "file",
-        conflicts_with = "file"
-    )]
-    payload: Option<OsString>,
-    /// Publish the bytes of PAYLOAD as they are: ON arrives as ON, in every protocol
-    #[arg(long, group = "bytes")]
-    raw: bool,
-    /// Publish the bytes of this file as they are; - is standard input
-    #[arg(long, group = "bytes")]
-    file: Option<PathBuf>,
-    /// The media type of the bytes
-    #[arg(long = "type", value_name = "TYPE", requires = "bytes")]
-    media_type: Option<String>,
-    /// Make the bytes the topic's retained value; no bytes delete it
-    #[arg(long, requires = "bytes")]
-    retain: bool,
-    /// The id of the item, which replaces one with the same id [default: a new one]
-    #[arg(long)]
-    id: Option<String>,
-}
-
 pub(super) fn run(command: PubsubCommand, config: &Config) -> Result<(), Failure> {
     match command {
         PubsubCommand::List(args) => list(args, config),
         PubsubCommand::Show(node) => show(&node, config),
         PubsubCommand::Items(args) => items(&args, config),
         PubsubCommand::Watch(args) => super::browse::watch(&args, config),
-        PubsubCommand::Clear(node) => {
-            node.ask(true, Element::new("purge", NS_OWNER), None, config)?;
-            node.at
-                .print(&json!({ "cleared": node.node }), [format!("{} cleared", node.node)]);
-            Ok(())
-        }
-        PubsubCommand::Delete(node) => {
-            node.ask(true, Element::new("delete", NS_OWNER), None, config)?;
-            node.at
-                .print(&json!({ "deleted": node.node }), [format!("{} deleted", node.node)]);
-            Ok(())
-        }
+        PubsubCommand::Clear(args) if args.preview.dry_run => preview(&args.node, "clear", config),
+        PubsubCommand::Remove(args) if args.preview.dry_run => preview(&args.node, "remove", config),
+        PubsubCommand::Clear(args) => change(&args.node, "purge", "cleared", config),
+        PubsubCommand::Remove(args) => change(&args.node, "delete", "deleted", config),
     }
 }
 
-pub(super) fn publish(args: PublishArgs, config: &Config) -> Result<(), Failure> {
-    let PublishArgs {
-        node,
-        payload,
-        raw,
-        file,
-        media_type,
-        retain,
-        id,
-    } = args;
-    if (raw || file.is_some()) && !is_topic(&node.node) {
-        let sentence = format!("{:?} is no topic: it has a wildcard, or is reserved", node.node);
-        return Err(Failure::usage(sentence));
-    }
-    let argument = payload.unwrap_or_default();
-    let as_they_are = |bytes: Vec<u8>| {
-        Payload {
-            retain,
-            ..Payload::new(bytes, media_type.as_deref())
-        }
-        .to_element()
-    };
-    let payload = match file {
-        Some(file) => as_they_are(bytes_of(&file)?),
-        None if raw => as_they_are(argument.into_vec()),
-        None => {
-            let no_text = || Failure::usage("the payload is not UTF-8: add --raw");
-            payload_of(argument.to_str().ok_or_else(no_text)?).map_err(Failure::usage)?
-        }
-    };
-    let answer = node.ask(true, requests::publish(payload, id), None, config)?;
-    let id = entries(&answer).find_map(|item| item.attr("id")).unwrap_or_default();
-    let line = format!("item {id} published to {}", node.node);
-    node.at.print(&json!({ "node": node.node, "id": id }), [line]);
+fn preview(node: &NodeArgs, verb: &str, config: &Config) -> Result<(), Failure> {
+    node.ask(false, Element::new("configure", NS_OWNER), None, config)?;
+    let (name, json) = (&node.node, node.at.json);
+    Form { json }.would(format_args!(
+        "{verb} the topic {name}, with its history and its retained value"
+    ));
     Ok(())
 }
 
-fn bytes_of(file: &Path) -> Result<Vec<u8>, Failure> {
-    let read = || {
-        let source: Box<dyn Read> = match file == Path::new("-") {
-            true => Box::new(io::stdin()),
-            false => Box::new(File::open(file)?),
-        };
-        let mut bytes = Vec::new();
-        match source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 {
-            0..=FILE_BYTES_MAX => Ok(bytes),
-            _ => Err(io::Error::from(io::ErrorKind::FileTooLarge)),
-        }
-    };
-    read().map_err(|error| Failure::usage(format!("{} cannot be read: {error}", file.display())))
+fn change(node: &NodeArgs, action: &'static str, done: &str, config: &Config) -> Result<(), Failure> {
+    node.ask(true, Element::new(action, NS_OWNER), None, config)?;
+    node.at
+        .print(&json!({ done: node.node }), [format!("{} {done}", node.node)]);
+    Ok(())
 }
 
 fn list(args: ServiceArgs, config: &Config) -> Result<(), Failure> {
     let request = PubsubListRequest {
-        service: args.service.clone(),
+        service: args.service.address(config),
     };
     let mut nodes = Vec::new();
     client::ask_for_long(config, async |admin| {
@@ -264,7 +203,7 @@ impl NodeArgs {
     /// The MQTT subscriptions that match it, by session.
     fn mqtt_subscribers(&self, config: &Config) -> Result<Vec<MqttSubscription>, Failure> {
         let request = PubsubSubscribersRequest {
-            service: self.at.service.clone(),
+            service: self.at.service.address(config),
             node: self.node.clone(),
         };
         let mut all = Vec::new();
@@ -303,9 +242,15 @@ impl NodeArgs {
     }
 
     /// Asks the node; gives the `<pubsub/>` of the result, an empty one when there is none.
-    fn ask(&self, set: bool, action: Element, page: Option<rsm::Page>, config: &Config) -> Result<Element, Failure> {
+    pub(super) fn ask(
+        &self,
+        set: bool,
+        action: Element,
+        page: Option<rsm::Page>,
+        config: &Config,
+    ) -> Result<Element, Failure> {
         let empty = Element::new("pubsub", action.ns().to_owned());
-        let request = requests::query(&self.at.service, &self.node, set, action, page);
+        let request = requests::query(&self.at.service.address(config), &self.node, set, action, page);
         let reply = client::call(config, Client::pubsub_query, request)
             .map_err(|failure| Failure::new(failure.code, format!("node {:?}: {}", self.node, failure.sentence)))?;
         match reply.xml.as_str() {
@@ -316,8 +261,19 @@ impl NodeArgs {
     }
 }
 
+impl Service {
+    /// Its address; empty for that of the caller's own domain, or of the first.
+    pub(super) fn address(&self, config: &Config) -> String {
+        match &self.domain {
+            Some(domain) => format!("{}.{domain}", config.pubsub.service),
+            None => self.service.clone().unwrap_or_default(),
+        }
+    }
+}
+
 impl ServiceArgs {
-    fn print(&self, json: &Value, lines: impl IntoIterator<Item = String>) {
+    /// Prints a result as JSON, or as lines for people.
+    pub(super) fn print(&self, json: &Value, lines: impl IntoIterator<Item = String>) {
         match self.json {
             true => say(json),
             false => lines.into_iter().for_each(|line| say(printable(line.trim_end()))),

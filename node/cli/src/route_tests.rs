@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use clap::CommandFactory as _;
-
-use super::Cli;
+use super::tree;
 
 /// For each operation, or several that are needed together, the commands that it stands for.
 #[rustfmt::skip]
@@ -14,8 +12,8 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("add_account", &["user add"]),
     ("list_accounts count_accounts", &["user list"]),
     ("show_account", &["user show"]),
-    ("change_account", &["user set"]),
-    ("delete_account", &["user delete"]),
+    ("change_account", &["user change"]),
+    ("delete_account", &["user remove"]),
     ("erase_account list_erasures", &["user erase", "user erasures"]),
     ("set_password", &["user passwd"]),
     ("disable_account enable_account", &["user disable", "user enable"]),
@@ -24,9 +22,9 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("count_messages drop_messages", &["messages"]),
     ("list_registration_keys", &["key list"]),
     ("add_registration_key invite import_registration_keys", &["key add", "key invite", "key import"]),
-    ("set_key_quota revoke_registration_key", &["key quota", "key revoke"]),
+    ("set_key_quota revoke_registration_key", &["key change", "key remove"]),
     ("list_domains show_domain", &["domain list", "domain show"]),
-    ("add_domain change_domain", &["domain add", "domain set"]),
+    ("add_domain change_domain", &["domain add", "domain change"]),
     ("remove_domain", &["domain remove"]),
     ("apply_policy check_policy dry_run_policy", &["policy apply"]),
     ("show_policy explain_policy", &["policy show", "policy explain"]),
@@ -49,11 +47,11 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("search_devices stream_devices count_devices show_device", &["device list", "device show"]),
     ("why_not trace_device", &["why-not", "trace"]),
     ("send_message", &["send"]),
-    ("list_pubsub_nodes", &["pubsub list"]),
-    ("show_pubsub_node list_affiliations list_subscriptions list_mqtt_subscribers", &["pubsub show"]),
-    ("list_items publish_item", &["pubsub items", "publish"]),
-    ("clear_topic delete_pubsub_node", &["pubsub clear", "pubsub delete"]),
-    ("watch_topics", &["pubsub watch"]),
+    ("list_pubsub_nodes", &["topic list"]),
+    ("show_pubsub_node list_affiliations list_subscriptions list_mqtt_subscribers", &["topic show"]),
+    ("list_items publish_item publish_message", &["topic items", "publish"]),
+    ("clear_topic delete_pubsub_node", &["topic clear", "topic remove"]),
+    ("watch_topics", &["topic watch"]),
     ("import_accounts apply_policy import_retained", &["migrate mosquitto"]),
     ("list_things show_thing", &["thing list", "thing show"]),
     ("add_thing claim_thing remove_thing", &["thing add", "thing claim", "thing remove"]),
@@ -73,11 +71,11 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("list_identities show_identity", &["trust identity list", "trust identity show"]),
     ("approve_identity reject_identity", &["trust identity approve", "trust identity reject"]),
     ("obsolete_identity declare_compromised", &["trust identity obsolete", "trust identity compromised"]),
-    ("put_template list_templates delete_template", &["trust template put", "trust template list", "trust template delete"]),
+    ("put_template list_templates delete_template", &["trust template add", "trust template list", "trust template remove"]),
     ("list_contracts show_contract", &["trust contract list", "trust contract show"]),
     ("propose_contract end_contract", &["trust contract propose", "trust contract end"]),
     ("show_statement export_statement", &["trust statement"]),
-    ("list_rooms destroy_room", &["room list", "room destroy"]),
+    ("list_rooms destroy_room", &["room list", "room remove"]),
     ("show_room list_occupants", &["room show"]),
     ("show_configuration make_debug_bundle", &["debug-bundle"]),
     ("show_log_filter set_log_filter", &["log"]),
@@ -101,7 +99,7 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("drain_node cancel_drain", &["cluster drain"]),
     ("evict_node rebalance_cluster", &["cluster evict", "cluster rebalance"]),
     ("split_shards cancel_split", &["cluster split"]),
-    ("list_settings set_setting reset_setting", &["cluster settings", "cluster set"]),
+    ("list_settings set_setting reset_setting", &["cluster settings", "cluster change"]),
 ];
 
 /// The commands that ask no broker, and `probe`, which asks `/healthz` and `/readyz`. Those of `party` are clients.
@@ -120,18 +118,6 @@ const WITHOUT_ROUTE: &[&str] = &[
     "config show",
 ];
 
-fn commands(parent: &clap::Command) -> Vec<String> {
-    let below = |command: &clap::Command| match command.has_subcommands() {
-        true => Vec::from_iter(
-            commands(command)
-                .iter()
-                .map(|last| format!("{} {last}", command.get_name())),
-        ),
-        false => vec![command.get_name().to_owned()],
-    };
-    parent.get_subcommands().flat_map(below).collect()
-}
-
 fn assert_same(existing: Vec<String>, listed: impl Iterator<Item = &'static [&'static str]>) {
     let (existing, listed) = (
         BTreeSet::from_iter(existing),
@@ -147,7 +133,11 @@ fn assert_same(existing: Vec<String>, listed: impl Iterator<Item = &'static [&'s
 #[test]
 fn every_command_has_a_route() {
     let listed = ROUTES.iter().map(|(_, commands)| *commands).chain([WITHOUT_ROUTE]);
-    let mut existing = commands(&Cli::command());
+    let program = tree::command();
+    let leaves = tree::below(&program)
+        .into_iter()
+        .filter(|(_, it)| !it.has_subcommands());
+    let mut existing = Vec::from_iter(leaves.map(|(words, _)| words));
     existing.retain(|command| !command.starts_with("party "));
     assert_same(existing, listed);
 }

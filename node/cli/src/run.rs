@@ -211,7 +211,8 @@ fn announce(config: &Config, node: &Node, admin: SocketAddr, flags: &str, trying
     }
     let ready = format!("{ready}, admin {admin}");
 
-    let program = std::env::args().next().unwrap_or_else(|| "heronry".to_owned());
+    let called = std::env::args().next().unwrap_or_else(|| "heronry".to_owned());
+    let program = super::quoted(&called);
     let data = config.data().display();
     let (account, login) = first_login(config, [node.c2s(), node.c2s_tls(), node.mqtt(), node.mqtt_tls()]);
     let help = format!(
@@ -228,7 +229,7 @@ fn announce(config: &Config, node: &Node, admin: SocketAddr, flags: &str, trying
         say(ready);
         say(help);
         if let Some(trying) = trying {
-            say(trying.text(&config, &program, &flags));
+            say(trying.text(&config, &called, &flags));
         }
     });
     if let Err(error) = saying {

@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 
 use super::{
     Failure, client, note,
-    policy::{counted, invalid, read},
+    output::{Form, Preview, counted},
+    policy::{invalid, read},
     printable, say,
     thing::table,
 };
@@ -51,6 +52,8 @@ enum SchemaCommand {
     Remove {
         /// Its name
         name: String,
+        #[command(flatten)]
+        preview: Preview,
     },
     /// Check the records of a stream against a file, and change nothing: exit code 0 all are valid, 1 some are not
     Try {
@@ -108,7 +111,18 @@ pub(super) fn run(args: SchemaArgs, config: &Config) -> Result<ExitCode, Failure
             let lines = schema.text.lines().map(|line| printable(&line.replace('\t', "    ")));
             print(json!(schema), Vec::from_iter(lines).join("\n"));
         }
-        SchemaCommand::Remove { name } => {
+        SchemaCommand::Remove { name, preview } if preview.dry_run => {
+            let topics = client::operate(config, calls::show_schema(&named(&name)))?
+                .topics
+                .join(", ");
+            if !topics.is_empty() {
+                return Err(Failure::refused(format!(
+                    "the policy names the schema {name} for {topics}"
+                )));
+            }
+            Form { json: args.json }.would(format_args!("remove the schema {name}"));
+        }
+        SchemaCommand::Remove { name, .. } => {
             client::operate_for_long(config, calls::remove_schema(&named(&name)))?;
             print(json!({ "name": name }), format!("the schema {name} is removed"));
         }

@@ -6,8 +6,9 @@ use clap::Args;
 use heronry_node_admin::self_test::{NO_LISTENER, Protocol, SelfTest, listeners};
 use heronry_node_config::Config;
 use heronry_proto::admin::{ConfigurationRequest, StatusRequest};
+use serde_json::json;
 
-use super::{Failure, client, say};
+use super::{Failure, client, output::Form, say};
 
 /// The port of STARTTLS where the configuration has none (RFC 6120 §3.2.2).
 const C2S_PORT: u16 = 5222;
@@ -20,6 +21,8 @@ pub(super) struct SelfTestArgs {
     /// How they connect [default: the first of these that has a listener; with --server, xmpp]
     #[arg(long, value_enum)]
     protocol: Option<Protocol>,
+    #[command(flatten)]
+    form: Form,
 }
 
 pub(super) fn run(args: &SelfTestArgs, config: &Config) -> Result<(), Failure> {
@@ -48,6 +51,11 @@ pub(super) fn run(args: &SelfTestArgs, config: &Config) -> Result<(), Failure> {
         true => Failure::new(1, format!("{NO_LISTENER}, and {sentence}")),
         false => Failure::new(1, sentence),
     })?;
+    if args.form.json {
+        let [login, message] = [times.login, times.message].map(|time| time.as_secs_f64());
+        say(json!({ "server": server, "login_seconds": login, "message_seconds": message }));
+        return Ok(());
+    }
     say(format_args!("logged in at {server} in {:.1?}", times.login));
     say(format_args!("a message was delivered in {:.1?}", times.message));
     Ok(())

@@ -12,6 +12,7 @@ use tonic::Status;
 use super::{
     Failure,
     client::{self, Client},
+    output::counted,
     progress, say,
 };
 
@@ -46,19 +47,19 @@ pub(super) fn run(args: &SplitArgs, config: &Config) -> Result<(), Failure> {
         Some(split) if !args.no_wait => client::ask_for_long(config, async |admin| until_ended(admin, split).await)?,
         _ => begun.clone(),
     };
-    let shards = sharding.shards;
-    if !args.no_wait && args.shards.is_some_and(|wanted| shards < wanted) {
+    let shards = counted(sharding.shards, "shard");
+    if !args.no_wait && args.shards.is_some_and(|wanted| sharding.shards < wanted) {
         return Err(Failure::refused(format!(
-            "the split was cancelled, or the shards did not come to rest: the cluster has {shards} shards"
+            "the split was cancelled, or the shards did not come to rest: the cluster has {shards}"
         )));
     }
     say(match (&begun.split, args.cancel) {
         _ if args.json => format!("{:#}", json!(ShardCount::from(&sharding))),
         (Some(split), _) if args.no_wait => format!("{}: `heronry cluster status` says how far it is", in_words(split)),
-        (Some(_), false) => format!("the cluster has {shards} shards now"),
-        (Some(_), true) => format!("the split is cancelled: the cluster has {shards} shards"),
-        (None, false) => format!("the cluster has {shards} shards already"),
-        (None, true) => format!("no split is under way: the cluster has {shards} shards"),
+        (Some(_), false) => format!("the cluster has {shards} now"),
+        (Some(_), true) => format!("the split is cancelled: the cluster has {shards}"),
+        (None, false) => format!("the cluster has {shards} already"),
+        (None, true) => format!("no split is under way: the cluster has {shards}"),
     });
     Ok(())
 }
@@ -88,7 +89,7 @@ pub(super) fn rows(sharding: Option<&Sharding>) -> impl Iterator<Item = (&'stati
 }
 
 fn in_words(split: &SplitProgress) -> String {
-    let mut words = format!("{} shards into {}, {}", split.from, split.to, split.stage);
+    let mut words = format!("{} into {}, {}", counted(split.from, "shard"), split.to, split.stage);
     if split.attempts_given_up > 0 {
         words += &format!(" (attempts given up: {})", split.attempts_given_up);
     }

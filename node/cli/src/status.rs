@@ -1,11 +1,11 @@
 //! `heronry status [--json]`.
 
-use std::{fmt::Write as _, process::ExitCode, time::Duration};
+use std::{fmt::Write as _, io::IsTerminal as _, process::ExitCode, time::Duration};
 
 use bytesize::ByteSize;
 use clap::Args;
 use heronry_node_admin::reports::{NodeStatus, node_name};
-use heronry_node_config::Loaded;
+use heronry_node_config::{Loaded, duration_text};
 use heronry_proto::admin::{Health, Resources, ShardRole, StatusReply, StatusRequest, Totals};
 use serde_json::json;
 
@@ -13,7 +13,9 @@ use super::{
     Failure,
     backups::standby,
     client::{self, Client},
-    failure, say,
+    failure,
+    output::{counted, counted_as},
+    say,
 };
 
 const UNREACHABLE: u8 = 2;
@@ -47,7 +49,7 @@ pub(super) fn run(args: &StatusArgs, loaded: Result<Loaded, Failure>) -> ExitCod
         backup.iter().for_each(|backup| all["backup"] = json!(backup));
         say(format_args!("{all:#}"));
     } else {
-        say(as_text(&status));
+        say(as_text(&status, std::io::stdout().is_terminal()));
         if let Some(backup) = &backup {
             say(format_args!("{:<10}{}", "backup", standby::described(backup)));
             backup
@@ -75,11 +77,11 @@ pub(super) fn health(health: Health) -> &'static str {
     }
 }
 
-fn as_text(status: &StatusReply) -> String {
+fn as_text(status: &StatusReply, is_terminal: bool) -> String {
     let totals: Totals = status.totals.unwrap_or_default();
     let resources: Resources = status.resources.unwrap_or_default();
     let mut out = String::new();
-    let uptime = humantime::format_duration(Duration::from_secs(status.uptime_seconds));
+    let uptime = duration_text(Duration::from_secs(status.uptime_seconds));
     let _ = writeln!(out, "{}", health(status.health()));
     for problem in &status.problems {
         let _ = writeln!(out, "  - {problem}");
@@ -97,20 +99,26 @@ fn as_text(status: &StatusReply) -> String {
         ),
     );
     row("domains", &status.domains.join(", "));
-    row("streams", &of_which(totals.streams, resources.streams_max));
+    // Scripts find this line by XMPP's word for a connection.
+    let name = if is_terminal { "clients" } else { "streams" };
+    row(
+        name,
+        &(of_which(totals.streams, resources.streams_max) + " connections"),
+    );
     row(
         "sessions",
         &format_args!("{}, {} of them detached", totals.sessions, totals.sessions_detached),
     );
-    row("accepted", &format_args!("{} stanzas", totals.stanzas_accepted));
+    row("accepted", &counted(totals.stanzas_accepted, "stanza"));
     row(
         "committed",
         &format_args!(
-            "{} batches in {} entries",
-            totals.batches_committed, totals.entries_committed
+            "{} in {}",
+            counted(totals.batches_committed, "batch"),
+            counted(totals.entries_committed, "entry")
         ),
     );
-    let cpu = humantime::format_duration(Duration::from_secs(resources.cpu_seconds as u64));
+    let cpu = duration_text(Duration::from_secs(resources.cpu_seconds as u64));
     row(
         "memory",
         &format_args!("{}, {cpu} of processor time", bytes(resources.memory_bytes)),
@@ -141,19 +149,19 @@ fn as_text(status: &StatusReply) -> String {
     {
         let _ = writeln!(
             out,
-            "  shard {:<4}{} in term {}, {} stanzas wait",
+            "  shard {:<4}{} in term {}, {}",
             shard.shard,
             NodeStatus::role(shard),
             shard.term,
-            shard.queued
+            counted_as(shard.queued, "stanza waits", "stanzas wait")
         );
     }
     let fanout = status.fanout.clone().unwrap_or_default();
-    let behind = humantime::format_duration(Duration::from_millis(fanout.behind_micros / 1000));
+    let behind = duration_text(Duration::from_millis(fanout.behind_micros / 1000));
     let _ = writeln!(
         out,
-        "fan-out   {} notifications wait, the oldest for {behind}",
-        fanout.waiting
+        "fan-out   {}, the oldest for {behind}",
+        counted_as(fanout.waiting, "notification waits", "notifications wait")
     );
     for slow in &fanout.slowest {
         let _ = writeln!(
@@ -232,9 +240,9 @@ mod tests {
         expect_test::expect![[r#"
             degraded
               - shard 1 is catching up
-            node      0000000000000abc (edge + core), heronry 1.2.3, up 1m 1s
+            node      0000000000000abc (edge + core), heronry 1.2.3, up 1m1s
             domains   localhost
-            streams   5 of at most 19000
+            clients   5 of at most 19000 connections
             sessions  4, 1 of them detached
             accepted  0 stanzas
             committed 0 batches in 0 entries
@@ -243,9 +251,9 @@ mod tests {
             disk      80.0 GiB of 250.0 GiB are free
             shards    2 here, 1 led
               shard 1   catching-up in term 3, 2 stanzas wait
-            fan-out   3 notifications wait, the oldest for 1s 250ms
+            fan-out   3 notifications wait, the oldest for 1s250ms
               meter@localhost/cellar had not taken the former ones when 12 came"#]]
-        .assert_eq(&as_text(&reply()));
+        .assert_eq(&as_text(&reply(), true));
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! `heronry run --try`: MQTT and HTTP on loopback, a demo account, and three things to paste (`docs/start/first-steps.md`).
 
 use std::{
-    fs, io,
+    env, fs, io,
     net::{Ipv4Addr, SocketAddr, TcpListener},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use heronry_node_admin::demo;
@@ -90,7 +90,7 @@ impl Trying {
     pub(super) fn text(&self, config: &Config, program: &str, flags: &str) -> String {
         let mut text = String::from_iter(self.notes.iter().map(|note| format!("Note: {note}\n\n")));
         let mut step = |what: &str, command: &str| text.push_str(&format!("{what}:\n  {command}\n\n"));
-        let another = format!("{program} console{flags}");
+        let another = format!("{} console{flags}", quoted(program));
         match console::link(config) {
             Ok(link) => step(
                 &format!("Open the console (the link works once; `{another}` prints another)"),
@@ -122,9 +122,10 @@ impl Trying {
             true => String::new(),
             false => format!(" --data {}", quoted(&config.data().to_string_lossy())),
         };
-        let loadtest = Path::new(program).with_file_name("heronry-loadtest");
-        let command = format!("{} demo{data}", quoted(&loadtest.to_string_lossy()));
-        step("Fill the broker with a small fleet", &command);
+        if let Some(loadtest) = loadtest(program) {
+            let command = format!("{} demo{data}", quoted(&loadtest.to_string_lossy()));
+            step("Fill the broker with a small fleet", &command);
+        }
         text + &format!("XMPP clients log in as {}, with the same password.", demo.account)
     }
 }
@@ -132,6 +133,21 @@ impl Trying {
 /// Keeps `heronry-loadtest demo` away from a broker that has been started with `--try` before.
 pub(super) fn forget(config: &Config) {
     let _ = fs::remove_file(config.data().join(ADDRESSES_FILE));
+}
+
+/// The shortest name under which a shell finds `heronry-loadtest`, if that is installed. `program` is our own name.
+fn loadtest(program: &str) -> Option<PathBuf> {
+    const NAME: &str = "heronry-loadtest";
+    let beside = |program: &Path| Some(program.with_file_name(NAME)).filter(|it| it.is_file());
+    let in_path = || {
+        env::split_paths(&env::var_os("PATH")?)
+            .any(|it| it.join(NAME).is_file())
+            .then(|| PathBuf::from(NAME))
+    };
+    beside(Path::new(program))
+        .filter(|_| program.contains('/'))
+        .or_else(in_path)
+        .or_else(|| beside(&env::current_exe().ok()?))
 }
 
 impl Extra {

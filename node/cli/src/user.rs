@@ -1,4 +1,4 @@
-//! `heronry user add|set|show|list|delete|erase|erasures|disable|enable|passwd|tokens|revoke|import|export`.
+//! `heronry user add|change|show|list|remove|erase|erasures|disable|enable|passwd|tokens|revoke|import|export`.
 
 use std::{
     io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _},
@@ -10,7 +10,7 @@ use heronry_node_admin::account_file::mechanism;
 use heronry_node_config::{Config, Loaded, text_file};
 use heronry_proto::admin::{
     IdentityChange, ListedUser, UserAddRequest, UserDeleteRequest, UserDisableRequest, UserListRequest,
-    UserPasswdRequest, UserRevokeRequest, UserTokensRequest, user_add_request, user_passwd_request,
+    UserPasswdRequest, UserRevokeRequest, UserShowRequest, UserTokensRequest, user_add_request, user_passwd_request,
 };
 use heronry_xmpp::secret::SecretText;
 use serde_json::json;
@@ -18,12 +18,14 @@ use serde_json::json;
 use super::{
     Failure,
     client::{self, Client},
+    domain::confirm,
     erasure::{self, EraseArgs, ErasuresArgs},
     export::{self, ExportArgs},
     failure,
     identity::{self, IdentityArgs, SetArgs, ShowArgs},
     import::{self, ImportArgs},
     operate::utc,
+    output::{Form, Preview},
     say,
 };
 
@@ -35,18 +37,17 @@ pub(super) enum UserCommand {
     /// Create an account
     Add(AddArgs),
     /// Change the roles and attributes of accounts; their sessions go on with the new ones
-    #[command(alias = "update", alias = "modify")]
-    Set(SetArgs),
+    #[command(alias = "set", alias = "update", alias = "modify")]
+    Change(SetArgs),
     /// Print an account with its name, roles and attributes
     Show(ShowArgs),
     /// Print accounts, one a line
     List(ListArgs),
     /// Remove accounts and end their sessions; what they have published to open topics and to streams stays
-    Delete {
-        /// The accounts, for example juliet@localhost
-        #[arg(required = true, value_name = "JID")]
-        jids: Vec<String>,
-    },
+    Remove(RemoveArgs),
+    /// Remove accounts without a question, also on a terminal
+    #[command(hide = true)]
+    Delete(RemoveArgs),
     /// Remove an account with its retained values, history, records, dead letters and twin
     Erase(EraseArgs),
     /// Print the erasures of a domain
@@ -91,6 +92,18 @@ pub(super) struct AddArgs {
     no_password: bool,
     #[command(flatten)]
     identity: IdentityArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RemoveArgs {
+    /// The accounts, for example juliet@localhost
+    #[arg(required = true, value_name = "JID")]
+    jids: Vec<String>,
+    /// Do not ask for confirmation on a terminal
+    #[arg(long, short = 'y')]
+    yes: bool,
+    #[command(flatten)]
+    preview: Preview,
 }
 
 #[derive(Debug, Args)]
@@ -157,7 +170,7 @@ pub(super) struct NewPassword {
     password_file: Option<PathBuf>,
 }
 
-pub(super) fn run(command: UserCommand, loaded: &Loaded) -> Result<(), Failure> {
+pub(super) fn run(command: UserCommand, form: Form, loaded: &Loaded) -> Result<(), Failure> {
     let config = &loaded.config;
     match command {
         UserCommand::Add(AddArgs {
@@ -176,7 +189,7 @@ pub(super) fn run(command: UserCommand, loaded: &Loaded) -> Result<(), Failure> 
             let added = client::call(config, Client::user_add, request)?;
             identity::warn(&added.warnings);
             let jid = if jid.contains('@') { jid } else { added.jid };
-            say(format_args!("{jid} added"));
+            form.print(json!({ "added": jid }), format_args!("{jid} added"));
         }
         UserCommand::Passwd(account) => {
             let credentials = Some(user_passwd_request::Credentials::Password(account.password()?));
@@ -186,37 +199,67 @@ pub(super) fn run(command: UserCommand, loaded: &Loaded) -> Result<(), Failure> 
                 credentials,
             };
             client::call(config, Client::user_passwd, request)?;
-            say(format_args!("{jid} has a new password"));
+            form.print(json!({ "changed": jid }), format_args!("{jid} has a new password"));
         }
-        UserCommand::Set(args) => identity::set(args, config)?,
+        UserCommand::Change(args) => identity::set(args, form, config)?,
         UserCommand::Show(args) => identity::show(args, config)?,
-        UserCommand::Import(args) => import::run(&args, config)?,
-        UserCommand::Export(args) => export::run(args, config)?,
-        UserCommand::Delete { jids } => {
-            each(jids, "deleted", |jid| {
-                client::call(config, Client::user_delete, UserDeleteRequest { jid }).map(drop)
-            })?;
-            super::note(
-                "retained values and history in open topics, records and dead letters stay: `heronry user erase` removes them",
-            );
-        }
+        UserCommand::Import(args) => import::run(&args, form, config)?,
+        UserCommand::Export(args) => export::run(args, form, config)?,
+        UserCommand::Remove(args) => remove(args, form, config)?,
+        UserCommand::Delete(args) => remove(RemoveArgs { yes: true, ..args }, form, config)?,
         UserCommand::Erase(args) => erasure::erase(args, config)?,
         UserCommand::Erasures(args) => erasure::list(args, config)?,
-        UserCommand::Disable { jids } => each(jids, "disabled", |jid| disable(jid, true, config))?,
-        UserCommand::Enable { jids } => each(jids, "enabled", |jid| disable(jid, false, config))?,
+        UserCommand::Disable { jids } => each(jids, "disabled", form, |jid| disable(jid, true, config))?,
+        UserCommand::Enable { jids } => each(jids, "enabled", form, |jid| disable(jid, false, config))?,
         UserCommand::Tokens(args) => tokens(args, config)?,
-        UserCommand::Revoke { jids, client } => revoke(jids, client.as_deref().unwrap_or_default(), config)?,
+        UserCommand::Revoke { jids, client } => revoke(jids, client.as_deref().unwrap_or_default(), form, config)?,
         UserCommand::List(args) => list(args, config)?,
     }
     Ok(())
 }
 
+fn remove(RemoveArgs { jids, yes, preview }: RemoveArgs, form: Form, config: &Config) -> Result<(), Failure> {
+    if preview.dry_run {
+        return try_each(jids, |jid| {
+            let found = client::call(config, Client::user_show, UserShowRequest { jid });
+            found.map(|user| form.would(format_args!("remove the account {}, and end its sessions", user.jid)))
+        });
+    }
+    if !yes && io::stdin().is_terminal() {
+        for jid in &jids {
+            confirm(
+                jid,
+                &format!("this removes {jid} with its sessions and stored messages"),
+            )?;
+        }
+    }
+    each(jids, "deleted", form, |jid| {
+        client::call(config, Client::user_delete, UserDeleteRequest { jid }).map(drop)
+    })?;
+    super::note(
+        "retained values and history in open topics, records and dead letters stay: `heronry user erase` removes them",
+    );
+    Ok(())
+}
+
+/// As [`try_each`], and prints `done` for each account for which `act` succeeds.
+pub(super) fn each(
+    jids: Vec<String>,
+    done: &str,
+    form: Form,
+    act: impl Fn(String) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    try_each(jids, |jid| {
+        act(jid.clone()).map(|()| form.print(json!({ done: jid }), format_args!("{jid} {done}")))
+    })
+}
+
 /// All of them are tried; the first failure is the command's.
-pub(super) fn each(jids: Vec<String>, done: &str, act: impl Fn(String) -> Result<(), Failure>) -> Result<(), Failure> {
+fn try_each(jids: Vec<String>, act: impl Fn(String) -> Result<(), Failure>) -> Result<(), Failure> {
     let mut failed = None;
     for jid in jids {
-        match act(jid.clone()) {
-            Ok(()) => say(format_args!("{jid} {done}")),
+        match act(jid) {
+            Ok(()) => {}
             Err(failure) if failure.code == failure::REFUSED && failed.is_none() => failed = Some(failure),
             Err(failure) if failure.code == failure::REFUSED => {
                 failure.report();
@@ -257,14 +300,18 @@ fn tokens(args: TokensArgs, config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-fn revoke(jids: Vec<String>, client: &str, config: &Config) -> Result<(), Failure> {
+fn revoke(jids: Vec<String>, client: &str, form: Form, config: &Config) -> Result<(), Failure> {
     for jid in jids {
         let request = UserRevokeRequest {
             jid: jid.clone(),
             client: client.to_owned(),
         };
         let reply = client::call(config, Client::user_revoke, request)?;
-        say(format_args!("{jid}: {} revoked", reply.tokens.len()));
+        let revoked = reply.tokens.len();
+        form.print(
+            json!({ "jid": jid, "revoked": revoked }),
+            format_args!("{jid}: {revoked} revoked"),
+        );
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use heronry_node_config::Config;
 use heronry_proto::admin::{ShardRole, StatusReply, StatusRequest, TraceRequest, TraceStep};
 use serde_json::json;
 
-use super::{Failure, client, cluster, note, operate::time, status::health, write_line};
+use super::{Failure, client, cluster, note, operate::time, output::counted, status::health, write_line};
 
 /// Shards that `top` lists.
 const SHARDS_SHOWN: usize = 10;
@@ -51,7 +51,7 @@ pub(super) fn trace(args: &TraceArgs, config: &Config) -> Result<(), Failure> {
                 Instant::now()
             });
             if reply.dropped > 0 {
-                note(format!("{} steps came too fast to be shown", reply.dropped));
+                note(format!("{} came too fast to be shown", counted(reply.dropped, "step")));
             }
             if reply.silent_shards != silent && !reply.silent_shards.is_empty() {
                 note(format!(
@@ -125,7 +125,7 @@ fn screen(before: &StatusReply, now: &StatusReply, seconds: f64) -> String {
         rate(totals_before.batches_committed, totals.batches_committed).to_string(),
     ];
     let mut screen = cluster::table(
-        "node health cpu memory streams sessions stanzas/s batches/s",
+        "node health cpu memory clients sessions stanzas/s batches/s",
         [node].into_iter(),
     );
     screen.extend(now.problems.iter().map(|problem| format!("\n  - {problem}")));
@@ -202,7 +202,7 @@ mod tests {
             }
         };
         expect_test::expect![[r"
-            node              health   cpu  memory  streams  sessions  stanzas/s  batches/s
+            node              health   cpu  memory  clients  sessions  stanzas/s  batches/s
             0000000000000000  healthy  25%  0 B     0        0         100        0
 
             shard  queued  entries/s  sessions  detached

@@ -39,6 +39,26 @@ fn paste_all(lines: &[String]) {
 }
 
 #[test]
+fn the_load_tool_is_offered_only_where_it_is_installed() {
+    let place = Place::new();
+    let directory = tempfile::Builder::new()
+        .prefix("a b")
+        .tempdir_in(env!("CARGO_TARGET_TMPDIR"))
+        .unwrap();
+    let [program, tool] = ["heronry", "heronry-loadtest"].map(|name| directory.path().join(name));
+    let usual = place.command(&["run", "--try"]);
+    std::fs::hard_link(usual.get_program(), &program).unwrap();
+    let offer = || {
+        let mut broker = Broker::start(Command::new(&program).args(usual.get_args()).env_clear());
+        let lines = broker.lines_until("XMPP clients log in");
+        lines.into_iter().find(|line| line.contains("heronry-loadtest"))
+    };
+    assert_eq!(offer(), None);
+    std::os::unix::fs::symlink("/bin/echo", tool).unwrap();
+    assert!(paste(&offer().unwrap()).starts_with("demo --data "));
+}
+
+#[test]
 fn what_is_printed_works_at_every_start() {
     let place = Place::new();
     let (broker, first) = start(&place);

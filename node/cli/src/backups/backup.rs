@@ -16,7 +16,9 @@ use super::{converting::through_scratch, url_of, with_store, work::Work};
 use crate::{
     Failure,
     client::{self, Interruption},
-    failure, note, progress, say,
+    failure, note,
+    output::counted,
+    progress, say,
 };
 
 #[derive(Debug, Args)]
@@ -171,8 +173,10 @@ fn report(args: &BackupArgs, manifest: &Manifest, lacking: Option<Lacking>, took
         return say(all);
     }
     say(format_args!(
-        "{accounts} accounts ({rows} rows of {} shards, {} KiB) in {}",
-        manifest.shards.len(),
+        "{} ({} of {}, {} KiB) in {}",
+        counted(accounts, "account"),
+        counted(rows, "row"),
+        counted(manifest.shards.len(), "shard"),
         bytes >> 10,
         args.directory.display()
     ));

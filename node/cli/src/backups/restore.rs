@@ -29,7 +29,9 @@ use crate::{
     Failure,
     audit::moment_back,
     client::{self, Client},
-    failure, note, printable, progress, say,
+    failure, note,
+    output::counted,
+    printable, progress, say,
 };
 
 /// Later revocations and erasures that are printed. The JSON form has all.
@@ -139,8 +141,10 @@ async fn list_times(store: &Store, is_json: bool) -> Result<(), Failure> {
         say(json!({"what": "checked", "cluster": last.cluster, "objects": objects, "times": times}));
     } else {
         say(printable(&format!(
-            "{objects} objects of cluster {} ({}) checked; these times can be restored:",
-            last.name, last.cluster
+            "{} of cluster {} ({}) checked; these times can be restored:",
+            counted(objects, "object"),
+            last.name,
+            last.cluster
         )));
         times.for_each(|(from, until)| say(format_args!("{from} to {until}")));
     }
@@ -260,8 +264,10 @@ fn report(
         .unwrap_or_default();
     let at = converted.map(|it| format!(", as of {}", it.at)).unwrap_or_default();
     say(format_args!(
-        "{accounts} accounts{of_domain} of cluster {} ({}) {what}{at}",
-        manifest.name, manifest.cluster
+        "{}{of_domain} of cluster {} ({}) {what}{at}",
+        counted(accounts, "account"),
+        manifest.name,
+        manifest.cluster
     ));
     converted
         .iter()
@@ -298,8 +304,8 @@ fn report_later(converted: &Converted, is_left: bool) {
     }
     if converted.paused_devices > 0 {
         say(format_args!(
-            "paused until `heronry command resume`: the commands of {} devices",
-            converted.paused_devices
+            "paused until `heronry command resume`: the commands of {}",
+            counted(converted.paused_devices, "device")
         ));
     }
     for rollout in &converted.paused_rollouts {

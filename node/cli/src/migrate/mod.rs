@@ -35,7 +35,7 @@ use self::{
     source::SourceArgs,
     users::Users,
 };
-use super::{ConfigurationArgs, Failure, client, quoted};
+use super::{ConfigurationArgs, Failure, client, output::counted_as, quoted};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MigrateCommand {
@@ -122,7 +122,8 @@ pub(super) fn run(MigrateCommand::Mosquitto(args): MigrateCommand, flags: &Confi
     match unread {
         Some(why) => Err(Failure::new(1, why)),
         None if refused > 0 => Err(Failure::refused(format!(
-            "{refused} accounts or values were refused; the others are there"
+            "{} refused; the others are there",
+            counted_as(refused, "account or value was", "accounts or values were")
         ))),
         None => Ok(()),
     }

@@ -13,7 +13,12 @@ use heronry_client::contracts::{
 use serde_json::json;
 
 use super::{EndArgs, Login, PrintArgs, files, lines, with_reason};
-use crate::{Failure, printable, say, thing::table};
+use crate::{
+    Failure,
+    output::{Form, counted},
+    printable, say,
+    thing::table,
+};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -48,8 +53,10 @@ pub(super) struct SignArgs {
     #[arg(long, allow_hyphen_values = true)]
     digest: Option<String>,
     /// Sign without a question, whatever the terms are
-    #[arg(long, conflicts_with = "digest")]
+    #[arg(long, short = 'y', conflicts_with = "digest")]
     yes: bool,
+    #[command(flatten)]
+    form: Form,
 }
 
 #[derive(Debug, Args)]
@@ -134,12 +141,14 @@ pub(super) fn sign(args: &SignArgs, login: &Login) -> Result<(), Failure> {
         }
         Ok(party.sign(&contract, &key).await?)
     })?;
-    say(lines(state(&signed)));
+    args.form.print(json!(signed), lines(state(&signed)));
     Ok(())
 }
 
-pub(super) fn end(EndArgs { id, reason }: EndArgs, login: &Login) -> Result<(), Failure> {
-    login.ask(&End { id, reason }).map(|ended| say(lines(state(&ended))))
+pub(super) fn end(EndArgs { id, reason, form }: EndArgs, login: &Login) -> Result<(), Failure> {
+    login
+        .ask(&End { id, reason })
+        .map(|ended| form.print(json!(ended), lines(state(&ended))))
 }
 
 pub(super) fn statement(args: StatementArgs, login: &Login) -> Result<(), Failure> {
@@ -168,8 +177,13 @@ pub(super) fn describe_terms(terms: &Terms) -> Result<String, Error> {
     pairs.extend(parameters.map(|(name, value)| ("parameter", format!("{name}={value}"))));
     pairs.extend(terms.grants.iter().map(|grant| ("grant", describe_grant(grant))));
     pairs.push(("time", format!("{} to {}", terms.from, terms.until)));
-    pairs.extend(terms.uses.map(|uses| ("limit", format!("{uses} uses"))));
-    pairs.extend((terms.rate.iter()).map(|it| ("limit", format!("{} uses in {} seconds", it.uses, it.seconds))));
+    pairs.extend(terms.uses.map(|uses| ("limit", counted(uses, "use"))));
+    pairs.extend((terms.rate.iter()).map(|it| {
+        (
+            "limit",
+            format!("{} in {}", counted(it.uses, "use"), counted(it.seconds, "second")),
+        )
+    }));
     if let Some(price) = &terms.price {
         let line =
             |(amount, when): (Option<Decimal>, _)| Some(("price", format!("{} {} {when}", amount?, price.currency)));
@@ -186,8 +200,8 @@ pub(super) fn describe_terms(terms: &Terms) -> Result<String, Error> {
 pub(crate) fn describe_statement(statement: &Statement) -> String {
     let currency = statement.currency.as_deref().unwrap_or_default();
     let sum = |uses: u64, amount: Option<Decimal>| match amount {
-        Some(amount) => format!("{uses} uses, {amount} {currency}"),
-        None => format!("{uses} uses"),
+        Some(amount) => format!("{}, {amount} {currency}", counted(uses, "use")),
+        None => counted(uses, "use"),
     };
     let state = if statement.is_final { "final" } else { "so far" };
     let mut pairs = vec![

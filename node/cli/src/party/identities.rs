@@ -10,7 +10,7 @@ use heronry_client::contracts::{
 use serde_json::json;
 
 use super::{EndArgs, Login, PrintArgs, files, lines, pair, with_reason};
-use crate::{Failure, note, printable, say, thing::table};
+use crate::{Failure, note, output::Form, printable, say, thing::table};
 
 #[derive(Debug, Args)]
 pub(super) struct ApplyArgs {
@@ -41,6 +41,8 @@ pub(super) struct ShowArgs {
     id: String,
     /// Accounts and domains, or * for everybody [default: nobody]
     who: Vec<String>,
+    #[command(flatten)]
+    form: Form,
 }
 
 pub(super) fn apply(args: ApplyArgs, login: &Login) -> Result<(), Failure> {
@@ -82,16 +84,22 @@ pub(super) fn print(args: &PrintArgs, login: &Login) -> Result<(), Failure> {
 }
 
 pub(super) fn show(args: ShowArgs, login: &Login) -> Result<(), Failure> {
-    let (id, visible_to) = (args.id, args.who);
-    login.ask(&Show { id, visible_to }).map(|it| say(describe(&it)))
+    let (id, visible_to, form) = (args.id, args.who, args.form);
+    login
+        .ask(&Show { id, visible_to })
+        .map(|it| form.print(json!(it), describe(&it)))
 }
 
-pub(super) fn obsolete(EndArgs { id, reason }: EndArgs, login: &Login) -> Result<(), Failure> {
-    login.ask(&Obsolete { id, reason }).map(|it| say(describe(&it)))
+pub(super) fn obsolete(EndArgs { id, reason, form }: EndArgs, login: &Login) -> Result<(), Failure> {
+    login
+        .ask(&Obsolete { id, reason })
+        .map(|it| form.print(json!(it), describe(&it)))
 }
 
-pub(super) fn compromised(EndArgs { id, reason }: EndArgs, login: &Login) -> Result<(), Failure> {
-    login.ask(&Compromised { id, reason }).map(|it| say(describe(&it)))
+pub(super) fn compromised(EndArgs { id, reason, form }: EndArgs, login: &Login) -> Result<(), Failure> {
+    login
+        .ask(&Compromised { id, reason })
+        .map(|it| form.print(json!(it), describe(&it)))
 }
 
 pub(crate) fn describe(identity: &Identity) -> String {

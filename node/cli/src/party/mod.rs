@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::login::{Login, LoginArgs};
-use super::{ConfigurationArgs, Failure, failure, printable, say};
+use super::{ConfigurationArgs, Failure, failure, output::Form, printable, say};
 
 #[derive(Debug, Args)]
 pub(super) struct PartyArgs {
@@ -83,6 +83,8 @@ struct EndArgs {
     /// A sentence for those who rely on it
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
+    #[command(flatten)]
+    form: Form,
 }
 
 pub(super) fn run(args: PartyArgs, flags: &ConfigurationArgs) -> Result<(), Failure> {

@@ -7,16 +7,18 @@ use std::{
 };
 
 use heronry_broker::policy::{Action, Refusal, Tally};
-use heronry_node_config::Config;
+use heronry_node_config::{Config, duration_text};
 use heronry_proto::admin::{PolicyDryRunReply, PolicyDryRunRequest};
 use serde_json::json;
 
-use super::{counted, name, read, refusal_of};
+use super::{name, read, refusal_of};
 use crate::{
     Failure,
     client::{self, Interruption},
     cluster::table,
-    note, printable,
+    note,
+    output::counted,
+    printable,
     run::Signals,
     say,
 };
@@ -69,7 +71,7 @@ pub(super) fn run(file: &Path, domain: String, time: Duration, json: bool, confi
         let (mut signals, began) = (Signals::new().map_err(Failure::from)?, Instant::now());
         note(format_args!(
             "counting for {} what {} would refuse; Ctrl-C ends it",
-            humantime::format_duration(time),
+            duration_text(time),
             name(file)
         ));
         // Both are cancel safe.

@@ -17,12 +17,15 @@ use heronry_node_config::{Config, text_file};
 use heronry_broker::policy::PolicyRow;
 use heronry_proto::admin::{PolicyApplyRequest, PolicyShowRequest};
 use heronry_xmpp::jid::BareJid;
+use serde_json::json;
 use tonic::{Code, Status};
 
 use super::{
     Failure,
     client::{self, Client, Interruption},
-    note, printable, say,
+    note,
+    output::{Form, counted},
+    printable, say,
 };
 
 /// The most warnings that are printed about a file.
@@ -44,8 +47,8 @@ pub(super) enum PolicyCommand {
         #[arg(long = "for", value_name = "TIME", default_value = "10s", requires = "dry_run")]
         #[arg(value_parser = humantime::parse_duration)]
         time: Duration,
-        /// Print the counts of a dry run as a JSON object
-        #[arg(long, requires = "dry_run")]
+        /// Print a JSON object
+        #[arg(long)]
         json: bool,
         #[command(flatten)]
         domain: Domain,
@@ -74,9 +77,10 @@ pub(super) fn run(command: PolicyCommand, config: &Config) -> Result<ExitCode, F
         PolicyCommand::Apply {
             file,
             check: true,
+            json,
             domain,
             ..
-        } => check(&file, domain.domain, config)?,
+        } => check(&file, domain.domain, Form { json }, config)?,
         PolicyCommand::Apply {
             file,
             dry_run: true,
@@ -87,14 +91,16 @@ pub(super) fn run(command: PolicyCommand, config: &Config) -> Result<ExitCode, F
         } => {
             dry_run::run(&file, domain.domain.unwrap_or_default(), time, json, config)?;
         }
-        PolicyCommand::Apply { file, domain, .. } => apply(&file, domain.domain.unwrap_or_default(), config)?,
+        PolicyCommand::Apply { file, domain, json, .. } => {
+            apply(&file, domain.domain.unwrap_or_default(), Form { json }, config)?;
+        }
         PolicyCommand::Show { domain, json } => show(domain.domain.unwrap_or_default(), json, config)?,
         PolicyCommand::Explain(args) => return explain::run(args, config),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn check(file: &Path, domain: Option<String>, config: &Config) -> Result<(), Failure> {
+fn check(file: &Path, domain: Option<String>, form: Form, config: &Config) -> Result<(), Failure> {
     let policy = policy_file::parse(&read(file)?, config.limits.pubsub.items_per_node_max);
     let policy = policy.map_err(|error| invalid(file, error))?;
     let domain = domain.or_else(|| config.domains.first().cloned()).unwrap_or_default();
@@ -102,11 +108,14 @@ fn check(file: &Path, domain: Option<String>, config: &Config) -> Result<(), Fai
     policy_file::check_domain(&policy, domain.domain()).map_err(|error| invalid(file, error))?;
     warn(file, &policy, domain.domain(), config);
     let entries = entries(policy.rule_count() as u64, policy.topics.len() as u64);
-    say(format_args!("{} is a valid policy: {entries}", name(file)));
+    form.print(
+        json!({ "valid": true, "rules": policy.rule_count(), "topics": policy.topics.len() }),
+        format_args!("{} is a valid policy: {entries}", name(file)),
+    );
     Ok(())
 }
 
-fn apply(file: &Path, domain: String, config: &Config) -> Result<(), Failure> {
+fn apply(file: &Path, domain: String, form: Form, config: &Config) -> Result<(), Failure> {
     let text = read(file)?;
     let policy = policy_file::parse(&text, u32::MAX);
     let reply = client::ask_within(config, None, async |admin| {
@@ -119,7 +128,10 @@ fn apply(file: &Path, domain: String, config: &Config) -> Result<(), Failure> {
     }
     super::identity::warn(&reply.warnings);
     let entries = entries(reply.rules, reply.topics);
-    say(format_args!("policy of {} applied: {entries}", reply.domain));
+    form.print(
+        json!({ "domain": reply.domain, "rules": reply.rules, "topics": reply.topics }),
+        format_args!("policy of {} applied: {entries}", reply.domain),
+    );
     Ok(())
 }
 
@@ -146,7 +158,7 @@ fn show(domain: String, json: bool, config: &Config) -> Result<(), Failure> {
     let reply = client::call(config, Client::policy_show, PolicyShowRequest { domain })?;
     let applied = (reply.applied_micros > 0).then(|| UNIX_EPOCH + Duration::from_micros(reply.applied_micros));
     if json {
-        say(serde_json::json!({
+        say(json!({
             "domain": reply.domain,
             "text": reply.text,
             "applied": applied.map(|at| humantime::format_rfc3339_seconds(at).to_string()),
@@ -193,8 +205,4 @@ fn entries(rules: u64, topics: u64) -> String {
         (_, 0) => counted(rules, "rule"),
         _ => format!("{}, {}", counted(rules, "rule"), counted(topics, "topic filter")),
     }
-}
-
-pub(super) fn counted(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

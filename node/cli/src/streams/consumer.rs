@@ -4,8 +4,8 @@ use clap::{Args, Subcommand};
 use heronry_node_admin::streams::{ConsumerSettings, ConsumerState, Edit};
 use heronry_node_config::Config;
 
-use super::{All, One, Row, progress};
-use crate::Failure;
+use super::{All, One, Row, progress, refusal};
+use crate::{Failure, output::Preview};
 
 pub(super) const HEADER: &str = "stream consumer members unacknowledged lag behind dead missed";
 
@@ -46,7 +46,12 @@ pub(crate) enum ConsumerCommand {
         place: Place,
     },
     /// Remove a consumer; the records stay in the stream
-    Remove(Named),
+    Remove {
+        #[command(flatten)]
+        named: Named,
+        #[command(flatten)]
+        preview: Preview,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -98,11 +103,14 @@ pub(crate) fn run(command: ConsumerCommand, config: &Config) -> Result<(), Failu
             Ok(())
         }
         ConsumerCommand::Show(Named { stream, name, one }) => one.show(one.survey(&stream, config)?.consumer(&name)),
-        ConsumerCommand::Remove(Named { stream, name, one }) => one.remove(
-            &format!("{stream}/{name}"),
-            Edit::RemoveConsumer { stream, name },
-            config,
-        ),
+        ConsumerCommand::Remove { named, preview } => {
+            let Named { stream, name, one } = named;
+            let found = one
+                .survey(&stream, config)
+                .and_then(|it| it.consumer(&name).map_err(refusal));
+            let (path, edit) = (format!("{stream}/{name}"), Edit::RemoveConsumer { stream, name });
+            one.remove_reader(&path, found.map(|it| it.progress), edit, preview, config)
+        }
     }
 }
 

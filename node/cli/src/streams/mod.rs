@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 use heronry_node_admin::streams::{Call, Edit, Progress, Survey};
-use heronry_node_config::Config;
+use heronry_node_config::{Config, duration_text};
 use heronry_proto::admin::StreamJson;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -22,7 +22,13 @@ pub(super) use self::{
     sink::{SinkCommand, run as sink},
     stream::{StreamCommand, run as stream},
 };
-use super::{Failure, client, cluster, migrate::overlap, note, printable, say};
+use super::{
+    Failure, client, cluster,
+    migrate::overlap,
+    note,
+    output::{Form, Preview, counted},
+    printable, say,
+};
 
 /// The flags of a command about one stream, consumer or sink.
 #[derive(Debug, Args)]
@@ -96,9 +102,37 @@ impl One {
         Ok(())
     }
 
+    /// Removes a consumer or sink, and remarks on the position that is lost with it.
+    fn remove_reader(
+        &self,
+        name: &str,
+        found: Result<Progress, Failure>,
+        edit: Edit,
+        preview: Preview,
+        config: &Config,
+    ) -> Result<(), Failure> {
+        if preview.dry_run {
+            let Progress { lag, complete, .. } = found?;
+            warn_unless(complete);
+            let lag = counted(lag.unwrap_or_default(), "record");
+            Form { json: self.json }.would(format_args!("remove {name} and its position, with a lag of {lag}"));
+            return Ok(());
+        }
+        self.remove(name, edit, config)?;
+        if let Ok(Progress {
+            position,
+            complete: true,
+            ..
+        }) = found
+        {
+            note(format_args!("a new one goes on from its place with --start {position}"));
+        }
+        Ok(())
+    }
+
     /// Prints what has been found: as JSON, or its members that have a value, one a line.
     fn show(&self, found: Result<impl Serialize, Status>) -> Result<(), Failure> {
-        let found = json!(found.map_err(|status| Failure::refused(status.message()))?);
+        let found = json!(found.map_err(refusal)?);
         if self.json {
             say(found);
             return Ok(());
@@ -135,13 +169,17 @@ pub(super) fn problems(config: &Config) -> Vec<String> {
     let Survey { streams, sinks, .. } = All::default().survey("", config).unwrap_or_default();
     let full = streams.into_iter().filter(|stream| stream.refusing).map(|stream| {
         let (name, domain) = (stream.settings.name, stream.domain);
-        format!("stream {name} of {domain}: it is full and refuses publishes: see `heronry stream show {name}`")
+        format!("stream {name} of {domain}: it is full and refuses publishes: see `heronry stream show {name} --domain {domain}`")
     });
     let waiting = sinks.into_iter().filter_map(|sink| {
         let (name, domain, problem) = (sink.settings.name, sink.domain, sink.problem?);
         Some(format!("sink {name} of {domain}: {problem}"))
     });
     full.chain(waiting).map(|line| printable(&line)).collect()
+}
+
+fn refusal(status: Status) -> Failure {
+    Failure::refused(status.message())
 }
 
 fn call<T: DeserializeOwned>(call: &Call, config: &Config) -> Result<T, Failure> {
@@ -167,22 +205,27 @@ fn table(header: &str, rows: Vec<Row>) -> String {
 /// The cells below `lag behind dead missed`.
 fn progress(progress: &Progress) -> [String; 4] {
     let behind = progress.lag_seconds.map(|seconds| Duration::from_secs(seconds as u64));
-    let behind = behind.map_or_else(|| "?".to_owned(), |age| humantime::format_duration(age).to_string());
+    let behind = behind.map_or_else(|| "?".to_owned(), duration_text);
     [
         progress.lag.map_or_else(|| "?".to_owned(), |lag| lag.to_string()),
-        behind.split(' ').take(2).collect(),
+        behind.split_inclusive(char::is_alphabetic).take(2).collect(),
         progress.dead_letters.to_string(),
         progress.missed.to_string(),
     ]
 }
 
-/// A value of JSON for people; empty for null and for an empty list.
+/// A value of JSON for people; empty for null and for an empty list. A sink's column is written as its flag takes it.
 fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::Bool(flag) => if *flag { "yes" } else { "no" }.to_owned(),
         Value::String(text) => text.clone(),
         Value::Array(items) => Vec::from_iter(items.iter().map(text)).join(", "),
+        Value::Object(column) if column.get("from").is_some_and(Value::is_string) => {
+            let mut words = Vec::from_iter(["name", "type"].into_iter().filter_map(|key| value[key].as_str()));
+            words.extend((value["optional"] == true).then_some("optional"));
+            format!("{}={}", words.join(":"), text(&value["from"]))
+        }
         Value::Number(_) | Value::Object(_) => value.to_string(),
     }
 }

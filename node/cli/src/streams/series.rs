@@ -6,7 +6,7 @@ use humantime::format_rfc3339_seconds;
 use serde_json::json;
 
 use super::table;
-use crate::{Failure, client, note, operate::time, policy::counted, say};
+use crate::{Failure, client, note, operate::time, output::counted, say};
 
 pub(super) fn run(query: &SeriesQuery, is_json: bool, config: &Config) -> Result<(), Failure> {
     let chart = client::operate_for_long(config, calls::read_series(query))?;

@@ -5,8 +5,8 @@ use heronry_node_admin::streams::{Call, Edit, Sample, SinkSettings, SinkState, S
 use heronry_node_config::Config;
 use serde_json::json;
 
-use super::{All, One, Row, call, consumer::Place, progress, target::TargetFlags};
-use crate::{ConfigurationArgs, Failure, cluster, printable, run::RunArgs, say, sink_run};
+use super::{All, One, Row, call, consumer::Place, progress, refusal, target::TargetFlags};
+use crate::{ConfigurationArgs, Failure, cluster, output::Preview, printable, run::RunArgs, say, sink_run};
 
 pub(super) const HEADER: &str = "sink stream to lag behind dead missed state";
 
@@ -38,7 +38,12 @@ pub(crate) enum SinkCommand {
     /// Send a sink's dead letters again, once its settings or its target are mended
     Retry(Named),
     /// Remove a sink; what it has written stays in its target
-    Remove(Named),
+    Remove {
+        #[command(flatten)]
+        named: Named,
+        #[command(flatten)]
+        preview: Preview,
+    },
     /// Connect to a sink's target, and print the rows for a sample without writing them
     ///
     /// Further settings are tried in place of the sink's own. With --stream and --to, the sink need not exist.
@@ -97,7 +102,12 @@ pub(crate) fn run(command: SinkCommand, flags: &ConfigurationArgs) -> Result<(),
         SinkCommand::Pause(named) => named.edit(|name| Edit::PauseSink { name }, config),
         SinkCommand::Resume(named) => named.edit(|name| Edit::ResumeSink { name }, config),
         SinkCommand::Retry(named) => named.edit(|name| Edit::RetrySink { name }, config),
-        SinkCommand::Remove(Named { name, one }) => one.remove(&name, Edit::RemoveSink { name: name.clone() }, config),
+        SinkCommand::Remove { named, preview } => {
+            let Named { name, one } = named;
+            let found = one.survey("", config).and_then(|it| it.sink(&name).map_err(refusal));
+            let edit = Edit::RemoveSink { name: name.clone() };
+            one.remove_reader(&name, found.map(|it| it.progress), edit, preview, config)
+        }
         SinkCommand::Test { sample, sink } => test(sample, sink, config),
         SinkCommand::Run(args) => sink_run::run(&args, &loaded),
     }

@@ -9,9 +9,14 @@ use serde_json::json;
 use super::{
     All, One, Row, consumer,
     reading::{self, ReadArgs},
-    series, sink, table, text,
+    refusal, series, sink, table, text, warn_unless,
 };
-use crate::{Failure, domain::confirm, policy::counted, say};
+use crate::{
+    Failure,
+    domain::confirm,
+    output::{Form, Preview, counted},
+    say,
+};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StreamCommand {
@@ -41,13 +46,15 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         one: One,
     },
-    /// Delete a stream with its records and consumers
+    /// Remove a stream with its records and consumers
     Remove {
         /// The stream's name
         name: String,
         /// Do not ask for confirmation if it has records
         #[arg(long, short = 'y', visible_alias = "force")]
         yes: bool,
+        #[command(flatten)]
+        preview: Preview,
         #[command(flatten)]
         one: One,
     },
@@ -86,7 +93,8 @@ pub(crate) fn run(command: StreamCommand, config: &Config) -> Result<(), Failure
             Ok(())
         }
         StreamCommand::Show { name, one } => show(&name, &one, config),
-        StreamCommand::Remove { name, yes, one } => {
+        StreamCommand::Remove { name, preview, one, .. } if preview.dry_run => preview_removal(&name, &one, config),
+        StreamCommand::Remove { name, yes, one, .. } => {
             if !yes
                 && let Ok(stream) = one.survey(&name, config)?.stream(&name)
                 && (stream.records > 0 || !stream.complete)
@@ -102,6 +110,21 @@ pub(crate) fn run(command: StreamCommand, config: &Config) -> Result<(), Failure
         StreamCommand::Series { query, json } => series::run(&query, json, config),
         StreamCommand::Tail(args) => reading::run(args, true, config),
     }
+}
+
+fn preview_removal(name: &str, one: &One, config: &Config) -> Result<(), Failure> {
+    let survey = one.survey(name, config)?;
+    if let Some(sink) = survey.sinks.first().map(|it| &it.settings.name) {
+        return Err(Failure::refused(format!(
+            "the stream `{name}` has the sink `{sink}`: remove that first"
+        )));
+    }
+    let consumers = counted(survey.consumers.len(), "consumer");
+    let stream = survey.stream(name).map_err(refusal)?;
+    warn_unless(stream.complete);
+    let records = counted(stream.records, "record");
+    Form { json: one.json }.would(format_args!("remove the stream {name} with {records} and {consumers}"));
+    Ok(())
 }
 
 fn show(name: &str, one: &One, config: &Config) -> Result<(), Failure> {

@@ -94,6 +94,7 @@ impl Flag {
                 format!("{about}, such as device,metric"),
                 Shape::Names,
             ),
+            "timeout" | "object_wait" => flag(&name, "TIME", about.clone(), Shape::Text),
             "newest_by" => flag(&name, "COLUMN", about.clone(), Shape::Text),
             "to" => flag(&name, "URL", about.clone(), Shape::Text),
             _ if kind.contains("array") => flag(item, "TEXT", repeated, Shape::Texts),

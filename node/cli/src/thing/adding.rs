@@ -20,7 +20,9 @@ use crate::{
     Failure,
     client::{self, Connection},
     import::open,
-    note, printable, progress, say,
+    note,
+    output::{Form, counted, counted_as},
+    printable, progress, say,
     user::password_in,
 };
 
@@ -64,9 +66,9 @@ pub(crate) struct TagArgs {
 pub(crate) struct ImportArgs {
     /// CSV with a header: jid, a column for each tag, and password, owner, profile and profile_name if wanted; - is standard input
     file: PathBuf,
-    /// Only have the broker check the file
-    #[arg(long)]
-    check: bool,
+    /// Only have the broker check the file, and change nothing
+    #[arg(long, alias = "check")]
+    dry_run: bool,
     /// The code page of a file that is neither UTF-8 nor UTF-16, for example windows-1250
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
@@ -123,7 +125,7 @@ pub(super) fn add(args: AddArgs, config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn tag(TagArgs { address, tags }: &TagArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn tag(TagArgs { address, tags }: &TagArgs, form: Form, config: &Config) -> Result<(), Failure> {
     let (deleted, set): (Vec<_>, Vec<_>) = tags
         .iter()
         .cloned()
@@ -138,7 +140,10 @@ pub(super) fn tag(TagArgs { address, tags }: &TagArgs, config: &Config) -> Resul
         address: address.clone(),
     };
     client::operate_for_long(config, calls::tag_thing(&thing, &TagChange { tags: change }))?;
-    say(printable(&format!("{address} has these tags now")));
+    form.print(
+        json!({ "changed": address }),
+        printable(&format!("{address} has these tags now")),
+    );
     Ok(())
 }
 
@@ -162,12 +167,12 @@ pub(super) fn claim(args: ClaimArgs, config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn import(args: ImportArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn import(args: ImportArgs, form: Form, config: &Config) -> Result<(), Failure> {
     let (name, mut file) = (args.file.display(), Vec::new());
     let read = open(&args.file).and_then(|(reader, _)| reader.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut file));
     read.map_err(|error| Failure::usage(format!("{name} cannot be imported: {error}")))?;
     let how = ThingImport {
-        check: args.check,
+        check: args.dry_run,
         encoding: args.encoding,
         blanks: args.blanks,
     };
@@ -186,15 +191,20 @@ pub(super) fn import(args: ImportArgs, config: &Config) -> Result<(), Failure> {
             note(format!("{done} of {all} things"));
         }
         for refusal in &sums.refusals {
-            bar.suspend(|| say(printable(&format!("line {}: {}", refusal.line, refusal.reason))));
+            bar.suspend(|| {
+                form.print(
+                    json!(refusal),
+                    printable(&format!("line {}: {}", refusal.line, refusal.reason)),
+                )
+            });
         }
     });
     bar.finish_and_clear();
     imported?;
-    report(&sums, args.check)
+    report(&sums, args.dry_run, form)
 }
 
-fn report(sums: &ThingImportProgress, is_check: bool) -> Result<(), Failure> {
+fn report(sums: &ThingImportProgress, is_check: bool, form: Form) -> Result<(), Failure> {
     let (registered, kept, refused) = (sums.registered, sums.kept, sums.refused);
     if let Some(line) = sums.guessed_encoding_at {
         note(format!(
@@ -202,23 +212,31 @@ fn report(sums: &ThingImportProgress, is_check: bool) -> Result<(), Failure> {
         ));
     }
     if refused > 0 && !sums.has_begun {
-        let sentence = format!("{refused} lines cannot be used; nothing was imported");
+        let sentence = format!("{} cannot be used; nothing was imported", counted(refused, "line"));
         return Err(Failure::refused(sentence));
     }
     let tags = printable(&sums.tags.join(", "));
+    let things = counted(sums.things, "thing");
     match tags.is_empty() {
-        true => say(format!("{} things without tags", sums.things)),
-        false => say(format!("{} things with the tags {tags}", sums.things)),
+        _ if form.json => say(json!(sums)),
+        true => say(format!("{things} without tags")),
+        false => say(format!("{things} with the tags {tags}")),
     }
-    if !is_check {
+    if !is_check && !form.json {
         let created = sums.accounts_created;
         say(format!(
-            "{registered} registered, {kept} claimed already, {created} accounts created"
+            "{registered} registered, {kept} claimed already, {} created",
+            counted(created, "account")
         ));
         let former = (registered + kept).saturating_sub(created);
         if former > 0 {
             note(format!(
-                "{former} accounts were there, and keep their passwords; unclaimed things now have only the file's tags"
+                "{}; unclaimed things now have only the file's tags",
+                counted_as(
+                    former,
+                    "account was there, and keeps its password",
+                    "accounts were there, and keep their passwords"
+                )
             ));
         }
         if sums.claimed > 0 {
@@ -228,7 +246,8 @@ fn report(sums: &ThingImportProgress, is_check: bool) -> Result<(), Failure> {
     match refused {
         0 => Ok(()),
         _ => Err(Failure::refused(format!(
-            "{refused} lines were refused; the others are there"
+            "{} refused; the others are there",
+            counted_as(refused, "line was", "lines were")
         ))),
     }
 }

@@ -12,8 +12,9 @@ use qrcode::{
     bits::Bits,
     render::{svg, unicode::Dense1x2},
 };
+use serde_json::json;
 
-use crate::{Failure, printable, write_line};
+use crate::{Failure, output::Form, printable, write_line};
 
 #[derive(Debug, Args)]
 pub(crate) struct QrArgs {
@@ -41,7 +42,7 @@ enum Format {
     Text,
 }
 
-pub(super) fn qr(args: &QrArgs) -> Result<(), Failure> {
+pub(super) fn qr(args: &QrArgs, form: Form) -> Result<(), Failure> {
     let tags = tags(&args.tags)?;
     if tags.get(Tags::KEY).is_none() {
         return Err(Failure::usage(
@@ -55,6 +56,7 @@ pub(super) fn qr(args: &QrArgs) -> Result<(), Failure> {
     };
     let code = encoded(&text).ok_or_else(|| Failure::usage("the tags are too long for a QR code"))?;
     let label = match args.format {
+        _ if form.json => json!({ "text": text, "svg": code.render::<svg::Color<'_>>().build() }).to_string(),
         Format::Text => text,
         Format::Svg => code.render::<svg::Color<'_>>().build(),
         Format::Terminal => {

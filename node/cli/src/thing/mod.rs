@@ -13,9 +13,14 @@ use heronry_node_admin::{
     things::{Acting, ThingRef},
 };
 use heronry_node_config::Config;
+use serde_json::json;
 
 pub(super) use self::values::print_readings;
-use super::{Failure, client, cluster, printable, say};
+use super::{
+    Failure, client, cluster,
+    output::{Form, Preview},
+    printable,
+};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ThingCommand {
@@ -37,7 +42,7 @@ pub(super) enum ThingCommand {
     Read(values::ReadArgs),
     /// Control a thing, or change its desired state, for example: heronry thing set lamp On=true
     Set(values::SetArgs),
-    /// Set or delete a rule of a thing's owner, for example: heronry thing rule lamp allow read romeo@localhost
+    /// Set or remove a rule of a thing's owner, for example: heronry thing rule lamp allow read romeo@localhost
     Rule(rules::RuleArgs),
     /// Print the rules and open questions of a thing, or delete them
     Rules(rules::RulesArgs),
@@ -48,7 +53,12 @@ pub(super) enum ThingCommand {
     /// Take a thing from its owner, with its tags, rules and twin
     Disown(ActingArgs),
     /// Remove a thing from the registry without asking it; its account stays
-    Remove(ThingArgs),
+    Remove {
+        #[command(flatten)]
+        thing: ThingArgs,
+        #[command(flatten)]
+        preview: Preview,
+    },
     /// Print the QR code that claims a thing, for example: heronry thing qr SN=1042 MAN=example.org KEY=7f3a9c1e55d2
     Qr(label::QrArgs),
 }
@@ -77,24 +87,34 @@ pub(super) struct ActingArgs {
     account: Option<String>,
 }
 
-pub(super) fn run(command: ThingCommand, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+pub(super) fn run(
+    command: ThingCommand,
+    form: Form,
+    config: impl FnOnce() -> Result<Config, Failure>,
+) -> Result<(), Failure> {
     match command {
         ThingCommand::Add(args) => adding::add(args, &config()?),
-        ThingCommand::Import(args) => adding::import(args, &config()?),
-        ThingCommand::Tag(args) => adding::tag(&args, &config()?),
+        ThingCommand::Import(args) => adding::import(args, form, &config()?),
+        ThingCommand::Tag(args) => adding::tag(&args, form, &config()?),
         ThingCommand::List(args) => lists::list(args, &config()?),
         ThingCommand::Search(args) => lists::search(args, &config()?),
         ThingCommand::Show(args) => values::show(args, &config()?),
         ThingCommand::Claim(args) => adding::claim(args, &config()?),
         ThingCommand::Read(args) => values::read(args, &config()?),
         ThingCommand::Set(args) => values::set(args, &config()?),
-        ThingCommand::Rule(args) => rules::set(args, &config()?),
+        ThingCommand::Rule(args) => rules::set(args, form, &config()?),
         ThingCommand::Rules(args) => rules::show(args, &config()?),
         ThingCommand::Questions(args) => rules::questions(args, &config()?),
-        ThingCommand::Hide(args) => change(&args.into(), calls::hide_thing, "is not found by searches", &config()?),
-        ThingCommand::Disown(args) => change(&args.into(), calls::disown_thing, "has no owner", &config()?),
-        ThingCommand::Remove(args) => remove(&args.into(), &config()?),
-        ThingCommand::Qr(args) => label::qr(&args),
+        ThingCommand::Hide(args) => change(
+            &args.into(),
+            calls::hide_thing,
+            "is not found by searches",
+            form,
+            &config()?,
+        ),
+        ThingCommand::Disown(args) => change(&args.into(), calls::disown_thing, "has no owner", form, &config()?),
+        ThingCommand::Remove { thing, preview } => remove(&thing.into(), preview, form, &config()?),
+        ThingCommand::Qr(args) => label::qr(&args, form),
     }
 }
 
@@ -116,15 +136,35 @@ impl From<ActingArgs> for Acting {
 }
 
 /// Makes a change that needs nothing but the thing, and says the state that it has then.
-fn change(thing: &Acting, call: fn(&Acting) -> Call<()>, state: &str, config: &Config) -> Result<(), Failure> {
+fn change(
+    thing: &Acting,
+    call: fn(&Acting) -> Call<()>,
+    state: &str,
+    form: Form,
+    config: &Config,
+) -> Result<(), Failure> {
     client::operate_for_long(config, call(thing))?;
-    say(printable(&format!("{} {state} any more", thing.address)));
+    form.print(
+        json!({ "changed": thing.address }),
+        printable(&format!("{} {state} any more", thing.address)),
+    );
     Ok(())
 }
 
-fn remove(thing: &ThingRef, config: &Config) -> Result<(), Failure> {
+fn remove(thing: &ThingRef, preview: Preview, form: Form, config: &Config) -> Result<(), Failure> {
+    if preview.dry_run {
+        let found = client::operate(config, calls::show_thing(thing))?.thing;
+        let (name, owner) = (lists::thing_name(&found), found.owner.as_deref().unwrap_or("no owner"));
+        form.would(format_args!(
+            "remove the thing {name}, which belongs to {owner}, from the registry"
+        ));
+        return Ok(());
+    }
     client::operate_for_long(config, calls::remove_thing(thing))?;
-    say(printable(&format!("{} is not in the registry any more", thing.address)));
+    form.print(
+        json!({ "removed": thing.address }),
+        printable(&format!("{} is not in the registry any more", thing.address)),
+    );
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use heronry_node_admin::{
         self, JobQuery, JobState, NewRollout, OfDomain, Pace, Package, Rollout, RolloutName, TasmotaUpdate,
     },
 };
-use heronry_node_config::{Config, text_file};
+use heronry_node_config::{Config, duration_text, text_file};
 use heronry_xmpp::xep::iot::json as forms;
 use serde_json::{Map, Value, json};
 
@@ -19,7 +19,8 @@ use crate::{
     Failure,
     client::{self, Connection},
     device_commands::seconds,
-    printable, progress, say,
+    output::{Form, Preview, counted},
+    printable, progress, quoted, say,
 };
 
 /// How often `wait` asks.
@@ -50,8 +51,13 @@ pub(crate) enum RolloutCommand {
     Close(Named),
     /// Send no further jobs at all
     Cancel(Named),
-    /// Delete a rollout with the states of its things
-    Remove(Named),
+    /// Remove a rollout with the states of its things
+    Remove {
+        #[command(flatten)]
+        named: Named,
+        #[command(flatten)]
+        preview: Preview,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -177,7 +183,7 @@ pub(crate) fn run(command: RolloutCommand, config: &Config) -> Result<(), Failur
         RolloutCommand::List(output) => return list(&output, config),
         RolloutCommand::Wait(named) => return wait(&named, config),
         RolloutCommand::Things(args) => return things(&args, config),
-        RolloutCommand::Remove(named) => return remove(&named, config),
+        RolloutCommand::Remove { named, preview } => return remove(&named, preview, config),
         RolloutCommand::Add(args) => (
             calls::add_rollout(&args.rollout.output.of(), &args.new_rollout()?),
             args.rollout,
@@ -210,7 +216,7 @@ impl Named {
     fn print(&self, rollout: Option<&Rollout>) {
         match rollout {
             rollout if self.output.json => say(json!(rollout)),
-            Some(rollout) => say(described(rollout)),
+            Some(rollout) => say(described(rollout, &self.output.domain)),
             None => say(printable(&format!("{} is removed", self.name))),
         }
     }
@@ -278,8 +284,18 @@ fn object(text: &str) -> Result<Map<String, Value>, Failure> {
     forms::object(text.as_bytes()).map_err(|error| Failure::usage(error.text.as_deref().unwrap_or_default()))
 }
 
-fn remove(named: &Named, config: &Config) -> Result<(), Failure> {
+fn remove(named: &Named, preview: Preview, config: &Config) -> Result<(), Failure> {
     let connection = Connection::open(config, None)?;
+    if preview.dry_run {
+        let Rollout {
+            name, state, things, ..
+        } = connection.operate(calls::show_rollout(&named.which()))?;
+        let (things, json) = (counted(things, "thing"), named.output.json);
+        Form { json }.would(format_args!(
+            "remove the rollout {name} ({state}) with the states of {things}"
+        ));
+        return Ok(());
+    }
     connection.operate(calls::remove_rollout(&named.which()))?;
     // A large one is there for a while.
     named.print(connection.operate(calls::show_rollout(&named.which())).ok().as_ref());
@@ -338,24 +354,30 @@ fn things(ThingsArgs { rollout, state }: &ThingsArgs, config: &Config) -> Result
     Ok(())
 }
 
-fn described(rollout: &Rollout) -> String {
+fn described(rollout: &Rollout, domain: &str) -> String {
     let (Rollout { name, rate, .. }, pace) = (rollout, rollout.pace);
+    let which = match domain {
+        "" => quoted(name),
+        domain => format!("{} --domain {}", quoted(name), quoted(domain)),
+    };
     let headline = match rollout.state.as_str() {
-        "stopped" => format!("{name} is stopped: too many things have failed; `heronry rollout resume {name}` goes on"),
+        "stopped" => {
+            format!("{name} is stopped: too many things have failed; `heronry rollout resume {which}` goes on")
+        }
         "failed" if rollout.things == 0 => format!("{name} has failed: it has found no device"),
-        "failed" => format!("{name} has failed: `heronry rollout things {name}` says why no device has succeeded"),
+        "failed" => format!("{name} has failed: `heronry rollout things {which}` says why no device has succeeded"),
         _ => format!("{name} is {}", state(rollout)),
     };
-    let [timeout, pause] =
-        [pace.timeout, rollout.retry_after].map(|it| humantime::format_duration(Duration::from_secs(it.into())));
+    let [timeout, pause] = [pace.timeout, rollout.retry_after].map(|it| duration_text(Duration::from_secs(it.into())));
     let mut lines = vec![
         headline,
         format!("target: {}", target(rollout)),
         format!("things: {}", counts(rollout)),
         format!("rate: {rate} a minute; each thing has {timeout}"),
         format!(
-            "stops: at {} % failures among {} results or more",
-            pace.stop_at_percent, pace.stop_after
+            "stops: at {} % failures among {} or more",
+            pace.stop_at_percent,
+            counted(pace.stop_after, "result")
         ),
         match (&rollout.command, &rollout.desired) {
             (Some(command), _) => format!("command: {} {}", command.topic, command.payload),

@@ -9,13 +9,13 @@ use heronry_node_config::Config;
 use serde_json::json;
 
 use super::{ActingArgs, change, table};
-use crate::{Failure, client, printable, say};
+use crate::{Failure, client, output::Form, printable, say};
 
 #[derive(Debug, Args)]
 pub(crate) struct RuleArgs {
     #[command(flatten)]
     thing: ActingArgs,
-    /// Whether they may, or that their rule is deleted
+    /// Whether they may, or that their rule is removed
     verdict: Verdict,
     /// What the rule is about
     action: ThingAction,
@@ -30,8 +30,8 @@ pub(crate) struct RuleArgs {
 enum Verdict {
     Allow,
     Deny,
-    #[value(alias = "remove")]
-    Delete,
+    #[value(alias = "delete")]
+    Remove,
 }
 
 #[derive(Debug, Args)]
@@ -39,7 +39,7 @@ pub(crate) struct RulesArgs {
     #[command(flatten)]
     thing: ActingArgs,
     /// Delete all of them
-    #[arg(long, conflicts_with = "json")]
+    #[arg(long)]
     clear: bool,
     /// Print JSON
     #[arg(long)]
@@ -59,9 +59,9 @@ pub(crate) struct QuestionsArgs {
     json: bool,
 }
 
-pub(super) fn set(args: RuleArgs, config: &Config) -> Result<(), Failure> {
-    if args.verdict == Verdict::Delete {
-        return delete(args, config);
+pub(super) fn set(args: RuleArgs, form: Form, config: &Config) -> Result<(), Failure> {
+    if args.verdict == Verdict::Remove {
+        return delete(args, form, config);
     }
     let (thing, allow) = (Acting::from(args.thing), args.verdict == Verdict::Allow);
     let (may, action) = (if allow { "may" } else { "may not" }, args.action.name());
@@ -79,11 +79,11 @@ pub(super) fn set(args: RuleArgs, config: &Config) -> Result<(), Failure> {
         fields: args.fields,
     };
     client::operate_for_long(config, calls::set_thing_rule(&thing, &rule))?;
-    say(printable(&done));
+    form.print(json!({ "changed": thing.address }), printable(&done));
     Ok(())
 }
 
-fn delete(args: RuleArgs, config: &Config) -> Result<(), Failure> {
+fn delete(args: RuleArgs, form: Form, config: &Config) -> Result<(), Failure> {
     if !args.fields.is_empty() {
         return Err(Failure::usage("a rule is deleted as a whole: leave out --field"));
     }
@@ -97,13 +97,19 @@ fn delete(args: RuleArgs, config: &Config) -> Result<(), Failure> {
         config,
         calls::delete_thing_rule(&acting, &ThingRuleName { action, who }),
     )?;
-    say(printable(&done));
+    form.print(json!({ "changed": acting.address }), printable(&done));
     Ok(())
 }
 
 pub(super) fn show(args: RulesArgs, config: &Config) -> Result<(), Failure> {
     if args.clear {
-        return change(&args.thing.into(), calls::clear_thing_rules, "has no rules", config);
+        return change(
+            &args.thing.into(),
+            calls::clear_thing_rules,
+            "has no rules",
+            Form { json: args.json },
+            config,
+        );
     }
     let found = client::operate_for_long(config, calls::show_thing_rules(&args.thing.into()))?;
     if args.json {

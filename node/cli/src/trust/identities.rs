@@ -6,8 +6,8 @@ use heronry_xmpp::xep::trust::{
     requests::{Approve, Compromised, GetIdentities, GetIdentity, Obsolete, Reject},
 };
 
-use super::{Failure, Provider, all, status, table};
-use crate::party::identities::describe;
+use super::{Failure, Provider, all, status, table, time};
+use crate::{audit::moment_ahead, party::identities::describe};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum IdentityCommand {
@@ -29,8 +29,8 @@ pub(super) enum IdentityCommand {
     Approve {
         /// The identity's id
         id: String,
-        /// When the attestation ends, such as 2028-01-31 [default: after trust.identity_lifetime]
-        #[arg(long, value_name = "TIME")]
+        /// When the attestation ends, such as 2028-01-31 or 90d [default: after trust.identity_lifetime]
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| time(text, moment_ahead))]
         until: Option<Time>,
     },
     /// Refuse an application

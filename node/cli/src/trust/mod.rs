@@ -14,7 +14,12 @@ use heronry_xmpp::xep::trust::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
-use super::{Failure, client, say, thing::table};
+use super::{
+    Failure,
+    audit::{moment_back, written},
+    client, say,
+    thing::table,
+};
 
 #[derive(Debug, Args)]
 pub(super) struct TrustArgs {
@@ -32,8 +37,8 @@ pub(super) struct TrustArgs {
 enum TrustCommand {
     /// Print the provider's public keys, the newest first; --json prints a JWK Set
     Keys {
-        /// Only the key that was in use then, such as 2027-01-31T12:00:00Z
-        #[arg(long, value_name = "TIME")]
+        /// Only the key that was in use then, such as 2027-01-31T12:00:00Z or 30d (ago)
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| time(text, moment_back))]
         at: Option<Time>,
     },
     /// Have the provider sign with a new key; what the former keys have signed holds
@@ -121,6 +126,12 @@ fn all<T>(
         items.extend(more);
     }
     Ok(items)
+}
+
+/// A time as documents have it, or a duration that `moment` counts from now.
+fn time(text: &str, moment: fn(&str) -> Result<u64, String>) -> Result<Time, String> {
+    let parsed = |text: &str| text.parse::<Time>().map_err(|error| error.to_string());
+    parsed(text).or_else(|_| parsed(&written(moment(text)?)))
 }
 
 /// A status by its word in JSON.

@@ -24,7 +24,8 @@ class Argument:
 
 def describe(bench: Bench, *command: str) -> str:
     page = program(bench, *command, "--help").stdout
-    names = re.findall(r"^  (\S+)", "".join(re.findall(r"^Commands:\n((?:.+\n)+)", page, re.MULTILINE)), re.MULTILINE)
+    groups = re.findall(r"^(?:Commands|\w+ commands):\n((?:.+\n)+)", page, re.MULTILINE)
+    names = re.findall(r"^  (\S+)", "".join(groups), re.MULTILINE)
     below = "".join(describe(bench, *command, name) for name in names if name != "help")
     return f"{PROMPT}{' '.join([*command, '--help'])}\n{page}{below}"
 

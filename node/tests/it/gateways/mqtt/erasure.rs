@@ -93,7 +93,7 @@ fn an_erasure_is_confirmed_follows_a_deletion_and_says_what_it_does_not_reach() 
 
     let answer = run(&place, "user erase juliet --yes").ok().stdout;
     for part in [
-        "1 retained values, 1 values of history, 1 records",
+        "1 retained value, 1 value of history, 1 record and",
         "the sink lake",
         "backups",
     ] {

@@ -1,5 +1,7 @@
 //! What commands do when all is well.
 
+mod conventions;
+
 use std::{fs, io::Write as _, process::Stdio, time::Duration};
 
 use crate::process::{Ended, Place, ended, heronry};

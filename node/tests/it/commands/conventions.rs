@@ -1,0 +1,187 @@
+//! The flags that commands share, against a broker: `--dry-run`, `--domain` and `--json`; and `publish --qos`.
+
+use std::{
+    fs,
+    io::Write as _,
+    process::{Command, Stdio},
+};
+
+use serde_json::{Value, json};
+
+use crate::process::{Ended, Place, ended, through};
+
+fn run(place: &Place, line: &str) -> Ended {
+    place.run(&Vec::from_iter(line.split(' ')))
+}
+
+#[track_caller]
+fn json_of(place: &Place, line: &str) -> Value {
+    serde_json::from_str(&run(place, &format!("{line} --json")).ok().stdout).unwrap()
+}
+
+fn write(place: &Place, name: &str, text: &str) {
+    fs::write(place.directory.path().join(name), text).unwrap();
+}
+
+/// Runs a command on a terminal, at which `typed` is typed.
+fn on_terminal(place: &Place, line: &str, typed: &str) -> Ended {
+    let mut python = Command::new("python3");
+    python.args([
+        "-c",
+        "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))",
+    ]);
+    let python = through(&mut python, &place.command(&Vec::from_iter(line.split(' '))));
+    let mut child = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(typed.as_bytes()).unwrap();
+    ended(child.wait_with_output().unwrap())
+}
+
+#[test]
+fn a_dry_run_foretells_a_removal_and_leaves_it_to_be_done() {
+    let place = Place::new();
+    let _broker = place.start();
+    write(&place, "schema.json", "{}");
+    write(
+        &place,
+        "policy.toml",
+        "[[topics]]\nfilter = 's/#'\nformat = 'json'\nschema = 'used'\n",
+    );
+    for line in [
+        "domain add b.example",
+        "user add ann --no-password",
+        "user add bob --no-password --domain b.example",
+        "thing add lamp SN=1 KEY=7f3a9c1e55d2",
+        "rollout add update SN=2 --document {} --open",
+        "key add batch --quota 5",
+        "api-key add ci --role reader",
+        "api-key add tenant --role reader --domain b.example",
+        "schema add free schema.json",
+        "schema add used schema.json",
+        "policy apply policy.toml",
+        "stream add log --topics t/#",
+        "consumer add log work",
+        "publish t/1 21 --qos 1",
+    ] {
+        assert!(json_of(&place, line).is_object(), "{line}");
+    }
+    let sink = format!(
+        "sink add out --stream log --start end --to http://{}:9 --column t:float:optional=/t",
+        place.ip
+    );
+    assert!(run(&place, &sink).ok().stdout.contains(" t:float:optional=/t\n"));
+    let assert_refused = |line: &str| {
+        let codes = [format!("{line} --dry-run").as_str(), line].map(|line| run(&place, line).code);
+        assert_eq!(codes, [Some(12); 2], "{line}");
+    };
+    for line in [
+        "domain remove localhost -y",
+        "stream remove log -y",
+        "schema remove used",
+        "api-key remove tenant",
+        "key remove none",
+        "room remove none",
+        "session end ann",
+        "topic clear none",
+    ] {
+        assert_refused(line);
+    }
+    for (line, foretold) in [
+        ("user remove ann", "the account ann@localhost"),
+        ("domain remove b.example -y", "with 1 account,"),
+        ("thing remove lamp", "lamp@localhost"),
+        ("api-key remove ci", "ci (reader)"),
+        ("schema remove free", "the schema free"),
+        ("topic remove t/1", "the topic t/1"),
+        ("sink remove out", "out and its position"),
+        ("consumer remove log work", "log/work and its position"),
+        ("stream remove log -y", "with 1 record and 0 consumers"),
+    ] {
+        let preview = json_of(&place, &format!("{line} --dry-run"));
+        assert!(preview["would"].as_str().unwrap().contains(foretold), "{preview}");
+        assert!(json_of(&place, line).is_object(), "{line}");
+        assert_refused(line);
+    }
+    run(&place, "publish t/2 21 --qos 1").ok();
+    for (line, look, stays) in [
+        ("topic clear t/2", "topic items t/2 --raw", "21"),
+        ("key remove batch", "key list", "batch valid"),
+        ("rollout remove update", "rollout list", "running"),
+    ] {
+        assert!(
+            run(&place, &format!("{line} --dry-run"))
+                .ok()
+                .stdout
+                .starts_with("would ")
+        );
+        assert!(run(&place, look).stdout.contains(stays), "{line}");
+        run(&place, line).ok();
+        assert!(!run(&place, look).stdout.contains(stays), "{line}");
+    }
+}
+
+#[test]
+fn a_dry_run_counts_the_accounts_that_an_import_creates() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "user add ann --password old").ok();
+    write(
+        &place,
+        "all.csv",
+        "jid,password\nAnn@localhost,a\nbob@localhost,b\ncy@localhost,c\n",
+    );
+    assert_eq!(
+        run(&place, "user import all.csv --dry-run").ok().stdout,
+        "all.csv: 3 accounts, 0 lines that cannot be used; 2 would be created, 1 exists already\n"
+    );
+    assert_eq!(
+        json_of(&place, "user import all.csv"),
+        json!({"created": 2, "replaced": 1, "kept": 0, "refused": 0})
+    );
+}
+
+#[test]
+fn a_publish_has_its_qos_and_its_bytes_and_stays_in_its_domain() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "domain add b.example").ok();
+    run(&place, "stream add log --topics # --domain b.example").ok();
+    for qos in 0..=2 {
+        run(
+            &place,
+            &format!("publish t/{qos} ON --qos {qos} --retain --domain b.example"),
+        )
+        .ok();
+        let record = json_of(
+            &place,
+            &format!("stream tail log --from beginning -n 1 --topics t/{qos} --domain b.example"),
+        );
+        assert_eq!((&record["payload"], &record["qos"]), (&json!("ON"), &json!(qos)));
+    }
+    assert_eq!(
+        run(&place, "topic items t/1 --retained --raw --domain b.example")
+            .ok()
+            .stdout,
+        "ON"
+    );
+    assert_eq!(run(&place, "topic list").ok().stdout, "");
+    assert_eq!(run(&place, "publish t ON --qos 1 --domain c.example").code, Some(12));
+    assert!(run(&place, "publish t ON").ok().stderr.contains("in quotes"));
+    assert_eq!(run(&place, "pubsub items t --raw").ok().stdout, "\"ON\"");
+}
+
+#[test]
+fn only_a_terminal_gets_a_header_and_a_question() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "user add ann --no-password").ok();
+    assert_eq!(
+        run(&place, "device list").ok().stdout,
+        "ann@localhost  offline  -  never\n"
+    );
+    assert!(on_terminal(&place, "device list", "").stdout.starts_with("device  "));
+    assert_eq!(on_terminal(&place, "user remove ann", "no\n").code, Some(12));
+    on_terminal(&place, "user remove ann", "ann\n").ok();
+    // A script that is started on a terminal has the former spelling.
+    run(&place, "user add ann --no-password").ok();
+    on_terminal(&place, "user delete ann", "no\n").ok();
+}
