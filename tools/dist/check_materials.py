@@ -22,7 +22,7 @@ print(f"ok      the bill of materials is valid CycloneDX, with {len(components)}
 paths = re.compile(rb"/registry/src/[\w.-]+/([\w.+-]+)/")
 linked = {name.decode() for program in programs for name in paths.findall(program.read_bytes())}
 missing = linked - {f"{it['name']}-{it.get('version')}" for it in components}
-assert linked and not missing, missing
+assert linked and not missing, f"the bill lacks {missing}; a build for tests has more crates than `make build`"
 urls = {it["purl"].partition("@")[0] for it in components}
 assert "pkg:github/facebook/rocksdb" in urls
 assert not urls & {"pkg:cargo/bindgen", "pkg:cargo/serde_derive", "pkg:cargo/expect-test"}
