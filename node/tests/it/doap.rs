@@ -13,7 +13,7 @@ const HEAD: &str = "<?xml version='1.0' encoding='UTF-8'?>
          xmlns:xmpp='https://linkmauve.fr/ns/xmpp-doap#'>
   <Project>
     <name>Heronry</name>
-    <shortdesc xml:lang='en'>A clustered XMPP broker for things</shortdesc>
+    <shortdesc xml:lang='en'>A clustered MQTT and XMPP broker for things</shortdesc>
     <category rdf:resource='https://linkmauve.fr/ns/xmpp-doap#category-server'/>
     <programming-language>Rust</programming-language>
     <os>Linux</os>
