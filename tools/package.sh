@@ -13,11 +13,11 @@ umask 022
 put() { install -D --mode 644 /dev/stdin "$root/$1"; }
 tools/dist/tree.sh "$bin" "$root/usr"
 install -D -t "$root/DEBIAN" packaging/debian/{postinst,prerm,postrm}
-put etc/heronry/heronry.toml <packaging/debian/heronry.toml
+install -d "$root/etc/heronry"
+put usr/share/heronry/heronry.toml <packaging/debian/heronry.toml
 put usr/lib/systemd/system/heronry.service <packaging/debian/heronry.service
 ln -s docs/reference/command-line.md "$root/usr/share/doc/heronry"
 put usr/share/doc/heronry/copyright <packaging/debian/copyright
-put DEBIAN/conffiles <<</etc/heronry/heronry.toml
 
 cp packaging/debian/control "$work/debian"
 version=$("$bin/heronry" --version)

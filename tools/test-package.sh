@@ -74,6 +74,15 @@ dpkg_ -r heronry
 expect 'a removed package leaves the data' "$([ -d "$root/var/lib/heronry/" ] && echo there)" there
 dpkg_ -P heronry
 expect 'a purged one does not' "$([ -d "$root/var/lib/heronry/" ] || echo gone)" gone
+expect 'nor the configuration' "$([ -e "$root/etc/heronry/heronry.toml" ] || echo gone)" gone
+# In 0.1.0 the configuration was a conffile, without MQTT.
+install -D /dev/stdin "$work/former/etc/heronry/heronry.toml" <<<'# former'
+install -D --mode 644 /dev/stdin "$work/former/DEBIAN/conffiles" <<</etc/heronry/heronry.toml
+sed 's/^Version: .*/Version: 0.1.0-1/' "$work/next/DEBIAN/control" >"$work/former/DEBIAN/control"
+dpkg-deb --root-owner-group -b "$work/former" "$root/former.deb" >/dev/null
+dpkg_ -i /former.deb
+dpkg_ -i /first.deb
+expect 'an unedited configuration of 0.1.0 stays too' "$(<"$root/etc/heronry/heronry.toml")" '# former'
 if command -v systemd-analyze >/dev/null; then
   unit=$(find "$work/next" -name heronry.service)
   sed 's|^ExecStart=.*|ExecStart=/bin/true|' "$unit" >"$work/heronry.service"
