@@ -122,7 +122,10 @@ pub(super) fn run(command: ClusterCommand, form: Form, config: &Config) -> Resul
             Ok(())
         }
         ClusterCommand::Settings => settings(ClusterSettingsRequest::default(), form.json, config),
-        ClusterCommand::Change { name, value } => settings(ClusterSettingsRequest { name, value }, form.json, config),
+        ClusterCommand::Change { name, value } => {
+            let value = value.map(in_one_unit);
+            settings(ClusterSettingsRequest { name, value }, form.json, config)
+        }
         ClusterCommand::Promote(args) => standby::promote(&args, config),
         ClusterCommand::Upgrade => {
             let ClusterUpgradeReply { before, after } =
@@ -190,6 +193,24 @@ fn shards(json: bool, config: &Config) -> Result<(), Failure> {
         false => shards_as_text(&status.shards),
     });
     Ok(())
+}
+
+/// A duration such as `1h30m` or `2d` in hours, minutes or seconds alone, as members of all versions read it. Any other
+/// value stays as it is.
+fn in_one_unit(value: String) -> String {
+    let is_plain = matches!(
+        value.trim_start_matches(|c: char| c.is_ascii_digit()),
+        "" | "s" | "m" | "h"
+    );
+    let time = humantime::parse_duration(&value)
+        .ok()
+        .filter(|time| !is_plain && time.subsec_nanos() == 0);
+    match time.map(|time| time.as_secs()) {
+        Some(seconds) if seconds.is_multiple_of(3600) => format!("{}h", seconds / 3600),
+        Some(seconds) if seconds.is_multiple_of(60) => format!("{}m", seconds / 60),
+        Some(seconds) => format!("{seconds}s"),
+        None => value,
+    }
 }
 
 /// Changes a setting, if the request names one, and prints it; otherwise all.
@@ -487,6 +508,12 @@ mod tests {
             shard     leader            term  voters                             learners  target
             0         0000000000000001  4     0000000000000001,0000000000000002  -         0000000000000001,0000000000000002
             metadata  NONE              4     0000000000000001,0000000000000002  -         0000000000000001,0000000000000002"#]].assert_eq(&shards_as_text(&reply().shards));
+    }
+
+    #[test]
+    fn a_setting_takes_durations_as_people_write_them() {
+        let values = ["2d", "1h30m", "1m5s", "60m", "5ms", "0", "off"].map(|value| in_one_unit(value.to_owned()));
+        assert_eq!(values, ["48h", "90m", "65s", "60m", "5ms", "0", "off"]);
     }
 
     #[test]
