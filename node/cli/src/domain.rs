@@ -148,6 +148,7 @@ fn list(json: bool, config: &Config) -> Result<(), Failure> {
         let usage = quotas::lines(domain)
             .map(|(name, value)| match name {
                 "connections" | "topics" => counted(value, name.trim_end_matches('s')),
+                "messages/s" => counted(value, "message") + "/s",
                 _ => format!("{value} {name}"),
             })
             .join(", ");

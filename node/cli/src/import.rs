@@ -50,7 +50,8 @@ pub(super) struct ImportArgs {
     /// Only read the file and name the lines that cannot be used; no broker is needed
     #[arg(long)]
     check: bool,
-    /// As --check, and ask the broker how many of the accounts are new and how many exist
+    /// As --check, and ask the broker how many of the accounts are new and how many exist. The import may still
+    /// refuse one that exists, for example in another letter case
     #[arg(long, conflicts_with = "check")]
     dry_run: bool,
     /// The code page of a file that is neither UTF-8 nor UTF-16, for example windows-1250

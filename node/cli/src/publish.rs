@@ -15,7 +15,6 @@ use heronry_node_admin::{
     node_requests::{self as requests, entries, payload_of},
 };
 use heronry_node_config::Config;
-use heronry_proto::admin::OperateRequest;
 use heronry_xmpp::{xep::payload::Payload, xml::Element};
 use serde_json::{Value, json};
 
@@ -99,17 +98,10 @@ fn item(PublishArgs { node, id, .. }: &PublishArgs, payload: Element, config: &C
 fn message(args: &PublishArgs, bytes: &[u8], qos: u8, config: &Config) -> Result<(), Failure> {
     let (NodeArgs { node: topic, at }, (payload, encoding)) = (&args.node, Encoding::write(bytes));
     let body = json!({
-        "topic": topic, "domain": at.service.domain.as_deref().unwrap_or_default(), "payload": payload,
+        "topic": topic, "domain": at.service.domain(), "payload": payload,
         "encoding": encoding, "qos": qos, "retain": args.retain, "media_type": args.media_type,
     });
-    let request = OperateRequest {
-        operation: "publish_message".to_owned(),
-        body: body.to_string().into(),
-        ..OperateRequest::default()
-    };
-    client::ask(config, async |admin| {
-        admin.operate(request).await?.into_inner().message().await
-    })?;
+    client::operate_by_id(config, "publish_message", &json!({}), Some(&body))?;
     at.print(
         &json!({ "topic": topic, "qos": qos }),
         [format!("published to {topic} with QoS {qos}")],

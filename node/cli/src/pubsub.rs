@@ -17,7 +17,7 @@ use super::{
     Failure,
     client::{self, Client},
     note,
-    output::{Form, Preview},
+    output::{Form, Preview, counted},
     printable, say,
 };
 
@@ -43,7 +43,7 @@ pub(super) enum PubsubCommand {
 pub(super) struct Service {
     /// Which domain [default: the caller's own, or the first]
     #[arg(long, conflicts_with = "service", value_parser = NonEmptyStringValueParser::new())]
-    pub(super) domain: Option<String>,
+    domain: Option<String>,
     /// The domain's pubsub service in place of --domain, for example pubsub.example.org
     #[arg(long, value_name = "JID")]
     service: Option<String>,
@@ -103,11 +103,15 @@ pub(super) fn run(command: PubsubCommand, config: &Config) -> Result<(), Failure
     }
 }
 
-fn preview(node: &NodeArgs, verb: &str, config: &Config) -> Result<(), Failure> {
-    node.ask(false, Element::new("configure", NS_OWNER), None, config)?;
-    let (name, json) = (&node.node, node.at.json);
-    Form { json }.would(format_args!(
-        "{verb} the topic {name}, with its history and its retained value"
+/// The pubsub node is not asked, for it would store the last message of QoS 0 before it answers.
+fn preview(NodeArgs { node, at }: &NodeArgs, verb: &str, config: &Config) -> Result<(), Failure> {
+    let which = json!({ "topic": node, "domain": at.service.domain() });
+    let topic = client::operate_by_id(config, "show_topic", &which, None)?;
+    let nothing = || Failure::refused(format!("the topic {node:?} has never stored anything"));
+    let messages = counted(topic["history"]["messages"].as_u64().ok_or_else(nothing)?, "message");
+    let retained = if topic["retained"].is_null() { "no" } else { "a" };
+    Form { json: at.json }.would(format_args!(
+        "{verb} the topic {node}, which has {messages} and {retained} retained value"
     ));
     Ok(())
 }
@@ -141,7 +145,7 @@ fn items(args: &ItemsArgs, config: &Config) -> Result<(), Failure> {
     let request = requests::items(args.retained, if args.raw { 1 } else { args.last });
     let answer = node.ask(false, request, None, config)?;
     if args.raw {
-        let none = || Failure::refused(format!("node {:?} has no such value", node.node));
+        let none = || Failure::refused(format!("topic {:?} has no such value", node.node));
         let payload = entries(&answer).next().ok_or_else(none)?.children().next();
         let bytes = payload.map(Payload::from_element).unwrap_or_default().bytes;
         let mut out = io::stdout().lock();
@@ -252,7 +256,7 @@ impl NodeArgs {
         let empty = Element::new("pubsub", action.ns().to_owned());
         let request = requests::query(&self.at.service.address(config), &self.node, set, action, page);
         let reply = client::call(config, Client::pubsub_query, request)
-            .map_err(|failure| Failure::new(failure.code, format!("node {:?}: {}", self.node, failure.sentence)))?;
+            .map_err(|failure| Failure::new(failure.code, format!("topic {:?}: {}", self.node, failure.sentence)))?;
         match reply.xml.as_str() {
             "" => Ok(empty),
             xml => Element::parse(xml, &Limits::trusted())
@@ -262,6 +266,13 @@ impl NodeArgs {
 }
 
 impl Service {
+    /// Its domain; empty for the caller's own, or the first.
+    pub(super) fn domain(&self) -> &str {
+        let service = self.service.as_deref().unwrap_or_default();
+        let of_service = service.split_once('.').map_or(service, |(_, domain)| domain);
+        self.domain.as_deref().unwrap_or(of_service)
+    }
+
     /// Its address; empty for that of the caller's own domain, or of the first.
     pub(super) fn address(&self, config: &Config) -> String {
         match &self.domain {

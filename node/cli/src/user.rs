@@ -222,7 +222,12 @@ fn remove(RemoveArgs { jids, yes, preview }: RemoveArgs, form: Form, config: &Co
     if preview.dry_run {
         return try_each(jids, |jid| {
             let found = client::call(config, Client::user_show, UserShowRequest { jid });
-            found.map(|user| form.would(format_args!("remove the account {}, and end its sessions", user.jid)))
+            found.map(|user| {
+                form.would(format_args!(
+                    "remove the account {}, end its sessions, and disown its things",
+                    user.jid
+                ))
+            })
         });
     }
     if !yes && io::stdin().is_terminal() {

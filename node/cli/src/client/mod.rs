@@ -22,7 +22,7 @@ use tonic::{
     transport::{Channel, ClientTlsConfig, Endpoint},
 };
 
-pub(super) use self::operations::{each, list, operate, operate_for_long};
+pub(super) use self::operations::{each, list, operate, operate_by_id, operate_for_long};
 use super::{Failure, failure};
 
 /// How long the broker may take to answer one request.

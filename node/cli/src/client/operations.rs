@@ -10,10 +10,12 @@ use axum::{
 use futures::TryStreamExt as _;
 use heronry_node_admin::{Call, Events, Page, Paging, answers};
 use heronry_node_config::Config;
+use heronry_proto::admin::OperateRequest;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tonic::{Status, codegen::Service as _};
 
-use super::{ANSWER_TIMEOUT, Connection};
+use super::{ANSWER_TIMEOUT, Connection, ask};
 use crate::Failure;
 
 /// The answer of an operation: `operate(config, calls::show_device(&name))`.
@@ -24,6 +26,26 @@ pub(crate) fn operate<T: DeserializeOwned>(config: &Config, call: Call<T>) -> Re
 /// As [`operate`], when the answer may take as long as it takes.
 pub(crate) fn operate_for_long<T: DeserializeOwned>(config: &Config, call: Call<T>) -> Result<T, Failure> {
     Connection::open(config, None)?.operate(call)
+}
+
+/// The answer of an operation that has no function in `calls`, by its id in the API's description.
+pub(crate) fn operate_by_id(
+    config: &Config,
+    id: &str,
+    parameters: &Value,
+    body: Option<&Value>,
+) -> Result<Value, Failure> {
+    let request = OperateRequest {
+        operation: id.to_owned(),
+        parameters: parameters.to_string(),
+        body: body.map(Value::to_string).unwrap_or_default().into(),
+        ..OperateRequest::default()
+    };
+    let reply = ask(config, async |admin| {
+        admin.operate(request).await?.into_inner().message().await
+    })?;
+    let unusable = |error| Failure::new(1, format!("the broker's answer cannot be read: {error}"));
+    serde_json::from_str(&reply.unwrap_or_default().json).map_err(unusable)
 }
 
 /// The items of all pages of a list.

@@ -28,7 +28,8 @@ fn markdown() -> String {
         let about = command.get_long_about().or_else(|| command.get_about()).unwrap();
         let level = if is_top { "###" } else { "####" };
         page += &format!("\n{level} heronry {words}\n\n{}\n", escaped(&about.to_string()));
-        page.extend(command.get_all_aliases().map(|alias| format!("\nAlias: `{alias}`\n")));
+        let aliases = Vec::from_iter(command.get_all_aliases()).join("`, `");
+        page.extend((!aliases.is_empty()).then(|| format!("\nAlso spelled `{aliases}`.\n")));
         if !command.has_subcommands() {
             page += &details(command, &common);
         }

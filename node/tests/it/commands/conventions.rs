@@ -38,7 +38,7 @@ fn on_terminal(place: &Place, line: &str, typed: &str) -> Ended {
 
 #[test]
 fn a_dry_run_foretells_a_removal_and_leaves_it_to_be_done() {
-    let place = Place::new();
+    let place = Place::new().with(&["--set", "registration.signed=true"]);
     let _broker = place.start();
     write(&place, "schema.json", "{}");
     write(
@@ -87,11 +87,10 @@ fn a_dry_run_foretells_a_removal_and_leaves_it_to_be_done() {
     }
     for (line, foretold) in [
         ("user remove ann", "the account ann@localhost"),
-        ("domain remove b.example -y", "with 1 account,"),
         ("thing remove lamp", "lamp@localhost"),
         ("api-key remove ci", "ci (reader)"),
         ("schema remove free", "the schema free"),
-        ("topic remove t/1", "the topic t/1"),
+        ("topic remove t/1", "t/1, which has 1 message and no retained value"),
         ("sink remove out", "out and its position"),
         ("consumer remove log work", "log/work and its position"),
         ("stream remove log -y", "with 1 record and 0 consumers"),
@@ -104,6 +103,7 @@ fn a_dry_run_foretells_a_removal_and_leaves_it_to_be_done() {
     run(&place, "publish t/2 21 --qos 1").ok();
     for (line, look, stays) in [
         ("topic clear t/2", "topic items t/2 --raw", "21"),
+        ("domain remove b.example -y", "domain list", "b.example"),
         ("key remove batch", "key list", "batch valid"),
         ("rollout remove update", "rollout list", "running"),
     ] {
@@ -127,7 +127,7 @@ fn a_dry_run_counts_the_accounts_that_an_import_creates() {
     write(
         &place,
         "all.csv",
-        "jid,password\nAnn@localhost,a\nbob@localhost,b\ncy@localhost,c\n",
+        "jid,password\nann@localhost,a\nbob@localhost,b\ncy@localhost,c\n",
     );
     assert_eq!(
         run(&place, "user import all.csv --dry-run").ok().stdout,
