@@ -23,7 +23,7 @@ pub struct Peer {
     pub seeds: Vec<String>,
     /// Found a cluster together once this many nodes with empty disks have met.
     pub bootstrap: Option<u16>,
-    /// Settings of the whole cluster that this node sets each time it starts, as `heronry cluster set` does: `["replace_after=30m"]`.
+    /// Settings of the whole cluster that this node sets each time it starts, as `heronry cluster change` does: `["replace_after=30m"]`.
     pub settings: Vec<String>,
     /// File with the certificate chain (PEM) shown to other cluster nodes.
     #[schemars(with = "Option<units::Path>")]

@@ -84,7 +84,7 @@ function templates(lifetime, { domain }) {
       ["Parameters", ({ parameters }) => badges(Object.keys(parameters)), "wide"],
       ["Actions", actions, "actions"],
     ],
-    empty: () => empty("contract", "There are no templates", [code("heronry trust template put"), " stores one."]),
+    empty: () => empty("contract", "There are no templates", [code("heronry trust template add"), " stores one."]),
   });
   return card({}, list.element);
 }

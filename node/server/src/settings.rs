@@ -1,5 +1,5 @@
 //! Cluster settings from the configuration (`peer.settings`), for installations where nobody types
-//! `heronry cluster set`.
+//! `heronry cluster change`.
 
 use std::time::Duration;
 
