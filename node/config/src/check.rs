@@ -229,6 +229,8 @@ fn is_place(text: &str) -> bool {
 
 /// Refuses what is written correctly and asks for something that does not exist yet: ignoring it would be worse.
 pub(super) fn runnable(config: &Config) -> Result<(), Problem> {
+    let profiles = config.things.read_profiles();
+    profiles.map_err(|problem| ("things.profiles", problem))?;
     let peer = &config.peer;
     let files = [&peer.certificate, &peer.key, &peer.ca];
     let has_tls = files.iter().all(|file| file.is_some());

@@ -200,7 +200,7 @@ impl Config {
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
     /// Largest payload of a publish or message in every protocol, whatever its bytes are: `1 KiB` to `8 MiB`. It
-    /// applies to all topics at once. The keys that say so follow it unless they are set, from feature level 10 on.
+    /// applies to all topics at once. The keys that say so follow it unless they are set.
     #[serde(with = "units::Bytes")]
     pub payload_bytes_max: usize,
     /// Largest stanza or other top-level element of a stream, after authentication. More ends the stream with

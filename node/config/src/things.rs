@@ -67,9 +67,6 @@ impl Things {
                 format!("is `{prefix}`, which is not the first levels of a topic, such as `$aws/things`"),
             ));
         }
-        if let Err(problem) = self.read_profiles() {
-            return Some(("things.profiles", problem));
-        }
         let (peer, error) = self
             .peers
             .iter()
@@ -88,7 +85,7 @@ impl Things {
     }
 
     /// Reads the profiles. The error is a clause about the key.
-    fn read_profiles(&self) -> Result<Vec<Profile>, String> {
+    pub(super) fn read_profiles(&self) -> Result<Vec<Profile>, String> {
         let mut profiles: Vec<Profile> = Vec::new();
         for entry in &self.profiles {
             let profile = match entry.ends_with(".toml") {
@@ -125,5 +122,20 @@ impl Things {
                 .collect(),
             peers: self.peers.iter().filter_map(|peer| BareJid::parse(peer).ok()).collect(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Loaded, Sources};
+
+    #[test]
+    fn only_a_broker_needs_the_files_of_profiles() {
+        let sources = Sources {
+            set: vec!["things.profiles=elsewhere/pump.toml".to_owned()],
+            ..Sources::default()
+        };
+        let error = Loaded::load(&sources).unwrap().check_runnable().unwrap_err();
+        assert!(error.to_string().contains("names `elsewhere/pump.toml`"), "{error}");
     }
 }
