@@ -25,7 +25,7 @@ git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck
 git ls-files -z '*.py' | xargs -0 "$tools/bin/ruff" check --quiet --no-cache --select E4,E7,E9,F --output-format concise
 "$tools/bin/mypy" --no-error-summary --cache-dir "$tools/mypy" --config-file tools/chart/pyproject.toml tools/chart tools/dist/materials.py
 "$tools/bin/mypy" --no-error-summary --cache-dir "$tools/mypy" --strict --allow-untyped-calls --follow-imports silent \
-  loadtest/compare/{backups,bench*,command,console,disaster,host,idle_devices,imports,million*,pipeline,postgres,runs,s3,scale_out,searches,test*,things,train}.py
+  loadtest/compare/{backups,bench*,command,console,disaster,host,idle_devices,imports,million*,pipeline,postgres,runs,s3,scale_out,searches,soak*,test*,things,train}.py
 git ls-files -z '*.js' '*.mjs' | xargs -0 "$tools/node_modules/.bin/eslint" --config "$tools/eslint.config.mjs"
 
 # The console's requests are checked against the API's description. For that, an event counts as its stream's content.
