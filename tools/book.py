@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """The links of the manual.
 
-`book.py check` names each link or anchor that leads nowhere, and each page that docs/SUMMARY.md lacks. It needs no mdBook.
+`book.py check` names each link or anchor that leads nowhere, and each page that docs/SUMMARY.md lacks. It also keeps
+the manual short, and the numbers of feature levels on one page. It needs no mdBook.
 Without arguments this is a preprocessor of mdBook (book.toml): files outside docs/ that pages link to become chapters.
 """
 
@@ -16,6 +17,10 @@ from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parents[1]
 SUMMARY = "docs/SUMMARY.md"
+UPGRADING = "docs/operate/upgrading.md"
+GENERATED = {f"docs/reference/{name}.md" for name in ("commands", "configuration", "extensions", "metrics")}
+# Of all other pages, as `wc -w` counts them.
+WORDS_MAX = 80_000
 FENCED = r"^ *(?P<fence>`{3,})[^`\n]*\n(?s:.*?)^ *(?P=fence) *$"
 # Code comes first, so that what looks like a link in it matches without a target.
 LINK = re.compile(
@@ -66,6 +71,12 @@ def faults(files):
     for page in sorted(pages.keys() - listed):
         if page.startswith("docs/"):
             yield f"{page}: the page is not in {SUMMARY}"
+    written = {page: files[page] for page in sorted(pages.keys() - GENERATED) if page.startswith("docs/")}
+    for page, text in written.items():
+        if page != UPGRADING and re.search(r"feature\s+levels?(\]\(\S+\))?\s+\d", text, re.IGNORECASE):
+            yield f"{page}: a feature level belongs in {UPGRADING}"
+    if (words := sum(len(text.split()) for text in written.values())) > WORDS_MAX:
+        yield f"docs: the manual has {words} words, and may have {WORDS_MAX}"
 
 
 def check():

@@ -29,11 +29,15 @@ class Check(unittest.TestCase):
     def test_a_page_has_to_be_in_the_summary(self):
         self.assertEqual(faults("[1](b.md)", **{"docs/b.md": ""}), ["docs/b.md: the page is not in docs/SUMMARY.md"])
 
+    def test_a_feature_level_and_too_many_words_are_faults(self):
+        self.assertEqual(faults("It needs feature\nlevel 9."), [f"docs/a.md: a feature level belongs in {book.UPGRADING}"])
+        self.assertEqual(faults("a " * 80_000), ["docs: the manual has 80002 words, and may have 80000"])
+
 
 class Preprocessor(unittest.TestCase):
     def test_what_is_outside_of_docs_becomes_a_chapter(self):
         links = "[1](../../Makefile) [2](../../helm/heronry/UPGRADING.md#a) [3](../decisions) [4](../SUMMARY.md)"
-        page = book.chapter("A", "guides/pubsub.md", links, [1])
+        page = book.chapter("A", "messaging/pubsub.md", links, [1])
         first, *added = book.chapters(book.preprocess({"items": [page]})["items"])
         files = ["repository/helm/heronry/UPGRADING.md", "source/Makefile.md"]
         expected = f"[1](../{files[1]}) [2](../{files[0]}#a) [3](../decisions/README.md) [4](../README.md)"
