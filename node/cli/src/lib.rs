@@ -45,6 +45,7 @@ mod route_tests;
 mod run;
 mod schema;
 mod self_test;
+mod setup;
 mod sink_run;
 mod split;
 mod status;
@@ -117,6 +118,13 @@ enum Command {
     Publish(publish::PublishArgs),
     /// Stop a running broker, as SIGTERM does
     Stop,
+    /// Write the configuration, certificates and access rules for production
+    Init(setup::init::InitArgs),
+    /// Check a running cluster against the checklist for production
+    ///
+    /// The exit code is 0 if no point fails, 1 if one does, and 2 if the broker cannot be asked. Only the configuration
+    /// of the node that is asked can be checked, so run this at each.
+    Doctor(setup::doctor::DoctorArgs),
     /// Check or print the configuration
     #[command(subcommand)]
     Config(config::ConfigCommand),
@@ -281,6 +289,8 @@ fn execute(command: Command, flags: &ConfigurationArgs) -> Result<ExitCode, Fail
         Command::Restore(args) => backups::restore::run(&args, &config()?)?,
         Command::Migrate(command) => migrate::run(command, flags)?,
         Command::Status(args) => return Ok(status::run(&args, flags.load_with_context())),
+        Command::Init(args) => setup::init::run(args, flags)?,
+        Command::Doctor(args) => return Ok(setup::doctor::run(&args, flags.load_with_context())),
         Command::Config(command) => config::run(&command, flags)?,
     }
     Ok(ExitCode::SUCCESS)

@@ -9,6 +9,7 @@ use super::tree;
 const ROUTES: &[(&str, &[&str])] = &[
     ("show_status", &["status"]),
     ("show_overview show_status show_cluster", &["top"]),
+    ("show_configuration show_cluster show_policy list_streams list_api_keys show_continuous_backup", &["doctor"]),
     ("add_account", &["user add"]),
     ("list_accounts count_accounts", &["user list"]),
     ("show_account", &["user show"]),
@@ -105,6 +106,7 @@ const ROUTES: &[(&str, &[&str])] = &[
 /// The commands that ask no broker, and `probe`, which asks `/healthz` and `/readyz`. Those of `party` are clients.
 const WITHOUT_ROUTE: &[&str] = &[
     "run",
+    "init",
     "gateway",
     "thing qr",
     "context add",

@@ -63,6 +63,7 @@ mod secret;
 mod security;
 mod seen;
 mod sessions;
+mod setup;
 mod sinks;
 mod slow;
 mod splitting;

@@ -17,7 +17,7 @@ use crate::Cli;
 /// The heading of each group, and the command with which it begins in the order of [`crate::Command`].
 const GROUPS: [(&str, &str); 8] = [
     ("Daily commands", "run"),
-    ("Setup commands", "config"),
+    ("Setup commands", "init"),
     ("Access commands", "policy"),
     ("Data commands", "stream"),
     ("Device commands", "command"),

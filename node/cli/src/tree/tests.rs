@@ -107,7 +107,14 @@ fn every_command_prints_json() {
             ("it is a service, and has --log-format", &["run", "gateway", "sink run"]),
             (
                 "its result is a file in a format of its own",
-                &["completion", "manual", "config show", "debug-bundle", "party key"],
+                &[
+                    "init",
+                    "completion",
+                    "manual",
+                    "config show",
+                    "debug-bundle",
+                    "party key",
+                ],
             ),
             (
                 "its result is its exit code",
@@ -143,6 +150,7 @@ fn every_command_about_a_part_of_a_domain_takes_the_domain() {
                 &[
                     "cluster",
                     "backup",
+                    "doctor",
                     "ban",
                     "key",
                     "certificate",
