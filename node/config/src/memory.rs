@@ -82,11 +82,13 @@ impl Config {
         for (key, bytes, parts) in sizes {
             *bytes = follow(key, *bytes, parts);
         }
-        for (key, entries) in [
-            ("limits.edge.tls_sessions_max", &mut limits.edge.tls_sessions_max),
-            ("auth.http.cache_entries_max", &mut self.auth.http.cache_entries_max),
-        ] {
-            *entries = u32::try_from(follow(key, *entries as usize, 64 * ENTRY_BYTES)).unwrap_or(u32::MAX);
+        let entries =
+            |key, default: u32| u32::try_from(follow(key, default as usize, 64 * ENTRY_BYTES)).unwrap_or(u32::MAX);
+        limits.edge.tls_sessions_max = entries("limits.edge.tls_sessions_max", limits.edge.tls_sessions_max);
+        // Without a URL the section must have its defaults.
+        let hook = &mut self.auth.http;
+        if hook.url.is_some() {
+            hook.cache_entries_max = entries("auth.http.cache_entries_max", hook.cache_entries_max);
         }
         let limit = units::bytes::display(budget);
         let notice = format!("caches are sized for the memory limit of {limit}, since `memory.budget` is not set");
@@ -120,6 +122,8 @@ mod tests {
     use super::*;
     use crate::{ConfigError, Loaded, Sources, keys, without_secrets};
 
+    const HOOK: &str = "auth.http.url=https://example.org";
+
     fn load(set: &str) -> Result<Config, ConfigError> {
         let sources = Sources {
             set: set.split_whitespace().map(str::to_owned).collect(),
@@ -137,7 +141,7 @@ mod tests {
     #[test]
     fn the_caches_take_less_than_half_of_any_budget() {
         for mebibytes in [64, 128, 1000, 65_536] {
-            let Config { limits, auth, .. } = load(&format!("memory.budget={mebibytes}MiB")).unwrap();
+            let Config { limits, auth, .. } = load(&format!("{HOOK} memory.budget={mebibytes}MiB")).unwrap();
             let store = limits.storage.write_buffer_bytes_max + limits.storage.block_cache_bytes_max;
             let shard = limits.shard.entities_bytes_max + 3 * limits.mqtt.topic_cache_bytes;
             let entries = (limits.edge.tls_sessions_max + auth.http.cache_entries_max) as usize;
@@ -148,12 +152,13 @@ mod tests {
 
     #[test]
     fn each_key_that_follows_is_documented_and_keeps_a_named_value() {
-        let mut followers = without_secrets(&load("memory.budget=128MiB").unwrap());
+        let mut followers = without_secrets(&load(&format!("{HOOK} memory.budget=128MiB")).unwrap());
+        followers.remove("auth.http.url");
         assert_eq!(followers.remove("memory.budget").unwrap(), "\"128 MiB\"");
         assert_eq!(followers.len(), 7, "{followers:?}");
         for key in followers.keys() {
             assert!(keys::all().key("memory.budget").unwrap().doc.contains(key), "{key}");
-            let named = without_secrets(&load(&format!("memory.budget=128MiB {key}=9999999")).unwrap());
+            let named = without_secrets(&load(&format!("{HOOK} memory.budget=128MiB {key}=9999999")).unwrap());
             assert!(named[key].contains("9999999"), "{key}");
         }
     }
