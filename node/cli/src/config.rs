@@ -50,7 +50,7 @@ pub(super) fn run(command: &ConfigCommand, args: &ConfigurationArgs) -> Result<(
 }
 
 /// Reads every file with certificates as a start does, and makes none. Gives what a start would warn of.
-fn certificates(config: &Config) -> Result<Vec<String>, StartError> {
+pub(crate) fn certificates(config: &Config) -> Result<Vec<String>, StartError> {
     let warnings = tls::check(config)?;
     heronry_node_login::Verifier::new(config)?;
     heronry_node_login::OidcProvider::new(&config.admin.oidc)?;

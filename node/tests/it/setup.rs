@@ -179,6 +179,8 @@ fn one_node_of_the_manual_passes_and_serves_with_a_renewed_certificate() {
         .run("heronry user add pump-1 --password wherefore --config prod/heronry.toml")
         .ok();
     assert_serves_under_the_rules(&shell.path("prod/ca/server-ca.pem"), ip, ip);
+    shell.run("rm prod/backup.key").ok();
+    assert_eq!(points(&doctor(), "fail"), "restart");
 }
 
 #[test]

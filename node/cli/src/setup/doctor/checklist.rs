@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
+    time::Duration,
 };
 
 use heronry_broker::policy::{PartyKind, PartyRow, RuleRow};
@@ -21,6 +22,7 @@ type Check = fn(&Facts) -> Answer<Finding>;
 /// The points, in the order of `docs/operate/production.md`. Scripts read the names.
 const POINTS: &[(&str, Check)] = &[
     ("health", health),
+    ("restart", restart),
     ("domain", domain),
     ("cores", cores),
     ("shards", shards),
@@ -68,6 +70,9 @@ const RENEW_WITHIN_DAYS: u64 = 14;
 /// A limit of open files up to this is the kernel's default, which has not been raised.
 const DEFAULT_FILES_MAX: u64 = 4096;
 
+/// Hardly a device is back sooner after a restart.
+const WILL_GRACE_MIN: Duration = Duration::from_secs(5);
+
 /// A finding for each point. A point fails if the broker should have told its facts and has not.
 pub(super) fn findings(facts: &Facts) -> Vec<(&'static str, Finding)> {
     let unanswered = |reason| Finding {
@@ -93,6 +98,17 @@ fn health(facts: &Facts) -> Answer<Finding> {
             "start the node, or use `heronry cluster evict`",
         ),
         None => ok("this node is healthy, and all members answer"),
+    }
+}
+
+fn restart(facts: &Facts) -> Answer<Finding> {
+    match &facts.files {
+        Some(Ok(())) => ok("the certificates and key files that a start reads are usable"),
+        Some(Err(problem)) => fail(problem, "mend that before the next start"),
+        None => unchecked(
+            "this command has another configuration than the running node",
+            "run `heronry config check` on the node's file",
+        ),
     }
 }
 
@@ -231,13 +247,16 @@ fn rules(facts: &Facts) -> Answer<Finding> {
         );
     }
     let is_anybody = |who: &PartyRow| matches!(who.kind(), PartyKind::Everybody | PartyKind::Anonymous);
-    let opens_all = |rule: &RuleRow| {
-        !rule.denies && rule.who.iter().any(is_anybody) && rule.topics.iter().any(|filter| filter == "#")
+    // A client chooses its own identifier, so that placeholder confines nobody.
+    let is_shared = |filter: &String| {
+        let filter = filter.replace("${client}", "+");
+        filter.contains(['+', '#']) && !filter.contains("${")
     };
-    match domains_where(facts, |domain| domain.policy.rules.iter().any(opens_all))? {
+    let is_wide = |rule: &RuleRow| !rule.denies && rule.who.iter().any(is_anybody) && rule.topics.iter().any(is_shared);
+    match domains_where(facts, |domain| domain.policy.rules.iter().any(is_wide))? {
         Some(domains) => warn(
-            format!("a rule of {domains} allows `#` to any client"),
-            "narrow it with ${account} or a role",
+            format!("a rule of {domains} opens the same range of topics to every client"),
+            "narrow it with ${account} or a role, unless all may use each other's",
         ),
         None => ok("each domain has access rules"),
     }
@@ -280,7 +299,7 @@ fn secrets(facts: &Facts) -> Answer<Finding> {
         );
     }
     match gateway::list::enabled(&facts.config.gateway).next() {
-        _ if facts.has_gateway_secret => ok("the configuration has `gateway.secret`"),
+        _ if facts.has_gateway_secret => ok("this node has a `gateway.secret`, which is not compared with others'"),
         None => ok("this node runs no gateway that needs `gateway.secret`"),
         Some(_) => unchecked(
             "the admin port does not show `gateway.secret`",
@@ -346,7 +365,7 @@ fn wills(facts: &Facts) -> Answer<Finding> {
     if !facts.config.roles.contains(&Role::Core) {
         return unchecked("this node is no core", "run this at a core");
     }
-    if !mqtt.will_grace.is_zero() {
+    if mqtt.will_grace >= WILL_GRACE_MIN {
         return ok(format!(
             "wills wait {} for devices that lose their node",
             humantime::format_duration(mqtt.will_grace)
@@ -357,7 +376,7 @@ fn wills(facts: &Facts) -> Answer<Finding> {
     }
     warn(
         "a restart publishes the wills of a node's MQTT clients",
-        "set `gateway.mqtt.will_grace`",
+        "set `gateway.mqtt.will_grace` to the time that devices need to come back",
     )
 }
 

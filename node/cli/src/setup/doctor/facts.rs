@@ -31,6 +31,8 @@ pub(super) struct Facts {
     pub(super) config: Config,
     /// Whether the command has the node's configuration, with a `gateway.secret`. The admin port does not tell of that key.
     pub(super) has_gateway_secret: bool,
+    /// Whether a start could use the files that the node's configuration names; `None` if the command has another one.
+    pub(super) files: Option<Answer<()>>,
     /// The page `/metrics`.
     pub(super) metrics: Answer<String>,
     /// The nodes that have neither left nor been evicted.
@@ -66,10 +68,17 @@ impl Facts {
         let sentence = |failure: Failure| failure.sentence;
         let status = client::call(local, Client::status, StatusRequest {})?;
         let keys = BTreeMap::from_iter(client::call(local, Client::configuration, ConfigurationRequest {})?.keys);
+        let is_own = without_secrets(local) == keys;
+        let read_files = || {
+            crate::config::certificates(local)
+                .map(drop)
+                .map_err(|error| error.to_string())
+        };
         Ok(Self {
+            files: is_own.then(read_files),
             status,
             config: configuration(&keys)?,
-            has_gateway_secret: local.gateway.secret.is_some() && without_secrets(local) == keys,
+            has_gateway_secret: local.gateway.secret.is_some() && is_own,
             keys,
             metrics: probe::get("/metrics", local).map_err(sentence),
             members: client::ask(local, members).map_err(sentence),

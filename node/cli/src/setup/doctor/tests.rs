@@ -71,6 +71,7 @@ fn cluster(set: &str) -> Facts {
         config: facts::configuration(&keys).unwrap(),
         keys,
         has_gateway_secret: false,
+        files: Some(Ok(())),
         metrics: Ok(METRICS.into()),
         members: Ok((1..=3).map(member).collect()),
         domains: Ok(vec![Domain {
@@ -130,6 +131,7 @@ fn check(set: &str, change: impl FnOnce(&mut Facts), expected: &str) {
 fn a_cluster_that_meets_the_checklist_is_told_what_was_not_checked() {
     expect![[r#"
         ok         health       this node is healthy, and all members answer
+        ok         restart      the certificates and key files that a start reads are usable
         ok         domain       the cluster serves a.example
         ok         cores        the cluster has 3 cores in the zones z1, z2, z3
         ok         shards       the cores need no more than the present 16 shards
@@ -153,7 +155,7 @@ fn a_cluster_that_meets_the_checklist_is_told_what_was_not_checked() {
         unchecked  restore      other clusters are not visible: try `heronry restore --rehearsal` with your saved secrets
         unchecked  failover     only your devices can show it: kill a core and drain an edge while they are connected
 
-        node 0000000000000001: 0 fail, 0 warn, 6 unchecked, 17 ok
+        node 0000000000000001: 0 fail, 0 warn, 6 unchecked, 18 ok
         the configuration of 10.0.0.2:5269, 10.0.0.3:5269 was not checked: run `heronry doctor` there too"#]].assert_eq(&Report::of(&cluster("")).as_text());
 }
 
@@ -189,6 +191,7 @@ fn risky_keys_are_found() {
         ("federation.enabled=true federation.blocked_networks=not-public", ""),
         ("federation.enabled=true federation.allow=b.example", ""),
         ("gateway.mqtt.will_grace=0s", "warn wills"),
+        ("gateway.mqtt.will_grace=1ms", "warn wills"),
         ("gateway.mqtt.anonymous=true", "warn accounts"),
         ("auth.mechanisms=SCRAM-SHA-256,ANONYMOUS", "warn accounts"),
         ("auth.registration=true", "warn accounts"),
@@ -223,6 +226,8 @@ fn weaknesses_of_the_cluster_are_found() {
 #[test]
 #[rustfmt::skip]
 fn missing_and_expiring_certificates_are_found() {
+    check("", |it| it.files = Some(Err("backup.key is gone".into())), "fail restart");
+    check("", |it| it.files = None, "unchecked restart");
     check("", |it| drop(it.keys.remove("tls.certificate")), "fail certificate");
     check("", |it| drop(it.keys.remove("peer.certificate")), "fail peer-tls");
     check("", |it| domain(it).has_certificate = false, "fail certificate");
@@ -241,12 +246,15 @@ fn open_and_unbounded_policies_are_found() {
                 it,
                 "['*'], allow = ['publish'], topics = ['a/${account}']",
                 "['role:a'], allow = ['read'], things = ['*']",
-            )
+            );
         },
         "fail rules",
     );
     check("", |it| domain(it).shards_behind = 1, "fail rules");
-    check("", |it| policy(it, "a/${account}", "#"), "warn rules");
+    for filter in ["#", "a/#", "a/+/do", "a/${client}"] {
+        check("", |it| policy(it, "a/${account}", filter), "warn rules");
+    }
+    check("", |it| policy(it, "a/${account}", "+/${account}/#"), "");
     check("", |it| policy(it, "keep = 0", "keep = 9"), "warn history");
     check("", |it| policy(it, "1d", "never"), "warn history");
 }
