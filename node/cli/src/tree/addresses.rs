@@ -1,6 +1,6 @@
 //! `--domain` for commands that name an account: `pump --domain example.org` reaches them as `pump@example.org`.
 
-use clap::{Arg, ArgMatches, Command, builder::NonEmptyStringValueParser};
+use clap::{Arg, ArgMatches, Command, builder::NonEmptyStringValueParser, parser::ValueSource};
 use heronry_xmpp::jid::BareJid;
 
 /// The id and the name of the flag.
@@ -46,6 +46,19 @@ pub(super) fn domain_in(matches: &ArgMatches) -> Option<String> {
             .ok()?
             .filter(|it| !it.is_empty())
             .cloned(),
+    }
+}
+
+/// Whether a command that deletes or replaces something has an empty `--domain`, which mostly is a script's unset variable.
+/// The other released commands take that for the first domain.
+pub(super) fn destroys_in_empty_domain(matches: &ArgMatches) -> bool {
+    match matches.subcommand() {
+        Some(("remove" | "apply", below)) => {
+            let is_empty = matches!(below.try_get_one::<String>(DOMAIN), Ok(Some(domain)) if domain.is_empty());
+            is_empty && below.value_source(DOMAIN) == Some(ValueSource::CommandLine)
+        }
+        Some((_, below)) => destroys_in_empty_domain(below),
+        None => false,
     }
 }
 

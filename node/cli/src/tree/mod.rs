@@ -10,7 +10,7 @@ mod tests;
 
 use std::ffi::OsString;
 
-use clap::{Command, CommandFactory as _, FromArgMatches as _};
+use clap::{Command, CommandFactory as _, FromArgMatches as _, error::ErrorKind};
 
 use crate::Cli;
 
@@ -37,6 +37,12 @@ pub(crate) fn command() -> Command {
 pub(crate) fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
     let mut program = command();
     let mut matches = program.try_get_matches_from_mut(words)?;
+    if addresses::destroys_in_empty_domain(&matches) {
+        return Err(program.error(
+            ErrorKind::InvalidValue,
+            "--domain is empty: name a domain, or leave it out for the first",
+        ));
+    }
     // `--domain` may stand behind the names that it completes, so they are read again.
     if let Some(domain) = addresses::domain_in(&matches) {
         matches = addresses::with_domain(Cli::command(), Some(&domain)).try_get_matches_from(words)?;

@@ -247,7 +247,23 @@ fn the_domain_completes_names_and_contradicts_no_address() {
     ] {
         assert_eq!(read(line), Err(ErrorKind::ValueValidation), "{line}");
     }
-    assert_eq!(read("user remove a --domain="), Err(ErrorKind::InvalidValue));
+    for line in [
+        "user remove a",
+        "stream remove a",
+        "sink remove a",
+        "schema remove a",
+        "policy apply a",
+    ] {
+        assert!(
+            read(line).is_ok() && read(&format!("{line} --domain=x.org")).is_ok(),
+            "{line}"
+        );
+        assert_eq!(
+            read(&format!("{line} --domain=")),
+            Err(ErrorKind::InvalidValue),
+            "{line}"
+        );
+    }
 }
 
 #[test]
