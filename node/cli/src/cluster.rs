@@ -370,7 +370,7 @@ pub(super) fn nodes_as_text(nodes: &[ClusterNode]) -> String {
             node.streams.to_string(),
         ]
     });
-    let header = "node state alive roles zone address version replicas leads clients";
+    let header = "node state alive roles zone address version replicas leads streams";
     table(header, nodes)
 }
 
@@ -499,7 +499,7 @@ mod tests {
             health    degraded
               - the metadata group has no leader
 
-            node              state     alive  roles      zone  address        version  replicas  leads  clients
+            node              state     alive  roles      zone  address        version  replicas  leads  streams
             0000000000000001  active    yes    edge+core  a     10.0.0.1:5269  1.2.3    2         0      0
             0000000000000002  draining  NO     edge+core  -     10.0.0.2:5269  1.2.3    2         0      0
             0000000000000003  evicted   -      edge+core  -     10.0.0.3:5269  1.2.3    2         0      0"#]]

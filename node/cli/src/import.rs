@@ -316,7 +316,7 @@ fn name(BadLine { line, problem }: &BadLine, bar: &ProgressBar, form: Form) {
         form.print(
             json!({ "line": line, "reason": problem }),
             format_args!("line {line}: {problem}"),
-        )
+        );
     });
 }
 

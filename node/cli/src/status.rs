@@ -101,10 +101,7 @@ fn as_text(status: &StatusReply, is_terminal: bool) -> String {
     row("domains", &status.domains.join(", "));
     // Scripts find this line by XMPP's word for a connection.
     let name = if is_terminal { "clients" } else { "streams" };
-    row(
-        name,
-        &(of_which(totals.streams, resources.streams_max) + " connections"),
-    );
+    row(name, &of_which(totals.streams, resources.streams_max));
     row(
         "sessions",
         &format_args!("{}, {} of them detached", totals.sessions, totals.sessions_detached),
@@ -242,7 +239,7 @@ mod tests {
               - shard 1 is catching up
             node      0000000000000abc (edge + core), heronry 1.2.3, up 1m1s
             domains   localhost
-            clients   5 of at most 19000 connections
+            clients   5 of at most 19000
             sessions  4, 1 of them detached
             accepted  0 stanzas
             committed 0 batches in 0 entries

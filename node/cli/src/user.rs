@@ -226,7 +226,7 @@ fn remove(RemoveArgs { jids, yes, preview }: RemoveArgs, form: Form, config: &Co
                 form.would(format_args!(
                     "remove the account {}, end its sessions, and disown its things",
                     user.jid
-                ))
+                ));
             })
         });
     }

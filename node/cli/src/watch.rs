@@ -125,7 +125,7 @@ fn screen(before: &StatusReply, now: &StatusReply, seconds: f64) -> String {
         rate(totals_before.batches_committed, totals.batches_committed).to_string(),
     ];
     let mut screen = cluster::table(
-        "node health cpu memory clients sessions stanzas/s batches/s",
+        "node health cpu memory streams sessions stanzas/s batches/s",
         [node].into_iter(),
     );
     screen.extend(now.problems.iter().map(|problem| format!("\n  - {problem}")));
@@ -202,7 +202,7 @@ mod tests {
             }
         };
         expect_test::expect![[r"
-            node              health   cpu  memory  clients  sessions  stanzas/s  batches/s
+            node              health   cpu  memory  streams  sessions  stanzas/s  batches/s
             0000000000000000  healthy  25%  0 B     0        0         100        0
 
             shard  queued  entries/s  sessions  detached

@@ -195,7 +195,7 @@ pub(super) fn import(args: ImportArgs, form: Form, config: &Config) -> Result<()
                 form.print(
                     json!(refusal),
                     printable(&format!("line {}: {}", refusal.line, refusal.reason)),
-                )
+                );
             });
         }
     });
