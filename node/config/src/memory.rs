@@ -63,7 +63,7 @@ impl Config {
         is_named: &dyn Fn(&str) -> bool,
     ) -> Option<String> {
         let named = self.memory.budget.map(|budget| budget.0);
-        let budget = named.or(container.filter(|bytes| *bytes < ROOMY_CONTAINER))?;
+        let budget = named.or_else(|| container.filter(|bytes| *bytes < ROOMY_CONTAINER))?;
         let follow = |key, default: usize, parts: usize| match budget.max(BUDGET_MIN) / parts {
             _ if is_named(key) => default,
             part if named.is_some() => part,
