@@ -122,7 +122,7 @@ fn commands_tell_of_filters_that_get_nothing_and_of_lists_that_are_replaced() {
     for (line, words) in [
         (
             "sink change out --column p=/p",
-            r#"all `columns` are replaced: they were {"#,
+            "all `columns` are replaced: they were n:integer=/n, and",
         ),
         ("sink test out --topic cfg/a", "the stream all does not record it"),
         ("consumer add all c --topics + door", "c gets no record for door"),
