@@ -57,33 +57,40 @@ pub struct OpenSession {
     pub resumable: Option<Box<str>>,
 }
 
+/// The result of [`OpenSession::resume_or_open`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Opened {
+    /// The session.
+    pub session: OpenSession,
+    /// How many of our stanzas the server has, if the earlier session goes on.
+    pub handled: Option<u32>,
+    /// Stanzas that came between the bind and `<enabled/>`, oldest first. They are not counted (XEP-0198 §4), and the
+    /// server does not send them again.
+    pub early: Vec<Bytes>,
+}
+
 impl OpenSession {
     /// Connects, authenticates and binds a resource, without stream management.
     ///
     /// # Errors
     /// See [`ConnectError`].
     pub async fn open(options: &Options) -> Result<Self, ConnectError> {
-        match Self::begin(options, None, false).await? {
-            (session, None) => Ok(session),
-            (_, Some(_)) => Err(ConnectError::Protocol("a session was resumed that was never there")),
-        }
+        Ok(Self::begin(options, None, false).await?.session)
     }
 
     /// The same with stream management, if the server has it and the options want it: what the session is called is in
-    /// [`resumable`](Self::resumable).
+    /// [`resumable`](Self::resumable). It drops [early stanzas](Opened::early); [`Self::resume_or_open`] keeps them.
     ///
     /// # Errors
     /// See [`ConnectError`].
     pub async fn open_resumable(options: &Options) -> Result<Self, ConnectError> {
-        match Self::begin(options, None, options.stream_management).await? {
-            (session, None) => Ok(session),
-            (_, Some(_)) => Err(ConnectError::Protocol("a session was resumed that was never there")),
-        }
+        Ok(Self::resume_or_open(options, None, 0).await?.session)
     }
 
     /// Goes on with the session of this address and name, in which `received` of the server's stanzas had come
     /// (XEP-0198 §5). Gives how many of ours the server has; `None` when it has forgotten the session, and this is a
-    /// new one.
+    /// new one. It drops [early stanzas](Opened::early); [`Self::resume_or_open`] keeps them.
     ///
     /// # Errors
     /// See [`ConnectError`].
@@ -92,19 +99,30 @@ impl OpenSession {
         (jid, previd): (FullJid, Box<str>),
         received: u32,
     ) -> Result<(Self, Option<u32>), ConnectError> {
-        let earlier = Resume {
-            previd,
-            h: Counter(received),
-        };
-        let (session, handled) = Self::begin(options, Some((jid, earlier)), options.stream_management).await?;
-        Ok((session, handled.map(|h| h.0)))
+        let opened = Self::resume_or_open(options, Some((jid, previd)), received).await?;
+        Ok((opened.session, opened.handled))
+    }
+
+    /// As [`Self::resume`] with an `earlier` session and as [`Self::open_resumable`] without, and with all stanzas that
+    /// have come meanwhile.
+    ///
+    /// # Errors
+    /// See [`ConnectError`].
+    pub async fn resume_or_open(
+        options: &Options,
+        earlier: Option<(FullJid, Box<str>)>,
+        received: u32,
+    ) -> Result<Opened, ConnectError> {
+        let h = Counter(received);
+        let earlier = earlier.map(|(jid, previd)| (jid, Resume { previd, h }));
+        Self::begin(options, earlier, options.stream_management).await
     }
 
     async fn begin(
         options: &Options,
         earlier: Option<(FullJid, Resume)>,
         management: bool,
-    ) -> Result<(Self, Option<Counter>), ConnectError> {
+    ) -> Result<Opened, ConnectError> {
         let mut identity = Identity::of(options);
         let wanted = Wanted {
             identity: identity.clone(),
@@ -115,7 +133,7 @@ impl OpenSession {
         let (keys, mechanism) = (negotiated.learned.keys.clone(), negotiated.learned.by);
         identity.learn(negotiated.learned, options);
         let (jid, resumable, handled) = match (negotiated.begun, earlier) {
-            (Begun::Resumed { h }, Some((jid, resume))) => (jid, Some(resume.previd), Some(h)),
+            (Begun::Resumed { h }, Some((jid, resume))) => (jid, Some(resume.previd), Some(h.0)),
             (Begun::Resumed { .. }, None) => {
                 return Err(ConnectError::Protocol("a session was resumed that was never there"));
             }
@@ -130,7 +148,11 @@ impl OpenSession {
             mechanism,
             resumable,
         };
-        Ok((session, handled))
+        Ok(Opened {
+            session,
+            handled,
+            early: negotiated.early,
+        })
     }
 }
 

@@ -100,7 +100,9 @@ def scenario(options: argparse.Namespace, cluster: Cluster) -> runs.Scenario:
                         "churn": runs.duration(20 * interval), "offline": runs.duration(interval / 4)} | group
         first += group["count"]
     return {"name": "soak", "seed": options.seed, "warmup": "0s", "duration": runs.duration(60 * options.minutes), "drain": "5m", "patience": "5m",
-            "servers": {protocol: runs.server(cluster.of(CORES), protocol, tls=True) for protocol in REPORTING}, "groups": groups}
+            "servers": {protocol: runs.server(cluster.of(CORES), protocol, tls=True) for protocol in REPORTING}, "groups": groups,
+            # The load tool excuses a loss when an XMPP session is not resumed, and Heronry promises more.
+            "thresholds": {"dropped": 0}}
 
 
 def wrong_rows(sent: list[int], acknowledged: list[int], rows: Iterable[tuple[int, int]]) -> dict[str, int]:

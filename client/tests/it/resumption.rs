@@ -199,3 +199,18 @@ async fn closing_ends_a_search_for_the_server() {
     client.close().await;
     assert!(events.next().await.is_none());
 }
+
+#[tokio::test]
+async fn an_open_session_keeps_what_comes_before_counting_begins() {
+    let server = TestServer::start(None).await;
+    let options = server.options().stream_management(true);
+    let serving = async {
+        let mut peer = server.accept().await;
+        peer.say("<message id='early'/>").await;
+        peer.enable_management().await;
+        peer
+    };
+    let opening = heronry_client::connection::OpenSession::resume_or_open(&options, None, 0);
+    let (opened, _peer) = tokio::join!(opening, serving);
+    assert_eq!(opened.expect("a session").early, ["<message id='early'/>"]);
+}

@@ -46,11 +46,10 @@ impl Session for Xmpp {
         let password = plan.fill(plan.password.as_ref(), device.index).unwrap_or_default();
         let options = self.options(device, &password)?;
         let needs_counting = is_chat(device) && device.qos() == QoS::AtLeastOnce;
-        let (mut session, handled) = match self.resumable.clone().filter(|_| plan.is_persistent) {
-            Some(earlier) => OpenSession::resume(&options, earlier, self.handled).await?,
-            None if plan.is_persistent || needs_counting => (OpenSession::open_resumable(&options).await?, None),
-            None => (OpenSession::open(&options).await?, None),
-        };
+        let options = options.stream_management(plan.is_persistent || needs_counting);
+        let earlier = self.resumable.clone().filter(|_| plan.is_persistent);
+        let opened = OpenSession::resume_or_open(&options, earlier, self.handled).await?;
+        let (mut session, handled) = (opened.session, opened.handled);
         if session.resumable.is_none() && (plan.is_persistent || needs_counting) {
             return Err(Setback::new(
                 Cause::Refused,
@@ -74,6 +73,9 @@ impl Session for Xmpp {
             // XEP-0060 has no subscription to a node that does not exist, and publishers start later.
             Some(node) => self.request(device, "create", &Service::creation_with(&node, Vec::new())),
             None => device.become_ready(),
+        }
+        for stanza in &opened.early {
+            self.follow_stanza(device, stanza)?;
         }
         self.receive(device, &session.unread)?;
         Ok(session.transport)
@@ -160,7 +162,6 @@ impl Xmpp {
             .server(Server::Address(remote))
             .tls(route.tls.clone())
             .connect_timeout(Duration::from_micros(device.world.patience_us))
-            .stream_management(true)
             .channel_binding(false)
             .sasl2(true)
             .tokens(false);
