@@ -85,8 +85,8 @@ MEASURED_ONCE = ("idle", "mqtt-idle", "storm", "readings")
 MEMORY_SETTLES_SECONDS = 15
 # A measurement is disturbed when the hypervisor has taken more than this part of a processor.
 STOLEN_MAX = 0.02
-# The tables that `--write` puts into the manual, by the names of their places there.
-PUBLISHED = {"manual": "make bench", "cluster": "make bench, cluster", "cluster-overload": "make bench, overload"}
+# The tables that `--write` puts into the checkout: that of the manual, and that of the capacity model.
+PUBLISHED = {"manual", "cluster"}
 
 
 @dataclass(frozen=True)
@@ -467,8 +467,8 @@ def measure_all(bench: Bench, options: argparse.Namespace, tables: dict[str, Cal
 
 
 def main(options: argparse.Namespace) -> bool:
-    if options.write and (options.also or not PUBLISHED.keys() & set(options.only)):
-        raise RuntimeError(f"--write takes one of the tables {', '.join(PUBLISHED)}, of one program")
+    if options.write and (options.also or options.old or options.settings or not PUBLISHED & set(options.only)):
+        raise RuntimeError(f"--write takes one of the tables {' and '.join(sorted(PUBLISHED))}, of one program with its defaults")
     host.raise_open_files()
     size = QUICK if options.quick else FULL
     size = replace(size, rounds=options.rounds, overload_rounds=options.rounds) if options.rounds else size
@@ -500,13 +500,12 @@ def main(options: argparse.Namespace) -> bool:
             beside += f" and RabbitMQ {RabbitMq(options.rabbitmq).version()}"
         text = f"{tables[name](bench)}\n\n`make bench{' ARGS=--quick' * options.quick}`, {rounds} round{'s' * (rounds > 1)} on {command.this_machine()}{beside}."
         print(f"\n## {name}{f' of {bench.heronry}' if options.also else ''}\n\n{text}\n", flush=True)
-        if options.write and name in PUBLISHED:
-            command.write_section(PUBLISHED[name], text + f"\n{disturbed}" * (name == "manual"))
+        if options.write and name == "manual" and bench_tables.FAILED not in text:
+            command.write_section("make bench", f"{text}\nThe build is `{options.bin.name}`. {disturbed}")
+            command.write_section("make bench", bench_manual.ratios(bench), command.README)
     bench.heronry = options.bin / "heronry"
     if (bench.heronry, "cluster") in progress.complete and (found := bench_cluster.of_three(bench)):
         command.write_measurements(options, "load", bench_cluster.measurements(found))
-        if options.write:
-            command.write_section("make bench", bench_cluster.sentence(found), command.README)
     seconds = ", ".join(f"{name} {took:.0f}" for name, took in progress.seconds.items())
     print(f"{disturbed}\nSeconds: {seconds}; {time.monotonic() - bench.began:.0f} in all.", *(f"Failed: {it}" for it in progress.failures), sep="\n")
     if progress.left_out:

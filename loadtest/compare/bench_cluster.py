@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import command
 import runs
-from bench_manual import cell
-from bench_tables import FAILED, Target, latency
+from bench_tables import FAILED, Target, cell, latency
 from cluster import Cluster
 from command import markdown, number
 from servers import has_policies, keep_nothing
@@ -154,14 +153,6 @@ def measurements(found: dict[int, dict[str, Any]]) -> dict[str, Any]:
             # Rates above the machine's capacity are delivered alike, and a curve must ascend.
             "core_us": sorted({round(result["delivered_per_second"] / REPLICAS, 1): round(result["core_us"], 1) for result in found.values()}.items()),
             "message": {name: round(found[max(found)][name], 1) for name in ("edge_us", "core_us", "network_bytes", "written_bytes")}}
-
-
-def sentence(found: dict[int, dict[str, Any]]) -> str:
-    """For the README."""
-    low, high = min(found), max(found)
-    slow, fast = (number(carried(rate, found[rate])) for rate in (low, high))
-    return (f"With QoS 1 and no history, three cores together take {number(found[low]['core_us'])} µs of CPU time for a message at {slow} a second, "
-            f"with a median\nlatency of {found[low]['delivery']['p50_us'] / 1000:.1f} ms, and {number(found[high]['core_us'])} µs at {fast} a second.")
 
 
 def overloaded(bench: "Bench", cluster: Cluster) -> dict[str, Any]:

@@ -11,8 +11,7 @@ import bench_cluster
 import command
 import runs
 from bench_cluster import REPLICAS
-from bench_manual import cell
-from bench_tables import FAILED, Target, latency
+from bench_tables import FAILED, Target, cell, latency
 from cluster import MQTT_PORT, Cluster
 from command import markdown, number
 from servers import FLEET_RULES, keep_nothing
@@ -102,7 +101,7 @@ def failover(bench: "Bench", program: Path, settings: dict[str, str]) -> dict[st
         return login | {"wait_seconds": run.outcome()["totals"]["delivery"]["max_us"] / 1e6}
 
 
-def failover_table(bench: "Bench") -> str:
+def failover_table(bench: "Bench", is_judged: bool = True) -> str:
     def column(build: str, program: Path) -> list[str]:
         name = bench_cluster.key(bench, build, REPLICAS, "failover")
         if name not in bench.results:
@@ -110,7 +109,7 @@ def failover_table(bench: "Bench") -> str:
         head, result = "Heronry" if build == "new" else "the older build", bench.results[name]
         if not result:
             return [head, FAILED, FAILED]
-        verdict = f" ({WAIT_TARGET.judge(result['wait_seconds'], {})})" * (build == "new")
+        verdict = f" ({WAIT_TARGET.judge(result['wait_seconds'], {})})" * (is_judged and build == "new")
         return [head, number(result["wait_seconds"]) + verdict, f"{number(result['core_us'])} + {number(result['edge_us'])}"]
 
     what = [f"three cores, {number(bench.size.devices)} devices", "longest wait after a core is killed, s",

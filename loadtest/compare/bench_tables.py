@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from command import markdown, number
+from command import Median, markdown, number
 
 if TYPE_CHECKING:
     from bench import Bench
@@ -53,6 +53,12 @@ def row(what: str, ours: float | None, *targets: Target, **others: float | None)
         return number(theirs) + (f" ({ours / theirs:.2f} ×)" if ours is not None and min(ours, theirs) > 0 else "")
     verdicts = "; ".join(target.judge(ours, others) for target in targets)
     return [what, FAILED if ours is None else number(ours), beside("mosquitto"), beside("rabbitmq" if "rabbitmq" in others else "relay"), verdicts]
+
+
+def cell(value: float | None) -> str:
+    if value is None:
+        return FAILED
+    return f"{number(value)} ±{value.spread:.0%}" if isinstance(value, Median) and value.spread else number(value)
 
 
 def comparison(rows: list[list[str]], third: str = "bare relay") -> str:

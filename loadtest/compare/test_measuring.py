@@ -1,4 +1,4 @@
-"""Small runs of million.py, scale_out.py, train.py, pipeline.py and bench.py with the programs in $BIN (`make test-measuring`). No test judges a time."""
+"""Small runs of million.py, scale_out.py, train.py, pipeline.py, soak.py and bench.py with the programs in $BIN (`make test-measuring`). No test judges a time."""
 
 import argparse
 import dataclasses
@@ -22,6 +22,7 @@ import command
 import disaster
 import million_fleet
 import pipeline
+import soak
 from bench_tables import Target, row, scaled_row
 from million_cut import Result
 
@@ -83,6 +84,13 @@ class Runs(unittest.TestCase):
 
     def test_every_acknowledged_reading_is_one_row_although_all_parts_are_killed(self) -> None:
         self.script("pipeline.py --devices 100 --interval 0.2")
+
+    def test_a_short_soak_loses_nothing_and_sees_the_disk_fill(self) -> None:
+        self.script("soak.py --minutes 1 --devices 40 --interval 2 --fault-minutes 0.1 --seed 1", exit_code=1)
+        result = soak.Result(**json.loads((self.out / "soak.json").read_text()))
+        self.assertEqual(result.failures, [])
+        self.assertGreater(min(result.counts["rows"], result.counts["delivered"], len(result.faults)), 0)
+        self.assertIn(soak.DISK, result.rising())
 
 
 class Scenarios(unittest.TestCase):
@@ -165,9 +173,24 @@ class Verdicts(unittest.TestCase):
         bench.measure_all(bench.Bench(options, bench.QUICK), options, tables, progress)
         self.assertEqual((progress.failures, progress.left_out, progress.complete), (["cluster: no leader"], ["storm"], [(BIN / "heronry", "ready")]))
 
-    def test_the_readme_claims_no_rate_that_was_not_carried(self) -> None:
-        found = {rate: {"core_us": 100, "delivered_per_second": min(rate, 4500), "delivery": {"p50_us": 1000}} for rate in (400, 6000)}
-        self.assertIn("100 µs at 4 500 a second", bench_cluster.sentence(found))
+    def test_a_table_claims_no_rate_that_was_not_carried(self) -> None:
+        self.assertEqual(bench_cluster.cost_cell(6000, {"core_us": 100, "delivered_per_second": 4500}), "100 at only 4 500 a second")
+
+    def test_the_readme_has_heronry_over_mosquitto(self) -> None:
+        def result(server: str, *_: object, **__: object) -> dict[str, int]:
+            return dict.fromkeys(("session_bytes", "server_cpu_us_per_message"), 1 if server == "mqtt" else 4)
+        self.assertEqual(bench_manual.ratios(mock.Mock(idle=result, five_topics=result, five_shared=result)).count("| 0.25 × |"), 3)
+
+    def test_a_soak_excuses_only_readings_without_an_acknowledgement(self) -> None:
+        self.assertFalse(any(soak.wrong_rows([2, 2], [1, 1], [(0, 0), (1, 0), (1, 1)]).values()))
+        self.assertEqual(set(soak.wrong_rows([3, 2], [3, 1], [(0, 1), (0, 0), (0, 1), (0, 3), (1, 0), (1, 1)]).values()), {1})
+
+    def test_a_soak_fails_by_a_figure_that_still_rises_or_is_missing(self) -> None:
+        result = soak.Result(120, "", {name: [(minute, min(minute, 60)) for minute in range(120)] for name in soak.RISE_MAX})
+        self.assertEqual(result.rising(), [])
+        result.series[soak.MEMORY] = [(minute, 200 + minute / 2) for minute in range(120)]
+        del result.series[soak.CPU][90:]
+        self.assertEqual(result.rising(), [soak.MEMORY, soak.CPU])
 
     def test_the_pipeline_counts_each_kind_of_wrong_row(self) -> None:
         self.assertEqual(pipeline.count([2, 1], [(0, 0), (1, 0), (0, 1)]), pipeline.Counts(3, 3, 0, 0, 0, 0))
@@ -201,8 +224,8 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(bench.median([*rounds, {}]), {})
 
     def test_the_manual_gives_half_the_range_of_the_rounds(self) -> None:
-        self.assertEqual(bench_manual.cell(bench.median([{"cpu": cpu} for cpu in (18.0, 24.0, 20.0)])["cpu"]), "20 ±15%")
-        self.assertEqual(bench_manual.cell(bench.median([{"cpu": 18.0}])["cpu"]), "18")
+        self.assertEqual(bench_tables.cell(bench.median([{"cpu": cpu} for cpu in (18.0, 24.0, 20.0)])["cpu"]), "20 ±15%")
+        self.assertEqual(bench_tables.cell(bench.median([{"cpu": 18.0}])["cpu"]), "18")
 
     def test_phases_have_medians_but_a_loss_in_one_round_shows(self) -> None:
         rounds = [{"phases": [{"refused": refused, "missing": missing}]} for refused, missing in ((9, 0), (1, 2), (5, 0))]
