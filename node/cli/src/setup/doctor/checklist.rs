@@ -368,7 +368,7 @@ fn wills(facts: &Facts) -> Answer<Finding> {
     if mqtt.will_grace >= WILL_GRACE_MIN {
         return ok(format!(
             "wills wait {} for devices that lose their node",
-            humantime::format_duration(mqtt.will_grace)
+            heronry_node_config::duration_text(mqtt.will_grace)
         ));
     }
     if mqtt.listeners().next().is_none() && facts.members.as_ref()?.len() == 1 {
