@@ -61,7 +61,16 @@ impl AdminService {
 
     /// Makes a change in all shards. If another has come between, it begins again with the result of that.
     pub(super) async fn change_policy(&self, domain: &str, change: &PolicyChange) -> Result<PolicyApplyReply, Status> {
-        let (domain, until) = (self.served_domain(domain)?, Instant::now() + PATIENCE);
+        self.change_any_policy(self.served_domain(domain)?, change).await
+    }
+
+    /// As [`Self::change_policy`], for a prepared domain that need not be served yet. It does not check the caller's domain.
+    pub(super) async fn change_any_policy(
+        &self,
+        domain: String,
+        change: &PolicyChange,
+    ) -> Result<PolicyApplyReply, Status> {
+        let until = Instant::now() + PATIENCE;
         while Instant::now() < until {
             match self.try_policy_change(domain.clone(), change.clone()).await {
                 Err(status) if status.code() == Code::Aborted => {}
@@ -239,7 +248,7 @@ impl AdminService {
             self.audit_in(&request.domain, act, name);
         }
         if change.text.is_some() && !change.is_repeat {
-            self.audit("apply-policy", &request.domain);
+            self.audit_in(&request.domain, "apply-policy", &request.domain);
         }
         let unfinished = |state: &str, why: &Status| {
             let why = why.message().trim_end_matches("; try again");

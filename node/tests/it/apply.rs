@@ -72,6 +72,29 @@ fn the_file_of_the_manual_is_applied_once_and_pruned_only_as_far_as_is_allowed()
 }
 
 #[test]
+fn a_domain_has_its_rules_before_it_is_served_or_leaves_its_isolation() {
+    let (place, isolated) = (Place::new(), block("toml").replace("admins = [\"juliet\"]", ""));
+    let broker = place.start();
+    let open = isolated
+        .replace("isolated = true", "isolated = false")
+        .replace("devices/", "pumps/");
+    for file in [&isolated, &open, &isolated] {
+        run(&place, "apply -", file).ok();
+    }
+
+    let log = broker.end_with("TERM", PATIENCE).stderr;
+    let acts @ [add, change, policy] = ["add-domain", "change-domain", "apply-policy"];
+    let made = log
+        .lines()
+        .filter_map(|line| acts.into_iter().find(|act| line.contains(*act)));
+    assert_eq!(
+        Vec::from_iter(made),
+        [policy, add, policy, change, change, policy],
+        "{log}"
+    );
+}
+
+#[test]
 fn a_file_is_refused_below_the_feature_level_of_domains() {
     let mut place = Place::new();
     place.through = ["env", "NEXT_HERONRY_FEATURE_LEVEL=11"].map(str::to_owned).into();

@@ -41,7 +41,7 @@ const WARNINGS_MAX: usize = 20;
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "ApplyOutcome")]
 pub struct Outcome {
-    /// The changes in the order in which they are made. There are none if the cluster is as the file says.
+    /// The changes, with the removals of domains last. There are none if the cluster is as the file says.
     changes: Vec<Change>,
     /// Sentences about rules that are valid and probably miss what they mean.
     warnings: Vec<String>,
@@ -251,10 +251,18 @@ impl AdminService {
     }
 
     /// Returns the warnings that only the accounts of the cluster show.
-    async fn carry_out(&self, plan: Plan, streams: Vec<StreamPlan>) -> Result<Vec<String>, Status> {
+    async fn carry_out(&self, mut plan: Plan, streams: Vec<StreamPlan>) -> Result<Vec<String>, Status> {
         let mut warnings = Vec::new();
         self.repeat_domains(&plan.same_domains).await?;
         for change in plan.domains {
+            // A domain has its rules before it is served, or leaves its isolation.
+            if (change.state.is_some() || change.isolated == Some(false))
+                && let Some(step) = plan.policies.iter_mut().find(|step| step.domain == change.name)
+            {
+                // The emptied step spreads the policy again: a shard that missed the end of a removal drops it meanwhile.
+                let early = std::mem::take(&mut step.change);
+                warnings.extend(self.change_any_policy(change.name.clone(), &early).await?.warnings);
+            }
             let act = change.state.map_or("change-domain", |_| "add-domain");
             self.make_change(change, act).await?;
         }

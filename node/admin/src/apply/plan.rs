@@ -34,7 +34,7 @@ pub(super) struct Held {
     pub(super) schemas: HashMap<String, Vec<SchemaSource>>,
 }
 
-/// The steps, in the order of their fields.
+/// The steps, in the order of their fields. Only a domain that opens to more clients gets its policy first.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     /// Domains that are as declared. A command that has failed may have left some shards without them.
