@@ -173,6 +173,7 @@ impl<H: Hooks> Router<'_, H> {
         self.read_domains(io)?;
         self.read_policies(io)?;
         self.engine.load_owners(io)?;
+        self.engine.load_things(io)?;
         self.engine.load_grants(io)?;
         self.engine.load_exclusions(io)?;
         self.engine.load_streams(io)?;

@@ -86,6 +86,7 @@ mod pipeline;
 mod policies;
 #[cfg(feature = "testkit")]
 mod probes;
+mod profiles;
 mod recovery;
 mod refusals;
 mod restore;
@@ -233,6 +234,8 @@ pub struct Engine {
     revocations: Revocations,
     /// The domains whose things all shards know the owners of.
     sharing: owners::Sharing,
+    /// Whether the things service has rows from an earlier term or a backup, and so perhaps of another configuration.
+    has_inherited_things: bool,
     exclusions: rights::Exclusions,
     /// When push notifications are repeated or given up.
     push_deadlines: Deadlines,
@@ -302,6 +305,7 @@ impl Engine {
             gone: Gone::default(),
             revocations: Revocations::default(),
             sharing: owners::Sharing::default(),
+            has_inherited_things: false,
             exclusions: rights::Exclusions::default(),
             push_deadlines: Deadlines::default(),
             term: Term::default(),

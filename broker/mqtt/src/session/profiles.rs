@@ -24,7 +24,7 @@ impl Client {
     /// Whether its account has a profile. It reads that once.
     #[inline]
     pub(super) fn has_profile(&self, engine: &Engine, name: &str, io: &Io<'_>) -> bool {
-        are_offered(engine) && {
+        engine.may_have_profiles() && {
             let known = self.known.has_profile().or_else(|| {
                 let read = has_profile(engine, account_of(name), io);
                 // A session is restored before the row of its thing.
@@ -41,7 +41,7 @@ impl Sessions {
     /// Whether the account of a client has a profile.
     #[inline]
     pub(super) fn has_profile(&self, engine: &Engine, name: &str, io: &Io<'_>) -> bool {
-        are_offered(engine)
+        engine.may_have_profiles()
             && match self.client(name) {
                 Some(client) => client.has_profile(engine, name, io),
                 None => has_profile(engine, account_of(name), io).unwrap_or(true),
@@ -125,12 +125,6 @@ pub(super) fn may_copy<'n, 'm>(
     );
     let twin = Target::Copy(label.as_ref(), &Level::LOWEST);
     may_write(&facts, &Party::named(name, None), message, &twin).ok()
-}
-
-/// Whether the configuration has any profile.
-#[inline]
-pub(super) fn are_offered(engine: &Engine) -> bool {
-    !engine.config().things.profiles.is_empty()
 }
 
 /// The publisher of a message for a client with a profile, if the thing's owner does not let it command: see

@@ -1,7 +1,7 @@
 //! Routine steps of MQTT (see `engine::routine`): a message with QoS 0 to a topic whose rights are cached.
 
+use super::Client;
 use super::sequencer::{Target, asks_twin, is_birth, target_of};
-use super::{Client, profiles};
 use crate::Mqtt;
 use heronry_broker_engine::engine::Engine;
 use heronry_broker_engine::link::mqtt::Request;
@@ -23,7 +23,7 @@ pub fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request
             || asks_twin(engine, &request.client, &message.topic)
             || recording::matches(engine, &topic)
             || mqtt.sessions.may_answer(&request.client)
-            || (profiles::are_offered(engine) && request_meets_profile(mqtt, &request.client, &topic))
+            || (engine.may_have_profiles() && request_meets_profile(mqtt, &request.client, &topic))
     };
     mqtt.sequencer.needs_no_row(&request.client)
         && !needs_rows()
@@ -37,7 +37,7 @@ pub fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request
 /// Whether a message of another shard reads no row.
 pub fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message: &PeerMessage) -> bool {
     match &message.body {
-        _ if profiles::are_offered(engine) && message_meets_profile(engine, mqtt, message) => false,
+        _ if engine.may_have_profiles() && message_meets_profile(engine, mqtt, message) => false,
         Some(PeerBody::Publish(publish)) => pubsub
             .topics
             .cached_access(engine, &publish.topic, &publish.publisher, &publish.message)

@@ -902,6 +902,39 @@ fn a_restored_session_hears_only_those_who_may_control_its_thing() {
 }
 
 #[test]
+fn a_thing_stays_protected_when_the_configuration_lacks_its_profile() {
+    let only_the_owner_reaches = |world: &mut World, lamp: usize| {
+        for user in ["cy", "bob"] {
+            let client = world.client(&format!("{user}/c"));
+            for qos in [0, 0, 1] {
+                world.publish(client, message("cmnd/ann/POWER", user, qos));
+            }
+        }
+        assert_eq!(world.got(lamp), ["cmnd/ann/POWER bob"; 3]);
+    };
+    for remaining in [Some("sparkplug"), None] {
+        let (mut world, lamp) = claimed("profile='tasmota'", "cmnd/#");
+        world.configure(|config| {
+            config
+                .things
+                .profiles
+                .retain(|it| remaining.is_some_and(|name| it.name == name))
+        });
+        world.fault(Fault::Leader {
+            shard: world.shard_of(&desk("ann").bare()),
+            keep_messages: true,
+            keep_batches: true,
+        });
+        world.sleep(5);
+        only_the_owner_reaches(&mut world, lamp);
+    }
+    let (world, _) = claimed("profile='tasmota'", "other");
+    let mut world = restored::restore(&restored::rows(&world));
+    let lamp = world.subscriber("ann/again", "cmnd/#", 1);
+    only_the_owner_reaches(&mut world, lamp);
+}
+
+#[test]
 fn a_sparkplug_command_is_refused_only_in_the_group_of_the_thing() {
     let (mut world, edge) = claimed("profile='sparkplug'", "spBv1.0/+/NCMD/ann");
     world.publish(edge, sparkplug("NBIRTH/ann", &[]));

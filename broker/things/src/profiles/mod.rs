@@ -207,11 +207,13 @@ pub(super) fn note_unreadable(cx: &mut Evaluation<'_>, topic: &str, problems: &[
 /// Whether the home's clients may be given a message of another account. Any topic may be a command, so a claimed thing
 /// hears only those who may set all of it. Nobody knows the publisher of a retained value.
 pub(super) fn hears(cx: &Evaluation<'_>, publisher: Option<&str>, topic: &str) -> Result<bool> {
-    let Some((profile, _)) = of_thing(cx)? else {
+    let Some(choice) = cx.device()?.choice() else {
         return Ok(true);
     };
     let device = NodeRef::default();
-    let is_open = profile.open.iter().any(|filter| topic::matches(filter, topic));
+    // A profile that the configuration lacks opens no topic.
+    let is_open = configured(cx, &choice.profile)
+        .is_some_and(|profile| profile.open.iter().any(|filter| topic::matches(filter, topic)));
     if is_open || RecordRow::of(cx, &device)?.is_none_or(|record| record.owner.is_empty()) {
         return Ok(true);
     }

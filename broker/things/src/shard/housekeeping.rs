@@ -141,6 +141,7 @@ impl ThingsService<'_> {
             self.listeners.commands_change(None);
         }
         self.things.in_use = Some(true);
+        self.engine.inherit_things();
         self.engine.finish(transaction, io);
         Some(())
     }
