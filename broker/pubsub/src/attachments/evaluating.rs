@@ -78,10 +78,15 @@ impl Evaluation<'_> {
     }
 
     /// Sends the change of one entity's attachments to the summary node. `before` and `after` are payloads, empty for
-    /// none.
+    /// none. The node does not have a published item yet, and no longer has a removed one.
     pub(crate) fn attachments_changed(&mut self, node: &Node, target: &Target, before: &str, after: &str) {
+        // Changed models reach this node by its summary item, so attachments that are not counted need one too.
+        let is_only = node.state.items == 0;
+        if is_only && after.is_empty() {
+            return self.attachments_gone(node);
+        }
         let (before, after) = (Attachments::of(before), Attachments::of(after));
-        if before != after {
+        if is_only || before != after {
             let attached = Attached {
                 item: target.item.clone(),
                 noticed: i32::from(after.noticed) - i32::from(before.noticed),
@@ -209,7 +214,8 @@ impl Evaluation<'_> {
     fn summarise(&mut self, attached: &Attached, models: &Models) -> Result<(), StanzaError> {
         let mut node = match self.node_if_any()? {
             Some(mut node) => {
-                if attached.models.is_some() {
+                // A node without attachments may have missed a change of the models.
+                if attached.models.is_some() && !attached.cleared {
                     self.take_models(&mut node, models, true)?;
                 }
                 node
@@ -221,12 +227,8 @@ impl Evaluation<'_> {
             .as_ref()
             .map(|item| Summary::of(&item.payload))
             .unwrap_or_default();
-        if attached.cleared {
-            summary = Summary::default();
-        } else {
+        if !attached.cleared {
             summary.change(attached.noticed, &attached.added, &attached.removed);
-        }
-        if !summary.is_empty() {
             let mut payload = String::new();
             summary.to_element().write_str(&mut payload, "");
             self.put_own_item(&mut node, &attached.item, &payload)?;

@@ -88,11 +88,6 @@ impl Summary {
         }
     }
 
-    /// Whether all counts are zero.
-    pub(super) fn is_empty(&self) -> bool {
-        self.noticed == 0 && self.reactions.is_empty()
-    }
-
     /// As the payload of a summary's item.
     pub(super) fn to_element(&self) -> Element {
         let noticed = (self.noticed > 0)
@@ -147,6 +142,6 @@ mod tests {
         );
         summary.change(-1, &[], &list(&["🎉", "🩰"]));
         summary.change(-1, &[], &list(&["🩰"]));
-        assert!(summary.is_empty());
+        assert_eq!(summary, Summary::default());
     }
 }
