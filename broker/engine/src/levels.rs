@@ -1,4 +1,4 @@
-//! Feature levels: what each has added to rows and to the messages between cluster nodes (`docs/operate/cluster.md`).
+//! Feature levels: what each has added to rows and to the messages between cluster nodes (`docs/operate/upgrading.md`).
 //!
 //! A cluster's level is one that all its members know. A row or message of a higher level is neither written nor sent.
 //! The level 0 means that the cluster's level is not known yet.
