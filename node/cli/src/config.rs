@@ -1,4 +1,4 @@
-//! `heronry config check FILE | show`.
+//! `heronry config check FILE | show`, and what other commands need of a configuration.
 
 use std::{io::Write as _, path::PathBuf};
 
@@ -7,7 +7,7 @@ use heronry_node_config::{Config, Loaded, Sources, StartError, toml};
 use heronry_node_server::check_certificates;
 use heronry_node_tls as tls;
 
-use super::{ConfigurationArgs, Failure, say};
+use super::{ConfigurationArgs, Failure, printable, say};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
@@ -47,6 +47,21 @@ pub(super) fn run(command: &ConfigCommand, args: &ConfigurationArgs) -> Result<(
         ConfigCommand::Show => say(toml(&args.load()?).trim_end()),
     }
     Ok(())
+}
+
+/// A configuration from the keys that a broker tells, each with its value as TOML. A hidden value gets its default.
+///
+/// # Errors
+/// A sentence if this program does not know a key or a value.
+pub(crate) fn from_keys<'k>(keys: impl Iterator<Item = (&'k String, &'k String)>) -> Result<Config, String> {
+    let shown = keys.filter(|(_, value)| value.as_str() != "(hidden)");
+    let text = String::from_iter(shown.map(|(key, value)| format!("{key} = {value}\n")));
+    ::toml::from_str(&text).map_err(|error| {
+        printable(&format!(
+            "the broker's configuration needs a newer program: {}",
+            error.message()
+        ))
+    })
 }
 
 /// Reads every file with certificates as a start does, and makes none. Gives what a start would warn of.

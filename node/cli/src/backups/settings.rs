@@ -8,7 +8,7 @@ use heronry_proto::admin::ConfigurationRequest;
 use crate::{
     Failure,
     client::{self, Client},
-    printable,
+    config::from_keys,
 };
 
 /// The beginnings of the keys that decide what becomes of rows.
@@ -38,18 +38,10 @@ fn adopt(own: &Config, keys: &BTreeMap<String, String>) -> Result<Config, Failur
             "the broker has a `trust.secret_file`: give this command the same",
         ));
     }
-    let is_taken =
-        |(key, value): &(&String, &String)| *value != "(hidden)" && TAKEN.iter().any(|it| key.starts_with(it));
-    let lines = keys
+    let taken = keys
         .iter()
-        .filter(is_taken)
-        .map(|(key, value)| format!("{key} = {value}\n"));
-    let mut config: Config = toml::from_str(&String::from_iter(lines)).map_err(|error| {
-        Failure::usage(printable(&format!(
-            "the broker's configuration needs a newer program: {}",
-            error.message()
-        )))
-    })?;
+        .filter(|(key, _)| TAKEN.iter().any(|it| key.starts_with(it)));
+    let mut config = from_keys(taken).map_err(Failure::usage)?;
     // These name files, or are hidden.
     config.things.profiles.clone_from(&own.things.profiles);
     config.trust.secret_file.clone_from(&own.trust.secret_file);

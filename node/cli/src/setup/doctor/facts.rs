@@ -107,11 +107,11 @@ impl Facts {
 
 /// A configuration from a node's changed keys, without those that are hidden or of a later version.
 pub(super) fn configuration(changed: &BTreeMap<String, String>) -> Result<Config, Failure> {
-    let lines = keys::all().keys.iter().filter_map(|key| {
-        let value: toml::Value = changed.get(&key.name)?.parse().ok()?;
-        Some(format!("{} = {value}\n", key.name))
-    });
-    toml::from_str(&String::from_iter(lines)).map_err(|error| Failure::new(1, unusable(error.message()).message()))
+    let known = keys::all()
+        .keys
+        .iter()
+        .filter_map(|key| changed.get_key_value(&key.name));
+    crate::config::from_keys(known).map_err(|sentence| Failure::new(1, sentence))
 }
 
 async fn members(admin: &mut Client) -> Result<Vec<ClusterNode>, Status> {
