@@ -13,7 +13,9 @@ use heronry_xmpp::sasl::{OldHash, ScramHash};
 use tonic::Status;
 
 use super::{
-    credentials, identities,
+    credentials,
+    domains::prepared,
+    identities,
     service::{AdminService, Credentials, Replies},
 };
 
@@ -162,7 +164,7 @@ impl AdminService {
         // Addresses are stored in lower case (RFC 7622 §3.2.2, §3.3.2).
         let domain = match request.domain.as_str() {
             "" => self.caller().domain.clone().unwrap_or_default(),
-            named => named.to_lowercase(),
+            named => prepared(named).unwrap_or_else(|_| named.to_lowercase()),
         };
         self.caller().require_domain(&domain)?;
         let prefix = identities::escaped_prefix(&request.prefix);

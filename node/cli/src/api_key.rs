@@ -11,6 +11,7 @@ use super::{
     Failure,
     audit::{moment_ahead, written},
     client::{self, Client},
+    domain::check_filter,
     note,
     output::{Form, Preview},
     say,
@@ -117,7 +118,15 @@ fn add(request: ApiKeyAddRequest, json: bool, config: &Config) -> Result<(), Fai
 }
 
 fn list(domain: String, json: bool, config: &Config) -> Result<(), Failure> {
-    let keys = client::call(config, Client::api_key_list, ApiKeyListRequest { domain })?.keys;
+    let keys = client::call(
+        config,
+        Client::api_key_list,
+        ApiKeyListRequest { domain: domain.clone() },
+    )?
+    .keys;
+    if keys.is_empty() {
+        check_filter(&domain, config)?;
+    }
     if json {
         say(keys.iter().map(as_json).collect::<Value>());
         return Ok(());

@@ -9,7 +9,7 @@ use heronry_xmpp::jid::BareJid;
 use serde_json::{Value, json};
 
 use super::{
-    Failure, client, note,
+    Failure, client, failure, note,
     output::{Form, Preview, counted},
     quotas, say,
 };
@@ -214,6 +214,16 @@ pub(super) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
     match io::stdin().read_line(&mut typed).is_ok() && typed.trim() == name {
         true => Ok(()),
         false => Err(Failure::refused("that is not its name: nothing was removed")),
+    }
+}
+
+/// Refuses the `--domain` of a list if the broker tells that it has no such domain. Lists of accounts and keys ask only
+/// when they are empty, because those outlast a domain that the configuration no longer names.
+pub(super) fn check_filter(name: &str, config: &Config) -> Result<(), Failure> {
+    match (!name.is_empty()).then(|| named(name, config)) {
+        Some(Err(refusal)) if refusal.code == failure::REFUSED => Err(refusal),
+        // The first release cannot list its domains.
+        _ => Ok(()),
     }
 }
 

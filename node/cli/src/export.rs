@@ -16,6 +16,7 @@ use serde_json::json;
 use super::{
     Failure,
     client::{self, Interruption},
+    domain::check_filter,
     output::{Form, counted},
     progress,
     user::FilterArgs,
@@ -65,7 +66,7 @@ fn export(out: impl Write, name: &str, filter: UserListRequest, config: &Config)
         .has_headers(false)
         .from_writer(BufWriter::new(out));
     let failed = |error: csv::Error| unwritable(name, &io::Error::other(error));
-    let bar = progress::bar(Some(0));
+    let (bar, domain) = (progress::bar(Some(0)), filter.domain.clone());
     let users = client::ask_within(config, None, async |admin| {
         let count = admin.user_count(filter.clone()).await?.into_inner();
         bar.set_length(count.users);
@@ -86,6 +87,9 @@ fn export(out: impl Write, name: &str, filter: UserListRequest, config: &Config)
     });
     bar.finish_and_clear();
     let users = users?;
+    if users == 0 {
+        check_filter(&domain, config)?;
+    }
     out.flush().map_err(|error| unwritable(name, &error))?;
     Ok(users)
 }

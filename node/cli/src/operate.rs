@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use super::{
     Failure,
     client::{self, Client},
+    domain::check_filter,
     note,
     output::{Form, Preview, counted},
     printable, say,
@@ -115,6 +116,7 @@ pub(super) fn session(command: SessionCommand, form: Form, config: &Config) -> R
 fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
     let prepared = |name: &str| BareJid::new(None, name).map_err(|_| Failure::usage(format!("{name:?} is no domain")));
     let domain = args.domain.as_deref().map(prepared).transpose()?;
+    check_filter(args.domain.as_deref().unwrap_or_default(), config)?;
     let is_wanted = |session: &Session| {
         let account = session.jid.split('/').next().unwrap_or_default();
         domain

@@ -18,7 +18,7 @@ use serde_json::json;
 use super::{
     Failure,
     client::{self, Client},
-    domain::confirm,
+    domain::{check_filter, confirm},
     erasure::{self, EraseArgs, ErasuresArgs},
     export::{self, ExportArgs},
     failure,
@@ -329,9 +329,13 @@ fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
         count,
     } = args;
     let request = filter.request();
+    let domain = request.domain.clone();
     if count {
         let users = client::ask_for_long(config, async |admin| admin.user_count(request).await)?;
         let users = users.into_inner().users;
+        if users == 0 {
+            check_filter(&domain, config)?;
+        }
         say(if json {
             json!({ "accounts": users }).to_string()
         } else {
@@ -360,6 +364,9 @@ fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
         }
         Ok(())
     })?;
+    if lines == 0 {
+        check_filter(&domain, config)?;
+    }
     if json {
         let _ = writeln!(out, "{}", if lines == 0 { "[]" } else { "\n]" });
     }

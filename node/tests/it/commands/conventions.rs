@@ -185,3 +185,27 @@ fn only_a_terminal_gets_a_header_and_a_question() {
     run(&place, "user add ann --no-password").ok();
     on_terminal(&place, "user delete ann", "no\n").ok();
 }
+
+#[test]
+fn a_list_tells_an_unknown_domain_from_an_empty_one() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "domain add b.example").ok();
+    run(&place, "user add ann --no-password").ok();
+    for line in [
+        "user list",
+        "user list --count",
+        "user export all.csv",
+        "session list",
+        "api-key list",
+    ] {
+        let codes = ["c", "b"].map(|name| run(&place, &format!("{line} --domain {name}.example")).code);
+        assert_eq!(codes, [Some(12), Some(0)], "{line}");
+    }
+    for (domain, count) in [("b.example", "0\n"), ("LocalHost.", "1\n")] {
+        assert_eq!(
+            run(&place, &format!("user list --count --domain {domain}")).ok().stdout,
+            count
+        );
+    }
+}

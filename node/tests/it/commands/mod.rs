@@ -243,7 +243,6 @@ fn what_is_exported_is_what_was_imported() {
     let count = |flags: &[&str]| place.run(&[&["user", "list", "--count"], flags].concat()).ok().stdout;
     assert_eq!(count(&[]), format!("{ACCOUNTS}\n"));
     assert_eq!(count(&["--prefix", "user12"]), "111\n");
-    assert_eq!(count(&["--domain", "elsewhere.example"]), "0\n");
     let json = place
         .run(&["user", "list", "--json", "--prefix", "user12@"])
         .ok()
