@@ -37,7 +37,10 @@ pub(crate) enum RolloutCommand {
     List(Output),
     /// Print a rollout and its progress
     Show(Named),
-    /// Wait until a rollout is no longer running, or an open one has nothing to do; the exit code is 12 unless it has succeeded
+    /// Wait until a rollout is no longer running, or an open one has nothing to do
+    ///
+    /// The exit code is 12 if it is paused, stopped or cancelled, if no device has succeeded, or if its failures and
+    /// time-outs reach its --stop-at.
     Wait(Named),
     /// Print the things of a rollout, each with its state
     Things(ThingsArgs),
@@ -317,8 +320,7 @@ fn wait(named: &Named, config: &Config) -> Result<(), Failure> {
     let rollout = Connection::open(config, None).and_then(|connection| {
         loop {
             let rollout = connection.operate(calls::show_rollout(&named.which()))?;
-            let unfinished = DeviceState::NAMES[..DeviceState::Succeeded as usize].iter();
-            let left = rollout.retrying + unfinished.filter_map(|state| rollout.jobs.get(*state)).sum::<u64>();
+            let left = rollout.retrying + jobs_in(&rollout, &DeviceState::NAMES[..DeviceState::Succeeded as usize]);
             if rollout.state != "running" || (rollout.open && !rollout.searching && left == 0) {
                 return Ok(rollout);
             }
@@ -331,12 +333,32 @@ fn wait(named: &Named, config: &Config) -> Result<(), Failure> {
     let rollout = rollout?;
     named.print(Some(&rollout));
     match rollout.state.as_str() {
-        "finished" | "running" if rollout.jobs.get("succeeded").is_some_and(|count| *count > 0) => Ok(()),
         "finished" | "running" | "failed" => {
-            Err(Failure::refused(format!("no device has succeeded in {}", rollout.name)))
+            let (succeeded, failed) = (
+                jobs_in(&rollout, &["succeeded"]),
+                jobs_in(&rollout, &["failed", "timed_out"]),
+            );
+            judge(succeeded, failed, rollout.pace.stop_at_percent)
+                .map_err(|why| Failure::refused(format!("{why} in {}", rollout.name)))
         }
         state => Err(Failure::refused(format!("{} is {state}", rollout.name))),
     }
+}
+
+/// Holds the results against the share at which a rollout stops. The broker does not if they are few, or forgiven.
+fn judge(succeeded: u64, failed: u64, stop_at_percent: u32) -> Result<(), String> {
+    if succeeded == 0 {
+        return Err("no device has succeeded".to_owned());
+    }
+    let results = succeeded + failed;
+    match failed * 100 >= results * u64::from(stop_at_percent) {
+        true => Err(format!("{failed} of {results} devices failed or timed out")),
+        false => Ok(()),
+    }
+}
+
+fn jobs_in(rollout: &Rollout, states: &[&str]) -> u64 {
+    states.iter().filter_map(|state| rollout.jobs.get(*state)).sum()
 }
 
 fn things(ThingsArgs { rollout, state }: &ThingsArgs, config: &Config) -> Result<(), Failure> {
@@ -419,4 +441,22 @@ fn counts(rollout: &Rollout) -> String {
 fn percentage(text: &str) -> Result<u32, String> {
     let number = text.trim_end_matches(['%', ' ']).parse();
     number.map_err(|_| "write a whole percentage, such as 10".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_rollout_succeeds_only_below_the_share_of_failures_that_stops_it() {
+        for (succeeded, failed, percent, is_success) in [
+            (0, 0, 10, false),
+            (1, 0, 1, true),
+            (1, 8, 10, false),
+            (9, 1, 10, false),
+            (10, 1, 10, true),
+            (1, 8, 100, true),
+        ] {
+            let verdict = super::judge(succeeded, failed, percent);
+            assert_eq!(verdict.is_ok(), is_success, "{succeeded}, {failed}, {percent} %");
+        }
+    }
 }

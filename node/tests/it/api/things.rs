@@ -314,7 +314,8 @@ fn a_rollout_stops_at_failures_and_goes_on_when_it_is_resumed() {
     let reader = api.with_key(json!({"name": "eyes", "role": "reader"}));
     assert_eq!(reader.ask("POST /rollouts/v2/resume").status, 403);
     assert_eq!(api.ask("POST /rollouts/v2/resume").json(200)["state"], "running");
-    let jobs = &said(&place, "rollout wait v2")["jobs"];
+    refused(&place, "rollout wait v2", "1 of 3 devices failed");
+    let jobs = &said(&place, "rollout show v2")["jobs"];
     assert_eq!(
         json!([jobs["succeeded"], jobs["failed"], runs.load(Relaxed)]),
         json!([2, 1, 3])
