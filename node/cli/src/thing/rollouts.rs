@@ -19,6 +19,7 @@ use crate::{
     Failure,
     client::{self, Connection},
     device_commands::seconds,
+    note,
     output::{Form, Preview, counted},
     printable, progress, quoted, say,
 };
@@ -52,7 +53,7 @@ pub(crate) enum RolloutCommand {
     Retry(Named),
     /// Have an open rollout take no further devices
     Close(Named),
-    /// Send no further jobs at all
+    /// Give the job to no further device; those that have it keep it until their result, their time-out or `remove`
     Cancel(Named),
     /// Remove a rollout with the states of its things
     Remove {
@@ -196,7 +197,7 @@ pub(crate) fn run(command: RolloutCommand, config: &Config) -> Result<(), Failur
         RolloutCommand::Resume(named) => (calls::resume_rollout(&named.which()), named),
         RolloutCommand::Retry(named) => (calls::retry_rollout(&named.which()), named),
         RolloutCommand::Close(named) => (calls::close_rollout(&named.which()), named),
-        RolloutCommand::Cancel(named) => (calls::cancel_rollout(&named.which()), named),
+        RolloutCommand::Cancel(named) => return cancel(&named, config),
     };
     named.print(Some(&client::operate_for_long(config, call)?));
     Ok(())
@@ -285,6 +286,21 @@ impl AddArgs {
 
 fn object(text: &str) -> Result<Map<String, Value>, Failure> {
     forms::object(text.as_bytes()).map_err(|error| Failure::usage(error.text.as_deref().unwrap_or_default()))
+}
+
+fn cancel(named: &Named, config: &Config) -> Result<(), Failure> {
+    let rollout = client::operate_for_long(config, calls::cancel_rollout(&named.which()))?;
+    named.print(Some(&rollout));
+    let busy = jobs_in(&rollout, &["sent", "running"]);
+    if busy > 0 {
+        note(format_args!(
+            "the job stays with {}, and may be sent again after a reconnect: `heronry rollout remove {}` \
+             withdraws it, and deletes the results",
+            counted(busy, "device"),
+            arguments(&named.name, &named.output.domain)
+        ));
+    }
+    Ok(())
 }
 
 fn remove(named: &Named, preview: Preview, config: &Config) -> Result<(), Failure> {
@@ -378,10 +394,7 @@ fn things(ThingsArgs { rollout, state }: &ThingsArgs, config: &Config) -> Result
 
 fn described(rollout: &Rollout, domain: &str) -> String {
     let (Rollout { name, rate, .. }, pace) = (rollout, rollout.pace);
-    let which = match domain {
-        "" => quoted(name),
-        domain => format!("{} --domain {}", quoted(name), quoted(domain)),
-    };
+    let which = arguments(name, domain);
     let headline = match rollout.state.as_str() {
         "stopped" => {
             format!("{name} is stopped: too many things have failed; `heronry rollout resume {which}` goes on")
@@ -410,6 +423,14 @@ fn described(rollout: &Rollout, domain: &str) -> String {
     lines.extend((!rollout.success.is_empty()).then(|| format!("success: {}", rollout.success.join(" "))));
     lines.extend((rollout.retries > 0).then(|| format!("retries: {}, each after {pause}", rollout.retries)));
     Vec::from_iter(lines.iter().map(|line| printable(line))).join("\n")
+}
+
+/// The words that name a rollout in a command.
+fn arguments(name: &str, domain: &str) -> String {
+    match domain {
+        "" => quoted(name),
+        domain => format!("{} --domain {}", quoted(name), quoted(domain)),
+    }
 }
 
 fn state(rollout: &Rollout) -> String {
