@@ -8,12 +8,12 @@ use std::{
 use heronry_client::{
     Request, RequestError,
     jid::Jid,
-    stanza::{Kind, MessageType, PresenceType, Stanza},
+    stanza::{Condition, ErrorType, Kind, MessageType, PresenceType, Stanza, StanzaError},
     xml::{CLIENT, Element},
 };
 use heronry_xmpp::xep::{delay, offline, payload};
 
-use crate::{Error, Payload, Session, Tap, clock, random_id, wildcards::CLIENT_PREFIX};
+use crate::{Error, ErrorKind, Payload, Session, Tap, clock, random_id, wildcards::CLIENT_PREFIX};
 
 /// Devices that one reader knows to be connected. Full: a change of status of another is reported as a connection.
 const CONNECTED_MAX: usize = 1 << 20;
@@ -90,7 +90,7 @@ impl Session {
         }
         let first = tokio::time::timeout(self.gateway.limits().request_timeout, outcome.next()).await?;
         let bounce = first.ok_or_else(Error::disconnected)?.stanza_error();
-        bounce.map_or(Ok(()), |error| Err(Error::from(&error)))
+        bounce.map_or(Ok(()), |error| Err(undelivered(&error)))
     }
 
     /// Follows the account's other sessions and its contacts; for an account in `gateway.presence_observers`, all
@@ -134,6 +134,18 @@ impl Message {
     }
 }
 
+/// The error for a message that has come back. An unknown account (RFC 6121 §8.5.1) and one that blocks the sender give
+/// a bare `service-unavailable`. Where a later attempt may succeed, as at a full store, the broker adds a text.
+fn undelivered(bounce: &StanzaError) -> Error {
+    match (bounce.condition, bounce.type_, &bounce.text) {
+        (Condition::ServiceUnavailable, ErrorType::Cancel, None) => Error::new(
+            ErrorKind::NotFound,
+            "the recipient does not exist, or takes no messages from this account",
+        ),
+        _ => Error::from(bounce),
+    }
+}
+
 /// Whether an element is about a message or a chat, and no content.
 fn is_annotation(element: &Element) -> bool {
     let chat_states = "http://jabber.org/protocol/chatstates";
@@ -170,5 +182,17 @@ impl Connections {
                 time: clock::now(),
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_bounce_that_may_pass_invites_a_retry() {
+        let bare = StanzaError::service_unavailable;
+        let bounces = [bare(), bare().with_text("full"), bare().with_type(ErrorType::Wait)];
+        assert_eq!(bounces.map(|it| undelivered(&it).status().as_u16()), [404, 503, 503]);
     }
 }

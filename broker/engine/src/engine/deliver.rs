@@ -343,8 +343,11 @@ impl Engine {
             self.note_executed(transaction, &account, receipt.frame_id(settled), &[], io);
             transaction.answer(receipt, Vec::new());
         } else {
-            let error = stanza.error(&StanzaError::service_unavailable());
-            transaction.reply(receipt, error);
+            let mut error = StanzaError::service_unavailable();
+            if is_storable(stanza) {
+                error = error.with_text("no more messages are kept for this account");
+            }
+            transaction.reply(receipt, stanza.error(&error));
         }
     }
 

@@ -182,7 +182,7 @@ def check_messages_go_both_ways_and_wait_for_a_stream(bench: Bench) -> None:
     assert events.next().items() >= {"from": "romeo@localhost/test", "text": "stored"}.items()
     api.as_user("romeo")(202, "POST", "/v1/messages/juliet@localhost", b"\0")
     assert events.next()["base64"] == "AA=="
-    api(503, "POST", "/v1/messages/nobody", b"1")
+    api(404, "POST", "/v1/messages/nobody", b"1")
 
 
 def check_things_are_read_set_and_commanded(bench: Bench) -> None:
