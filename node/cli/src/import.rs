@@ -21,6 +21,7 @@ use heronry_node_config::Config;
 use heronry_proto::admin::{
     ExistingUsers, ImportedUser, StatusRequest, UserImportReply, UserImportRequest, UserListRequest,
 };
+use heronry_xmpp::jid::BareJid;
 use indicatif::ProgressBar;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -43,6 +44,9 @@ const SHOWN_EVERY: u64 = 512;
 pub(super) struct ImportArgs {
     /// CSV with a header: jid,password or jid,mechanism,iterations,salt,stored_key,server_key (base64) or jid,hash (of mosquitto), and roles and attribute.NAME if wanted; - is standard input
     file: PathBuf,
+    /// The domain of accounts that are named without one; lines with another are refused
+    #[arg(long, value_parser = |text: &str| BareJid::new(None, text))]
+    domain: Option<BareJid>,
     /// What happens to accounts that exist: they get the new roles and attributes, and with new credentials their sessions end, or they stay as they are, or that
     /// is a refusal. One that has exactly these keys already is kept in any case
     #[arg(long, value_enum, default_value_t)]
@@ -92,7 +96,8 @@ pub(super) fn run(args: &ImportArgs, form: Form, config: &Config) -> Result<(), 
         blanks: args.blanks,
     };
     let bar = progress::bar(bytes);
-    let accounts = NamedAccounts::new(Accounts::new(file, reading).map_err(unusable)?, bar.clone(), form);
+    let accounts = Accounts::new(file, reading).map_err(unusable)?;
+    let accounts = NamedAccounts::new(accounts.within(args.domain.clone()), bar.clone(), form);
     if args.check || args.dry_run {
         let present = args.dry_run.then(|| present_accounts(config)).transpose()?;
         return check(accounts, present, config, &name).map_err(unusable)?;

@@ -83,6 +83,8 @@ pub struct Accounts {
     lines: Lines<Box<dyn Read + Send>>,
     header: Header,
     blanks: Option<Blanks>,
+    /// See [`Self::within`].
+    domain: Option<BareJid>,
     /// Bytes of the file that have been read.
     bytes: Arc<AtomicU64>,
     /// The account whose lines are being read.
@@ -127,12 +129,19 @@ impl Accounts {
             lines,
             header,
             blanks: reading.blanks,
+            domain: None,
             bytes,
             next: None,
             seen: HashSet::new(),
             hasher: RandomState::new(),
             guessed: None,
         })
+    }
+
+    /// With a domain, a name without `@` is an account of it, and a line with an account of another cannot be used.
+    #[must_use]
+    pub fn within(self, domain: Option<BareJid>) -> Self {
+        Self { domain, ..self }
     }
 
     /// Whether the file has passwords.
@@ -214,8 +223,15 @@ impl Accounts {
         if fields > columns || !is_whole {
             return Err(format!("it has {fields} fields, the header has {columns}"));
         }
-        let jid = self.value(number, cells, "jid")?;
+        let mut jid = self.value(number, cells, "jid")?;
+        let domain = self.domain.as_ref().map(BareJid::as_str);
+        if let Some(domain) = domain.filter(|_| !jid.contains('@')) {
+            jid = format!("{jid}@{domain}");
+        }
         let address = credentials::address(&jid)?;
+        if let Some(domain) = domain.filter(|domain| *domain != address.domain()) {
+            return Err(format!("{address} is no account of {domain}"));
+        }
         let account = ImportedUser {
             number,
             jid: credentials::spelled(&address, &credentials::spelling(&jid, &address)?),
@@ -763,5 +779,17 @@ mod tests {
         let read: Vec<_> = read.into_iter().map(|user| (user.jid, user.credentials)).collect();
         let written = users.map(|user| (user.jid, user.keys.map(Credentials::Keys)));
         assert_eq!(read, written);
+    }
+
+    #[test]
+    fn a_domain_completes_names_and_refuses_the_accounts_of_others() {
+        let file = io::Cursor::new("jid,password\nAnn.B,a\nbob@X.org,b\ncy@y.org,c\n,d\nann.b@x.org,e\n");
+        let mut accounts = Accounts::new(file, Reading::default())
+            .unwrap()
+            .within(BareJid::new(None, "x.org").ok());
+        let all = std::iter::from_fn(|| accounts.read_next().unwrap());
+        let mut all = Vec::from_iter(all.map(|it| it.map_or_else(|bad| bad.line.to_string(), |user| user.jid)));
+        all.sort();
+        assert_eq!(all, ["4", "5", "6", "Ann.B@x.org", "bob@x.org"]);
     }
 }

@@ -161,7 +161,7 @@ fn every_command_about_a_part_of_a_domain_takes_the_domain() {
             ),
             (
                 "its argument or its file names the domains",
-                &["domain", "apply", "user import", "thing import", "party"],
+                &["domain", "apply", "thing import", "party"],
             ),
             (
                 "it asks no broker",

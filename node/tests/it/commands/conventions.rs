@@ -137,6 +137,11 @@ fn a_dry_run_counts_the_accounts_that_an_import_creates() {
         json_of(&place, "user import all.csv"),
         json!({"created": 2, "replaced": 1, "kept": 0, "refused": 0})
     );
+    write(&place, "names.csv", "jid,password\ndan,d\n");
+    assert_eq!(
+        json_of(&place, "user import names.csv --domain localhost")["created"],
+        1
+    );
 }
 
 #[test]
