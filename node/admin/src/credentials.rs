@@ -2,7 +2,7 @@
 //! that is only looked at. Errors are sentences for whoever typed it.
 
 use heronry_broker::identity::{Identity, IdentityChange};
-use heronry_proto::admin::{IdentityChange as WireChange, ScramHash as WireHash, ScramKeySet};
+use heronry_proto::admin::{IdentityChange as WireChange, ListedUser, ScramHash as WireHash, ScramKeySet};
 use heronry_xmpp::{
     jid::{self, BareJid},
     sasl::{OldHash, Password, ScramHash, ScramKeys, is_anonymous},
@@ -64,6 +64,24 @@ pub(crate) fn change(change: WireChange) -> Result<IdentityChange, String> {
             .try_for_each(|name| Identity::check_attribute(name, ""))
     });
     checked.map(|()| change).map_err(|error| error.to_string())
+}
+
+/// The roles and attributes that an account would have after a change.
+pub fn changed(account: &ListedUser, wanted: WireChange) -> Result<Identity, String> {
+    let present = Identity {
+        roles: account.roles.clone(),
+        attributes: account.attributes.clone(),
+        ..Identity::default()
+    };
+    present.changed(&change(wanted)?).map_err(|error| error.to_string())
+}
+
+/// Refuses a name, with or without its domain, or a password that no new account can have.
+pub fn check_new(text: &str, secret: Option<&str>) -> Result<(), String> {
+    // The rules for names are the same in all domains.
+    let domain = if text.contains('@') { "" } else { "@localhost" };
+    spelling(text, &address(&format!("{text}{domain}"))?)?;
+    secret.map(password).transpose().map(drop)
 }
 
 /// A hash of mosquitto that a password can be verified with.

@@ -269,7 +269,11 @@ impl AdminService {
     }
 }
 
-fn check_filters(filters: &[String]) -> Result<(), String> {
+/// Checks the topic filters of an erasure.
+///
+/// # Errors
+/// A sentence if they are too many, or if one is malformed or has only wildcards.
+pub fn check_filters(filters: &[String]) -> Result<(), String> {
     if filters.len() > TOPICS_MAX {
         return Err(format!("an erasure has at most {TOPICS_MAX} filters"));
     }

@@ -3,13 +3,22 @@
 use clap::Args;
 use heronry_node_admin::{
     Time, calls,
-    erasures::{Erased, NewErasure},
+    erasures::{Erased, NewErasure, check_filters},
     things::rollouts::OfDomain,
 };
 use heronry_node_config::Config;
 use serde_json::json;
 
-use super::{Failure, client, domain::confirm, note, operate::utc, output::counted, printable, say, thing::table};
+use super::{
+    Failure, client,
+    domain::confirm,
+    note,
+    operate::utc,
+    output::{Form, Preview, counted},
+    printable, say,
+    thing::table,
+    user,
+};
 
 #[derive(Debug, Args)]
 pub(super) struct EraseArgs {
@@ -22,6 +31,8 @@ pub(super) struct EraseArgs {
     /// Do not ask
     #[arg(long, short = 'y')]
     yes: bool,
+    #[command(flatten)]
+    preview: Preview,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -43,12 +54,22 @@ const DISOWNED: &str =
 
 pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
     let EraseArgs { account, topics, .. } = args;
+    let others = String::from_iter(
+        topics
+            .iter()
+            .map(|filter| [", and all that anybody has published to ", filter].concat()),
+    );
+    if args.preview.dry_run {
+        check_filters(&topics).map_err(Failure::refused)?;
+        let subject = match user::find(&account, config)? {
+            Some(user) => format!("the account {} with all that it has published", user.jid),
+            None => format!("all that {account}, which is no account now, has published"),
+        };
+        Form { json: args.json }.would(format_args!("erase {subject}{others}"));
+        note("only the erasure itself finds and counts the values and records");
+        return Ok(());
+    }
     if !args.yes {
-        let others = String::from_iter(
-            topics
-                .iter()
-                .map(|filter| [", and all that anybody has published to ", filter].concat()),
-        );
         confirm(
             &account,
             &format!("this erases {account} for good, with all that it has published{others}"),

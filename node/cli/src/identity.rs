@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use heronry_node_admin::account_file::{self, mechanism};
+use heronry_node_admin::{
+    account_file::{self, mechanism},
+    credentials,
+};
 use heronry_node_config::Config;
 use heronry_proto::admin::{IdentityChange, ListedUser, UserSetRequest, UserShowRequest};
 
@@ -12,7 +15,7 @@ use super::{
     client::{self, Client},
     note,
     operate::utc,
-    output::Form,
+    output::{Form, Preview},
     printable, say, user,
 };
 
@@ -52,6 +55,8 @@ pub(super) struct SetArgs {
     /// It loses all attributes but those of --attribute
     #[arg(long)]
     clear_attributes: bool,
+    #[command(flatten)]
+    preview: Preview,
 }
 
 #[derive(Debug, Args)]
@@ -96,10 +101,33 @@ pub(super) fn set(args: SetArgs, form: Form, config: &Config) -> Result<(), Fail
             "name a change: --role, --remove-role, --attribute or --remove-attribute",
         ));
     }
+    if args.preview.dry_run {
+        return user::try_each(args.jids, |jid| {
+            let user = client::call(config, Client::user_show, UserShowRequest { jid })?;
+            let outcome = after_change(&user, change.clone())?;
+            form.would(format_args!("leave the account {} with {outcome}", user.jid));
+            Ok(())
+        });
+    }
     user::each(args.jids, "changed", form, |jid| {
         let change = Some(change.clone());
         client::call(config, Client::user_set, UserSetRequest { jid, change }).map(|reply| warn(&reply.warnings))
     })
+}
+
+/// The roles and attributes that an account would have, such as `the role pump and no attributes`.
+pub(super) fn after_change(user: &ListedUser, change: IdentityChange) -> Result<String, Failure> {
+    let after = credentials::changed(user, change).map_err(Failure::refused)?;
+    let named = |noun: &str, all: &[String]| match all {
+        [] => format!("no {noun}s"),
+        [one] => format!("the {noun} {one}"),
+        _ => format!("the {noun}s {}", all.join(", ")),
+    };
+    Ok([
+        named("role", &after.roles),
+        named("attribute", &pairs(&after.attributes)),
+    ]
+    .join(" and "))
 }
 
 /// Prints the broker's warnings about clearances.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use heronry_node_admin::account_file::mechanism;
+use heronry_node_admin::{account_file::mechanism, credentials::check_new};
 use heronry_node_config::{Config, Loaded, text_file};
 use heronry_proto::admin::{
     IdentityChange, ListedUser, UserAddRequest, UserDeleteRequest, UserDisableRequest, UserListRequest,
@@ -14,6 +14,7 @@ use heronry_proto::admin::{
 };
 use heronry_xmpp::secret::SecretText;
 use serde_json::json;
+use tonic::Code;
 
 use super::{
     Failure,
@@ -92,6 +93,8 @@ pub(super) struct AddArgs {
     no_password: bool,
     #[command(flatten)]
     identity: IdentityArgs,
+    #[command(flatten)]
+    preview: Preview,
 }
 
 #[derive(Debug, Args)]
@@ -177,8 +180,12 @@ pub(super) fn run(command: UserCommand, form: Form, loaded: &Loaded) -> Result<(
             account,
             no_password,
             identity,
+            preview,
         }) => {
             let password = (!no_password).then(|| account.password()).transpose()?;
+            if preview.dry_run {
+                return preview_addition(&account.jid, password.as_deref(), identity.change(), form, config);
+            }
             let credentials = password.map(user_add_request::Credentials::Password);
             let jid = account.jid;
             let request = UserAddRequest {
@@ -216,6 +223,31 @@ pub(super) fn run(command: UserCommand, form: Form, loaded: &Loaded) -> Result<(
         UserCommand::List(args) => list(args, config)?,
     }
     Ok(())
+}
+
+fn preview_addition(
+    jid: &str,
+    password: Option<&str>,
+    change: IdentityChange,
+    form: Form,
+    config: &Config,
+) -> Result<(), Failure> {
+    if let Some(user) = find(jid, config)? {
+        return Err(Failure::refused(format!("there is an account {} already", user.jid)));
+    }
+    check_new(jid, password).map_err(Failure::refused)?;
+    let outcome = identity::after_change(&ListedUser::default(), change)?;
+    form.would(format_args!("add the account {jid} with {outcome}"));
+    Ok(())
+}
+
+/// An account, if it exists. An address that the broker cannot have is refused.
+pub(super) fn find(jid: &str, config: &Config) -> Result<Option<ListedUser>, Failure> {
+    let request = UserShowRequest { jid: jid.to_owned() };
+    client::ask(config, async |admin| match admin.user_show(request).await {
+        Err(status) if status.code() == Code::NotFound => Ok(None),
+        found => found.map(|user| Some(user.into_inner())),
+    })
 }
 
 fn remove(RemoveArgs { jids, yes, preview }: RemoveArgs, form: Form, config: &Config) -> Result<(), Failure> {
@@ -260,7 +292,7 @@ pub(super) fn each(
 }
 
 /// All of them are tried; the first failure is the command's.
-fn try_each(jids: Vec<String>, act: impl Fn(String) -> Result<(), Failure>) -> Result<(), Failure> {
+pub(super) fn try_each(jids: Vec<String>, act: impl Fn(String) -> Result<(), Failure>) -> Result<(), Failure> {
     let mut failed = None;
     for jid in jids {
         match act(jid) {

@@ -3,9 +3,11 @@
 use heronry_broker::{
     link::streams::{Catalog, Change, Changing, Consumer, LEASE, Retry, Seek, Sink, SinkControl, Stream, What},
     policy::FIRST_SHARD,
+    streams::rehearse,
 };
 use heronry_sinks::Settings;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::{ConsumerSettings, SinkSettings, StreamSettings, Survey, missing, settings::start};
@@ -33,6 +35,17 @@ pub enum Edit {
     PauseSink { name: String },
     ResumeSink { name: String },
     RetrySink { name: String },
+}
+
+/// What an [`Edit`] would make of a stream, consumer or sink. Settings are without their secrets.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Rehearsal {
+    /// Its kind and name, such as `stream readings`.
+    pub subject: String,
+    /// Its present settings; null if it is new.
+    pub before: Value,
+    /// Its settings after the edit.
+    pub after: Value,
 }
 
 /// A change of a catalog, with its entry in the audit log.
@@ -78,6 +91,39 @@ impl AdminService {
         match stream.as_str() {
             "" => Ok(Survey::default()),
             stream => self.survey(&domain, stream).await,
+        }
+    }
+
+    /// Tries an edit that adds or changes on a copy of the catalog. Only the cluster's feature level is not checked.
+    pub(super) async fn rehearse_edit(&self, domain: &str, edit: Edit) -> Result<Rehearsal, Status> {
+        let domain = self.domain_for(domain, edit.role())?;
+        let held = self.catalog(&domain).await?;
+        let changing = self.step_for(edit, &held).await?.changing;
+        let tried = rehearse(&held, std::iter::once(&changing), &self.config().limits.streams);
+        tried.map_err(|refusal| Status::failed_precondition(refusal.sentence))?;
+        match (&changing.change, &changing.consumer) {
+            (Some(Change::PutStream(new)), _) => Ok(Rehearsal {
+                subject: format!("stream {}", new.name),
+                before: json!(stream_in(&held, &new.name).ok().map(StreamSettings::from)),
+                after: json!(StreamSettings::from(new)),
+            }),
+            (Some(Change::PutConsumer(new)), _) => Ok(Rehearsal {
+                subject: format!("consumer {}", path(new)),
+                before: json!(
+                    consumer_in(&held, &new.stream, &new.name)
+                        .ok()
+                        .map(ConsumerSettings::from)
+                ),
+                after: json!(ConsumerSettings::from(new)),
+            }),
+            (Some(Change::PutSink(new)), Some(consumer)) => Ok(Rehearsal {
+                subject: format!("sink {}", new.name),
+                before: json!(sink_in(&held, &new.name).ok().map(|it| SinkSettings::shown(it.0, it.1))),
+                after: json!(SinkSettings::shown(new, consumer)),
+            }),
+            _ => Err(Status::invalid_argument(
+                "only an edit that adds or changes can be tried",
+            )),
         }
     }
 

@@ -28,8 +28,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::json;
 use tonic::Status;
 
+pub(super) use self::{changes::Step, reading::Batch};
 pub use self::{
-    changes::Edit,
+    changes::{Edit, Rehearsal},
     metrics::METRICS,
     reading::{Reading, Selection},
     series::{Chart, SeriesQuery},
@@ -37,7 +38,6 @@ pub use self::{
     sinks::{Sample, SinkSettings, SinkTrial},
     survey::{ConsumerState, Progress, SinkState, StreamState, Survey},
 };
-pub(super) use self::{changes::Step, reading::Batch};
 use super::service::{AdminService, Replies};
 use crate::policy_file::shortened;
 
@@ -50,6 +50,9 @@ pub enum Call {
     Survey { domain: String, stream: String },
     /// It is answered with the [`Survey`] of the stream that it concerns.
     Edit { domain: String, edit: Edit },
+    /// The dry run of an edit that adds or changes; it is answered with a [`Rehearsal`]. It is a call of its own, which
+    /// an older broker refuses: that would ignore a flag, and make the edit.
+    Rehearse { domain: String, edit: Edit },
     /// It is answered with the [`Survey`] of one domain.
     Show { domain: String, stream: String },
     /// It is answered with a [`SinkTrial`].
@@ -67,6 +70,7 @@ impl AdminService {
             Call::Survey { domain, stream } => json!(self.survey(&domain, &stream).await?),
             Call::Show { domain, stream } => json!(self.survey_of_one(&domain, &stream).await?),
             Call::Edit { domain, edit } => json!(self.edit_streams(&domain, edit).await?),
+            Call::Rehearse { domain, edit } => json!(self.rehearse_edit(&domain, edit).await?),
             Call::Test { domain, sink, sample } => json!(self.test_sink(&domain, &sink, sample).await?),
         };
         let json = answer.to_string();

@@ -16,6 +16,8 @@ pub(crate) enum ConsumerCommand {
         #[command(flatten)]
         settings: ConsumerSettings,
         #[command(flatten)]
+        preview: Preview,
+        #[command(flatten)]
         one: One,
     },
     /// Print the consumers with their lag in records and time, one a line
@@ -35,6 +37,8 @@ pub(crate) enum ConsumerCommand {
     Change {
         #[command(flatten)]
         settings: ConsumerSettings,
+        #[command(flatten)]
+        preview: Preview,
         #[command(flatten)]
         one: One,
     },
@@ -84,8 +88,14 @@ impl Place {
 pub(crate) fn run(command: ConsumerCommand, config: &Config) -> Result<(), Failure> {
     let edit = |one: One, name: String, edit| one.show(one.edit(edit, config)?.consumer(&name));
     match command {
-        ConsumerCommand::Add { settings, one } => edit(one, settings.name.clone(), Edit::AddConsumer(settings)),
-        ConsumerCommand::Change { settings, one } => {
+        ConsumerCommand::Add { settings, preview, one } if preview.dry_run => {
+            one.preview(Edit::AddConsumer(settings), config)
+        }
+        ConsumerCommand::Add { settings, one, .. } => edit(one, settings.name.clone(), Edit::AddConsumer(settings)),
+        ConsumerCommand::Change { settings, preview, one } if preview.dry_run => {
+            one.preview(Edit::ChangeConsumer(settings), config)
+        }
+        ConsumerCommand::Change { settings, one, .. } => {
             let (stream, name) = (settings.stream.clone(), settings.name.clone());
             one.change(
                 Edit::ChangeConsumer(settings),

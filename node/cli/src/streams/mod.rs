@@ -7,10 +7,10 @@ mod sink;
 mod stream;
 mod target;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use clap::Args;
-use heronry_node_admin::streams::{Call, Edit, Progress, Survey};
+use heronry_node_admin::streams::{Call, Edit, Progress, Rehearsal, Survey};
 use heronry_node_config::{Config, duration_text};
 use heronry_proto::admin::StreamJson;
 use serde::{Serialize, de::DeserializeOwned};
@@ -67,6 +67,29 @@ impl One {
         let survey = call(&Call::Edit { domain, edit }, config)?;
         warn_of_idle_filters(&survey);
         Ok(survey)
+    }
+
+    /// Prints what an edit would add or change, with the settings that would differ.
+    fn preview(&self, edit: Edit, config: &Config) -> Result<(), Failure> {
+        let domain = self.domain.clone();
+        let Rehearsal { subject, before, after } = call(&Call::Rehearse { domain, edit }, config)?;
+        let both = [&before, &after].into_iter().filter_map(Value::as_object);
+        let names = BTreeSet::from_iter(both.flat_map(|it| it.keys()).filter(|name| name.as_str() != "name"));
+        let differences = names
+            .into_iter()
+            .filter_map(|name| match (text(&before[name]), text(&after[name])) {
+                (was, now) if was == now => None,
+                (was, now) if was.is_empty() => Some(format!("{name} {now}")),
+                (was, now) if now.is_empty() => Some(format!("no {name} instead of {was}")),
+                (was, now) => Some(format!("{name} {now} instead of {was}")),
+            });
+        let verb = if before.is_null() { "add" } else { "change" };
+        let act = match Vec::from_iter(differences).join("; ").as_str() {
+            "" => format!("change no visible setting of the {subject}"),
+            settings => format!("{verb} the {subject}: {settings}"),
+        };
+        Form { json: self.json }.would(act);
+        Ok(())
     }
 
     /// Changes what `find` finds and prints it, with a remark for each list that has been replaced.

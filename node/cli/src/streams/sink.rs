@@ -13,7 +13,12 @@ pub(super) const HEADER: &str = "sink stream to lag behind dead missed state";
 #[derive(Debug, Subcommand)]
 pub(crate) enum SinkCommand {
     /// Write a stream's records to PostgreSQL, HTTP, Kafka, S3 or another MQTT broker
-    Add(SinkArgs),
+    Add {
+        #[command(flatten)]
+        preview: Preview,
+        #[command(flatten)]
+        sink: SinkArgs,
+    },
     /// Print the sinks with their lag, and what is wrong with each
     List(All),
     /// Print a sink's settings, lag and position, without its secrets
@@ -23,7 +28,12 @@ pub(crate) enum SinkCommand {
     /// A list is one setting: --column replaces all columns, so name every one that is to stay. The same holds for
     /// --topics, --where, --upsert, --header, --tag and --bridge.
     #[command(mut_arg("start", |start| start.hide(true)))]
-    Change(SinkArgs),
+    Change {
+        #[command(flatten)]
+        preview: Preview,
+        #[command(flatten)]
+        sink: SinkArgs,
+    },
     /// Move a sink back, to write records again, or forwards, to skip them
     Seek {
         #[command(flatten)]
@@ -83,13 +93,19 @@ pub(crate) fn run(command: SinkCommand, flags: &ConfigurationArgs) -> Result<(),
     };
     let config = &loaded.config;
     match command {
-        SinkCommand::Add(args) => {
-            let (settings, one) = args.split();
+        SinkCommand::Add { preview, sink } => {
+            let (settings, one) = sink.split();
+            if preview.dry_run {
+                return one.preview(Edit::AddSink(settings), config);
+            }
             let name = settings.name.clone();
             one.show(one.edit(Edit::AddSink(settings), config)?.sink(&name))
         }
-        SinkCommand::Change(args) => {
-            let (settings, one) = args.split();
+        SinkCommand::Change { preview, sink } => {
+            let (settings, one) = sink.split();
+            if preview.dry_run {
+                return one.preview(Edit::ChangeSink(settings), config);
+            }
             let name = settings.name.clone();
             one.change(Edit::ChangeSink(settings), |survey| survey.sink(&name), "", config)
         }

@@ -26,6 +26,8 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         settings: StreamSettings,
         #[command(flatten)]
+        preview: Preview,
+        #[command(flatten)]
         one: One,
     },
     /// Print the streams with their sizes, one a line
@@ -43,6 +45,8 @@ pub(crate) enum StreamCommand {
     Change {
         #[command(flatten)]
         settings: StreamSettings,
+        #[command(flatten)]
+        preview: Preview,
         #[command(flatten)]
         one: One,
     },
@@ -74,11 +78,17 @@ pub(crate) enum StreamCommand {
 
 pub(crate) fn run(command: StreamCommand, config: &Config) -> Result<(), Failure> {
     match command {
-        StreamCommand::Add { settings, one } => {
+        StreamCommand::Add { settings, preview, one } if preview.dry_run => {
+            one.preview(Edit::AddStream(settings), config)
+        }
+        StreamCommand::Add { settings, one, .. } => {
             let name = settings.name.clone();
             one.show(one.edit(Edit::AddStream(settings), config)?.stream(&name))
         }
-        StreamCommand::Change { settings, one } => {
+        StreamCommand::Change { settings, preview, one } if preview.dry_run => {
+            one.preview(Edit::ChangeStream(settings), config)
+        }
+        StreamCommand::Change { settings, one, .. } => {
             let name = settings.name.clone();
             one.change(
                 Edit::ChangeStream(settings),

@@ -172,22 +172,47 @@ fn every_command_about_a_part_of_a_domain_takes_the_domain() {
 }
 
 #[test]
-fn every_command_that_removes_or_applies_a_file_has_a_dry_run() {
-    let verbs = ["remove", "clear", "erase", "import", "apply", "restore", "mosquitto"];
+fn every_command_that_adds_changes_removes_or_applies_a_file_has_a_dry_run() {
+    let verbs = [
+        "add",
+        "change",
+        "remove",
+        "clear",
+        "erase",
+        "import",
+        "apply",
+        "restore",
+        "mosquitto",
+    ];
     assert_of_all(
         |it| !verbs.contains(&it.get_name()) || has(it, "dry-run"),
         &[
             (
                 "one command undoes it",
-                &["ban remove", "context remove", "certificate restore", "party apply"],
+                &[
+                    "ban remove",
+                    "context remove",
+                    "certificate restore",
+                    "party apply",
+                    "ban add",
+                    "context add",
+                    "api-key add",
+                    "key add",
+                    "key change",
+                ],
             ),
             (
                 "it replaces nothing, and has --check for its file",
                 &["key import", "restore"],
             ),
             (
-                "only the erasure finds what it erases, and it asks first",
-                &["user erase"],
+                "`apply --dry-run` or `thing import --dry-run` previews the same from a file",
+                &["domain add", "domain change", "schema add", "thing add"],
+            ),
+            ("--paused finds its devices and sends nothing", &["rollout add"]),
+            (
+                "the broker checks it only as it writes",
+                &["cluster change", "trust template add"],
             ),
         ],
     );

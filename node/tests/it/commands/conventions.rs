@@ -120,6 +120,54 @@ fn a_dry_run_foretells_a_removal_and_leaves_it_to_be_done() {
 }
 
 #[test]
+fn a_dry_run_foretells_an_addition_a_change_or_an_erasure_and_writes_nothing() {
+    let place = Place::new();
+    let _broker = place.start();
+    let sink = format!("sink add out --stream log --to http://{}:9", place.ip);
+    for (line, foretold) in [
+        (
+            "user add ann --no-password --role a",
+            "add the account ann with the role a",
+        ),
+        ("user change ann --role b", "with the roles a, b and no attributes"),
+        ("stream add log --topics t/#", "add the stream log: "),
+        ("stream change log --topics u/#", "log: topics u/# instead of t/#"),
+        ("consumer add log work", "add the consumer log/work: "),
+        ("consumer change log work --topics u/1", "topics u/1"),
+        (sink.as_str(), "add the sink out: "),
+        ("sink change out --topics u/2", "topics u/2"),
+        ("user erase ann -y", "erase the account ann@localhost"),
+    ] {
+        let list = format!("{} list", line.split(' ').next().unwrap());
+        let settings = || {
+            let all = json_of(&place, &list);
+            json!([all[0]["name"], all[0]["roles"], all[0]["topics"]])
+        };
+        let before = settings();
+        let preview = json_of(&place, &format!("{line} --dry-run"));
+        assert!(preview["would"].as_str().unwrap().contains(foretold), "{preview}");
+        assert_eq!(settings(), before, "{line}");
+        run(&place, line).ok();
+        assert_ne!(settings(), before, "{line}");
+    }
+    run(&place, "user add bob --no-password").ok();
+    for line in [
+        "user add bob --no-password",
+        "user add cy@c.example --no-password",
+        "user add cy --password=",
+        "user change cy --role a",
+        "user erase bob -y --topics #",
+        "stream add log --topics other",
+        "stream change log --topics a/#/b",
+        "consumer add none work",
+        "sink change none --topics u/1",
+    ] {
+        let codes = [format!("{line} --dry-run").as_str(), line].map(|line| run(&place, line).code);
+        assert_eq!(codes, [Some(12); 2], "{line}");
+    }
+}
+
+#[test]
 fn a_dry_run_counts_the_accounts_that_an_import_creates() {
     let place = Place::new();
     let _broker = place.start();
