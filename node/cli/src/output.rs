@@ -24,7 +24,7 @@ pub(crate) struct Verbs<C: Subcommand> {
     pub(crate) form: Form,
 }
 
-/// The flag of a command that adds, changes or removes something. With it the command only reads, and ends in [`Form::would`].
+/// The flag of a command that changes something. With it the command only reads, and ends in [`Form::would`].
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Preview {
     /// Print what would be done, and change nothing
