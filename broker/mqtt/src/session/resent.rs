@@ -22,8 +22,12 @@ use heronry_broker_engine::tables::mqtt::SessionRow;
 use heronry_mqtt::Reason;
 use heronry_rows::{Rows, RowsError};
 
-/// Tails in one shard. Full: the messages for other streams count as new.
-const TAILS_MAX: usize = 16;
+/// Messages in all tails of a shard. Full: the tails that nothing waits for are dropped. If that makes no room, a
+/// message whose tail would have to grow counts as new.
+const MESSAGES_MAX: usize = 4 << 20;
+
+/// What a tail counts besides its messages. It covers a slice that is being read, and bounds the number of scans.
+const TAIL_OVERHEAD: usize = 2048;
 
 /// A tail is dropped when no message has asked it for so long.
 const UNUSED_MAX: Duration = Duration::from_secs(30);
@@ -99,6 +103,21 @@ impl Errand for Bequest {
     }
 }
 
+impl Resending {
+    /// Applies [`MESSAGES_MAX`], and returns whether a tail may grow.
+    fn make_room(&mut self) -> bool {
+        if self.is_full() {
+            self.tails.retain(|_, asked| !asked.waiting.is_empty());
+        }
+        !self.is_full()
+    }
+
+    fn is_full(&self) -> bool {
+        let sizes = self.tails.values().map(|asked| asked.tail.messages() + TAIL_OVERHEAD);
+        sizes.sum::<usize>() > MESSAGES_MAX
+    }
+}
+
 impl MqttService<'_> {
     /// Finds out whether a message with QoS 1 and the DUP flag has been published on a former connection. On a lone
     /// node, which notes no frames, the same goes for one that its edge `repeat`s after the shard has started over.
@@ -113,8 +132,7 @@ impl MqttService<'_> {
             return Resend::New;
         };
         let Resending { tails, renewed } = &mut self.mqtt.sessions.resending;
-        let has_room = tails.len() < TAILS_MAX || tails.contains_key(&id);
-        let Some(part) = self.engine.parts().get(id).filter(|_| has_room) else {
+        let Some(part) = self.engine.parts().get(id) else {
             return Resend::New;
         };
         let asked = tails.entry(id).or_insert_with(|| Asked {
@@ -176,7 +194,8 @@ impl MqttService<'_> {
     }
 
     fn read_tail(&mut self, id: PartId, lack: Lack, io: &mut Io<'_>) {
-        let asked = self.mqtt.sessions.resending.tails.get_mut(&id);
+        let has_room = self.mqtt.sessions.resending.make_room();
+        let asked = self.mqtt.sessions.resending.tails.get_mut(&id).filter(|_| has_room);
         let Some((asked, part)) = asked.zip(self.engine.parts().get(id)) else {
             return self.engine.defer(Task::Tail(id, None));
         };

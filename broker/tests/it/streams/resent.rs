@@ -154,3 +154,26 @@ fn a_storm_of_reconnections_finds_its_records_behind_many_others() {
     assert!(world.clients.iter().all(|client| client.unanswered.is_empty()));
     assert_eq!(world.records("all").len(), recorded);
 }
+
+#[test]
+fn repeats_are_recognized_in_many_streams_at_once() {
+    let mut world = world_of(Topology::Apart, 1);
+    let names = Vec::from_iter((0..40).map(|number| format!("s{number}")));
+    for name in &names {
+        world.put_stream(stream(name, name));
+    }
+    let client = world.client_with("bob/c", lasting(1000));
+    let round = |first: u16| Vec::from_iter((first..).zip(&names).map(|(id, name)| (id, packet(name, id, "on"))));
+    for (_, publish) in round(1).into_iter().chain(round(100)) {
+        world.mqtt_send(client, publish);
+        world.drain();
+    }
+    world.leave_silently(client);
+    world.clients[client].unanswered = round(100);
+    world.reconnect(client);
+    world.calm();
+    assert_eq!(world.clients[client].unanswered, []);
+    for name in &names {
+        assert_eq!(world.records(name).len(), 2, "{name}");
+    }
+}

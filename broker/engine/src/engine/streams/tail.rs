@@ -142,6 +142,11 @@ impl Tail {
         }
     }
 
+    /// How many messages it keeps in memory.
+    pub fn messages(&self) -> usize {
+        self.sent.len()
+    }
+
     /// Whether the part has surely recorded a message. The records of the client's former connections are committed.
     ///
     /// # Errors
