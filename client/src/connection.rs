@@ -21,7 +21,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf},
     time::timeout,
 };
-use tracing::debug;
+use tracing::{debug, warn};
 
 pub use crate::transport::Transport;
 use crate::{
@@ -33,8 +33,11 @@ use crate::{
 };
 
 const READ_BYTES: usize = 4 * 1024;
-/// Stanzas kept that came between bind and the end of the negotiation. More: the server is broken.
-const EARLY_MAX: usize = 64;
+/// What comes between bind and the end of the negotiation may take the bytes of this many stanzas of the largest size.
+/// More: the server is broken.
+const EARLY_LARGEST_MAX: usize = 64;
+/// The least that such a stanza counts, since keeping it takes memory too.
+const EARLY_BYTES_MIN: usize = 128;
 
 /// A session just begun, to be read and written by the caller, who also counts its stanzas if there is stream
 /// management.
@@ -70,13 +73,24 @@ pub struct Opened {
     pub early: Vec<Bytes>,
 }
 
+impl Opened {
+    /// Drops the early stanzas with a warning. In `unread` the caller would count them, and acknowledge too many.
+    fn without_early(self) -> (OpenSession, Option<u32>) {
+        if !self.early.is_empty() {
+            let stanzas = self.early.len();
+            warn!(stanzas, "early stanzas are dropped: use OpenSession::resume_or_open");
+        }
+        (self.session, self.handled)
+    }
+}
+
 impl OpenSession {
     /// Connects, authenticates and binds a resource, without stream management.
     ///
     /// # Errors
     /// See [`ConnectError`].
     pub async fn open(options: &Options) -> Result<Self, ConnectError> {
-        Ok(Self::begin(options, None, false).await?.session)
+        Ok(Self::begin(options, None, false).await?.without_early().0)
     }
 
     /// The same with stream management, if the server has it and the options want it: what the session is called is in
@@ -85,7 +99,7 @@ impl OpenSession {
     /// # Errors
     /// See [`ConnectError`].
     pub async fn open_resumable(options: &Options) -> Result<Self, ConnectError> {
-        Ok(Self::resume_or_open(options, None, 0).await?.session)
+        Ok(Self::resume_or_open(options, None, 0).await?.without_early().0)
     }
 
     /// Goes on with the session of this address and name, in which `received` of the server's stanzas had come
@@ -100,7 +114,7 @@ impl OpenSession {
         received: u32,
     ) -> Result<(Self, Option<u32>), ConnectError> {
         let opened = Self::resume_or_open(options, Some((jid, previd)), received).await?;
-        Ok((opened.session, opened.handled))
+        Ok(opened.without_early())
     }
 
     /// As [`Self::resume`] with an `earlier` session and as [`Self::open_resumable`] without, and with all stanzas that
@@ -425,6 +439,7 @@ struct Negotiation {
     resumed: Option<Counter>,
     h_of_old: Option<Counter>,
     early: Vec<Bytes>,
+    early_bytes_left: usize,
 }
 
 impl Negotiation {
@@ -457,6 +472,7 @@ impl Negotiation {
             resumed: None,
             h_of_old: None,
             early: Vec::new(),
+            early_bytes_left: limits(options).stanza_bytes_max.saturating_mul(EARLY_LARGEST_MAX),
         }
     }
 
@@ -488,10 +504,13 @@ impl Negotiation {
             }
             InitiatorOutput::Resumed(resumed) => self.resumed = Some(resumed.h),
             InitiatorOutput::NotResumed(failed) => self.h_of_old = failed.h,
-            InitiatorOutput::Stanza(_) if self.early.len() == EARLY_MAX => {
-                return Err(ConnectError::Protocol("a flood of stanzas while the session begins"));
+            InitiatorOutput::Stanza(bytes) => {
+                let Some(left) = self.early_bytes_left.checked_sub(bytes.len().max(EARLY_BYTES_MIN)) else {
+                    return Err(ConnectError::Protocol("a flood of stanzas while the session begins"));
+                };
+                self.early_bytes_left = left;
+                self.early.push(bytes);
             }
-            InitiatorOutput::Stanza(bytes) => self.early.push(bytes),
             _ => {}
         }
         Ok(())

@@ -224,18 +224,27 @@ impl Driver {
                 End::Closing
             }
             Err(End::Lost(reason)) => {
+                let (limits, prefixes) = (connection.limits, connection.prefixes.clone());
                 say_goodbye(connection, &reason).await;
-                // What was read and not counted the server sends again; but nobody counts without stream management.
-                if self.session.management.is_none()
-                    && let Some(received) = live.event
-                {
-                    if self.tell(received.event).await.is_none() {
-                        return End::Closing;
+                loop {
+                    // The server sends again only what stream management has yet to count.
+                    if let Some(received) = live.event.take()
+                        && !(received.counted && self.session.management.is_some())
+                    {
+                        if self.tell(received.event).await.is_none() {
+                            return End::Closing;
+                        }
+                        // There is no way to send a receipt; who wants one sends the message again.
+                        let _ = self.receiving.taken(received.taken);
                     }
-                    // There is no way to send a receipt; who wants one sends the message again.
-                    let _ = self.receiving.taken(received.taken);
+                    let Some(frame) = live.early.next() else {
+                        return End::Lost(reason);
+                    };
+                    if let Ok(parsed) = Stanza::parse(frame, &limits, &prefixes) {
+                        // An error would only end the connection.
+                        let _ = self.take(parsed, false, &mut live);
+                    }
                 }
-                End::Lost(reason)
             }
             Err(End::Closing) => End::Closing,
         }

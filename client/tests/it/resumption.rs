@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use heronry_client::{ConnectError, Event, Reconnect, Request, RequestError, Resumption, SendError, xml::Element};
+use heronry_client::{
+    Client, ConnectError, Event, Limits, Reconnect, Request, RequestError, Resumption, SendError, xml::Element,
+};
 
 use crate::{
     ids, managed, next, note, plain,
@@ -213,4 +215,48 @@ async fn an_open_session_keeps_what_comes_before_counting_begins() {
     let opening = heronry_client::connection::OpenSession::resume_or_open(&options, None, 0);
     let (opened, _peer) = tokio::join!(opening, serving);
     assert_eq!(opened.expect("a session").early, ["<message id='early'/>"]);
+}
+
+#[tokio::test]
+async fn many_early_stanzas_arrive_although_the_connection_breaks() {
+    const EARLY: usize = 500;
+    let server = TestServer::start(None).await;
+    let mut limits = Limits::default();
+    limits.events_max = 1;
+    let serving = async {
+        let mut peer = server.accept().await;
+        for id in 0..EARLY {
+            peer.say(&format!("<message id='{id}'/>")).await;
+        }
+        peer.enable_management().await;
+        peer
+    };
+    let (connected, peer) = tokio::join!(Client::connect(server.options().limits(limits)), serving);
+    let (client, mut events) = connected.expect("a session");
+    drop(peer);
+    // While an event waits, only a write finds that the connection is broken.
+    let writing = async { while client.send(note("a")).await.is_ok() {} };
+    let reading = async {
+        let mut messages = 0;
+        while let Event::Message(_) = next(&mut events).await {
+            messages += 1;
+        }
+        messages
+    };
+    assert_eq!(tokio::join!(writing, reading).1, EARLY);
+}
+
+#[tokio::test]
+async fn early_stanzas_are_bounded_by_their_bytes() {
+    let server = TestServer::start(None).await;
+    let mut limits = Limits::default();
+    limits.stanza_bytes_max = 10_000;
+    let serving = async {
+        let mut peer = server.accept().await;
+        let large = format!("<message><body>{}</body></message>", "x".repeat(9900));
+        peer.say(&large.repeat(65)).await;
+        peer
+    };
+    let (connected, _peer) = tokio::join!(Client::connect(server.options().limits(limits)), serving);
+    assert!(matches!(connected, Err(ConnectError::Protocol(_))));
 }
