@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use crate::{
     connection::Connection,
     message::{self, Message},
+    queue,
     screen::{LinkId, error},
     source::{Source, send},
 };
@@ -46,11 +47,13 @@ pub(crate) async fn accept_links(connection: Arc<Connection>, channel: u16, mut 
 /// Publishes a client's messages in their order, and accepts each when the broker has.
 async fn receive(connection: Arc<Connection>, id: LinkId, mut receiver: Receiver) {
     let target = receiver.target().as_ref().and_then(|target| target.address.clone());
+    let mut last_topic = String::new();
     loop {
         let (delivery, result) = match receiver.recv().await {
             Ok(delivery) => {
                 let (delivery, message) = delivery.into_parts();
-                (delivery, route(&connection.account, target.clone(), message).await)
+                let result = route(&connection.account, target.clone(), message, &mut last_topic).await;
+                (delivery, result)
             }
             Err(RecvError::MessageDecode(fault)) => (fault.info, Err(invalid("the message cannot be decoded"))),
             Err(_) => return drop(receiver.close().await),
@@ -64,7 +67,12 @@ async fn receive(connection: Arc<Connection>, id: LinkId, mut receiver: Receiver
     }
 }
 
-async fn route(account: &Session, target: Option<String>, message: Message) -> Result<(), Error> {
+async fn route(
+    account: &Session,
+    target: Option<String>,
+    message: Message,
+    last_topic: &mut String,
+) -> Result<(), Error> {
     let address = target.or_else(|| message.properties.as_ref()?.to.clone());
     let address = address.ok_or_else(|| invalid("neither the link nor the message has an address"))?;
     let expiry = message::expiry(&message);
@@ -79,12 +87,14 @@ async fn route(account: &Session, target: Option<String>, message: Message) -> R
                 )
                 .await
         }
-        None => account
-            .topic(&address)?
-            .expiring(expiry)
-            .publish(&payload)
-            .await
-            .map(drop),
+        None => {
+            let topic = account.topic(&address)?.expiring(expiry);
+            if *last_topic != address {
+                queue::warn_of_new_topic(&topic).await;
+                last_topic.clone_from(&address);
+            }
+            topic.publish(&payload).await.map(drop)
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use fe2o3_amqp::{
     types::{definitions, messaging},
 };
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
-use heronry_gateway::{Error, ErrorKind, Member, Outcome, Queue, Session, StreamRecord};
+use heronry_gateway::{Error, ErrorKind, Member, Outcome, Queue, Session, StreamRecord, Topic};
 use tokio::{sync::mpsc, time::sleep};
 
 use crate::{credit::Credit, link::translated, message};
@@ -30,6 +30,22 @@ pub(crate) struct QueueSource {
     queue: Queue,
     member: Member,
     credit: Credit,
+}
+
+/// Warns of a topic that does not exist yet and is named like a queue. Such a topic is valid, and a stream may record it.
+pub(crate) async fn warn_of_new_topic(topic: &Topic) {
+    let address = topic.name();
+    if address.starts_with(PREFIX)
+        && topic
+            .position()
+            .await
+            .is_err_and(|error| error.kind == ErrorKind::NotFound)
+    {
+        tracing::warn!(
+            address,
+            "an AMQP address is a new topic, not a queue: send to a stream's topic, and receive from $queue/STREAM/CONSUMER"
+        );
+    }
 }
 
 impl QueueSource {

@@ -91,6 +91,7 @@ impl Source {
             return Ok(Self::Feed(Feed::Filter(Box::new(wildcards.subscribe().await?))));
         }
         let topic = account.topic(address)?;
+        queue::warn_of_new_topic(&topic).await;
         topic.ensure().await?;
         Ok(Self::Feed(Feed::Topic(Box::new(topic.subscribe().await?))))
     }

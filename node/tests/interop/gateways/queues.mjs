@@ -134,6 +134,13 @@ const checks = {
     }
   },
 
+  async for_a_sender_the_address_is_a_topic() {
+    const link = romeo.open_sender("$queue/jobs/sent");
+    await once(link, "sendable");
+    link.send({ body: "job" });
+    await once(link, "accepted");
+  },
+
   async a_refusal_says_why() {
     const [{ receiver }] = await once(connect("juliet").open_receiver("$queue/readings/window"), "receiver_error");
     assert.equal(receiver.error.condition, "amqp:unauthorized-access");

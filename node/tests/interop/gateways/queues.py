@@ -1,11 +1,12 @@
 """Queues of a stream: rhea as a receiver (queues.mjs), and slixmpp as a subscriber of XEP-0254."""
 
 import asyncio
+import re
 import subprocess
 from pathlib import Path
 from xml.etree import ElementTree
 
-from bench import PATIENCE, Bench, Node, run, tool, xmpp
+from bench import PATIENCE, Bench, Node, run, tool, until, xmpp
 
 SERVICE, NODE = "streams.localhost", "jobs/workers"
 QUEUEING, PUBSUB = "urn:xmpp:pubsub:queueing:0", "http://jabber.org/protocol/pubsub"
@@ -44,12 +45,16 @@ async def slixmpp_works(node: Node) -> None:
 
 
 def check_slixmpp_and_rhea_consume_queues(bench: Bench) -> None:
-    node = bench.single(f"gateway.amqp.listen={bench.host}:5672")
+    node, log = Node(bench, 0, f"gateway.amqp.listen={bench.host}:5672", "log.filter=warn"), bench.directory / "log"
+    node.start(bench.enter_context(log.open("w"))).ready().with_accounts()
     node.command("stream", "add", "readings", "--topics", "plant/#")
     node.command("stream", "add", "jobs", "--topics", "jobs/#")
     asyncio.run(asyncio.wait_for(slixmpp_works(node), PATIENCE))
     command = ["node", Path(__file__).with_suffix(".mjs"), bench.host]
     subprocess.run(command, env={**bench.environment, "NODE_PATH": tool("npm.sh")}, timeout=AT_ONCE, check=True)
+    until(lambda: "$queue/jobs/sent" in log.read_text())
+    warned = re.findall(r'"\$queue/([a-z/]+)"', log.read_text())
+    assert warned == ["missing/a", "readings", "jobs/sent"], warned
 
 
 if __name__ == "__main__":

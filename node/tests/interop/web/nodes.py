@@ -69,8 +69,9 @@ class Node:
         own += ["limits.group.shards=2", "log.filter=error", "auth.mechanisms=SCRAM-SHA-1,PLAIN,ANONYMOUS"]
         self.flags = [f"--data={self.data}", *(f"--set={setting}" for setting in [*own, *settings])]
 
-    def start(self) -> "Node":
-        self.process = self.bench.spawn([self.bench.options.heronry, "run", *self.flags], stdout=subprocess.PIPE)
+    def start(self, stderr: Any = None) -> "Node":
+        command = [self.bench.options.heronry, "run", *self.flags]
+        self.process = self.bench.spawn(command, stdout=subprocess.PIPE, stderr=stderr)
         return self
 
     def ready(self) -> "Node":
