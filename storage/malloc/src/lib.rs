@@ -14,7 +14,7 @@ pub fn return_large_blocks() {
 }
 
 /// Gives free pages between small blocks back to the kernel (malloc_trim(3)). It locks each arena while it walks its
-/// free blocks, so it is for an idle process. With another C library this does nothing.
+/// free blocks, so it is called seldom. With another C library this does nothing.
 pub fn return_free_pages() {
     #[cfg(target_env = "gnu")]
     // SAFETY: it takes an integer, and is thread-safe.

@@ -1,7 +1,7 @@
 //! The reclaimer: a thread that gives the room of deleted ranges back to the disk.
 //!
 //! RocksDB drops deleted rows when it happens to compact their files, which a quiet store may never do. So the ranges
-//! are compacted once they hold enough to be worth it, in a fifth of the time at most.
+//! are compacted once they hold enough to be worth it, in a fifth of the time at most. The thread gives free memory back, too.
 
 use std::{
     collections::BTreeMap,
@@ -41,6 +41,8 @@ pub(super) enum Job {
     Deleted(Range),
     /// The disk's reserve is opened.
     MakeRoom,
+    /// Free pages of the C heap go back to the kernel.
+    TrimHeap,
     Scrub(Box<super::scrub::Scrub>, Done),
 }
 
@@ -127,6 +129,7 @@ fn run(shared: &Shared, queue: &mpsc::Receiver<Job>) {
                 free_write_ahead_log(shared);
                 shared.reserve.open(shared.unflushed());
             }
+            Ok(Job::TrimHeap) => heronry_malloc::return_free_pages(),
             Ok(Job::Scrub(mut scrub, done)) => {
                 let result = match shared.reclaimer.set_compacting(true) {
                     true => scrub.step(shared),

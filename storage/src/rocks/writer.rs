@@ -3,14 +3,18 @@
 use std::{
     sync::{Arc, atomic::Ordering, mpsc},
     thread,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use rocksdb::WriteBatch;
 
-use super::{LOG, RAFT, Shared, error, idle, lock::io_error, sync_mark::SyncMark, write_batch};
+use super::{LOG, RAFT, Shared, error, idle, lock::io_error, reclaimer::Job, sync_mark::SyncMark, write_batch};
 use crate::{Done, Record, ShardId, StoreError, key, key::Kind, metrics};
+
+/// How often a busy store has the C heap trimmed. The block cache moves between the arenas of the threads that read,
+/// and each arena would keep the most that it has ever held.
+const TRIM_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Something for the log writer.
 pub(super) enum Op {
@@ -58,7 +62,12 @@ impl Writer {
 
 fn run(shared: &Shared, queue: &mpsc::Receiver<Pending>, mark: &mut SyncMark) -> Result<(), StoreError> {
     let (mut taken, mut waiting) = (Vec::new(), Vec::new());
+    let mut trimmed = Instant::now();
     while let Some(first) = wait(shared, queue, mark) {
+        if trimmed.elapsed() > TRIM_INTERVAL {
+            trimmed = Instant::now();
+            shared.reclaimer.ask(Job::TrimHeap);
+        }
         let mut bytes = first.bytes;
         taken.push(first);
         while bytes < shared.options.commit_bytes_max {
