@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A long run of three nodes, with a random fault every few minutes: nothing acknowledged may be lost, and nothing may grow.
 
-MQTT and XMPP devices connect with TLS, are under access rules, and lose their connections now and then. Their readings go through a
+MQTT and XMPP devices connect with TLS through a balancer, are under access rules, and lose their connections now and then. Their readings go through a
 stream and a sink into PostgreSQL, commands and chat messages come to them, and the cluster ships a continuous backup to a directory.
 The first node is frozen and cut off like the others, but never restarted, so that a leak has time to show.
 
@@ -81,6 +81,16 @@ class Result:
                 "Faults": [["minute", "fault", "healthy after, s"], *([number(at), name, number(took)] for at, name, took in self.faults)]}
 
 
+def through_balancer(cluster: Cluster, protocol: str) -> dict[str, Any]:
+    """A server of a scenario at one address, from which the kernel leads each connection to a random node."""
+    address, nodes = f"{cluster.network}.100", ", ".join(f"{index} : {node.address}" for index, node in enumerate(cluster.of(CORES)))
+    server = runs.server([cluster.nodes[1]], protocol, tls=True)
+    port = server["addresses"][0].rpartition(":")[2]
+    rule = f"ip daddr {address} tcp dport {port} dnat to numgen random mod {len(CORES)} map {{ {nodes} }}"
+    subprocess.run(["nft", f"table ip balancer {{ chain {protocol} {{ type nat hook output priority 0; {rule}; }}; }}"], check=True)
+    return server | {"addresses": [f"{address}:{port}"]}
+
+
 def scenario(options: argparse.Namespace, cluster: Cluster) -> runs.Scenario:
     """Half of the devices speak each protocol. The account after theirs is the backend's."""
     interval, part = options.interval, options.devices // 20
@@ -100,7 +110,7 @@ def scenario(options: argparse.Namespace, cluster: Cluster) -> runs.Scenario:
                         "churn": runs.duration(20 * interval), "offline": runs.duration(interval / 4)} | group
         first += group["count"]
     return {"name": "soak", "seed": options.seed, "warmup": "0s", "duration": runs.duration(60 * options.minutes), "drain": "5m", "patience": "5m",
-            "servers": {protocol: runs.server(cluster.of(CORES), protocol, tls=True) for protocol in REPORTING}, "groups": groups,
+            "servers": {protocol: through_balancer(cluster, protocol) for protocol in REPORTING}, "groups": groups,
             # The load tool excuses a loss when an XMPP session is not resumed, and Heronry promises more.
             "thresholds": {"dropped": 0}}
 
