@@ -83,6 +83,8 @@ pub(super) struct Evaluator {
     unleased: Option<Duration>,
     /// It leads in this term again, once what it had proposed in it has ended.
     leads_again: Option<u64>,
+    /// When it tries again to load rows that it could not read.
+    reloads_at: Option<Duration>,
     /// The rows from which this follower loads ahead, and until when it keeps them.
     forecast: Option<(Forecast, Duration)>,
     /// Until when it takes the silence of its leader for another false alarm.
@@ -132,6 +134,7 @@ impl Evaluator {
             used_at: Duration::ZERO,
             unleased: None,
             leads_again: None,
+            reloads_at: None,
             forecast: None,
             wary_until: Duration::ZERO,
             turn_asked_at: Duration::ZERO,
@@ -393,6 +396,7 @@ impl Evaluator {
     }
 
     fn tick(&mut self) {
+        self.reload_if_due();
         self.check_forecast();
         let router = &self.around.router;
         self.shard

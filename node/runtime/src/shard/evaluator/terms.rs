@@ -26,6 +26,9 @@ const WAIT_PER_SLICE: Duration = Duration::from_millis(10);
 /// The most slices of one turn.
 const SLICES_MAX: u128 = 16;
 
+/// From a failed load to the next attempt. A read may fail for a passing reason, such as too many open files.
+const RELOAD_AFTER: Duration = Duration::from_secs(10);
+
 impl Evaluator {
     /// This node leads the shard: in a new term, or again in the one it was in.
     pub(super) fn lead(&mut self, term: u64) {
@@ -155,7 +158,17 @@ impl Evaluator {
         }
     }
 
-    /// Takes a step that loads rows. If it fails, the shard follows.
+    /// Begins the term whose rows could not be loaded, if this node still leads the group.
+    pub(super) fn reload_if_due(&mut self) {
+        if self.reloads_at.take_if(|at| *at <= self.elapsed).is_some() && self.shard.is_following() {
+            let leadership = *self.group.leadership().borrow();
+            if let Leadership::Leader { term } = leadership {
+                self.lead(term.0);
+            }
+        }
+    }
+
+    /// Takes a step that loads rows. If it fails, the shard follows until its next attempt.
     pub(super) fn load_with(&mut self, load: impl FnOnce(&mut Shard, &mut Io<'_>) -> Result<(), RowsError>) -> bool {
         let former = self.shard.map().shards();
         let loaded = self.step(load);
@@ -165,6 +178,7 @@ impl Evaluator {
         }
         if let Err(error) = &loaded {
             tracing::error!(shard = self.id.0, %error, "the shard cannot begin its term");
+            self.reloads_at = Some(self.elapsed + RELOAD_AFTER);
             self.follow();
         }
         loaded.is_ok()
