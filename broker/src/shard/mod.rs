@@ -23,6 +23,8 @@
 //! until that entity's batches are committed, so no reply reports a state that a failure undoes. Messages carry a
 //! [`Term`], and those of a former leader are dropped.
 //!
+//! A failed read voids the round: nothing is put out from that step on, until a tick asks to start over.
+//!
 //! The private module `engine` describes the inside.
 
 use std::sync::Arc;
@@ -33,6 +35,7 @@ use crate::services::Services;
 use heronry_broker_engine::actors::{Activation, Reply};
 use heronry_broker_engine::engine::{Engine, Router};
 use heronry_broker_engine::link::{EdgeId, ShardId, Term, ToPeer, ToReplica, ToShard};
+use heronry_broker_engine::rows::Watched;
 use heronry_broker_engine::standby::Dormant;
 use heronry_broker_engine::tables::Table;
 use heronry_rows::{Batch, Rows, RowsError, Timestamp};
@@ -49,11 +52,16 @@ pub use heronry_broker_engine::engine::{
 };
 pub use heronry_broker_engine::tables::{RestorePlace, UnknownRow};
 
+/// From a failed read to the next round. Senders then repeat their messages, so the read may well fail again.
+const VOID_TIME: Duration = Duration::from_secs(1);
+
 /// A shard. See the module's description.
 #[derive(Debug)]
 pub struct Shard {
     pub(crate) engine: Engine,
     services: Services,
+    /// When a failed read has voided this round, as [`Io::elapsed`].
+    voided_at: Option<Duration>,
 }
 
 impl Shard {
@@ -62,6 +70,7 @@ impl Shard {
         Self {
             engine: Engine::new(id, config, &crate::services::FUNCTIONS),
             services: Services::default(),
+            voided_at: None,
         }
     }
 
@@ -172,6 +181,7 @@ impl Shard {
     /// When the rows cannot be read; the shard then follows.
     pub fn failed(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
         if !self.is_following() {
+            self.voided_at = None;
             self.load_standby(io)?;
         }
         self.step(io, |router, io| router.failed(io))
@@ -180,6 +190,7 @@ impl Shard {
     /// Makes this replica a follower. It forgets everything but the deliveries in flight, which it reports to the new
     /// leader once that has announced itself. Held effects are never performed.
     pub fn follow(&mut self, io: &mut Io<'_>) {
+        self.voided_at = None;
         self.step(io, |router, io| router.follow(io));
     }
 
@@ -193,7 +204,11 @@ impl Shard {
 
     /// Takes a message from an edge; `term` is this shard's term as the edge knows it.
     pub fn from_edge(&mut self, edge: EdgeId, term: Term, message: ToShard, io: &mut Io<'_>) {
-        self.step(io, |router, io| router.from_edge(edge, term, message, io));
+        // The login of an unreadable account is refused, and its device must not stall the shard by trying again.
+        let refuses_by_itself = matches!(message, ToShard::Credentials { .. });
+        self.watch(io, refuses_by_itself, |shard, io| {
+            shard.evaluate(io, |router, io| router.from_edge(edge, term, message, io));
+        });
     }
 
     /// Takes another shard's announcement that it leads `term`.
@@ -238,7 +253,7 @@ impl Shard {
 
     /// Answers [`Output::Scan`]; `None` if the scan has failed.
     pub fn scanned(&mut self, scan: Option<Box<Scan>>, io: &mut Io<'_>) {
-        self.engine.scanned(scan, io);
+        self.watch(io, false, |shard, io| shard.engine.scanned(scan, io));
         self.step(io, |_, _| ());
     }
 
@@ -250,6 +265,9 @@ impl Shard {
     /// Handles timeouts and periodic work. To be called several times a second.
     pub fn tick(&mut self, io: &mut Io<'_>) {
         self.step(io, |router, io| router.tick(io));
+        if self.voided_at.is_some_and(|at| io.elapsed >= at + VOID_TIME) && !self.is_following() {
+            io.out.push(Output::StartOver);
+        }
     }
 
     /// To be called after a run of messages: reports finished durable effects to other shards, and accepted frames to
@@ -333,8 +351,29 @@ impl Shard {
         self.engine.load_standby(io.rows).inspect_err(|_| self.follow(io))
     }
 
-    /// Takes one step, and performs the effects that may leave after it.
+    /// Takes one step, which a failed read voids.
     fn step<T>(&mut self, io: &mut Io<'_>, step: impl FnOnce(&mut Router<'_, Services>, &mut Io<'_>) -> T) -> T {
+        self.watch(io, false, |shard, io| shard.evaluate(io, step))
+    }
+
+    /// Voids the round if a read fails in work that does not refuse by itself. Drops the outputs of a void round.
+    fn watch<T>(
+        &mut self,
+        io: &mut Io<'_>,
+        refuses_by_itself: bool,
+        work: impl FnOnce(&mut Self, &mut Io<'_>) -> T,
+    ) -> T {
+        let (rows, outputs) = (Watched::new(io.rows), io.out.len());
+        let result = work(self, &mut io.reading(&rows));
+        if (rows.has_failed() && !refuses_by_itself) || self.voided_at.is_some() {
+            self.voided_at.get_or_insert(io.elapsed);
+            io.out.truncate(outputs);
+        }
+        result
+    }
+
+    /// Evaluates one step, and performs the effects that may leave after it.
+    fn evaluate<T>(&mut self, io: &mut Io<'_>, step: impl FnOnce(&mut Router<'_, Services>, &mut Io<'_>) -> T) -> T {
         let dormant = Dormant(io.rows);
         let rows: &dyn Rows = if self.engine.is_dormant() { &dormant } else { io.rows };
         let io = &mut io.reading(rows);

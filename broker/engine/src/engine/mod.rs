@@ -485,7 +485,7 @@ impl Engine {
         self.overlay.over(io.rows)
     }
 
-    /// A decoded row. A row that cannot be read is logged and counts as missing.
+    /// A decoded row. One that cannot be read is logged and counts as missing, and `Shard` voids the round.
     pub fn row_or_log<M: prost::Message + Default>(&self, key: &Key, io: &Io<'_>) -> Option<M> {
         let row = self
             .rows(io)
@@ -494,7 +494,7 @@ impl Engine {
         M::decode(row.ok()??).ok()
     }
 
-    /// At most `limit` rows under a prefix. Rows that cannot be read are logged and count as missing.
+    /// At most `limit` rows under a prefix. A failed read finds none, as in [`Self::row_or_log`].
     pub fn scan_or_log(&self, prefix: &Key, from: &Key, limit: usize, io: &Io<'_>) -> Vec<(Key, Value)> {
         let rows = self.rows(io).scan(prefix, from, limit);
         rows.inspect_err(|error| tracing::error!(%error, "rows cannot be read"))

@@ -10,6 +10,7 @@ mod pages;
 mod ranges;
 mod read_ahead;
 mod recent;
+mod watched;
 mod working;
 
 pub use counted::Counted;
@@ -19,4 +20,5 @@ pub use indexed::{Indexing, Quota, at_most};
 pub use overlay::{Overlay, View};
 pub use pages::{damaged_row, for_each_row};
 pub use read_ahead::ReadAhead;
+pub use watched::Watched;
 pub use working::WorkingRows;

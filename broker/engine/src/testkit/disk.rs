@@ -3,17 +3,22 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 
+use crate::tables::Table;
 use heronry_rows::{Batch, Key, Rows, RowsError, Value};
 
 /// Committed rows.
 #[derive(Clone, Debug, Default)]
-pub struct Disk(BTreeMap<Key, Value>);
+pub struct Disk {
+    rows: BTreeMap<Key, Value>,
+    /// The table of which every read fails.
+    pub unreadable: Option<Table>,
+}
 
 impl Disk {
     /// Applies the writes of a batch.
     pub fn apply(&mut self, batch: &Batch) {
         for write in &batch.writes {
-            write.clone().apply_to(&mut self.0);
+            write.clone().apply_to(&mut self.rows);
         }
     }
 
@@ -24,33 +29,45 @@ impl Disk {
                 .iter()
                 .any(|slots| slots.contains(&u16::from_be_bytes([key[0], key[1]])))
         };
-        Self(self.0.extract_if(.., |key, _| is_given(key)).collect())
+        Self {
+            rows: self.rows.extract_if(.., |key, _| is_given(key)).collect(),
+            unreadable: self.unreadable,
+        }
     }
 
     /// The size of all keys and values.
     pub fn bytes(&self) -> usize {
-        self.0.iter().map(|(key, value)| key.len() + value.len()).sum()
+        self.rows.iter().map(|(key, value)| key.len() + value.len()).sum()
     }
 
     /// All rows, in the order of their keys.
     pub fn rows(&self) -> impl Iterator<Item = (&Key, &Value)> {
-        self.0.iter()
+        self.rows.iter()
     }
 
     /// All keys, in order.
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.0.keys()
+        self.rows.keys()
+    }
+
+    fn check(&self, key: &[u8]) -> Result<(), RowsError> {
+        match self.unreadable {
+            Some(table) if Table::of_key(key) == Some(table) => Err(RowsError("a block is damaged".to_owned())),
+            _ => Ok(()),
+        }
     }
 }
 
 impl Rows for Disk {
     fn row(&self, key: &[u8]) -> Result<Option<Value>, RowsError> {
-        Ok(self.0.get(key).cloned())
+        self.check(key)?;
+        Ok(self.rows.get(key).cloned())
     }
 
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, RowsError> {
+        self.check(prefix)?;
         let rows = self
-            .0
+            .rows
             .range::<[u8], _>((Bound::Included(prefix.max(from)), Bound::Unbounded))
             .take_while(|(key, _)| key.starts_with(prefix))
             .take(limit);
@@ -58,8 +75,9 @@ impl Rows for Disk {
     }
 
     fn scan_back(&self, prefix: &[u8], before: &[u8], limit: usize) -> Result<Vec<(Key, Value)>, RowsError> {
+        self.check(prefix)?;
         let range = Key::copy_from_slice(prefix)..Key::copy_from_slice(before.max(prefix));
-        let rows = self.0.range(range).rev();
+        let rows = self.rows.range(range).rev();
         let rows = rows.filter(|(key, _)| key.starts_with(prefix)).take(limit);
         Ok(rows.map(|(key, value)| (key.clone(), value.clone())).collect())
     }

@@ -11,6 +11,7 @@ use crate::testkit::network::{Parcel, Party};
 use crate::testkit::step;
 use heronry_broker_engine::link::{EdgeId, NodeId, ShardId, Term, ToEdge};
 use heronry_broker_engine::split::Cut;
+use heronry_broker_engine::tables::Table;
 use heronry_broker_engine::testkit::Disk;
 use heronry_rows::{Batch, Timestamp};
 
@@ -62,6 +63,11 @@ impl World {
     /// Whether a shard waits for a scan.
     pub fn is_scanning(&self) -> bool {
         self.hosts.iter().any(|host| host.scan.is_some())
+    }
+
+    /// Makes every read of a table fail, on all disks; `None` mends them.
+    pub fn set_unreadable(&mut self, table: Option<Table>) {
+        self.hosts.iter_mut().for_each(|host| host.disk.unreadable = table);
     }
 
     pub(super) fn found_shard(&mut self, shard: usize) {

@@ -159,3 +159,20 @@ fn a_will_is_published_once_when_its_edge_dies() {
         assert_eq!(world.got(watcher), ["will gone"], "seed {seed}");
     }
 }
+
+#[test]
+fn a_retained_value_that_cannot_be_read_is_not_taken_for_absent() {
+    for topology in [Topology::Alone, Topology::Apart] {
+        let mut world = world_of(topology, 1);
+        let (publisher, subscriber) = (world.client("ann/c"), world.client("bob/c"));
+        world.publish(publisher, retained("t/1", "on"));
+        world.calm();
+        world.set_unreadable(Some(Table::MqttRetained));
+        world.send_subscribe(subscriber, "t/+", options(1), &[]);
+        assert_eq!(world.got(subscriber), NOTHING);
+        world.set_unreadable(None);
+        world.sleep(1);
+        world.calm();
+        assert_eq!(world.got(subscriber), ["t/1 on"]);
+    }
+}
