@@ -278,7 +278,7 @@ impl MqttService<'_> {
             self.mqtt.sessions.note_live(&name, &deliver.publication);
         }
         for (name, share) in declined {
-            self.decline_at_most_once(&name, &deliver.publication, share);
+            self.decline_at_most_once(&name, deliver, share);
         }
         conns.sort_by(|one, other| one.0.cmp(&other.0));
         for alike in conns

@@ -86,8 +86,11 @@ impl Sessions {
     /// The `publisher` for a row of this client.
     #[inline]
     pub(super) fn publisher_for(&self, engine: &Engine, name: &str, deliver: &Deliver, io: &Io<'_>) -> Option<String> {
-        let is_needed = deliver.readers.are_of_shadow || self.has_profile(engine, name, io);
-        (is_needed && !deliver.is_handed_on()).then(|| account_of(&deliver.publication.publisher).to_owned())
+        let publisher = deliver.publisher()?;
+        // A member without a profile may hand the message on to a member with one.
+        let may_move = !deliver.members.is_empty() && !publisher.is_empty() && engine.may_have_profiles();
+        let is_needed = deliver.readers.are_of_shadow || may_move || self.has_profile(engine, name, io);
+        is_needed.then(|| account_of(publisher).to_owned())
     }
 
     /// Whether [`unwanted_command`] is not asked for any subscriber of a qualified topic.

@@ -58,7 +58,7 @@ struct Offer<'a> {
     topic: Option<&'a str>,
     /// The messages of a publication have one label.
     message: Option<&'a Message>,
-    /// Empty for the things service; `None` for a retained value, or one that is handed on.
+    /// Empty for the things service; `None` for a retained value, or one that an older program has handed on.
     publisher: Option<&'a str>,
     audience: Audience<'a>,
     /// As [`Content::standing`].
@@ -92,8 +92,7 @@ impl Client {
         let offer = Offer {
             topic: Some(&publication.topic),
             message: publication.messages.first(),
-            // A message that is handed on names the former member, not its publisher.
-            publisher: (!deliver.is_handed_on()).then_some(&publication.publisher),
+            publisher: deliver.publisher(),
             audience: Audience::Accounts(&deliver.readers),
             standing: &deliver.readers.standing,
             is_former: deliver.is_for_members && shares.any(|share| share.is_former),
@@ -412,11 +411,15 @@ impl MqttService<'_> {
     }
 
     /// Has the topic choose another member of a group than this one, which may not read a publication with QoS 0.
-    pub(super) fn decline_at_most_once(&mut self, name: &str, publication: &Publication, share: Share) {
-        let to = self.engine.config().shard_of(&publication.topic);
+    pub(super) fn decline_at_most_once(&mut self, name: &str, deliver: &Deliver, mut share: Share) {
+        let to = self.engine.config().shard_of(&deliver.publication.topic);
+        share.publisher = deliver
+            .publisher()
+            .filter(|it| !it.is_empty())
+            .map(|it| account_of(it).to_owned());
         let publication = Publication {
             publisher: name.to_owned(),
-            ..publication.clone()
+            ..deliver.publication.clone()
         };
         let share = share.declined_by(name);
         self.engine

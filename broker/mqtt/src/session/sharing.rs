@@ -229,6 +229,8 @@ impl MqttService<'_> {
         let Some((message, mut share)) = row.message.zip(row.share) else {
             return;
         };
+        // A message of the things service holds only for the client that it was sent to.
+        share.publisher = row.publisher.filter(|it| !it.is_empty()).or(share.publisher);
         if share.is_by_rules && !row.is_by_rules && !share.is_declined_by(name) {
             share.own_reader = Some(account_of(name).to_owned());
         }

@@ -174,3 +174,21 @@ fn a_message_is_not_handed_to_a_member_that_may_not_read_it() {
     world.reconnect(reader);
     assert_eq!((world.got(stranger).len(), world.got(reader).len()), (0, 3));
 }
+
+/// Ann is a device with a profile, which hears only Bob, its owner.
+#[test]
+fn a_message_that_is_handed_on_has_the_rights_of_its_publisher() {
+    for first in ["ann/1", "dan/1"] {
+        let (mut world, _) = crate::things::profiles::tasmota();
+        let (owner, stranger) = (world.client("bob/c"), world.client("cy/c"));
+        let leaving = world.client(first);
+        world.subscribe(leaving, JOBS, options(1));
+        world.clients[leaving].is_stalled = true;
+        world.publish(owner, message("jobs", "ON", 1));
+        world.publish(stranger, message("jobs", "OFF", 1));
+        let next = world.subscriber("ann/2", JOBS, 1);
+        world.leave_silently(leaving);
+        world.calm();
+        assert_eq!(world.got(next), ["jobs ON"], "{first}");
+    }
+}

@@ -323,6 +323,16 @@ impl Deliver {
         Some((&publication.publisher, &publication.topic, message))
     }
 
+    /// The address that has published it, if that is known; empty for the things service.
+    #[inline]
+    pub fn publisher(&self) -> Option<&str> {
+        match self.is_handed_on() {
+            // Its publication names the former member.
+            true => self.members.first()?.share.as_ref()?.publisher.as_deref(),
+            false => Some(self.publication.publisher.as_str()),
+        }
+    }
+
     /// The service, which is the entity whose batches keep deliveries in order.
     #[inline]
     pub fn service(&self) -> &str {
@@ -376,6 +386,10 @@ pub struct Share {
     /// It is older than the claim of its thing's present owner, as of when it was handed on.
     #[prost(bool, tag = "97")]
     pub is_former: bool,
+    /// The account that has published a message which is handed on, for a member with a profile. Older programs neither
+    /// set nor read it.
+    #[prost(string, optional, tag = "98")]
+    pub publisher: Option<String>,
 }
 
 impl Share {
