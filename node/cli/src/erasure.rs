@@ -49,8 +49,11 @@ pub(super) struct ErasuresArgs {
 }
 
 /// What the removal of an account does to its things.
-const DISOWNED: &str =
+pub(super) const DISOWNED: &str =
     "things that it has owned lose owner, tags, rules and twin: import those again that do not register by themselves";
+
+/// What is deleted of them, for a prompt.
+pub(super) const OF_ITS_THINGS: &str = "the tags, rules and twins of its things";
 
 pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
     let EraseArgs { account, topics, .. } = args;
@@ -66,13 +69,14 @@ pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
             None => format!("all that {account}, which is no account now, has published"),
         };
         Form { json: args.json }.would(format_args!("erase {subject}{others}"));
+        note(DISOWNED);
         note("only the erasure itself finds and counts the values and records");
         return Ok(());
     }
     if !args.yes {
         confirm(
             &account,
-            &format!("this erases {account} for good, with all that it has published{others}"),
+            &format!("this erases {account} for good, with {OF_ITS_THINGS}, and all that it has published{others}"),
         )?;
     }
     let erased = client::operate_for_long(config, calls::erase_account(&NewErasure { account, topics }))?;

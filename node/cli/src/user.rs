@@ -20,7 +20,7 @@ use super::{
     Failure,
     client::{self, Client},
     domain::{check_filter, confirm},
-    erasure::{self, EraseArgs, ErasuresArgs},
+    erasure::{self, DISOWNED, EraseArgs, ErasuresArgs, OF_ITS_THINGS},
     export::{self, ExportArgs},
     failure,
     identity::{self, IdentityArgs, SetArgs, ShowArgs},
@@ -256,7 +256,7 @@ fn remove(RemoveArgs { jids, yes, preview }: RemoveArgs, form: Form, config: &Co
             let found = client::call(config, Client::user_show, UserShowRequest { jid });
             found.map(|user| {
                 form.would(format_args!(
-                    "remove the account {}, end its sessions, and disown its things",
+                    "remove the account {}, end its sessions, and delete {OF_ITS_THINGS}",
                     user.jid
                 ));
             })
@@ -266,13 +266,14 @@ fn remove(RemoveArgs { jids, yes, preview }: RemoveArgs, form: Form, config: &Co
         for jid in &jids {
             confirm(
                 jid,
-                &format!("this removes {jid} with its sessions and stored messages"),
+                &format!("this removes {jid} with its sessions, its stored messages, and {OF_ITS_THINGS}"),
             )?;
         }
     }
     each(jids, "deleted", form, |jid| {
         client::call(config, Client::user_delete, UserDeleteRequest { jid }).map(drop)
     })?;
+    super::note(DISOWNED);
     super::note(
         "retained values and history in open topics, records and dead letters stay: `heronry user erase` removes them",
     );
