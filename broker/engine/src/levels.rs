@@ -247,3 +247,5 @@ pub const SLOW_TAKEOVERS: u32 = 24;
 
 /// Marks and shipped logs, dormant shards, the restore of one domain, paused commands, and the new parts of a restored stream.
 pub const STANDBYS: u32 = 25;
+/// Wills for the command topics of a profile, which visit the thing's shard first.
+pub const COMMAND_WILLS: u32 = 25;

@@ -1,8 +1,8 @@
 //! Screening: the topics of a thing's shadow take only the requests of MQTT clients, which never reach a node.
 //!
 //! Only a thing's shard knows that a name is a thing's. So any other publish to such a topic waits for that shard's word
-//! before its node evaluates it: a stanza and an operator's request by a relation query, a will as a durable effect. A request that
-//! publishes to a command topic of a profile asks in the same way whether the thing would get it.
+//! before its node evaluates it: a stanza and an operator's request by a relation query, a will as a durable effect. A request or
+//! a will that publishes to a command topic of a profile asks in the same way whether the thing would get it.
 
 use std::collections::BTreeMap;
 
@@ -71,6 +71,14 @@ pub fn thing_named_by(engine: &Engine, topic: &str) -> Option<BareJid> {
 #[inline]
 fn thing_to_ask(engine: &Engine, topic: &str) -> Option<BareJid> {
     thing_named_by(engine, topic).filter(|_| engine.feature_level() >= levels::SHADOW_TOPICS)
+}
+
+/// The other account that a will may be a command for.
+fn thing_commanded_by(engine: &Engine, will: &Publish) -> Option<BareJid> {
+    let (config, publisher) = (engine.config(), account_of(&will.publisher));
+    let name = config.things.commanded_name(unqualified(&will.topic))?;
+    let thing = jid::local_account(name, publisher.split_once('@')?.1).ok()?;
+    (thing.as_str() != publisher && engine.feature_level() >= levels::COMMAND_WILLS).then_some(thing)
 }
 
 impl Evaluation<'_> {
@@ -200,7 +208,8 @@ impl PubsubService<'_> {
         }
     }
 
-    /// Takes a will, or a message with QoS 2, from a session of `from`. A will for a shadow visits the thing's shard first.
+    /// Takes a will, or a message with QoS 2, from a session of `from`. A will for a shadow or a command topic visits
+    /// the thing's shard first.
     pub fn topic_takes_durably(
         &mut self,
         transaction: &mut Transaction,
@@ -208,7 +217,9 @@ impl PubsubService<'_> {
         publish: Publish,
         io: &mut Io<'_>,
     ) {
-        let Some(thing) = thing_to_ask(self.engine, &publish.topic).filter(|_| publish.is_will()) else {
+        let engine = &*self.engine;
+        let named = || thing_to_ask(engine, &publish.topic).or_else(|| thing_commanded_by(engine, &publish));
+        let Some(thing) = publish.is_will().then(named).flatten() else {
             return self.take_durably(transaction, from, publish, io);
         };
         let will = ScreenedWill {
@@ -233,12 +244,7 @@ impl PubsubService<'_> {
         if screened.has_passed {
             return self.take_durably(transaction, from, screened.will, io);
         }
-        let (will, target) = (&screened.will, Target::TopicOfThings(self.is_thing(&account, io)));
-        let publisher = Party::named(&will.publisher, None);
-        screened.has_passed = self
-            .engine
-            .may_write(&publisher, (), (&will.topic, &target), io)
-            .is_ok();
+        screened.has_passed = self.admits_will(&account, &screened.will, io);
         let (to, effect) = if screened.has_passed {
             let to = self.engine.config().shard_of(&screened.will.topic);
             (to, EffectBody::Screened(Screened::of_will(account, screened)))
@@ -247,6 +253,22 @@ impl PubsubService<'_> {
             (from, EffectBody::Returned(Returned { will, routing }))
         };
         self.engine.enqueue_effect(transaction, to, effect.into(), io);
+    }
+
+    /// Whether an account of this shard lets a will go to a topic that names it. A refusal is recorded.
+    fn admits_will(&self, account: &str, will: &Publish, io: &mut Io<'_>) -> bool {
+        if thing_named_by(self.engine, &will.topic).is_none() {
+            let (Ok(thing), Ok(publisher)) = (BareJid::parse(account), BareJid::parse(account_of(&will.publisher)))
+            else {
+                return false;
+            };
+            return !self.engine.refuses_command(&thing, &publisher, &will.topic, io);
+        }
+        let target = Target::TopicOfThings(self.is_thing(account, io));
+        let publisher = Party::named(&will.publisher, None);
+        self.engine
+            .may_write(&publisher, (), (&will.topic, &target), io)
+            .is_ok()
     }
 
     /// What a thing's shard adds to an operator's explanation of a publish to a topic of a shadow.

@@ -847,6 +847,26 @@ fn a_command_over_xmpp_is_answered_as_it_ends() {
 }
 
 #[test]
+fn a_command_topic_takes_the_will_of_the_owner_and_not_that_of_a_stranger() {
+    let (mut world, lamp) = claimed("profile='tasmota'", "cmnd/ann/#");
+    let dashboard = world.subscriber("bob/dashboard", "cmnd/#", 1);
+    for (client, topic) in [
+        ("cy/a", "cmnd/ann/POWER"),
+        ("cy/b", "cmnd/nobody/POWER"),
+        ("bob/c", "cmnd/ann/POWER"),
+    ] {
+        let mut connect = with_will(Connect::default(), 0);
+        let will = connect.will.as_mut().unwrap();
+        (will.topic, will.payload) = (topic.into(), client.into());
+        let dying = world.client_with(client, connect);
+        world.leave_silently(dying);
+        world.sleep(1);
+    }
+    assert_eq!(world.got(dashboard), ["cmnd/nobody/POWER cy/b", "cmnd/ann/POWER bob/c"]);
+    assert_eq!(world.got(lamp), ["cmnd/ann/POWER bob/c"]);
+}
+
+#[test]
 fn a_stranger_closes_no_command_topic() {
     let (mut world, lamp) = claimed("profile='tasmota'", "cmnd/ann/#");
     let (topic, closed) = ("cmnd/ann/POWER", [("pubsub#access_model", "whitelist")]);

@@ -73,7 +73,7 @@ pub struct ScreenedWill {
     /// The shard of its client.
     #[prost(uint32, tag = "2")]
     pub from: u32,
-    /// The name is no thing's, and the will is on its way back to its topic.
+    /// No thing objects, and the will is on its way back to its topic.
     #[prost(bool, tag = "3")]
     pub has_passed: bool,
 }
