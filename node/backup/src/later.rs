@@ -8,7 +8,7 @@ use heronry_broker::{
     admin_access::Credential,
     devices::Certificate,
     erasure::Erasure,
-    tables::Table,
+    tables::{Table, account_key},
     trust::Withdrawal,
 };
 use heronry_cluster::{Key, Value, Write};
@@ -41,7 +41,7 @@ pub struct Later {
     pub erasures: Vec<Erasure>,
     /// The writes that revoke registration keys and tokens of gateways. They follow those of the mark.
     pub writes: Vec<Write>,
-    /// Whether the backup has a gap since, in which tokens may have been revoked.
+    /// Whether the backup has a gap since, which hides the revocations of accounts that were removed in it.
     pub has_gap: bool,
     /// The end of the backup, in microseconds since 1970.
     pub until: u64,
@@ -67,13 +67,14 @@ impl Later {
         now.read(store, mark, mark).await?;
         let (mut then, mut series) = (now.clone(), mark.clone());
         let mut segments = store.segments(mark.number + 1..=last.number);
-        let mut tokens = Vec::new();
+        let mut tokens = BTreeSet::new();
         while let Some(segment) = segments.try_next().await? {
             if segment.head.base.is_some() && !segment.head.is_of_series(&series) {
                 // Only a base has what was done in a gap.
                 series = segment.head.clone();
                 now.rows.retain(|key, _| Table::of_key(key) != Some(Table::ApiKey));
                 now.read(store, &series, mark).await?;
+                tokens.extend(tokens_gone(store, mark, &series).await?);
             }
             let writes = segment.into_writes()?;
             tokens.extend(revoked_tokens(&writes));
@@ -85,7 +86,7 @@ impl Later {
             then.read(store, mark, mark).await?;
         }
         let mut later = Self::between(&then, now);
-        later.writes.extend(tokens);
+        later.writes.extend(tokens.into_iter().map(Write::Delete));
         (later.has_gap, later.until) = (series.number != mark.number, last.reach_time);
         Ok(later)
     }
@@ -224,8 +225,46 @@ impl Witness {
     }
 }
 
-/// The deletions of tokens among the writes of a segment. Unlike the removal of an account, they count its records anew.
-fn revoked_tokens(writes: &[Write]) -> Vec<Write> {
+/// The keys of the tokens at a mark that are gone at a later one, while their accounts are not.
+async fn tokens_gone(store: &Store, mark: &Head, later: &Head) -> Result<Vec<Key>> {
+    let is_token =
+        |key: &Key, _: &Value| Table::of_key(key) == Some(Table::GatewayRecord) && split(key).1.starts_with(TOKENS);
+    let tokens = keys_at(store, mark, is_token).await?;
+    if tokens.is_empty() {
+        return Ok(Vec::new());
+    }
+    let account_of = |token: &Key| account_key(Table::Account, split(token).0, &[]);
+    let accounts: BTreeSet<Key> = tokens.iter().map(account_of).collect();
+    let is_of_mark = |key: &Key, row: &Value| {
+        tokens.contains(key)
+            || (accounts.contains(key) && AccountRow::decode(&row[..]).is_ok_and(|row| row.created() <= mark.at))
+    };
+    let left = keys_at(store, later, is_of_mark).await?;
+    let gone = tokens
+        .difference(&left)
+        .filter(|token| left.contains(&account_of(token)));
+    Ok(gone.cloned().collect())
+}
+
+/// The keys of the wanted rows at a mark.
+async fn keys_at(store: &Store, mark: &Head, is_wanted: impl Fn(&Key, &Value) -> bool) -> Result<BTreeSet<Key>> {
+    let (mut objects, mut rows) = (store.replay(mark), BTreeMap::new());
+    while let Some(writes) = objects.try_next().await? {
+        for write in writes.into_iter().filter(|write| !crate::bans::is_ban(write)) {
+            match write {
+                Write::Put(key, row) if is_wanted(&key, &row) => {
+                    rows.insert(Key::copy_from_slice(&key), Value::new());
+                }
+                Write::Put(..) => {}
+                deletion => deletion.apply_to(&mut rows),
+            }
+        }
+    }
+    Ok(rows.into_keys().collect())
+}
+
+/// The keys of the tokens that a segment revokes. Unlike the removal of an account, that counts its records anew.
+fn revoked_tokens(writes: &[Write]) -> Vec<Key> {
     let (mut counted, mut deleted) = (BTreeSet::new(), Vec::new());
     for write in writes
         .iter()
@@ -238,7 +277,7 @@ fn revoked_tokens(writes: &[Write]) -> Vec<Write> {
         }
     }
     deleted.retain(|(account, _)| counted.contains(account));
-    Vec::from_iter(deleted.iter().map(|(_, key)| Write::Delete(Key::copy_from_slice(key))))
+    Vec::from_iter(deleted.iter().map(|(_, key)| Key::copy_from_slice(key)))
 }
 
 /// The account in a key, and what follows it. Both are empty unless they are text.

@@ -1,6 +1,10 @@
 use std::{collections::BTreeMap, fs};
 
 use futures::TryStreamExt as _;
+use heronry_broker::{
+    account::management::AccountRow,
+    tables::{Table, account_key},
+};
 use heronry_cluster::{Write, encode_writes};
 use tempfile::TempDir;
 
@@ -55,6 +59,21 @@ impl Written {
             head
         };
         self.store.append(&self.head, row(second)).await.unwrap();
+    }
+
+    /// A gap, and a mark whose base has these rows.
+    async fn add_series(&mut self, rows: Vec<Write>) -> Head {
+        let first = self.head.next_series(0);
+        self.store.append(&first, Bytes::new()).await.unwrap();
+        self.store.put_part(&first, 0, encode_writes(rows)).await.unwrap();
+        self.head = first.next();
+        self.head.base = Some(Base {
+            after: first.number,
+            parts: 1,
+            time: 0,
+        });
+        self.store.append(&self.head, Bytes::new()).await.unwrap();
+        self.head.clone()
     }
 
     /// The row at a time, or the error without the directory.
@@ -182,4 +201,26 @@ async fn a_segment_is_written_once_and_the_last_is_found_across_folders() {
             .unwrap();
         assert_eq!(written.store.last_number().await, Ok(number));
     }
+}
+
+#[tokio::test]
+async fn a_token_that_went_in_a_gap_is_revoked_unless_its_account_went_too() {
+    let account = |name: &str, created: u64| {
+        let row = prost::Message::encode_to_vec(&AccountRow::new(created, created, &[]));
+        Write::Put(account_key(Table::Account, name, &[]), row.into())
+    };
+    let token = |name: &str| Write::Put(account_key(Table::GatewayRecord, name, b"tokens\0t"), Bytes::new());
+    let mut written = Written::new("one").await;
+    let before = ["kept@x", "revoked@x", "removed@x", "replaced@x"].map(|name| [account(name, 0), token(name)]);
+    let mark = written.add_series(before.concat()).await;
+    let after = vec![
+        account("kept@x", 0),
+        token("kept@x"),
+        account("revoked@x", 0),
+        account("replaced@x", 1),
+    ];
+    written.add_series(after.clone()).await;
+    written.add_series(after).await;
+    let later = crate::Later::find(&written.store, &mark).await.unwrap();
+    assert_eq!(later.in_words(), ["the token t of revoked@x was revoked"]);
 }

@@ -74,7 +74,9 @@ impl Wanted<'_> {
             ..Converted::default()
         };
         if later.as_ref().is_some_and(|later| later.has_gap) {
-            note("the backup has a gap since then, and does not know which tokens of gateways were revoked in it");
+            note(
+                "the backup has a gap since then: an account that was removed in it returns without the revocations of that time",
+            );
         }
         let mut later = later.filter(|_| self.repeats_later).unwrap_or_default();
         let revoking = stream::iter([Ok(std::mem::take(&mut later.writes))]);
