@@ -482,7 +482,11 @@ impl<H: Hooks> Router<'_, H> {
             Table::Outbox => match Durable::decode(value.clone())? {
                 Durable::Stanza(stanza) => self.engine.durably(transaction, stanza, io),
 
-                Durable::Gone(account) => self.engine.departs(transaction, account),
+                Durable::Gone(account) => {
+                    self.engine.dismiss_admin(transaction, &account, io);
+                    self.dismiss_domain_admin(transaction, &account);
+                    self.engine.departs(transaction, account);
+                }
                 _ => return None,
             },
             Table::FederationQueue => self.engine.durably(transaction, Arc::new(queued_stanza(value)?), io),

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use heronry_broker::link::{Conn, EdgeId, SessionId, ShardId, ToEdge, ToShard};
+use heronry_broker::domains::DomainRow;
+use heronry_broker::link::{Conn, Durable, EdgeId, SessionId, ShardId, ToEdge, ToShard};
 use heronry_broker::shard::{
     Account, Administer, Administered, Config, Io, Output, Phase, Restore, RestorePlace, Shard, ShardMap, UnknownRow,
     place_of,
@@ -390,4 +391,39 @@ fn sessions_and_numbers_of_shards_stay_behind_and_what_is_not_known_is_refused()
     for newer in [[0, 0, 77], [0x10, 0, 200]] {
         assert!(matches!(place_of(&newer), Err(UnknownRow::Table(_))), "{newer:?}");
     }
+}
+
+#[test]
+fn an_account_that_was_removed_during_the_backup_administers_no_domain() {
+    let slot = |shard| heronry_broker::tables::OwnSlot::lasting(ShardId(shard));
+    let copy = |shard, admins: &[&str]| {
+        let row = DomainRow {
+            name: "localhost".to_owned(),
+            version: 1,
+            admins: admins.iter().map(|name| jid(name).to_string()).collect(),
+            ..DomainRow::default()
+        };
+        (
+            shard_key(Table::Domain, slot(shard), b"localhost"),
+            Value::from(prost::Message::encode_to_vec(&row)),
+        )
+    };
+    let pending = (
+        shard_key(Table::Outbox, slot(1), &[0; 10]),
+        Durable::Gone(jid("leaving")).encode(),
+    );
+    let rows = [
+        copy(0, &["juliet", "leaving", "left"]),
+        pending,
+        copy(1, &["juliet", "leaving"]),
+    ];
+    let mut lone = begun();
+    lone.advance(Phase::Accounts);
+    lone.advance(Phase::Effects);
+    assert_eq!(
+        lone.rows(Phase::Effects, &rows),
+        Administered::Restoring(Phase::Effects)
+    );
+    let (key, row) = copy(0, &["juliet"]);
+    assert_eq!(lone.disk.0[&key], row);
 }
