@@ -284,7 +284,7 @@ impl Shard {
 
     /// Whether [`Self::from_edge`] would take this message now without reading a row.
     pub fn is_routine_from_edge(&self, message: &ToShard) -> bool {
-        let Self { engine, services } = self;
+        let Self { engine, services, .. } = self;
         !engine.flush_may_read()
             && !engine.config().policies.read_rows()
             && match message {
@@ -297,7 +297,7 @@ impl Shard {
 
     /// Whether [`Self::from_peer`] would take this message now without reading a row.
     pub fn is_routine_from_peer(&self, message: &ToPeer) -> bool {
-        let Self { engine, services } = self;
+        let Self { engine, services, .. } = self;
         !engine.flush_may_read()
             && !engine.config().policies.read_rows()
             && match message {
