@@ -938,7 +938,7 @@ fn a_thing_stays_protected_when_the_configuration_lacks_its_profile() {
             config
                 .things
                 .profiles
-                .retain(|it| remaining.is_some_and(|name| it.name == name))
+                .retain(|it| remaining.is_some_and(|name| it.name == name));
         });
         world.fault(Fault::Leader {
             shard: world.shard_of(&desk("ann").bare()),
