@@ -289,6 +289,58 @@ async fn a_shard_that_another_node_leads_is_backed_up_whatever_its_size() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_account_that_is_removed_during_a_backup_leaves_no_things_to_the_next_of_its_name() {
+    use heronry_node_admin::backup::{Making, write};
+    use heronry_proto::admin::admin_client::AdminClient;
+    use tonic::{GrpcMethod, Request, Status, transport::Endpoint};
+    let (old, new) = (Place::new(), Place::new());
+    let broker = old.start();
+    let add = |place: &Place, name: &str| place.run(&["user", "add", name, "--no-password"]).ok();
+    for owner in ["romeo", "nurse", "tybalt"] {
+        add(&old, owner);
+        for number in 0..8 {
+            old.run(&["thing", "add", &format!("{owner}-{number}"), "--owner", owner])
+                .ok();
+        }
+    }
+    let copied = AtomicUsize::new(0);
+    let interceptor = |mut request: Request<()>| {
+        let method = request.extensions().get::<GrpcMethod<'static>>().unwrap().method();
+        // The first six shards have things of both, and neither account.
+        if method == "BackupShard" && copied.fetch_add(1, Ordering::Relaxed) == 6 {
+            old.run(&["user", "remove", "romeo", "nurse", "--yes"]).ok();
+            // Another backup waits until all shards have heard of that.
+            command(&old, "backup", &path(&old, "other")).ok();
+            add(&old, "nurse");
+        }
+        let token = format!("Bearer {}", old.token()).parse().unwrap();
+        request.metadata_mut().insert("authorization", token);
+        Ok::<_, Status>(request)
+    };
+    let endpoint = Endpoint::from_shared(format!("http://{}:5280", old.ip)).unwrap();
+    let mut admin = AdminClient::with_interceptor(endpoint.connect().await.unwrap(), interceptor);
+    let (backup, bar) = (path(&old, "backup"), indicatif::ProgressBar::hidden());
+    let how: Making = serde_json::from_str("{}").unwrap();
+    assert!(write(&mut admin, &backup, &how, &bar).await.is_ok());
+    drop(broker);
+
+    let _broker = new.start();
+    command(&new, "restore", &backup).ok();
+    add(&new, "romeo");
+    let things = |owner: &str| {
+        let listed = new.run(&["thing", "list", "--owner", owner]).ok();
+        listed.stdout.lines().skip(1).count()
+    };
+    // Shards forget an account in the background.
+    let until = Instant::now() + PATIENCE;
+    while things("romeo") + things("nurse") > 0 {
+        assert!(Instant::now() < until, "the new accounts own things");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(things("tybalt"), 8);
+}
+
 /// A directory with the files of another.
 fn copy(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);

@@ -1,6 +1,7 @@
 //! Backup manifest. What a backup is of, and by what its files are checked: `manifest.json`.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File, OpenOptions},
     io::{self, Write as _},
     os::unix::fs::OpenOptionsExt as _,
@@ -58,6 +59,12 @@ pub struct Manifest {
     pub bans: Option<Bans>,
     /// Of all fields above, 64 hexadecimal digits.
     pub(crate) sha256: String,
+    /// The accounts that were removed while it was made. Older programs ignore them, so they have their own checksum.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) removed: BTreeSet<String>,
+    /// Of those, 64 hexadecimal digits; absent when there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) removed_sha256: Option<String>,
 }
 
 /// The bans of a backup.
@@ -124,6 +131,7 @@ impl Manifest {
     pub(super) fn write(&self, directory: &Path) -> io::Result<()> {
         let sealed = Self {
             sha256: self.sum(),
+            removed_sha256: self.removed_sum(),
             ..self.clone()
         };
         let unfinished = directory.join(MANIFEST_UNFINISHED);
@@ -159,7 +167,7 @@ impl Manifest {
             return Err(Unreadable::Newer(form));
         }
         let manifest: Self = serde_json::from_slice(&text).map_err(damaged)?;
-        if manifest.sum() != manifest.sha256 {
+        if manifest.sum() != manifest.sha256 || manifest.removed_sum() != manifest.removed_sha256 {
             return Err(Unreadable::Damaged("its checksum is wrong".to_owned()));
         }
         Ok(manifest)
@@ -186,9 +194,16 @@ impl Manifest {
         )
     }
 
+    fn removed_sum(&self) -> Option<String> {
+        let text = serde_json::to_vec(&self.removed).unwrap_or_default();
+        (!self.removed.is_empty()).then(|| hex::encode(&Sha256::digest(text)))
+    }
+
     fn sum(&self) -> String {
         let open = Self {
             sha256: String::new(),
+            removed: BTreeSet::new(),
+            removed_sha256: None,
             ..self.clone()
         };
         // Neither maps nor floats: it cannot fail, and it is the same each time.
@@ -217,6 +232,8 @@ mod tests {
             shards_founded: None,
             bans: None,
             sha256: String::new(),
+            removed: BTreeSet::from(["tybalt@localhost".to_owned()]),
+            removed_sha256: None,
         }
     }
 
@@ -232,6 +249,8 @@ mod tests {
         for (from, to) in [
             ("\"localhost\"", "\"localhose\""),
             ("\"form\": 2,", "\"form\": 2"),
+            ("tybalt", "juliet"),
+            ("removed", "remover"),
             ("{", ""),
         ] {
             fs::write(&path, text.replacen(from, to, 1)).unwrap();

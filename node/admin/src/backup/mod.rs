@@ -8,6 +8,7 @@ pub mod continuous;
 pub mod file;
 pub mod manifest;
 mod options;
+mod removals;
 pub mod restore;
 pub mod scratch;
 pub(crate) mod tar;

@@ -32,10 +32,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{
     BackupError, RestoreOutcome, Transport, bans, file,
     manifest::{MANIFEST, Manifest, Unreadable, map_of},
+    removals,
 };
 
 /// Bytes of rows in one request, one row more or less.
 const REQUEST_BYTES: usize = 256 << 10;
+
+/// Removals of accounts in one request.
+const REQUEST_REMOVALS: usize = 512;
 
 /// Requests that wait to be sent.
 const WAITING_MAX: usize = 4;
@@ -294,6 +298,7 @@ impl Reading {
                     false => Pass::Main,
                 };
                 if (place.phase, pass) != (self.phase, self.pass)
+                    || removals::is_session_of(&self.manifest.removed, &key)
                     || only.as_mut().is_some_and(|it| !it.takes(&key, &value))
                 {
                     return Ok(());
@@ -317,6 +322,12 @@ impl Reading {
         }
         if !rows.is_empty() {
             self.send(rows)?;
+        }
+        if self.phase == Phase::Effects {
+            let effects = removals::effects(&self.manifest.removed, only.as_ref().map(DomainRows::domain));
+            effects
+                .chunks(REQUEST_REMOVALS)
+                .try_for_each(|rows| self.send(rows.to_vec()))?;
         }
         Ok(())
     }

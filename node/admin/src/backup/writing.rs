@@ -3,6 +3,7 @@
 //! What is in the directory is a backup when its manifest is; a command that did not come to its end leaves none.
 
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::Path,
     time::{Duration, Instant},
@@ -20,6 +21,7 @@ use super::{
     BackupError, Making, Transport, bans,
     file::{self, ShardFile, Unread},
     manifest::{Bans, MANIFEST, Manifest, Shard, map_of},
+    removals::Census,
     unwritable,
 };
 
@@ -40,6 +42,8 @@ pub async fn write(
     // Only a broker that answers makes a directory.
     let of = admin.backup(BackupRequest {}).await?.into_inner();
     prepare(directory)?;
+    // Before the wait, in which earlier removals reach all shards.
+    let mut census = retrying(async || Census::take(admin).await).await?;
     let is_unsettled = !how.no_wait && !settle(admin).await?;
     bar.set_length(of.shards.into());
     let map = map_of(founded(&of), of.shards as usize);
@@ -47,10 +51,12 @@ pub async fn write(
     for shard in 0..of.shards {
         let before: u64 = shards.iter().map(|shard| shard.bytes).sum();
         let progress = |bytes: u64| bar.set_message(format!("{} KiB", (before + bytes) >> 10));
-        shards.push(back_up(admin, directory, shard, &map, &progress).await?);
+        shards.push(retrying(async || write_shard(admin, directory, shard, &map, &progress).await).await?);
+        let path = directory.join(file::name(shard));
+        file::look(&path, &map, |_, (key, row)| census.note(&key, &row)).map_err(|problem| unread(shard, problem))?;
         bar.inc(1);
     }
-    let manifest = manifest(of, shards, bans::back_up(admin, directory).await?)?;
+    let manifest = manifest(of, shards, bans::back_up(admin, directory).await?, census.removed())?;
     let written = manifest.write(directory);
     written.map_err(|error| unwritable(&directory.join(MANIFEST), &error))?;
     Ok((manifest, is_unsettled))
@@ -92,21 +98,15 @@ pub fn prepare(directory: &Path) -> Result<(), BackupError> {
     left.into_iter().try_for_each(fs::remove_file).map_err(failed)
 }
 
-/// Writes one shard; again from its beginning when its rows break off.
-async fn back_up(
-    admin: &mut AdminClient<impl Transport>,
-    directory: &Path,
-    shard: u32,
-    map: &ShardMap,
-    progress: &impl Fn(u64),
-) -> Result<Shard, BackupError> {
+/// Repeats a step from its beginning while a shard is unavailable, or its rows break off.
+async fn retrying<T>(mut step: impl AsyncFnMut() -> Result<T, BackupError>) -> Result<T, BackupError> {
     let until = Instant::now() + UNAVAILABLE_MAX;
     loop {
-        match write_shard(admin, directory, shard, map, progress).await {
+        match step().await {
             Err(BackupError::Broker(status)) if status.code() == Code::Unavailable && Instant::now() < until => {
                 tokio::time::sleep(TRY_AGAIN).await;
             }
-            written => return written,
+            done => return done,
         }
     }
 }
@@ -171,7 +171,12 @@ fn founded(of: &BackupReply) -> Option<u32> {
     Some(of.shards_founded).filter(|founded| (1..of.shards).contains(founded))
 }
 
-fn manifest(of: BackupReply, shards: Vec<Shard>, bans: Option<Bans>) -> Result<Manifest, BackupError> {
+fn manifest(
+    of: BackupReply,
+    shards: Vec<Shard>,
+    bans: Option<Bans>,
+    removed: BTreeSet<String>,
+) -> Result<Manifest, BackupError> {
     let mut name = [0; 16];
     getrandom::fill(&mut name)
         .map_err(|error| Status::internal(format!("the system gives no random bytes: {error}")))?;
@@ -191,5 +196,7 @@ fn manifest(of: BackupReply, shards: Vec<Shard>, bans: Option<Bans>) -> Result<M
         shards,
         bans,
         sha256: String::new(),
+        removed,
+        removed_sha256: None,
     })
 }
