@@ -7,10 +7,12 @@ A broker that was built to count its branches leaves its counts in --out when it
 import argparse
 import os
 import subprocess
+import time
 
 import command
 import host
-from cluster import EDGES, MQTT_PORT, Cluster, say
+import runs
+from cluster import CORES, EDGES, MQTT_PORT, Cluster, say
 from servers import Heronry, keep_nothing
 from testbed import SETTINGS
 
@@ -44,6 +46,7 @@ MQTT = [
 # In a cluster: a quiet fleet, whose messages each have an entry, and a busy one.
 QUIET = [f"mqtt --pairs {{some}} --qos 1 --rate 200 {TIMED}", f"mqtt --pairs {{some}} --qos 1 {TIMED}"]
 QUEUE = f"mqtt --wildcard --pairs {{some}} --window 4 --qos 1 --stream all {TIMED}"
+OWN_TOPICS = 'rule = [{who = ["*"], allow = ["publish", "subscribe"], topics = ["devices/${account}/#", "commands/${account}/#"]}]\n'
 
 
 def offer(options: argparse.Namespace, scenario: str, tls: str, address: str) -> None:
@@ -92,11 +95,37 @@ def cluster(options: argparse.Namespace) -> None:
         check_ended(node.process)
 
 
+def fleet(options: argparse.Namespace) -> None:
+    """Code that runs only without sessions, as that of a new leader would, counts as cold."""
+    say("three nodes, whose devices report into a stream and reconnect while one node stops")
+    with Cluster(options.bin / "heronry", edges=CORES, settings=SETTINGS, mqtt=True) as nodes:
+        nodes.start()
+        (first, _, last), half, seconds = nodes.of(CORES), options.devices // 2, runs.duration(8 * options.seconds)
+        nodes.create_accounts(options.devices, command.PASSWORD)
+        keep_nothing(nodes.binary, nodes.directory, first.flags, rules=OWN_TOPICS)
+        first.tell("stream", "add", "readings", "--topics", "devices/#")
+        device = {"count": half, "behaviour": "meter", "churn": seconds, "publish": {"topic": "devices/u{n}/{thing}", "things": 5, "interval": seconds}}
+        groups = {"mqtt": {"subscribe": {"topic": "commands/u{n}/#"}}, "xmpp": {"first": half}}
+        scenario = {"warmup": "0s", "duration": seconds, "drain": "2m", "patience": "2m",
+                    "servers": {name: runs.server(nodes.of(CORES), name, tls=True) for name in groups},
+                    "groups": {name: device | group | {"server": name} for name, group in groups.items()}}
+        with runs.Run(["env", f"LLVM_PROFILE_FILE={os.devnull}", options.bin / "heronry-loadtest"], nodes.directory / "fleet", scenario) as run:
+            run.release()
+            run.wait("measure")
+            time.sleep(4 * options.seconds)
+            last.process.terminate()
+            run.outcome()
+        last.process.wait(TIMEOUT_SECONDS)
+    for node in nodes.nodes.values():
+        check_ended(node.process)
+
+
 def main(options: argparse.Namespace) -> bool:
     host.raise_open_files()
     os.environ["LLVM_PROFILE_FILE"] = str(options.out.resolve() / "%m.profraw")
     lone_node(options)
     cluster(options)
+    fleet(options)
     return True
 
 
