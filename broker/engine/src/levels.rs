@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 25;
+pub const HIGHEST: u32 = 26;
 
 // Level 2
 
@@ -247,5 +247,8 @@ pub const SLOW_TAKEOVERS: u32 = 24;
 
 /// Marks and shipped logs, dormant shards, the restore of one domain, paused commands, and the new parts of a restored stream.
 pub const STANDBYS: u32 = 25;
+
+// Level 26
+
 /// Wills for the command topics of a profile, which visit the thing's shard first.
-pub const COMMAND_WILLS: u32 = 25;
+pub const COMMAND_WILLS: u32 = 26;
