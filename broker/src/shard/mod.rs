@@ -363,11 +363,12 @@ impl Shard {
         refuses_by_itself: bool,
         work: impl FnOnce(&mut Self, &mut Io<'_>) -> T,
     ) -> T {
-        let (rows, outputs) = (Watched::new(io.rows), io.out.len());
+        let (rows, outputs, done) = (Watched::new(io.rows), io.out.len(), self.engine.done_at_once());
         let result = work(self, &mut io.reading(&rows));
         if (rows.has_failed() && !refuses_by_itself) || self.voided_at.is_some() {
             self.voided_at.get_or_insert(io.elapsed);
             io.out.truncate(outputs);
+            self.engine.void_at_once(done);
         }
         result
     }
@@ -387,6 +388,13 @@ impl Shard {
 
 #[cfg(feature = "testkit")]
 impl Shard {
+    /// Voids a leader's round, as a failed read does.
+    pub(crate) fn void(&mut self, elapsed: Duration) {
+        if !self.is_following() {
+            self.voided_at.get_or_insert(elapsed);
+        }
+    }
+
     pub(crate) fn services(&self) -> &Services {
         &self.services
     }

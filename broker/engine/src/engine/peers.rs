@@ -21,6 +21,8 @@ pub struct Peers {
     pub(super) unreported: BTreeMap<ShardId, u64>,
     /// When the rows of this shard's durable effects that are done were last removed.
     pub(super) removed_at: Duration,
+    /// How many durable effects have been done without a row, in all rounds.
+    pub(super) done_at_once: u64,
     /// The number of the last message that was kept for an answer.
     last: u64,
     /// Shards with a new leader, and the number from which it has not been sent the unanswered messages.

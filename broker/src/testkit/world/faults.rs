@@ -44,6 +44,11 @@ pub enum Fault {
         /// Of which shard.
         shard: usize,
     },
+    /// A read fails: the leader puts out nothing for a second, and then starts over.
+    Read {
+        /// Of which shard.
+        shard: usize,
+    },
     /// The next actors of a shard's entities that get a message panic.
     Actors {
         /// Of which shard.
@@ -110,6 +115,7 @@ impl World {
                 self.with_replica(shard, Some(replica), Shard::follow);
             }
             Fault::Commit { shard } => self.commit_fails(shard),
+            Fault::Read { shard } => self.hosts[shard].shard.void(self.elapsed),
             Fault::Actors { shard, panics } => self.hosts[shard].actors.panics = panics,
             Fault::Socket { device } => {
                 if !self.devices[device].is_offline() {

@@ -91,6 +91,25 @@ fn no_client_notices_that_leaders_fail() {
 }
 
 #[test]
+fn no_client_notices_that_reads_fail() {
+    for seed in 0..100 {
+        let topology = [Topology::Apart, Topology::Together, Topology::Alone][seed as usize % 3];
+        let (mut world, qos) = (world_of(topology, seed), 1 + (seed % 2) as u8);
+        let clients =
+            [("bob/c", "t/+"), ("dan/c", "$share/g/t/#")].map(|(name, filter)| world.subscriber(name, filter, qos));
+        let sent = publish_through(&mut world, seed, qos, (12, 0), |world, draw| {
+            world.fault(Fault::Read { shard: draw.below(3) });
+            take_steps(world, draw, 100);
+            world.pass(Duration::from_secs(1));
+        });
+        for client in clients {
+            assert_eq!(world.got(client), sent, "seed {seed}");
+        }
+        assert!(world.clients.iter().all(|client| client.sockets == 1), "seed {seed}");
+    }
+}
+
+#[test]
 fn qos_1_arrives_and_qos_2_arrives_once_when_nodes_and_sockets_die() {
     for seed in 0..150 {
         let topology = [Topology::Apart, Topology::Together, Topology::Alone][seed as usize % 3];

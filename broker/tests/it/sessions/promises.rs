@@ -146,6 +146,14 @@ fn a_leader_changes_at_every_step_beside_the_edges() {
 }
 
 #[test]
+fn a_read_fails_at_every_step() {
+    let faults = [0, 1, 2].map(|shard| Fault::Read { shard });
+    for topology in [Topology::Apart, Topology::Together, Topology::Alone] {
+        at_every_step(topology, 14, Leniency::default(), &faults);
+    }
+}
+
+#[test]
 fn an_edge_dies_at_every_step() {
     at_every_step(Topology::Apart, 3, Leniency::default(), &node_faults(0..2));
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::mqtt::faults::take_steps;
 use crate::world::World;
 use crate::xmpp::rooms::{device, fault, say, use_actors};
 use heronry_broker::tables::Table;
@@ -146,6 +147,22 @@ fn a_new_session_is_not_given_an_old_notification_without_those_after_it() {
     });
     publish(&mut world, 0, 10);
     assert_eq!(heard(&mut world), [[3]; DEVICES - 2]);
+}
+
+#[test]
+fn each_comes_once_and_in_order_when_a_read_fails() {
+    for seed in 0..200 {
+        let mut draw = Seed::new(seed);
+        let mut world = subscribed([Topology::Alone, Topology::Apart][draw.below(2)], seed);
+        publish(&mut world, 0, 10);
+        take_steps(&mut world, &mut draw, 40);
+        world.fault(Fault::Read { shard: draw.below(3) });
+        publish(&mut world, 0, 10);
+        while world.step() {}
+        world.pass(Duration::from_secs(1));
+        publish(&mut world, 0, 10);
+        assert_eq!(heard(&mut world), [[1, 2, 3]; DEVICES - 2], "seed {seed}");
+    }
 }
 
 /// Two leaders fail. Between the publishes come other effects of the same shards, late edges, and a device that loses

@@ -25,9 +25,9 @@ use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
 pub(in super::super) struct Inbox {
     /// The number of the last effect that is done, postponed or being committed, once read.
     pub(super) last: Option<u64>,
-    /// On a single node: effects that were done without a row and that their shard may resend. Kept when this shard
-    /// starts over.
-    at_once: VecDeque<u64>,
+    /// On a single node: effects that were done without a row and that their shard may resend, each with the count
+    /// of [`Engine::done_at_once`] that it made. Kept when this shard starts over.
+    at_once: VecDeque<(u64, u64)>,
     /// Effects without a row that edges or clients have yet to confirm, in order. At most the window of their shard.
     pub(super) unconfirmed: VecDeque<Unconfirmed>,
     /// The effects that a service keeps until their turn, in order. They follow the unconfirmed ones.
@@ -70,10 +70,10 @@ impl<H: Hooks> Router<'_, H> {
             return;
         }
         let inbox = &mut self.engine.peers.known.entry(from).or_default().inbox;
-        while inbox.at_once.pop_front_if(|number| *number <= done).is_some() {}
+        while inbox.at_once.pop_front_if(|(number, _)| *number <= done).is_some() {}
         if number == last + 1 {
             inbox.last = Some(number);
-            if !inbox.at_once.contains(&number) {
+            if !inbox.at_once.iter().any(|(known, _)| *known == number) {
                 self.do_next((from, number), effect, false, io);
             }
         }
@@ -101,8 +101,9 @@ impl<H: Hooks> Router<'_, H> {
             if !self.engine.alone {
                 return self.await_edges(from, number, effect, notified, io);
             }
-            let inbox = &mut self.engine.peers.known.entry(from).or_default().inbox;
-            return inbox.at_once.push_back(number);
+            self.engine.peers.done_at_once += 1;
+            let count = self.engine.peers.done_at_once;
+            return self.engine.peers.entry(from).inbox.at_once.push_back((number, count));
         }
         // The note of this effect implies that all earlier ones are done.
         self.commit_unconfirmed(from, io);
@@ -229,6 +230,19 @@ impl<H: Hooks> Router<'_, H> {
 }
 
 impl Engine {
+    /// How many effects a single node has done without a row.
+    #[inline]
+    pub fn done_at_once(&self) -> u64 {
+        self.peers.done_at_once
+    }
+
+    /// Has the next round do those after the first `count` again, since their outputs were dropped.
+    pub fn void_at_once(&mut self, count: u64) {
+        for peer in self.peers.known.values_mut() {
+            peer.inbox.at_once.retain(|(_, made)| *made <= count);
+        }
+    }
+
     /// Acknowledges effects once all pending batches are committed, including the notes of these effects.
     pub(super) fn done_through(&mut self, from: ShardId, number: u64, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
