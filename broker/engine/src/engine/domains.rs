@@ -55,8 +55,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Restores a domain's settings from the first shard's copy, which is the latest. They replace those that the
     /// domain has here, whose version stays if it is higher. The restore has added the domain before its first row, so
-    /// one that was removed has no part in it. The other copies follow, and only take administrators away. `None`: the row
-    /// is damaged.
+    /// one that was removed has no part in it. `None`: the row is damaged.
     pub(super) fn restore_domain(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
         let mut row = DomainRow::decode(value.clone()).ok()?;
         if !row.is_blank() && OwnSlot::of_key(key).is_some_and(|slot| slot.shard() == FIRST_SHARD) {
@@ -67,13 +66,6 @@ impl<H: Hooks> Router<'_, H> {
                 row.state = held.map_or(0, |held| held.state);
             }
             self.put_domain(transaction, row);
-        } else if let Some(held) = self.engine.config.tenants.of(&row.name)
-            && held.admins.iter().any(|admin| !row.admins.contains(admin))
-        {
-            // That shard was copied later, when an administrator's account may have been removed.
-            let mut held = held.clone();
-            held.admins.retain(|admin| row.admins.contains(admin));
-            self.put_domain(transaction, held);
         }
         Some(())
     }

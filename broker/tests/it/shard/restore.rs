@@ -413,9 +413,10 @@ fn an_account_that_was_removed_during_the_backup_administers_no_domain() {
         Durable::Gone(jid("leaving")).encode(),
     );
     let rows = [
-        copy(0, &["juliet", "leaving", "left"]),
+        copy(0, &["juliet", "leaving"]),
         pending,
-        copy(1, &["juliet", "leaving"]),
+        // This shard had missed an appointment.
+        copy(1, &["leaving"]),
     ];
     let mut lone = begun();
     lone.advance(Phase::Accounts);
