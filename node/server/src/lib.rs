@@ -254,7 +254,7 @@ impl Node {
     /// Waits until the node can do nothing more, and says why: its store has failed; or it is damaged, and the next
     /// start has it rebuilt from other replicas.
     pub async fn failed(&self) -> StartError {
-        let (data, mut damaged_since) = (self.config.data(), None);
+        let (data, mut damaged_since, mut has_advised) = (self.config.data(), None, false);
         loop {
             tokio::time::sleep(FAILURE_EVERY).await;
             let failure = self.failure();
@@ -265,6 +265,11 @@ impl Node {
                 }
                 if failure.is_some() || rebuild::is_ordered(data) {
                     return damage;
+                }
+                if is_due && !std::mem::replace(&mut has_advised, true) {
+                    tracing::error!(
+                        "too few other replicas answer to rebuild the damaged store: start them, or restore a backup"
+                    );
                 }
             } else if let Some(failure) = failure {
                 return failure;
