@@ -7,13 +7,14 @@ mod finding;
 mod tests;
 
 use std::{
+    io::{self, Write as _},
     process::ExitCode,
     time::{Duration, Instant},
 };
 
 use clap::Args;
 use heronry_node_admin::reports::node_name;
-use heronry_node_config::{Config, Loaded};
+use heronry_node_config::{Config, Loaded, duration_text};
 use serde_json::{Value, json};
 
 use self::{
@@ -68,7 +69,7 @@ pub(crate) fn run(args: &DoctorArgs, loaded: Result<Loaded, Failure>) -> ExitCod
 }
 
 fn check(config: &Config, wait: Duration) -> Result<Report, Failure> {
-    let began = Instant::now();
+    let (began, mut has_told) = (Instant::now(), false);
     loop {
         let report = Facts::ask(config).map(|facts| Report::of(&facts));
         let is_final = report
@@ -76,6 +77,10 @@ fn check(config: &Config, wait: Duration) -> Result<Report, Failure> {
             .map_or_else(|failure| failure.code != failure::UNREACHABLE, Report::passes);
         if is_final || began.elapsed() >= wait {
             return report;
+        }
+        if report.is_ok() && !std::mem::replace(&mut has_told, true) {
+            let wait = duration_text(wait);
+            let _ = writeln!(io::stderr(), "a point fails: checking again for up to {wait}");
         }
         std::thread::sleep(AGAIN_AFTER);
     }
