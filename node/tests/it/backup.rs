@@ -188,6 +188,8 @@ async fn a_backup_of_one_node_is_restored_into_another_and_only_once() {
     );
     let _broker = new.start();
     let restored = json(command(&new, "restore", &backup));
+    let time = format!("the backup was finished at {}\n", restored["made"].as_str().unwrap());
+    assert!(checked.stderr.ends_with(&time), "{checked:?}");
     assert_eq!(
         (&restored["accounts"], &restored["what"]),
         (&3.into(), &"restored".into())

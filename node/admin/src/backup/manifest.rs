@@ -33,7 +33,7 @@ pub struct Manifest {
     /// Names the backup: 32 hexadecimal digits, at random.
     pub backup: String,
     /// When it was finished, seconds since the Unix epoch.
-    pub(crate) made: u64,
+    pub made: u64,
     /// Of the program that the node ran.
     pub version: String,
     /// The id of the cluster that it is of.

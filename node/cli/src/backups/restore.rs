@@ -238,9 +238,14 @@ fn report(
             ..
         },
     ) = (manifest.sums().0, contents);
+    // A converted backup has its own time.
+    let made = converted
+        .is_none()
+        .then(|| written(manifest.made.saturating_mul(1_000_000)));
     if args.json {
         let mut all = json!({
             "backup": manifest.backup,
+            "made": made,
             "what": what,
             "shards": manifest.shards.len(),
             "accounts": accounts,
@@ -273,6 +278,9 @@ fn report(
         .iter()
         .for_each(|converted| report_later(converted, args.without_later));
     note_left_out();
+    if let Some(made) = made.filter(|_| args.how.check) {
+        let _ = writeln!(io::stderr(), "the backup was finished at {made}");
+    }
 }
 
 fn report_later(converted: &Converted, is_left: bool) {
