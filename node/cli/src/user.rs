@@ -233,6 +233,13 @@ fn preview_addition(
     config: &Config,
 ) -> Result<(), Failure> {
     if let Some(user) = find(jid, config)? {
+        // The broker takes the same account without a password for a repeat.
+        let has_password = password.is_some() || !user.hashes.is_empty() || user.has_old_hash;
+        let before = identity::after_change(&user, IdentityChange::default())?;
+        if !has_password && identity::after_change(&user, change)? == before {
+            form.would(format_args!("leave the account {} as it is", user.jid));
+            return Ok(());
+        }
         return Err(Failure::refused(format!("there is an account {} already", user.jid)));
     }
     check_new(jid, password).map_err(Failure::refused)?;

@@ -150,9 +150,12 @@ fn a_dry_run_foretells_an_addition_a_change_or_an_erasure_and_writes_nothing() {
         run(&place, line).ok();
         assert_ne!(settings(), before, "{line}");
     }
-    run(&place, "user add bob --no-password").ok();
+    for flag in ["", " --dry-run", ""] {
+        run(&place, &format!("user add bob --no-password{flag}")).ok();
+    }
     for line in [
-        "user add bob --no-password",
+        "user add bob --no-password --role a",
+        "user add bob --password secret",
         "user add cy@c.example --no-password",
         "user add cy --password=",
         "user change cy --role a",
