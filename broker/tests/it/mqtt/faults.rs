@@ -197,8 +197,7 @@ fn a_retained_value_that_cannot_be_read_is_not_taken_for_absent() {
         world.sleep(1);
         world.calm();
         // As in a failover, it may come twice.
-        let mut got = world.got(subscriber);
-        got.dedup();
-        assert_eq!(got, ["t/1 on"]);
+        let got = world.got(subscriber);
+        assert!(got == ["t/1 on"] || got == ["t/1 on"; 2], "{got:?}");
     }
 }
