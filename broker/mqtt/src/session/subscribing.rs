@@ -46,6 +46,9 @@ pub(super) struct Granted {
     /// Its key in the index of subscriptions.
     pub(super) key: String,
     row: SubscriptionRow,
+    /// A former leader was sent the request. Its SUBACK does not wait for retained values, since those may wait for
+    /// repeated publishes behind it.
+    is_repeat: bool,
 }
 
 impl Granted {
@@ -103,7 +106,13 @@ impl<'f> Scope<'f> {
 
 impl MqttService<'_> {
     /// SUBSCRIBE. It is answered when the routes are in place: messages published after the SUBACK are delivered.
-    pub(super) fn client_subscribes(&mut self, frame_ref: FrameRef, filters: Vec<Filter>, io: &mut Io<'_>) -> Running {
+    pub(super) fn client_subscribes(
+        &mut self,
+        frame_ref: FrameRef,
+        is_repeat: bool,
+        filters: Vec<Filter>,
+        io: &mut Io<'_>,
+    ) -> Running {
         let (mut steps, mut reasons, mut granted) = (1, Vec::new(), Vec::new());
         for (part, Filter { filter, options }) in filters.into_iter().enumerate() {
             match self.grant_subscription(&frame_ref.client, &filter, options, part, io) {
@@ -118,7 +127,13 @@ impl MqttService<'_> {
                     steps += joining;
                     reasons.push(reason.0);
                     let key = index_key(&scope.filter, &frame_ref.client);
-                    granted.push(Granted { part, filter, key, row });
+                    granted.push(Granted {
+                        part,
+                        filter,
+                        key,
+                        row,
+                        is_repeat,
+                    });
                 }
                 Err(reason) => {
                     io.count_refusal(RefusalReason::MqttSubscribe);
@@ -244,6 +259,7 @@ impl MqttService<'_> {
             return;
         };
         let may_wait = client.state == State::Connected
+            && !done.granted.iter().any(|it| it.is_repeat)
             && !client.retrieval.as_deref().is_some_and(Retrieval::has_begun)
             && self.mqtt.sequencer.running(name) < POSTPONED_MAX;
         let frame_ref = client.frame_ref(name, frame);

@@ -368,3 +368,26 @@ fn a_repeated_frame_does_not_follow_the_newer_retained_value() {
         assert!(got.is_sorted() && got.last().unwrap() == "t 2", "{steps}: {got:?}");
     }
 }
+
+#[test]
+fn a_retained_value_waits_for_older_ones_behind_a_repeated_subscribe() {
+    let mut world = world();
+    let (far, here, there) = world.near_and_far();
+    let (client, shard) = (world.client("ann/c"), world.shard_of(&desk("ann").bare()));
+    // Both values are stored while the message before them waits, and the edge hears no answer.
+    world.stall(Stall::Shard(far));
+    world.send_subscribe(client, &here, options(1), &[]);
+    world.send_publish(client, message(&there, "0", 1));
+    for value in ["1", "2"] {
+        world.send_publish(client, retained(&here, value));
+    }
+    world.run_with_stalled_links(shard);
+    world.fault(Fault::Leader {
+        shard,
+        keep_messages: false,
+        keep_batches: true,
+    });
+    world.go_on();
+    world.sleep(2);
+    assert_eq!(numbers(&world.got(client)), [1, 2]);
+}

@@ -86,7 +86,7 @@ impl MqttService<'_> {
             Action::Subscribe(filters) if self.await_repeats(name, &filters.filters, io) => {
                 return self.begin_later(&frame_ref, repeat, Action::Subscribe(filters));
             }
-            Action::Subscribe(filters) => self.client_subscribes(frame_ref, filters.filters, io),
+            Action::Subscribe(filters) => self.client_subscribes(frame_ref, repeat, filters.filters, io),
             Action::Unsubscribe(filters) => self.client_unsubscribes(frame_ref, repeat, &filters.filters, io),
             Action::Disconnect(wish) => {
                 let (reason, why) = (Reason::SUCCESS, if wish.discard_will { "closed" } else { "lost" });

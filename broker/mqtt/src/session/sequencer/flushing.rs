@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::Sequencer;
 use super::calls::{Call, NO_PAGE};
+use super::frames::Frames;
 use crate::MqttService;
 use crate::session::{Client, FrameRef, Sessions, State};
 use heronry_broker_engine::engine::{Effect, Io, Transaction};
@@ -21,7 +22,7 @@ const REPEAT_TIME: u64 = SECOND;
 pub(super) struct Flush {
     from: ShardId,
     call: u64,
-    /// It waits for the turns up to this call; `None` while the edge may be repeating frames.
+    /// It waits for the turns up to this call; `None` until all frames that the edge repeats have begun.
     through: Option<u64>,
 }
 
@@ -89,13 +90,17 @@ impl MqttService<'_> {
         } = &mut self.mqtt.sequencer;
         let client = clients.get(name).filter(|client| client.has_connection());
         let is_early = io.now.0 < wills.term_began.max(*unheard_at) + REPEAT_TIME;
-        let may_repeat =
-            |client: &Client| client.state == State::Inherited || (is_early && client.connection < wills.term_began);
+        let frames = frames.get(name);
+        let may_repeat = |client: &Client| {
+            client.state == State::Inherited
+                || (is_early && client.connection < wills.term_began)
+                || frames.is_some_and(Frames::has_waiting_repeat)
+        };
         let flushes = all.get_mut(name);
         let Some(flushes) = flushes.filter(|_| !client.is_some_and(|client| may_repeat(client))) else {
             return;
         };
-        let first = frames.get(name).and_then(|frames| frames.turns.first_call());
+        let first = frames.and_then(|frames| frames.turns.first_call());
         let is_due = |flush: &mut Flush| {
             let through = *flush.through.get_or_insert_with(|| calls.last());
             first.is_none_or(|first| first > through)

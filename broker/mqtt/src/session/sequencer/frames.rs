@@ -87,6 +87,11 @@ impl Frames {
         }
     }
 
+    /// Whether one has not begun that a former leader may have begun. Such frames precede all others.
+    pub(super) fn has_waiting_repeat(&self) -> bool {
+        self.waiting.front().is_some_and(|first| first.repeat)
+    }
+
     /// Whether all are publishes on their way to their topics.
     pub(super) fn are_direct(&self) -> bool {
         self.waiting.is_empty() && self.running.back().is_none_or(|(_, lane, _)| *lane == Lane::Direct)
