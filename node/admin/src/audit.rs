@@ -74,11 +74,12 @@ impl AdminService {
     fn domain_of<'s>(&self, act: &str, subject: &'s str) -> &'s str {
         let bare = subject.split([' ', '/']).next().unwrap_or_default();
         let host = bare.rsplit('@').next().unwrap_or_default();
-        if self.serves(host) || act == "remove-domain" {
+        let serves = |domain| self.serves(domain).unwrap_or(false);
+        if serves(host) || act == "remove-domain" {
             return host;
         }
         let parent = host.strip_prefix(self.config().pubsub.service.as_str());
         let parent = parent.and_then(|rest| rest.strip_prefix('.'));
-        parent.filter(|domain| self.serves(domain)).unwrap_or_default()
+        parent.filter(|domain| serves(domain)).unwrap_or_default()
     }
 }

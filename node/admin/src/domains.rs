@@ -23,8 +23,18 @@ const NAMED_MAX: usize = 8;
 
 impl AdminService {
     /// Whether a prepared domain is configured or added.
-    pub(super) fn serves(&self, domain: &str) -> bool {
-        self.is_configured(domain) || self.broker().added_domains().contains(domain)
+    ///
+    /// # Errors
+    /// *Unavailable* while this node cannot tell.
+    pub(super) fn serves(&self, domain: &str) -> Result<bool, Status> {
+        // In this order, since the domains may arrive in between.
+        let is_certain = self.broker().knows_domains();
+        match self.is_configured(domain) || self.broker().added_domains().contains(domain) {
+            false if !is_certain => Err(Status::unavailable(
+                "this node has not read the cluster's domains yet: try again",
+            )),
+            is_served => Ok(is_served),
+        }
     }
 
     /// The names of the served domains that the caller sees, the configured ones first.

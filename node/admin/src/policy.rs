@@ -331,7 +331,7 @@ impl AdminService {
         let found = match BareJid::new(None, named) {
             Ok(domain) => {
                 self.caller().require_domain(domain.as_str())?;
-                Some(domain.as_str().to_owned()).filter(|domain| self.serves(domain))
+                self.serves(domain.as_str())?.then(|| domain.as_str().to_owned())
             }
             Err(_) => self.implied_domains().first().filter(|_| named.is_empty()).cloned(),
         };

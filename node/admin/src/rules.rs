@@ -45,7 +45,7 @@ impl AdminService {
     pub(super) async fn explain_rules(&self, request: PolicyExplainRequest) -> Result<PolicyExplainReply, Status> {
         let named = self.served_domain(&request.domain)?;
         let account = subject(&request.account, &named)?;
-        let is_ours = self.serves(account.domain());
+        let is_ours = self.serves(account.domain())?;
         if is_ours {
             self.caller().require_domain(account.domain())?;
         }
@@ -79,7 +79,7 @@ impl AdminService {
         };
         if action == Action::Message {
             let to = subject(&request.target, &domain)?;
-            if self.serves(to.domain()) {
+            if self.serves(to.domain())? {
                 self.caller().require_domain(to.domain())?;
             }
             let about_recipient = Question {

@@ -126,7 +126,7 @@ impl AdminService {
         };
         let account = account.map_err(Status::invalid_argument)?;
         self.caller().require_domain(account.domain())?;
-        if !self.serves(account.domain()) {
+        if !self.serves(account.domain())? {
             credentials::served(&account, &self.some_domain_names()).map_err(Status::invalid_argument)?;
         }
         Ok(account)

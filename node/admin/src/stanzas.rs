@@ -198,7 +198,8 @@ impl AdminService {
             return Ok(own);
         }
         if let Ok(service) = BareJid::new(None, named)
-            && service.as_str().strip_prefix(&label).is_some_and(|it| self.serves(it))
+            && let Some(domain) = service.as_str().strip_prefix(&label)
+            && self.serves(domain)?
         {
             return Ok(service);
         }

@@ -169,6 +169,11 @@ pub trait Broker: Send + Sync + 'static {
         AddedDomains::default()
     }
 
+    /// Whether this node has read those since it started.
+    fn knows_domains(&self) -> bool {
+        true
+    }
+
     /// What a domain uses in the whole cluster.
     fn domain_usage(&self, _domain: &str) -> heronry_proto::admin::DomainUsage {
         heronry_proto::admin::DomainUsage::default()

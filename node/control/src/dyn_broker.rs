@@ -76,6 +76,7 @@ dyn_broker! {
         fn shard_map() -> Result<ShardMap, BrokerError>;
         fn leads(shard: ShardId) -> bool;
         fn added_domains() -> AddedDomains;
+        fn knows_domains() -> bool;
         fn domain_usage(domain: &str) -> heronry_proto::admin::DomainUsage;
         fn audit_trail() -> Arc<AuditTrail>;
         fn certificates() -> Option<Arc<Tls>>;

@@ -490,6 +490,10 @@ impl Broker for LocalBroker {
         self.accounts.directory.served.clone()
     }
 
+    fn knows_domains(&self) -> bool {
+        *self.accounts.directory.is_known.borrow()
+    }
+
     fn domain_usage(&self, domain: &str) -> heronry_proto::admin::DomainUsage {
         self.registry.ledger().usage(domain)
     }

@@ -15,7 +15,7 @@ use heronry_broker::{
     devices::Certificate,
     domains::{DomainAnswer, DomainChange, DomainRow, DomainState, DomainStep},
     levels,
-    link::NodeId,
+    link::{NodeId, ShardId},
     policy::FIRST_SHARD,
     shard::{self, Administer, Administered},
 };
@@ -116,11 +116,13 @@ pub(super) fn follow(member: &Member, accounts: &Arc<Accounts>) {
 impl Accounts {
     /// The domains that are added or have settings, in the order of their names.
     pub(super) async fn domain_rows(&self) -> Result<Vec<DomainRow>, BrokerError> {
+        self.domain_rows_in(FIRST_SHARD).await
+    }
+
+    async fn domain_rows_in(&self, shard: ShardId) -> Result<Vec<DomainRow>, BrokerError> {
         let (mut rows, mut after) = (Vec::new(), String::new());
         while !self.is_below(levels::TENANTS) {
-            let page = self
-                .ask_about_domains(FIRST_SHARD.into(), DomainStep::List(after))
-                .await?;
+            let page = self.ask_about_domains(shard.into(), DomainStep::List(after)).await?;
             after = page.rows.last().map(|row| row.name.clone()).unwrap_or_default();
             rows.extend(page.rows.into_iter().filter(|row| !row.is_blank()));
             if !page.has_more {
@@ -178,7 +180,10 @@ impl Accounts {
         let _turn = self.directory.reading.lock().await;
         // A node that has the mark before the level would take the domains for none.
         self.require_level(levels::TENANTS, "a domain", FIRST_SHARD)?;
-        let rows = self.domain_rows().await?;
+        // Each shard has the rows before the mark changes, so tenants do not depend on the first one.
+        let mut shards = (0..self.router.shards()).map(ShardId);
+        let led = shards.find(|shard| self.router.leader(*shard).is_some());
+        let rows = self.domain_rows_in(led.unwrap_or(FIRST_SHARD)).await?;
         self.router.registry().ledger().set_domains(&self.domains, &rows);
         self.directory.replace(rows);
         let revoked = self.revoked_certificates().await?;

@@ -208,6 +208,8 @@ impl Node {
             }
             self.broker.accounts.backups.until_known().await;
             self.open_sinks();
+            let mut has_domains = self.broker.accounts.directory.is_known.subscribe();
+            let _ = tokio::time::timeout(AGREE_TIMEOUT, has_domains.wait_for(|is_known| *is_known)).await;
             if !self.config.roles.contains(&Role::Edge) {
                 self.broker.opens();
                 return Ok(());
@@ -215,8 +217,6 @@ impl Node {
             // Without it an edge would say something else of those who do not exist than others; but nobody waits for it
             // for long.
             let _ = tokio::time::timeout(AGREE_TIMEOUT, self.agreed.clone().wait_for(|agreed| *agreed)).await;
-            let mut has_domains = self.broker.accounts.directory.is_known.subscribe();
-            let _ = tokio::time::timeout(AGREE_TIMEOUT, has_domains.wait_for(|is_known| *is_known)).await;
             let accounts = &self.broker.accounts;
             if self.config.tls.client_ca.is_some() {
                 // The map that it has started with may be older than a revocation.

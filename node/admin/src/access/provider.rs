@@ -42,7 +42,10 @@ impl AdminService {
         let user = provider.user(code, &login).await;
         let user = user.inspect_err(|_| guesses.charge(head)).map_err(failed)?;
         let name = format!("oidc:{}", user.name);
-        let Some((role, domain)) = port.oidc.rights_of(&user.groups, |domain| self.serves(domain)) else {
+        let Some((role, domain)) = port
+            .oidc
+            .rights_of(&user.groups, |domain| self.serves(domain).unwrap_or(false))
+        else {
             tracing::warn!(name, groups = ?user.groups, "admin.oidc.roles gives a user no role");
             return Err(Status::permission_denied(format!("{} has no role here", user.name)));
         };

@@ -137,7 +137,7 @@ impl AdminService {
         let owner = BareJid::parse(&record.owner);
         let owner = owner.map_err(|_| Status::failed_precondition(format!("{thing} has no owner: claim it first, or act as an account to which a rule with `things` gives the right")))?;
         self.caller().require_domain(owner.domain())?;
-        match self.serves(owner.domain()) {
+        match self.serves(owner.domain())? {
             true => Ok(owner),
             false => Err(Status::failed_precondition(format!(
                 "the owner of {thing} is {owner}, an account of another server, for which nobody acts here"

@@ -253,7 +253,7 @@ impl AdminService {
         let unusable = |_| Status::invalid_argument(format!("{who:?} is neither an account, a role, a domain nor *"));
         Ok(match who {
             "*" => Scope::All,
-            name if self.is_name(name) && !self.serves(name) => Scope::Caller(self.account(name)?),
+            name if self.is_name(name) && !self.serves(name)? => Scope::Caller(self.account(name)?),
             address => match BareJid::parse(address.strip_prefix("*@").unwrap_or(address)).map_err(unusable)? {
                 domain if domain.local().is_none() => Scope::Domain(domain),
                 account => Scope::Caller(account),

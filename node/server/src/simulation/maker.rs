@@ -99,14 +99,7 @@ impl Maker {
         let Some((node, runtime)) = host.and_then(|host| host.node().zip(host.runtime())) else {
             return;
         };
-        runtime.spawn(async move {
-            let options = AdminOptions {
-                token: Token::of_broker(node.config.data()).expect("a token"),
-                metrics: Recorded::new(PrometheusBuilder::new().build_recorder().handle()),
-            };
-            let answers = operate(&node.config, node.dyn_broker(), options, call).await;
-            let _ = answer.send(answers.map(|all| serde_json::from_str(&all.concat()).expect("JSON")));
-        });
+        runtime.spawn(async move { answer.send(ask(node, call).await).is_ok() });
     }
 
     /// Waits until the maker is through and the rollout has ended, unless a wrong clock may hold its time-outs.
@@ -312,6 +305,16 @@ impl Maker {
             }
         }
     }
+}
+
+/// The answer of a node's admin API.
+pub(super) async fn ask(node: Arc<crate::Node>, call: OperateRequest) -> Answer {
+    let options = AdminOptions {
+        token: Token::of_broker(node.config.data()).expect("a token"),
+        metrics: Recorded::new(PrometheusBuilder::new().build_recorder().handle()),
+    };
+    let answers = operate(&node.config, node.dyn_broker(), options, call).await?;
+    Ok(serde_json::from_str(&answers.concat()).expect("JSON"))
 }
 
 fn address(name: &str) -> String {

@@ -30,6 +30,7 @@
 //! | `splits.rs` | stories of splits |
 //! | `standbys.rs` | stories of backups and standbys |
 //! | `cuts.rs` | stories of single links that are cut for long |
+//! | `tenants.rs` | stories of added domains |
 //! | `weather.rs` | what goes wrong, when |
 //! | `world.rs` | all of them |
 
@@ -51,6 +52,7 @@ mod shadow;
 mod sparkplug;
 mod splits;
 mod standbys;
+mod tenants;
 mod weather;
 mod world;
 
