@@ -113,7 +113,7 @@ fn restart(facts: &Facts) -> Answer<Finding> {
 }
 
 fn domain(facts: &Facts) -> Answer<Finding> {
-    match listed(facts.status.domains.iter().filter(|domain| *domain != "localhost")) {
+    match domains_where(facts, |domain| domain.name != "localhost")? {
         Some(domains) => ok(format!("the cluster serves {domains}")),
         None => warn(
             "the only domain is localhost",

@@ -56,7 +56,6 @@ fn cluster(set: &str) -> Facts {
         status: StatusReply {
             node_id: 1,
             health: Health::Healthy.into(),
-            domains: vec!["a.example".into()],
             resources: Some(Resources {
                 files_open: 100,
                 files_max: 30_000,
@@ -210,7 +209,7 @@ fn risky_keys_are_found() {
 fn weaknesses_of_the_cluster_are_found() {
     check("", |it| it.status.set_health(Health::Degraded), "fail health");
     check("", |it| members(it)[2].alive = false, "fail health");
-    check("", |it| it.status.domains = vec!["localhost".into()], "warn domain");
+    check("", |it| domain(it).name = "localhost".into(), "warn domain");
     check("", |it| members(it)[2].roles = vec!["edge".into()], "warn cores");
     check("", |it| members(it)[2].zone = "z1".into(), "warn cores");
     check("", |it| members(it)[2].address = "127.0.1.3:5269".into(), "warn cores");
@@ -282,7 +281,7 @@ fn a_point_without_its_facts_does_not_pass() {
     check(
         "",
         |it| it.domains = Err("no leader".into()),
-        "fail certificate, fail rules, fail history",
+        "fail domain, fail certificate, fail rules, fail history",
     );
     check(
         "",
