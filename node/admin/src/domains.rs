@@ -31,7 +31,7 @@ impl AdminService {
         let is_certain = self.broker().knows_domains();
         match self.is_configured(domain) || self.broker().added_domains().contains(domain) {
             false if !is_certain => Err(Status::unavailable(
-                "this node has not read the cluster's domains yet: try again",
+                "this node has not read the cluster's domains yet: try again, or see `heronry status`",
             )),
             is_served => Ok(is_served),
         }

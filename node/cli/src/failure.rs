@@ -11,7 +11,7 @@
 //! | 7 | an address cannot be listened on |
 //! | 8 | certificate or key cannot be used |
 //! | 9 | the data directory cannot be used, or belongs to another cluster than the seeds |
-//! | 10 | no broker answers |
+//! | 10 | no broker answers, or it says to try again |
 //! | 11 | the broker does not accept the token or key, or its role does not allow the command |
 //! | 12 | the broker refuses the request: no such account, there is one already, not an address, not while the cluster is as it is |
 

@@ -22,7 +22,7 @@ pub enum StartError {
         pid: Option<u32>,
     },
     /// What is on the disk is not what was written.
-    #[error("the store in {} is damaged ({problem}): restore a backup, or start with an empty data directory", data.display())]
+    #[error("the store in {} is damaged ({problem}): start with an empty data directory, and then restore a backup unless other nodes have the data", data.display())]
     StoreCorrupt {
         /// The data directory.
         data: PathBuf,
@@ -175,7 +175,7 @@ mod tests {
             (
                 failed(StoreError::Corrupt("no manifest".to_owned())),
                 4,
-                "the store in /d is damaged (no manifest): restore a backup, or start with an empty data directory",
+                "the store in /d is damaged (no manifest): start with an empty data directory, and then restore a backup unless other nodes have the data",
             ),
             (
                 OpenError::Newer {

@@ -268,7 +268,8 @@ impl Node {
                 }
                 if is_due && !std::mem::replace(&mut has_advised, true) {
                     tracing::error!(
-                        "too few other replicas answer to rebuild the damaged store: start them, or restore a backup"
+                        "too few other replicas answer to rebuild the damaged store: start them; without those, \
+                         start with an empty data directory, and then restore a backup"
                     );
                 }
             } else if let Some(failure) = failure {

@@ -134,7 +134,9 @@ fn a_damaged_store_is_4() {
     let sentence = ended.sentence(place.directory.path());
     assert!(sentence.starts_with("the store in DIR/data is damaged ("), "{sentence}");
     assert!(
-        sentence.ends_with("): restore a backup, or start with an empty data directory"),
+        sentence.ends_with(
+            "): start with an empty data directory, and then restore a backup unless other nodes have the data"
+        ),
         "{sentence}"
     );
 }

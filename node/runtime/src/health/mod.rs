@@ -262,7 +262,7 @@ fn store(facts: &Facts, verdict: &mut Verdict) {
     if let Some(damage) = damage {
         let sentence = format!(
             "the store in {data} is damaged ({damage}): it is rebuilt once other replicas of all its shards answer; \
-             without those, restore a backup"
+             without those, start with an empty data directory, and then restore a backup"
         );
         verdict.add(Kind::StoreDamaged, false, sentence);
     }
