@@ -5,7 +5,8 @@ cache=${HERONRY_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/heronry}
 tool=$cache/$1-$2
 if [ ! -x "$tool/bin/$1" ]; then
   echo "heronry: installing $1; it is compiled once per machine, for some minutes" >&2
-  CARGO_PROFILE_DEV_DEBUG=false CARGO_TARGET_DIR=$tool/target cargo install --debug --locked --quiet --version "$2" --root "$tool" "$1" >&2
+  CARGO_PROFILE_DEV_DEBUG=false CARGO_TARGET_DIR=$tool/target cargo install --debug --locked --quiet --version "$2" --root "$tool" \
+    --config 'profile.dev.package."*".opt-level=0' "$1" >&2
   rm -rf "$tool/target"
 fi
 echo "$tool/bin/$1"

@@ -19,5 +19,9 @@ try() {
 }
 
 try --path "$checkout/node"
-# From nothing: Cargo would take what it has compiled of the checkout for the repository's.
+# Only with the crates of the registry: Cargo would take what it has compiled of the checkout for the repository's.
+mkdir "$work/target"
+cp -a "$CARGO_TARGET_DIR/quick" "$work/target"
+rm -r "$work"/target/quick/.fingerprint/heronry-*
+for vendored in "$checkout"/vendor/*; do rm -r "$work/target/quick/.fingerprint/${vendored##*/}"-*; done
 CARGO_TARGET_DIR=$work/target try --git "file://$checkout" heronry-node
