@@ -34,6 +34,8 @@ pub(super) struct Machine {
     applied: Applied,
     /// The position the current snapshot was built or installed for. Its rows are the shard's rows.
     snapshot: Option<Applied>,
+    /// As in [`Progress`].
+    is_ahead: bool,
     progress: watch::Sender<Progress>,
 }
 
@@ -44,6 +46,9 @@ pub(super) struct Progress {
     pub(super) term: u64,
     /// The log should be purged up to here.
     pub(super) purge: u64,
+    /// An installed snapshot contains entries that openraft has yet to apply. No later one can be built meanwhile, or
+    /// openraft could purge them first.
+    pub(super) is_ahead: bool,
 }
 
 /// The rows of a shard on their way to, or from, another replica.
@@ -74,6 +79,7 @@ impl Machine {
             state,
             applied,
             snapshot,
+            is_ahead: false,
             progress,
         };
         machine.publish();
@@ -127,6 +133,7 @@ impl Machine {
             let now = Progress {
                 term,
                 purge: purge.map_or(progress.purge, |purge| purge.min(log_id.index)),
+                is_ahead: self.is_ahead,
             };
             std::mem::replace(progress, now) != now
         });
@@ -161,6 +168,10 @@ impl RaftStateMachine<Types> for Machine {
         let mut pending = Pending::default();
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
+            if self.is_ahead && Some(entry.log_id) >= self.applied.log_id {
+                self.is_ahead = false;
+                self.publish();
+            }
             // An installed snapshot may be ahead of where it was asked for; what it contains is not applied again.
             if Some(entry.log_id) <= self.applied.log_id {
                 pending.responders.extend(responder.map(|responder| (responder, true)));
@@ -198,8 +209,9 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         // Building reads nothing: the rows are on disk. So the position may be noted here.
-        self.snapshot = Some(self.applied.clone());
-        Builder(self.applied.clone(), Arc::clone(&self.store))
+        self.snapshot.take_if(|_| !self.is_ahead);
+        let position = self.snapshot.get_or_insert_with(|| self.applied.clone());
+        Builder(position.clone(), Arc::clone(&self.store))
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), io::Error> {
@@ -218,8 +230,13 @@ impl RaftStateMachine<Types> for Machine {
             return Err(io_error(StoreError::Corrupt(text)));
         }
         self.state.lineage.note(&applied);
+        self.is_ahead = applied.log_id > meta.last_log_id;
+        self.snapshot = Some(Applied {
+            log_id: meta.last_log_id,
+            membership: meta.last_membership.clone(),
+            ..applied.clone()
+        });
         self.applied = applied;
-        self.snapshot = Some(self.applied.clone());
         self.publish();
         Ok(())
     }

@@ -52,7 +52,7 @@ impl Role {
         // The log was, or is being, purged up to here; and a snapshot was asked for when entries up to here were to go.
         let (mut purged, mut asked) = (0, 0);
         loop {
-            let Progress { term, purge } = *progress.borrow_and_update();
+            let Progress { term, purge, is_ahead } = *progress.borrow_and_update();
             let purge = purge.max(self.state.purge.load(Ordering::Acquire));
             self.publish(&server.borrow_watched(), term);
             self.state.is_calm.store(false, Ordering::Release);
@@ -61,7 +61,7 @@ impl Role {
                 let _ = self.raft.trigger().purge_log(purge).await;
                 metrics::log_purged();
                 purged = purge;
-            } else if purge > purged.max(asked) {
+            } else if purge > purged.max(asked) && !is_ahead {
                 let _ = self.raft.trigger().snapshot().await;
                 asked = purge;
             }

@@ -284,6 +284,20 @@ async fn a_snapshot_carries_rows_position_and_time_from_one_kind_of_store_to_the
     }
 }
 
+#[tokio::test]
+async fn no_snapshot_is_built_beyond_the_entries_that_raft_has_applied() {
+    let [mut source, mut target] = [1, 2].map(|node| on(Arc::new(MemoryStore::new(NodeId(node))), &short()).1);
+    source.apply(to_apply(vec![normal(0, 1)])).await.unwrap();
+    let sent = source.get_snapshot_builder().await.build_snapshot().await.unwrap();
+    source.apply(to_apply(vec![normal(1, 1), normal(2, 1)])).await.unwrap();
+    target.install_snapshot(&sent.meta, sent.snapshot).await.unwrap();
+    for (applied, built_at) in [(1, 0), (2, 2), (3, 3)] {
+        target.apply(to_apply(vec![normal(applied, 1)])).await.unwrap();
+        let built = target.get_snapshot_builder().await.build_snapshot().await.unwrap();
+        assert_eq!(built.meta.last_log_id, Some(log_id(1, built_at)));
+    }
+}
+
 #[test]
 fn what_the_store_keeps_is_read_back_as_it_was() {
     let vote = Vote::new(4, 9);
