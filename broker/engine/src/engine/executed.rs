@@ -183,7 +183,7 @@ impl Engine {
         let row = self.row_after(transaction, key, io);
         let row = row.and_then(|row| ExecutedRow::decode(row).ok());
         if row.is_none() {
-            transaction.put_bytes(self.deadline_key(at + self.executed_keep_micros(), key), Bytes::new());
+            self.expire_note_at(transaction, at + self.executed_keep_micros(), key);
         }
         let frames = row.unwrap_or_default().frames;
         ExecutedRow { frames, at }
@@ -194,15 +194,16 @@ impl Engine {
         u64::try_from(self.config.limits.executed_keep.as_micros()).unwrap_or(u64::MAX / 2)
     }
 
-    fn deadline_key(&self, due: u64, key: &[u8]) -> Key {
-        Deadlines::key(Table::Deadline, self.own_slot(), due, key)
+    fn expire_note_at(&mut self, transaction: &mut Transaction, due: u64, key: &[u8]) {
+        transaction.put_bytes(Deadlines::key(Table::Deadline, self.own_slot(), due, key), Bytes::new());
+        self.executed_deadlines.note(due);
     }
 
     /// Removes expired notes, and postpones the deadline of those that have been extended.
     pub(super) fn forget_executed(&mut self, io: &mut Io<'_>) {
         let prefix = shard_key(Table::Deadline, self.own_slot(), &[]);
         let (rows, now) = (self.overlay.over(io.rows), io.now.0);
-        let deadlines = Deadlines::default().due(&prefix, &rows, now, DEADLINES);
+        let deadlines = self.executed_deadlines.due(&prefix, &rows, now, DEADLINES);
         if deadlines.is_empty() {
             return;
         }
@@ -213,7 +214,7 @@ impl Engine {
             let (key, keep) = (moved.unwrap_or(due.name), self.executed_keep_micros());
             match self.executed_row(&key, io) {
                 Some(row) if row.at.saturating_add(keep) > now => {
-                    transaction.put_bytes(self.deadline_key(row.at + keep, &key), Bytes::new());
+                    self.expire_note_at(&mut transaction, row.at + keep, &key);
                 }
                 Some(_) => transaction.delete(key),
                 None => {}

@@ -239,6 +239,8 @@ pub struct Engine {
     exclusions: rights::Exclusions,
     /// When push notifications are repeated or given up.
     push_deadlines: Deadlines,
+    /// When notes of executed frames expire.
+    executed_deadlines: Deadlines,
     /// Whether this is the only cluster node.
     alone: bool,
     /// A whole backup is being restored, or the shard is dormant, so logins are refused.
@@ -308,6 +310,7 @@ impl Engine {
             has_inherited_things: false,
             exclusions: rights::Exclusions::default(),
             push_deadlines: Deadlines::default(),
+            executed_deadlines: Deadlines::default(),
             term: Term::default(),
             role: Role::Following,
             loading: None,

@@ -482,6 +482,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.revocations = Revocations::default();
         self.engine.components = Components::default();
         self.engine.push_deadlines = Deadlines::default();
+        self.engine.executed_deadlines = Deadlines::default();
         self.engine.accepted.clear();
         self.engine.resumptions = Resumptions::default();
         self.engine.departing.clear();

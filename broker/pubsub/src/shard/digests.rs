@@ -77,7 +77,8 @@ pub(crate) fn subscriber_in_digest(rest: &[u8]) -> Option<Jid> {
 
 impl PubsubService<'_> {
     /// Restores a digest row from a backup, under a key of this shard.
-    pub(crate) fn restore_digest(&self, transaction: &mut Transaction, key: &Key, value: &Value) {
+    pub(crate) fn restore_digest(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) {
+        self.pubsub.digest_deadlines = Deadlines::default();
         let rest = key.get(KEY_BEGINS..).unwrap_or_default();
         transaction.put_bytes(
             shard_key(Table::PubsubDigest, self.engine.own_slot(), rest),
@@ -98,7 +99,7 @@ impl PubsubService<'_> {
 
     /// Adds a notification to a subscriber's digest instead of delivering it; `stanza` is its form for that subscriber.
     pub(super) fn add_to_digest(
-        &self,
+        &mut self,
         transaction: &mut Transaction,
         notify: &Notify,
         stamp: u64,
@@ -132,6 +133,7 @@ impl PubsubService<'_> {
             }
             let due_key = self.digest_key(Part::Due, &[&due.to_be_bytes(), name]);
             transaction.put_bytes(due_key, Bytes::new());
+            self.pubsub.digest_deadlines.note(due);
             digest.due = due;
         }
         let notification = self.digest_key(Part::Notification, &[name, &[0], &stamp.to_be_bytes()]);
@@ -142,7 +144,7 @@ impl PubsubService<'_> {
     /// Sends the digests that are due.
     pub(super) fn send_digests(&mut self, io: &mut Io<'_>) {
         let (prefix, rows) = (self.digest_key(Part::Due, &[]), self.engine.rows(io));
-        for Due { at, name, key, .. } in Deadlines::default().due(&prefix, &rows, io.now.0, DIGESTS) {
+        for Due { at, name, key, .. } in self.pubsub.digest_deadlines.due(&prefix, &rows, io.now.0, DIGESTS) {
             if self.digest(&name, io).is_some_and(|digest| digest.due == at) {
                 self.send_digest(&name, io);
             } else {
@@ -230,6 +232,7 @@ impl PubsubService<'_> {
         };
         transaction.delete(self.digest_key(Part::Due, &[&digest.due.to_be_bytes(), name]));
         if rest.due > 0 {
+            // The sweeper needs no note: it has not passed the earlier deadline that this one replaces.
             let due = self.digest_key(Part::Due, &[&rest.due.to_be_bytes(), name]);
             transaction.put_bytes(due, Bytes::new());
         }

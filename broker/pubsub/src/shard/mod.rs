@@ -80,6 +80,8 @@ pub struct Pubsub {
     last_removed_event: heronry_rows::Key,
     /// When items, leases and windows of nodes end.
     deadlines: Deadlines,
+    /// When digests are sent.
+    digest_deadlines: Deadlines,
     notifying: Notifying,
     /// For how long the oldest notification had waited at the last tick.
     pub behind: Duration,

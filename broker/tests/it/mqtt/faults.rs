@@ -201,3 +201,23 @@ fn a_retained_value_that_cannot_be_read_is_not_taken_for_absent() {
         assert!(got == ["t/1 on"] || got == ["t/1 on"; 2], "{got:?}");
     }
 }
+
+/// Such a read steps over the tombstones of all deadlines that were met. Here it would fail, and silence the shard.
+#[test]
+fn a_tick_reads_no_index_of_deadlines_while_none_is_due() {
+    for table in [
+        Table::Deadline,
+        Table::PubsubDigest,
+        Table::PubsubDeadline,
+        Table::PushDeadline,
+    ] {
+        let mut world = world_of(Topology::Alone, 1);
+        let (publisher, subscriber) = (world.client("ann/c"), world.client("bob/c"));
+        world.publish(publisher, retained("t/1", "on"));
+        world.sleep(2);
+        world.set_unreadable(Some(table));
+        world.sleep(1);
+        world.send_subscribe(subscriber, "t/+", options(1), &[]);
+        assert_eq!(world.got(subscriber), ["t/1 on"], "{table:?}");
+    }
+}
