@@ -2,11 +2,13 @@
 //! led.
 //!
 //! [`Controller::next`] looks at the map and at what nodes and leaders report, and says what to do: commands for the
-//! map, and steps for shards. It does nothing itself, and everything it remembers is what it has asked for a moment
-//! ago, so another one can go on at any time.
+//! map, and steps for shards. It does nothing itself, and everything it remembers is what it has seen or asked for a
+//! moment ago, so another one can go on at any time.
 //!
 //! * A node that is dead keeps its replicas, until an operator evicts it or `replace_after` has passed. With that
 //!   setting, a new node at its address takes its place at once.
+//! * A node that has lost the lead of a shard gets it back after `settle_after` at the earliest, even if it was reachable
+//!   all the time. It may be overloaded, and a hand-over discards the sessions that its successor is loading.
 //! * A node that drains gives away leaderships, then replicas, and has left when it has nothing.
 //! * When a cluster grows from one node to three, everything is replicated at once, over all nodes there are; later
 //!   nodes get replicas when something must move or balance is asked for (`rebalance`).
@@ -129,6 +131,10 @@ pub struct Progress {
 pub struct Controller {
     began: Instant,
     in_progress: BTreeMap<ShardId, InProgress>,
+    /// Who was last seen to lead each shard.
+    leaders: BTreeMap<ShardId, NodeId>,
+    /// Former leaders that have not settled again, and when their successors were first seen.
+    deposed: BTreeMap<(ShardId, NodeId), Instant>,
     /// Since when a first placement waits.
     held_since: Option<Instant>,
     /// The [essence] of the last problem, and its solution. While both are the same, nothing is to be planned.
@@ -149,6 +155,8 @@ impl Controller {
         Self {
             began: now,
             in_progress: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+            deposed: BTreeMap::new(),
             held_since: None,
             solved: None,
         }
@@ -161,7 +169,7 @@ impl Controller {
             commands.extend(leaving(view, now));
             return commands.into_iter().map(Action::Propose).collect();
         }
-        let problem = problem(view, now);
+        let mut problem = problem(view, now);
         // Who has not been heard yet may be well.
         if now >= self.began + view.map.settings().settle_after {
             if !self.holds_first_placement(view, &problem, now) {
@@ -175,6 +183,7 @@ impl Controller {
                 });
             }
         }
+        self.pass_over_deposed(view, &mut problem, now);
         let orders = self.orders(view, &problem, now);
         let commands = commands.into_iter().map(Action::Propose);
         commands.chain(orders.into_iter().map(Action::Order)).collect()
@@ -190,6 +199,24 @@ impl Controller {
     /// Steps that have been asked for and do not show yet.
     pub fn in_progress(&self) -> impl Iterator<Item = &Step> {
         self.in_progress.values().map(|in_progress| &in_progress.step)
+    }
+
+    /// Lets former leaders count as not caught up for `settle_after`, so that their shards are not handed back to them.
+    fn pass_over_deposed(&mut self, view: &View<'_>, problem: &mut Problem, now: Instant) {
+        for (shard, report) in &view.shards {
+            if let Some(former) = self.leaders.insert(*shard, report.leader)
+                && former != report.leader
+            {
+                self.deposed.insert((*shard, former), now);
+            }
+        }
+        let settle_after = view.map.settings().settle_after;
+        self.deposed.retain(|_, since| now < *since + settle_after);
+        for (shard, node) in self.deposed.keys() {
+            if let Some(present) = problem.shards.get_mut(shard) {
+                present.caught_up.remove(node);
+            }
+        }
     }
 
     fn orders(&mut self, view: &View<'_>, problem: &Problem, now: Instant) -> Vec<Order> {

@@ -376,6 +376,20 @@ fn a_dead_node_keeps_what_it_has_and_goes_on_when_it_returns() {
 }
 
 #[test]
+fn a_reachable_node_that_loses_an_election_settles_before_it_leads_again() {
+    let mut colony = Colony::new(3, 4);
+    colony.settle().set("settle_after", "20s");
+    let group = colony.groups.get_mut(&ShardId(0)).unwrap();
+    let former = group.leader;
+    let successor = *group.voters.iter().find(|node| **node != former).unwrap();
+    (group.leader, group.term) = (successor, group.term + 1);
+    for leader in [successor; 20].into_iter().chain([former]) {
+        colony.tick();
+        assert_eq!(colony.groups[&ShardId(0)].leader, leader);
+    }
+}
+
+#[test]
 fn a_dead_node_is_replaced_after_a_time_when_that_is_set() {
     let mut colony = Colony::new(4, 8);
     colony.set("replace_after", "30m");

@@ -49,7 +49,8 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "settle_after",
         default: "5s",
-        doc: "How long a node must have been reachable before it is given replicas or leaderships.",
+        doc: "How long a node must have been reachable before it is given replicas or leaderships. A leadership \
+              that it has lost returns no sooner.",
     },
     Setting {
         name: "replace_after",
