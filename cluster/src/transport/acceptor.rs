@@ -24,7 +24,7 @@ use tonic::{Request, Response, Status, Streaming, transport::Server};
 
 use super::{
     Identity, Refusal, RefusalReason, ask, bulk,
-    connection::{Broken, Connection, Guarded},
+    connection::{Broken, Connection, Guarded, is_hang_up},
     dial, hello,
     inner::{Inner, node_name},
     lane::{Incoming, Kind, Lane},
@@ -188,6 +188,7 @@ impl Left {
                     .refusals
                     .note(false, remote, &Refusal::new(RefusalReason::Certificate, sentence));
             }
+            None if is_hang_up(error) => self.connection.close(Broken::Gone),
             None => {
                 let refusal = Refusal::new(RefusalReason::Garbled, format!("it does not speak TLS: {error}"));
                 note(&self.inner, &self.connection, remote, &refusal);
@@ -207,6 +208,9 @@ impl Drop for Left {
             Some(Broken::Crowded) => (RefusalReason::Busy, "too many connections have not said who they are"),
             // Nothing is wrong with what it has said.
             _ if self.connection.is_greeted() => return,
+            // A node has given up its dial, or a health check has tried the port.
+            Some(Broken::Gone) => return,
+            None if self.connection.has_hung_up() => return,
             Some(_) | None => (RefusalReason::Garbled, "it does not speak the language of nodes"),
         };
         note(

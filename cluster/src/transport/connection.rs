@@ -65,6 +65,14 @@ impl Broken {
     }
 }
 
+/// Whether an error means only that the other end has closed the connection.
+pub(super) fn is_hang_up(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe
+    )
+}
+
 /// What everybody who has to do with a connection holds of it.
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -78,6 +86,8 @@ pub(super) struct Connection {
     settled: AtomicBool,
     /// Why it is refused has been said.
     refused: AtomicBool,
+    /// The other end has closed it.
+    hung_up: AtomicBool,
     /// A certificate was refused while the connection was read or written: by us, and a sentence.
     certificate: OnceLock<(bool, String)>,
     /// It carries its call: there is one in its life.
@@ -96,6 +106,7 @@ impl Connection {
             greeted: AtomicBool::new(false),
             settled: AtomicBool::new(false),
             refused: AtomicBool::new(false),
+            hung_up: AtomicBool::new(false),
             certificate: OnceLock::new(),
             used: AtomicBool::new(false),
             relay: OnceLock::new(),
@@ -151,12 +162,18 @@ impl Connection {
         self.certificate.get().cloned()
     }
 
-    /// Keeps what an error says of a certificate: above, HTTP/2 keeps its text only.
+    /// Whether a read or a write has found that the other end closed it.
+    pub(super) fn has_hung_up(&self) -> bool {
+        self.hung_up.load(Ordering::Acquire)
+    }
+
+    /// Keeps what an error says of a certificate or a hang-up: above, HTTP/2 keeps its text only.
     fn note<T>(&self, result: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        if let Poll::Ready(Err(error)) = &result
-            && let Some(refused) = of_certificate(error)
-        {
-            let _ = self.certificate.set(refused);
+        if let Poll::Ready(Err(error)) = &result {
+            self.hung_up.fetch_or(is_hang_up(error), Ordering::AcqRel);
+            if let Some(refused) = of_certificate(error) {
+                let _ = self.certificate.set(refused);
+            }
         }
         result
     }
@@ -274,8 +291,12 @@ impl AsyncRead for Guarded {
         let before = buffer.filled().len();
         let read = pin!(&mut self.stream).poll_read(cx, buffer);
         ready!(self.connection.note(read))?;
+        let bytes = buffer.filled().len() - before;
+        if bytes == 0 && buffer.remaining() > 0 {
+            self.connection.hung_up.store(true, Ordering::Release);
+        }
         if let Some(shortage) = &mut self.shortage {
-            shortage.bytes = shortage.bytes.saturating_sub(buffer.filled().len() - before);
+            shortage.bytes = shortage.bytes.saturating_sub(bytes);
         }
         Poll::Ready(Ok(()))
     }

@@ -154,6 +154,28 @@ async fn certificates_that_are_not_good_are_refused_on_both_sides() {
 }
 
 #[tokio::test]
+async fn a_hang_up_before_the_hello_is_no_refusal_with_or_without_tls() {
+    let counts = Counts::default();
+    let _counting = metrics::set_default_local_recorder(&counts);
+    let plain = Start::of(1).go().await;
+    let secure = secured(2, Authority::new("ours").good()).go().await;
+    let beginnings: [(_, &[u8]); 4] = [
+        (&plain, b""),
+        (&plain, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
+        (&secure, b""),
+        (&secure, &[22, 3, 1]),
+    ];
+    for (process, bytes) in beginnings {
+        let mut stream = TcpStream::connect(process.address()).await.unwrap();
+        stream.write_all(bytes).await.unwrap();
+        stream.shutdown().await.unwrap();
+        let mut end = Vec::new();
+        let _ = tokio::time::timeout(SOON, stream.read_to_end(&mut end)).await.unwrap();
+        assert_eq!(counts.refused("us", "garbled"), 0, "{bytes:?}");
+    }
+}
+
+#[tokio::test]
 async fn who_shows_no_certificate_or_speaks_no_tls_is_not_heard() {
     let counts = Counts::default();
     let _counting = metrics::set_default_local_recorder(&counts);
