@@ -43,6 +43,8 @@ SLOTS = 4096
 # Not the default ports, which a broker on this machine may have taken for all addresses.
 C2S_PORTS, TLS_PORTS, PEER_PORT, ADMIN_PORT, MQTT_PORT = range(25220, 25224), range(25230, 25234), 25269, 25280, 25283
 MQTT_TLS_PORT = 25284
+# Settings of the cluster that shorten its first placement. Set without a value, each is as shipped again.
+HURRY = {"settle_after": "1s", "moves_max": "16"}
 # Clusters of one process never share a network, and those of two hardly ever.
 NETWORKS = itertools.cycle(random.sample(range(256), 256))
 
@@ -152,7 +154,7 @@ class Cluster:
     def hurry(self):
         """Has shards placed at once, and many at a time."""
         until(START_SECONDS, lambda: (self.nodes[1].ask("cluster", "status", "--json") or {}).get("nodes"))
-        for name, value in ("settle_after", "1s"), ("moves_max", "16"):
+        for name, value in HURRY.items():
             until(START_SECONDS, lambda: subprocess.run([self.binary, "cluster", "set", name, value, *self.nodes[1].flags], capture_output=True).returncode == 0)
 
     def of(self, numbers):

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 import host
 import pipeline
 import runs
+from cluster import HURRY
 from command import Table, number
 from host import GIB
 from servers import FLEET_RULES, keep_nothing
@@ -121,6 +122,8 @@ class Run:
     def all_steps(self) -> None:
         testbed, result = self.testbed, self.result
         testbed.start_nodes(result.sessions)
+        for setting in HURRY:
+            testbed.cores[0].tell("cluster", "set", setting)
         self.done("nodes start, accounts are imported")
         time.sleep(self.options.idle_seconds)
         idle = self.idle("without devices")
