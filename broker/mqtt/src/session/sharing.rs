@@ -25,8 +25,8 @@ const ROWS: (usize, usize) = (256, 4096);
 /// What the ticks have seen of a member.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
-    /// How far its queue was sent and acknowledged, and since when.
-    progress: ((u64, usize), Duration),
+    /// Its [progress](progress_of), and since when.
+    progress: (Progress, Duration),
     /// Whether its window was full at the last tick, and at the one before too.
     was_full: bool,
     is_busy: bool,
@@ -34,6 +34,17 @@ pub(super) struct Watch {
     looked_at: u64,
     /// The group of the next row, if that had no other member that was ready.
     alone_in: Option<Share>,
+}
+
+type Progress = (bool, u64, usize);
+
+/// Whether a member has a connection, and how far its queue is sent and acknowledged. With each change its rows are
+/// looked at anew: those in flight stay with a member that is connected, but not once it has left.
+fn progress_of(client: &Client) -> Progress {
+    client.queue.as_deref().map_or_else(Progress::default, |queue| {
+        let first = client.connection + queue.first_seq();
+        (client.has_connection(), first, queue.in_flight.len())
+    })
 }
 
 impl Sessions {
@@ -60,9 +71,7 @@ impl Watch {
         let queue = client.queue.as_deref();
         let is_full = client.state == State::Connected && queue.is_some_and(|queue| queue.room(client.window) == 0);
         self.is_busy = std::mem::replace(&mut self.was_full, is_full) && is_full;
-        let progress = queue.map_or((0, 0), |queue| {
-            (client.connection + queue.first_seq(), queue.in_flight.len())
-        });
+        let progress = progress_of(client);
         if progress != self.progress.0 {
             (self.progress, self.looked_at, self.alone_in) = ((progress, elapsed), 0, None);
         }
@@ -152,7 +161,7 @@ impl MqttService<'_> {
         let (client, watch) = (clients.get_mut(name)?, watched.get_mut(name)?);
         let queue = client.queue.as_mut()?;
         (queue.cursor, queue.reading) = (cursor, Reading::Changed);
-        watch.progress.0 = (client.connection + queue.first_seq(), queue.in_flight.len());
+        watch.progress.0 = progress_of(client);
         let is_stopped = alone_in.is_some();
         (watch.looked_at, watch.alone_in) = (if has_more || is_stopped { looked_at } else { committed }, alone_in);
         if has_handed_on {

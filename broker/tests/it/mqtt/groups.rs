@@ -33,6 +33,25 @@ fn a_member_that_has_stalled_keeps_its_window_and_is_skipped_until_it_goes_on() 
 }
 
 #[test]
+fn a_member_that_stalls_and_then_leaves_hands_on_its_window() {
+    for is_alone in [false, true] {
+        let mut world = world();
+        let (bad, publisher) = (world.client_with("cy/w", lasting(1000)), world.client("ann/c"));
+        world.subscribe(bad, JOBS, options(1));
+        world.clients[bad].is_stalled = true;
+        let early = (!is_alone).then(|| world.subscriber("bob/w", JOBS, 1));
+        jobs(&mut world, publisher, 0..200, 1);
+        world.calm();
+        world.mqtt_cut(bad);
+        world.calm();
+        let good = early.unwrap_or_else(|| world.subscriber("bob/w", JOBS, 1));
+        world.calm();
+        assert_eq!(BTreeSet::from_iter(world.got(good)).len(), 200, "{is_alone}");
+        assert_eq!(world.rows_in(Table::MqttQueue), 0);
+    }
+}
+
+#[test]
 fn what_a_departed_member_has_not_acknowledged_goes_to_another() {
     for seed in 0..80 {
         let (mut world, mut draw) = (world_of(Topology::Apart, seed), Seed::new(seed));
