@@ -3,7 +3,7 @@
 
 use heronry_broker::policy::{Part, PartyKind, PolicyRow, parts};
 
-use super::shortened;
+use super::{nearest, shortened};
 
 /// Placeholders as other brokers and shells spell them, and ours.
 const MISSPELLED: [(&str, &str); 10] = [
@@ -40,6 +40,11 @@ pub fn warnings(policy: &PolicyRow, is_doubtful: impl Fn(&str) -> bool) -> Vec<S
                 warn(doubt);
             }
             if party.kind() == PartyKind::Account
+                && let Some(doubt) = misspelled_prefix(&party.name)
+            {
+                warn(doubt);
+            }
+            if party.kind() == PartyKind::Account
                 && let Some((_, domain)) = party.name.split_once('@')
                 && is_doubtful(domain)
             {
@@ -51,6 +56,18 @@ pub fn warnings(policy: &PolicyRow, is_doubtful: impl Fn(&str) -> bool) -> Vec<S
         }
     }
     all
+}
+
+/// A local name may have a colon, which is escaped here (XEP-0106), so a mistyped `role:` names an account.
+fn misspelled_prefix(account: &str) -> Option<String> {
+    let (written, rest) = account.split_once("\\3a").filter(|_| !account.contains('@'))?;
+    let meant = match written {
+        "group" => "role",
+        "user" => "account",
+        _ => nearest(written, &["role", "account", "thing"]).filter(|meant| *meant != written)?,
+    };
+    let name = shortened(&format!("{written}:{rest}"));
+    Some(format!("{name:?} names an account: did you mean `{meant}:`?"))
 }
 
 fn misspelled(template: &str) -> Option<String> {
@@ -80,6 +97,12 @@ mod tests {
             ("*", "d/$client", Some("`${client}`")),
             ("*", "d/*/config", Some("`+` and `#`")),
             ("alice@acme.com", "d", Some("\"account:alice@acme.com\"")),
+            ("rol:backend", "d", Some("`role:`?")),
+            ("Group:backend", "d", Some("`role:`?")),
+            ("acount:pump7", "d", Some("`account:`?")),
+            ("role:backend", "d", None),
+            ("AC:CC:8E:00:00:01", "d", None),
+            ("rol:backend@example.org", "d", None),
             ("account:alice@acme.com", "d/${account}/${client}/a*", None),
             ("alice@example.org", "d/$${account}", None),
         ] {
