@@ -189,6 +189,7 @@ pub(super) fn listed(account: Listed) -> ListedUser {
         roles: account.identity.roles,
         attributes: account.identity.attributes,
         has_old_hash: account.old_hash.is_some(),
+        disabled: account.is_disabled,
     }
 }
 
@@ -206,6 +207,7 @@ fn exported(account: &Listed) -> ExportedUser {
         old_hash: account.old_hash.as_ref().map_or("", OldHash::expose).to_owned(),
         roles: account.identity.roles.clone(),
         attributes: account.identity.attributes.clone(),
+        disabled: account.is_disabled,
     }
 }
 

@@ -40,7 +40,8 @@ impl AdminService {
         let change = change.map_err(Status::invalid_argument)?;
         self.audit("set-identity", &audited(&account, &change));
         let shard = Target::Slot(jid::slot(account.as_str()));
-        let warnings = self.warn_of_clearance(&account, &change.attributes).await;
+        let mut warnings = self.warn_of_clearance(&account, &change.attributes).await;
+        warnings.extend(self.warn_of_absent(&account, &change).await?);
         let request = Administer::Identify(account.clone(), change);
         match self.broker().ask_shard(shard, request).await? {
             Administered::Done => Ok(UserSetReply {
@@ -53,6 +54,23 @@ impl AdminService {
             )),
             _ => Err(Status::unavailable("the account cannot be changed now; try again")),
         }
+    }
+
+    /// A sentence for each role or attribute that a change removes and the account lacks. After a typing error, the
+    /// right that was meant would stay unnoticed.
+    async fn warn_of_absent(&self, account: &BareJid, change: &IdentityChange) -> Result<Vec<String>, Status> {
+        if change.remove_roles.is_empty() && !change.attributes.values().any(String::is_empty) {
+            return Ok(Vec::new());
+        }
+        let Identity { roles, attributes, .. } = self.listed_account(account.as_str()).await?.identity;
+        let absent = change.remove_roles.iter().filter(|role| !roles.contains(role));
+        let mut all = Vec::from_iter(absent.map(|role| format!("{account} had no role {role} to remove")));
+        for (name, value) in &change.attributes {
+            if value.is_empty() && !attributes.contains_key(name) {
+                all.push(format!("{account} had no attribute {name} to remove"));
+            }
+        }
+        Ok(all)
     }
 
     /// One account, as a listing has it.
@@ -84,6 +102,7 @@ pub(super) fn count(sums: &mut UserCountReply, account: &Listed) {
     sums.users += 1;
     sums.with_old_hash += u64::from(account.old_hash.is_some());
     sums.with_roles += u64::from(!roles.is_empty());
+    sums.disabled += u64::from(account.is_disabled);
     for name in attributes.keys() {
         if let Err(place) = sums.attributes.binary_search(name)
             && sums.attributes.len() < ATTRIBUTE_NAMES_MAX

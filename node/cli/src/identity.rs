@@ -130,7 +130,7 @@ pub(super) fn after_change(user: &ListedUser, change: IdentityChange) -> Result<
     .join(" and "))
 }
 
-/// Prints the broker's warnings about clearances.
+/// Prints the broker's warnings about roles and attributes.
 pub(super) fn warn(warnings: &[String]) {
     for warning in warnings {
         note(format_args!("warning: {}", printable(warning)));
@@ -156,6 +156,9 @@ pub(super) fn show(args: ShowArgs, config: &Config) -> Result<(), Failure> {
         ("attributes", listed(pairs(&user.attributes).join(", "))),
     ] {
         say(format_args!("{label:<11} {value}"));
+    }
+    if user.disabled {
+        say("disabled    yes");
     }
     Ok(())
 }

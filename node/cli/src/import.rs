@@ -42,7 +42,7 @@ const SHOWN_EVERY: u64 = 512;
 
 #[derive(Debug, Args)]
 pub(super) struct ImportArgs {
-    /// CSV with a header: jid,password or jid,mechanism,iterations,salt,stored_key,server_key (base64) or jid,hash (of mosquitto), and roles and attribute.NAME if wanted; - is standard input
+    /// CSV with a header: jid,password or jid,mechanism,iterations,salt,stored_key,server_key (base64) or jid,hash (of mosquitto), and roles, disabled and attribute.NAME if wanted; - is standard input
     file: PathBuf,
     /// The domain of accounts that are named without one; lines with another are refused
     #[arg(long, value_parser = |text: &str| BareJid::new(None, text))]

@@ -113,7 +113,7 @@ pub(super) struct RemoveArgs {
 pub(super) struct ListArgs {
     #[command(flatten)]
     filter: FilterArgs,
-    /// Print a JSON array of objects: jid, name, created (UTC), mechanisms, old_hash, roles, attributes
+    /// Print a JSON array of objects: jid, name, created (UTC), mechanisms, old_hash, disabled, roles, attributes
     #[arg(long)]
     json: bool,
     /// Print the name, roles and attributes of each too, separated by tabs
@@ -421,6 +421,7 @@ pub(super) fn as_json(user: &ListedUser) -> serde_json::Value {
         "mechanisms": user.hashes().map(mechanism).collect::<Vec<_>>(),
         "name": user.name,
         "old_hash": user.has_old_hash,
+        "disabled": user.disabled,
         "roles": user.roles,
         "attributes": user.attributes,
     })

@@ -435,7 +435,7 @@ async fn import(port: &Port, existing: ExistingUsers, jids: &[&str]) -> UserImpo
         number,
         jid: (*jid).to_owned(),
         credentials: Some(imported_user::Credentials::Password("p".to_owned())),
-        identity: None,
+        ..ImportedUser::default()
     });
     let requests = users.map(move |user| UserImportRequest {
         users: vec![user],
@@ -518,7 +518,7 @@ async fn an_import_is_committed_many_accounts_at_a_time_and_nobody_is_forgotten(
         number: number as u64,
         jid: jid.clone(),
         credentials: Some(imported_user::Credentials::Keys(keys.clone())),
-        identity: None,
+        ..ImportedUser::default()
     };
     let users: Vec<_> = names.iter().enumerate().map(user).collect();
     let requests: Vec<_> = users

@@ -108,6 +108,7 @@ impl Broker for FakeBroker {
             keys: keys.clone(),
             old_hash: None,
             identity: Default::default(),
+            is_disabled: false,
         };
         let wanted = |account: &Listed| {
             after

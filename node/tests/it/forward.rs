@@ -115,6 +115,8 @@ fn an_operator_reaches_every_account_at_every_node() {
         lines[1..].sort();
         lines
     };
+    let last = jid(ACCOUNTS - 1);
+    run(&places[0], &["user", "disable", &last]);
     run(&places[0], &["user", "export", &file("first.csv")]);
     for number in ACCOUNTS / 2..ACCOUNTS {
         run(&places[1], &["user", "delete", &jid(number)]);
@@ -124,4 +126,9 @@ fn an_operator_reaches_every_account_at_every_node() {
     assert_eq!(listed(&places[0]), left);
     run(&places[1], &["user", "export", &file("second.csv")]);
     assert_eq!(sorted("second.csv"), sorted("first.csv"));
+    for place in &places {
+        assert!(run(place, &["user", "show", &last]).ends_with("disabled    yes\n"));
+        let all = run(place, &["user", "list", "--json"]);
+        assert_eq!(all.matches(r#""disabled":true"#).count(), 1, "{all}");
+    }
 }

@@ -15,7 +15,7 @@ const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 const EXPECTED: &str = "the header must be jid,password or jid,mechanism,iterations,salt,stored_key,server_key";
 
 /// Columns that are read if they are there.
-const OPTIONAL: [&str; 4] = ["password", "hash", "roles", "attributes"];
+const OPTIONAL: [&str; 5] = ["password", "hash", "roles", "attributes", "disabled"];
 
 /// The columns of a file.
 #[derive(Debug)]
@@ -133,7 +133,7 @@ impl Header {
         self.has("mechanism") && !self.has_passwords()
     }
 
-    /// Whether the file has hashes, roles or attributes, so that a line makes sense without a password.
+    /// Whether the file has hashes, roles, attributes or `disabled`, so that a line makes sense without a password.
     pub(super) fn has_more(&self) -> bool {
         OPTIONAL[1..].iter().any(|column| self.has(column)) || !self.attributes.is_empty()
     }

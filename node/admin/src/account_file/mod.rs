@@ -1,6 +1,6 @@
 //! Accounts as CSV with a header: `jid,password`, or `jid,mechanism,iterations,salt,stored_key,server_key` (the last
-//! three in base64), and `hash`, `roles` and `attribute.NAME` beside or instead of them. An account with keys for
-//! several mechanisms has several lines, one after the other.
+//! three in base64), and `hash`, `roles`, `disabled` and `attribute.NAME` beside or instead of them. An account with
+//! keys for several mechanisms has several lines, one after the other.
 //!
 //! What is read is what a person sees in the file, in whatever encoding, with whatever separator. Where one cannot see
 //! what is meant, the line is refused: a password that is nearly right locks its owner out.
@@ -237,8 +237,17 @@ impl Accounts {
             jid: credentials::spelled(&address, &credentials::spelling(&jid, &address)?),
             credentials: self.credentials(number, cells)?,
             identity: Some(self.identity(number, cells)?),
+            disabled: self.header.has("disabled") && self.is_disabled(number, cells)?,
         };
         Ok((address, account))
+    }
+
+    fn is_disabled(&mut self, number: u64, cells: &[Cell]) -> Result<bool, String> {
+        match &*self.value(number, cells, "disabled")?.to_lowercase() {
+            "yes" | "true" | "1" => Ok(true),
+            "no" | "false" | "0" | "" => Ok(false),
+            _ => Err("disabled must be yes, no or empty".to_owned()),
+        }
     }
 
     /// The password of a line, in the one form that it has; `None` if all of its cells are empty.
@@ -436,6 +445,7 @@ fn join(account: &mut ImportedUser, further: ImportedUser) -> Result<(), String>
     let is_filled =
         |it: &IdentityChange| !it.add_roles.is_empty() || it.attributes.values().any(|value| !value.is_empty());
     let differs = further.identity != account.identity && further.identity.as_ref().is_some_and(is_filled);
+    account.disabled |= further.disabled;
     match (&mut account.credentials, further.credentials) {
         _ if differs && account.jid == further.jid => Err(format!(
             "{} has other roles or attributes in its first line",
@@ -779,6 +789,13 @@ mod tests {
         let read: Vec<_> = read.into_iter().map(|user| (user.jid, user.credentials)).collect();
         let written = users.map(|user| (user.jid, user.keys.map(Credentials::Keys)));
         assert_eq!(read, written);
+    }
+
+    #[test]
+    fn an_account_is_disabled_only_by_a_cell_that_says_so() {
+        let (read, bad) = read("jid,Disabled\na@x,yes\nb@x, TRUE\nc@x,1\nd@x,\ne@x,No\nf@x,soon\n").unwrap();
+        let disabled = Vec::from_iter(read.iter().map(|user| user.disabled));
+        assert_eq!((disabled, bad.len()), (vec![true, true, true, false, false], 1));
     }
 
     #[test]

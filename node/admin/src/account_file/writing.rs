@@ -12,6 +12,7 @@ pub fn header(count: &UserCountReply) -> Vec<String> {
     let mut names = Vec::from(COLUMNS.map(str::to_owned));
     names.extend((count.with_old_hash > 0).then(|| "hash".to_owned()));
     names.extend((count.with_roles > 0).then(|| "roles".to_owned()));
+    names.extend((count.disabled > 0).then(|| "disabled".to_owned()));
     names.extend(count.attributes.iter().map(|name| format!("attribute.{name}")));
     names
 }
@@ -24,13 +25,16 @@ pub fn write(user: &ExportedUser, count: &UserCountReply, file: &mut csv::Writer
     let mut rest = Vec::new();
     rest.extend((count.with_old_hash > 0).then(|| user.old_hash.clone()));
     rest.extend((count.with_roles > 0).then(|| user.roles.join(" ")));
+    // Not `true`, which a spreadsheet translates.
+    rest.extend((count.disabled > 0).then(|| if user.disabled { "yes" } else { "" }.to_owned()));
     rest.extend(
         count
             .attributes
             .iter()
             .map(|name| user.attributes.get(name).cloned().unwrap_or_default()),
     );
-    let values = usize::from(!user.old_hash.is_empty()) + usize::from(!user.roles.is_empty()) + user.attributes.len();
+    let filled = [!user.old_hash.is_empty(), !user.roles.is_empty(), user.disabled];
+    let values = filled.into_iter().map(usize::from).sum::<usize>() + user.attributes.len();
     if rest.iter().filter(|cell| !cell.is_empty()).count() < values {
         let problem = format!(
             "{} needs a column that the header lacks: export again, or in parts with --prefix if accounts have hundreds of different attributes",

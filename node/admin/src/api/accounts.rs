@@ -82,11 +82,14 @@ struct Account {
     mechanisms: Vec<&'static str>,
     /// Whether it has a hash of mosquitto in place of keys.
     old_hash: bool,
+    /// Whether logins to it are refused.
+    disabled: bool,
     /// The roles that access rules can name.
     roles: Vec<String>,
     /// The values that access rules can use.
     attributes: BTreeMap<String, String>,
-    /// Only after a change: sentences about clearances that are not among the domain's security labels.
+    /// Only after a change: sentences about clearances that are not among the domain's security labels, and about roles
+    /// and attributes that were not there to be removed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }
@@ -203,6 +206,7 @@ impl From<ListedUser> for Account {
             name: user.name,
             created: Time(user.created),
             old_hash: user.has_old_hash,
+            disabled: user.disabled,
             roles: user.roles,
             attributes: user.attributes,
             warnings: Vec::new(),

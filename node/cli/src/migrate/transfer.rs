@@ -71,6 +71,7 @@ pub(super) async fn accounts(
             jid: format!("{}@{}", user.name, account.domain()),
             identity: credentials.is_none().then(IdentityChange::default),
             credentials,
+            disabled: false,
         }
     });
     let request = |users: &[ImportedUser]| UserImportRequest {

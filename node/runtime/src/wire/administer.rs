@@ -694,6 +694,7 @@ fn listing(listing: proto::Listing) -> Read<Listing> {
             keys: decode::all_keys(&account.keys)?.into_vec(),
             old_hash: old_hash(&account)?,
             identity: Message::decode(account.identity).map_err(form)?,
+            is_disabled: listed.disabled,
         })
     };
     let next = listing.next.map(|next| position(next.slot, next.after)).transpose()?;
@@ -714,6 +715,7 @@ fn listed_of(listed: &Listed) -> proto::Listed {
             identity: listed.identity.encode_to_vec().into(),
         }),
         created: listed.created.0,
+        disabled: listed.is_disabled,
     }
 }
 

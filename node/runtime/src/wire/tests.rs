@@ -944,6 +944,7 @@ mod administer {
                 roles: vec![created.to_string()],
                 ..Default::default()
             },
+            is_disabled: created % 2 == 1,
         });
         let listing = (vec(listed, 0..4), 0..9000usize, option::of(position()));
         prop_oneof![

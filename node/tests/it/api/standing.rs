@@ -59,7 +59,15 @@ fn a_role_has_its_rights_until_the_owner_denies_them() {
     api.ask("DELETE /things/sold/rules/control/role:fitter").json(204);
     refused(&place, "thing rule sold delete control role:fitter", "no such rule");
     assert_eq!(said(&place, "thing rules sold")["rules"][0]["who"], "role:backend");
-    run(&place, "user set service --remove-role backend").ok();
+    let mistyped = run(
+        &place,
+        "user change service --remove-role bakend --remove-attribute site",
+    )
+    .ok();
+    for absent in ["had no role bakend", "had no attribute site"] {
+        assert!(mistyped.stderr.contains(absent), "{mistyped:?}");
+    }
+    assert_eq!(run(&place, "user set service --remove-role backend").ok().stderr, "");
     assert_eq!([controlled("service"), controlled("fritz")], [[false; 3]; 2]);
 }
 

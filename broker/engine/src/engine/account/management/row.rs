@@ -247,6 +247,8 @@ pub struct Listed {
     pub old_hash: Option<OldHash>,
     /// Its name, roles and attributes.
     pub identity: Identity,
+    /// Whether logins to it are refused.
+    pub is_disabled: bool,
 }
 
 /// Up to `limit` accounts of a slot, in the order of their keys.
@@ -284,6 +286,7 @@ pub fn accounts_beginning(
             created: Timestamp(row.created),
             keys: row.scram_keys().collect(),
             old_hash: row.parsed_old_hash(),
+            is_disabled: row.disabled,
             identity: row.identity.unwrap_or_default(),
         })
     };
