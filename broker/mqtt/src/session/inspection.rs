@@ -1,6 +1,7 @@
 //! Inspection of sessions by operators: filters, will and queue of one client, the subscribers of a topic, and the
 //! messages that a session loses.
 
+use super::queue::read_queue;
 use crate::MqttService;
 use crate::rows::{Position, client_key, session_key};
 use heronry_broker_engine::browse::Browse;
@@ -13,6 +14,9 @@ use heronry_rows::{Key, Rows, Value};
 
 /// Subscribers in one answer.
 const PAGE: usize = 128;
+
+/// Rows of a shared subscription's member that are counted one by one, since it may have handed on others between them.
+const COUNTED_MAX: usize = 256;
 
 /// Packet identifiers repeat after so many rows of a queue.
 const IDS: u64 = u16::MAX as u64;
@@ -114,12 +118,15 @@ impl MqttService<'_> {
     /// Deliveries that are not complete.
     fn queue_length(&self, name: &str, io: &Io<'_>) -> u64 {
         let client = self.mqtt.sessions.clients.get(name);
-        let Some(queue) = client.and_then(|client| client.queue.as_deref()) else {
+        let Some((queue, shares)) = client.and_then(|client| Some((client.queue.as_deref()?, client.shares))) else {
             return 0;
         };
-        let (in_flight, (sent, last)) = (queue.backlog().0 as u64, queue.unsent());
-        let first = self.row_after_seq(name, sent.seq, io);
-        in_flight + queue.rowless.len() as u64 + first.map_or(0, |first| self.rows_between(name, first, last, io))
+        let (sent, last) = queue.unsent();
+        let counted = shares.then(|| read_queue(self.engine, name, sent.seq, COUNTED_MAX, io));
+        let counted = counted.flatten().unwrap_or_default();
+        let next = self.row_after_seq(name, counted.last().map_or(sent.seq, |(row, _)| row.seq), io);
+        let known = queue.backlog().0 as u64 + (queue.rowless.len() + counted.len()) as u64;
+        known + next.map_or(0, |next| self.rows_between(name, next, last, io))
     }
 
     /// The rows from one to another, both included. Their packet identifiers count them, so a few reads for each

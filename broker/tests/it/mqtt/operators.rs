@@ -210,6 +210,23 @@ fn a_queue_of_megabytes_and_seconds_is_counted_exactly() {
 }
 
 #[test]
+fn what_a_member_has_handed_on_is_not_in_its_queue() {
+    let mut world = world();
+    let (bob, publisher) = (world.subscriber("bob/c", "$share/g/t", 1), world.client("ann/c"));
+    world.clients[bob].is_stalled = true;
+    for number in 0..400 {
+        world.publish(publisher, message("t", &number.to_string(), 1));
+    }
+    let other = world.subscriber("cy/c", "$share/g/t", 1);
+    world.calm();
+    assert_eq!(world.got(other).len(), 336);
+    world.leave_silently(other);
+    world.leave_silently(bob);
+    world.calm();
+    assert_eq!(world.session_of_bob("c").queued, Some(64));
+}
+
+#[test]
 fn a_backup_has_each_acknowledged_publish_once() {
     let mut missed_without_waiting = 0;
     for (seed, qos) in (1..=3).flat_map(|seed| [(seed, 1), (seed, 2)]) {
