@@ -19,6 +19,9 @@ pub fn address(text: &str) -> Result<BareJid, String> {
     let account = account.map_err(|error| format!("{text:?} is not the address of an account: {error}"))?;
     match account.local() {
         Some(_) => Ok(account),
+        None if text.contains('.') => Err(format!(
+            "{text:?} is read as a domain: write NAME@{text}, or {text}@DOMAIN for a name with a dot"
+        )),
         None => Err(format!("{text:?} is a domain: write NAME@{text}")),
     }
 }

@@ -686,6 +686,10 @@ mod tests {
             ),
             (passwords("x,p"), "\"x\" is a domain: write NAME@x"),
             (
+                passwords("p.8,p"),
+                "\"p.8\" is read as a domain: write NAME@p.8, or p.8@DOMAIN for a name with a dot",
+            ),
+            (
                 keys(&format!("c@x,{}", SHA1.replace("SCRAM-SHA-1", "PLAIN"))),
                 "the mechanism must be SCRAM-SHA-1, SCRAM-SHA-256 or SCRAM-SHA-512, not \"PLAIN\"",
             ),
