@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 26;
+pub const HIGHEST: u32 = 27;
 
 // Level 2
 
@@ -252,3 +252,8 @@ pub const STANDBYS: u32 = 25;
 
 /// Wills for the command topics of a profile, which visit the thing's shard first.
 pub const COMMAND_WILLS: u32 = 26;
+
+// Level 27
+
+/// Accounts that an import writes as disabled.
+pub const DISABLED_IMPORTS: u32 = 27;

@@ -57,6 +57,7 @@ impl AdminService {
                 old_hash,
                 name,
                 change,
+                is_disabled: false,
             })
             .await?;
         }

@@ -4,11 +4,7 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use futures::{
-    StreamExt as _, TryFutureExt as _, TryStreamExt as _,
-    future::BoxFuture,
-    stream::{self, FuturesUnordered},
-};
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use heronry_broker::{
     identity::IdentityError,
     shard::{Existing, Imported, ImportedAccount},
@@ -17,7 +13,6 @@ use heronry_node_control::{BrokerError, DynBroker, patience::patiently_until};
 use heronry_proto::admin::{
     ExistingUsers, ImportedUser, UserImportRefusal, UserImportReply, UserImportRequest, imported_user,
 };
-use heronry_xmpp::jid::BareJid;
 use prost::Message as _;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
@@ -35,9 +30,6 @@ const REQUEST_USERS_MAX: usize = 4096;
 
 /// Requests whose accounts are checked, and keys derived, at a time.
 const PREPARED_AT_ONCE: usize = 2;
-
-/// Accounts of a batch that are being disabled at a time.
-const DISABLED_AT_ONCE: usize = 32;
 
 /// How long a lane may be unavailable before its accounts are refused.
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(60);
@@ -77,11 +69,10 @@ struct Lane {
     bytes: usize,
 }
 
-/// How an account is called in replies, and whether it is to be disabled.
+/// How an account is called in replies.
 struct User {
     number: u64,
     jid: String,
-    is_disabled: bool,
 }
 
 /// An account that was checked: what is to be written, or why it is refused.
@@ -189,14 +180,10 @@ impl Import {
         let service = self.service.clone();
         let prepared = tokio::task::spawn_blocking(move || {
             let prepare = |user: ImportedUser| {
-                let (number, jid, is_disabled) = (user.number, user.jid.clone(), user.disabled);
+                let (number, jid) = (user.number, user.jid.clone());
                 let account = account(&service, user).map_err(|status| status.message().to_owned());
                 Prepared {
-                    user: User {
-                        number,
-                        jid,
-                        is_disabled,
-                    },
+                    user: User { number, jid },
                     account,
                 }
             };
@@ -244,7 +231,7 @@ impl Import {
         }
         let (service, existing) = (self.service.clone(), self.existing);
         self.committing.push(Box::pin(async move {
-            let results = write(service.broker(), accounts.into(), &users, existing).await;
+            let results = write(service.broker(), accounts.into(), existing).await;
             Committed { users, results }
         }));
         Ok(())
@@ -283,32 +270,14 @@ impl Import {
     }
 }
 
-/// Writes a batch; again, while its lane is unavailable for a moment. Accounts are disabled afterwards, since a shard of
-/// an older version would ignore a flag in the batch.
+/// Writes a batch; again, while its lane is unavailable for a moment.
 async fn write(
     broker: &dyn DynBroker,
     accounts: Arc<[ImportedAccount]>,
-    users: &[User],
     existing: Existing,
 ) -> Result<Vec<Imported>, BrokerError> {
     let until = Instant::now() + UNAVAILABLE_MAX;
-    let results = patiently_until(until, || broker.user_import(Arc::clone(&accounts), existing)).await?;
-    let mut disabled: Vec<BareJid> = Vec::new();
-    for ((account, user), result) in accounts.iter().zip(users).zip(&results) {
-        // An import that is repeated finds the keys that it has written.
-        let is_repeated = *result == Imported::Kept && existing != Existing::Keep;
-        if user.is_disabled && (is_repeated || matches!(result, Imported::Created | Imported::Replaced)) {
-            disabled.push(account.jid.clone());
-        }
-    }
-    let disable = |jid: BareJid| patiently_until(until, move || broker.user_disable(jid.clone(), true));
-    let disabled = stream::iter(disabled).map(Ok);
-    match disabled.try_for_each_concurrent(DISABLED_AT_ONCE, disable).await {
-        Ok(()) => Ok(results),
-        Err(error) => Err(BrokerError::Refused(format!(
-            "the account may have been written without being disabled, so import it again: {error}"
-        ))),
-    }
+    patiently_until(until, || broker.user_import(Arc::clone(&accounts), existing)).await
 }
 
 fn account(service: &AdminService, user: ImportedUser) -> Result<ImportedAccount, Status> {
@@ -333,6 +302,7 @@ fn account(service: &AdminService, user: ImportedUser) -> Result<ImportedAccount
         old_hash,
         name,
         change,
+        is_disabled: user.disabled,
     })
 }
 
@@ -357,7 +327,7 @@ fn existing(request: &UserImportRequest) -> Existing {
 }
 
 fn refuse(reply: &mut UserImportReply, user: User, reason: String) {
-    let User { number, jid, .. } = user;
+    let User { number, jid } = user;
     reply.refusals.push(UserImportRefusal { number, jid, reason });
 }
 

@@ -232,6 +232,9 @@ impl Accounts {
                 )),
             });
         }
+        if matches!(request, Administer::Import { accounts, .. } if accounts.iter().any(|it| it.is_disabled)) {
+            self.require_level(levels::DISABLED_IMPORTS, "an import with disabled accounts", shard)?;
+        }
         if matches!(request, Administer::Rules(rules) if rules.query == Some(RulesQuery::ShareOwners(()))) {
             self.require_level(levels::EVERY_THING, "a rule with `thing:`", shard)?;
         }

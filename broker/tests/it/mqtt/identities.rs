@@ -35,6 +35,7 @@ fn with_hash(name: &str) -> ImportedAccount {
         old_hash: OldHash::parse(HASH).ok(),
         name: name.to_owned(),
         change: IdentityChange::default(),
+        is_disabled: false,
     }
 }
 
@@ -151,6 +152,44 @@ fn imported_roles_come_back_from_a_backup_and_not_with_a_new_account() {
     assert_eq!(world.import_account(again, Existing::Refuse), Imported::Created);
     world.fleet_of_bob();
     assert_eq!(world.roles_of_bob(), [""; SIZE]);
+}
+
+#[test]
+fn an_import_disables_with_the_commit_that_writes_the_account() {
+    let disabled = |name| ImportedAccount {
+        is_disabled: true,
+        ..with_hash(name)
+    };
+    let mut world = world();
+    let bob = world.client("bob/c");
+    assert_eq!(world.import_account(disabled("bob"), Existing::Keep), Imported::Kept);
+    assert_eq!(world.rows_in(Table::Disabled), 0);
+    assert_eq!(
+        world.import_account(disabled("new"), Existing::Refuse),
+        Imported::Created
+    );
+    assert_eq!(world.import_account(disabled("new"), Existing::Refuse), Imported::Kept);
+    let without_password = ImportedAccount {
+        old_hash: None,
+        ..disabled("bob")
+    };
+    assert_eq!(
+        world.import_account(without_password, Existing::Replace),
+        Imported::Replaced
+    );
+    world.calm();
+    assert!(world.clients[bob].edge.is_none());
+
+    // An import enables none.
+    assert_eq!(
+        world.import_account(with_hash("bob"), Existing::Replace),
+        Imported::Replaced
+    );
+    assert_eq!(world.rows_in(Table::Disabled), 2);
+    for name in ["new", "bob"] {
+        let client = world.send_login((name, "secret"), "c", Listener::default());
+        assert_ne!(world.reason(client), Reason::SUCCESS, "{name}");
+    }
 }
 
 #[test]

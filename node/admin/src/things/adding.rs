@@ -275,6 +275,7 @@ impl AdminService {
             old_hash: None,
             name: registration.name.clone(),
             change: IdentityChange::default(),
+            is_disabled: false,
         })
     }
 

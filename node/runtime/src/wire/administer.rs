@@ -593,6 +593,7 @@ fn imported_of(account: &ImportedAccount) -> proto::Account {
         old_hash: account.old_hash.as_ref().map(|hash| hash.expose().to_owned()),
         name: account.name.clone(),
         identity: account.change.encode_to_vec().into(),
+        disabled: account.is_disabled,
     }
 }
 
@@ -603,6 +604,7 @@ fn imported(account: proto::Account) -> Read<ImportedAccount> {
         old_hash: old_hash(&account)?,
         change: Message::decode(account.identity).map_err(form)?,
         name: account.name,
+        is_disabled: account.disabled,
     })
 }
 
@@ -711,8 +713,8 @@ fn listed_of(listed: &Listed) -> proto::Listed {
             jid: listed.jid.as_str().to_owned(),
             keys: listed.keys.iter().map(encode::keys_of).collect(),
             old_hash: listed.old_hash.as_ref().map(|hash| hash.expose().to_owned()),
-            name: String::new(),
             identity: listed.identity.encode_to_vec().into(),
+            ..proto::Account::default()
         }),
         created: listed.created.0,
         disabled: listed.is_disabled,

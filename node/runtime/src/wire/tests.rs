@@ -850,8 +850,13 @@ mod administer {
             )),
             (
                 vec(
-                    (account(), text())
-                        .prop_map(|(account, name)| heronry_broker::shard::ImportedAccount { name, ..account.into() }),
+                    (account(), text(), any::<bool>()).prop_map(|(account, name, is_disabled)| {
+                        heronry_broker::shard::ImportedAccount {
+                            name,
+                            is_disabled,
+                            ..account.into()
+                        }
+                    }),
                     0..4
                 ),
                 existing

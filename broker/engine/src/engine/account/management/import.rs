@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use super::row::{AccountRow, key};
+use super::row::{AccountRow, disabled_key, key};
 use super::{Account, Administered};
 use crate::engine::{Hooks, Io, Router, Transaction};
 use crate::identity::{Identity, IdentityChange};
 use crate::policy::HeldRoles;
-use heronry_rows::RowsError;
+use heronry_rows::{RowsError, Value};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{OldHash, ScramKeys};
 use heronry_xmpp::stream::StreamError;
@@ -25,6 +25,8 @@ pub struct ImportedAccount {
     pub name: String,
     /// Its roles and attributes. Empty below feature level 12.
     pub change: IdentityChange,
+    /// It is written as disabled, so nobody logs in to it in between. `false` enables none. Not below feature level 27.
+    pub is_disabled: bool,
 }
 
 impl From<Account> for ImportedAccount {
@@ -35,6 +37,7 @@ impl From<Account> for ImportedAccount {
             old_hash: None,
             name: String::new(),
             change: IdentityChange::default(),
+            is_disabled: false,
         }
     }
 }
@@ -84,7 +87,7 @@ pub enum Existing {
 pub enum Imported {
     /// It is new.
     Created,
-    /// It existed and has the new password, roles or attributes.
+    /// It existed and has the new password, roles or attributes, or is disabled now.
     Replaced,
     /// It existed and is as it was; also whenever it has exactly these keys already, so that an import may be repeated.
     Kept,
@@ -152,14 +155,19 @@ impl<H: Hooks> Router<'_, H> {
         let Ok(identity) = identity.changed(&account.change) else {
             return Ok(Imported::TooMany);
         };
+        let gets_disabled = account.is_disabled && !row.disabled;
         let mut row = row.with_identity(identity);
+        if gets_disabled && (former.is_none() || existing == Existing::Replace) {
+            row = row.disable(self.engine.stamp(io).0);
+            transaction.put_bytes(disabled_key(&account.jid), Value::new());
+        }
         let Some(former) = former else {
             let at = self.engine.stamp(io).0;
             holders.extend(self.engine.changed_roles(account.jid.as_str(), &mut row, io));
             transaction.put(key(&account.jid), &account.password_for(row.created_at(at), at));
             return Ok(Imported::Created);
         };
-        let is_same = row == former && !gets_password;
+        let is_same = row == former && !gets_password && !gets_disabled;
         match existing {
             // A repeat has the same password, or none as before.
             Existing::Refuse if is_same && account.has_password() == former.has_password() => Ok(Imported::Kept),
@@ -173,7 +181,9 @@ impl<H: Hooks> Router<'_, H> {
                 if row.identity != former.identity {
                     self.identify_sessions(transaction, &account.jid, &row, io);
                 }
-                if gets_password {
+                if gets_disabled {
+                    self.end_as_disabled(transaction, &account.jid, io);
+                } else if gets_password {
                     self.end_all(transaction, &account.jid, StreamError::reset(), "password-changed", io);
                 }
                 Ok(Imported::Replaced)

@@ -416,7 +416,7 @@ impl<H: Hooks> Router<'_, H> {
                     let version = self.engine.stamp(io).0;
                     transaction.put(key(&jid), &row.disable(version));
                     transaction.put_bytes(disabled_key(&jid), Value::new());
-                    self.end_all(transaction, &jid, StreamError::not_authorized(), "account-disabled", io);
+                    self.end_as_disabled(transaction, &jid, io);
                 }
                 Administered::Done
             }
@@ -478,6 +478,10 @@ impl<H: Hooks> Router<'_, H> {
         for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
             self.engine.expel(transaction, index, error.clone(), reason, io);
         }
+    }
+
+    fn end_as_disabled(&mut self, transaction: &mut Transaction, jid: &BareJid, io: &mut Io<'_>) {
+        self.end_all(transaction, jid, StreamError::not_authorized(), "account-disabled", io);
     }
 }
 
