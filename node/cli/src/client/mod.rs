@@ -241,6 +241,30 @@ fn failed(config: &Config, status: &Status) -> Failure {
         ),
         // The connection broke, or the broker says that it cannot do it now.
         Code::Unavailable => Failure::new(failure::UNREACHABLE, status.message()),
+        // Only a status that was made here, and not by the broker, has a source.
+        _ if status.source().is_some() => Failure::new(
+            1,
+            format!(
+                "the connection to the broker at {address} broke ({}): the command may be partly done, so check and repeat it",
+                status.message()
+            ),
+        ),
         _ => Failure::new(1, status.message()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broken_connection_is_told_from_a_failure_of_the_broker() {
+        let sentence = |status| failed(&Config::default(), &status).sentence;
+        let broken = sentence(Status::from_error(io::Error::other("reset").into()));
+        assert!(
+            broken.contains("broke (reset): the command may be partly done"),
+            "{broken}"
+        );
+        assert_eq!(sentence(Status::internal("a disk has failed")), "a disk has failed");
     }
 }
