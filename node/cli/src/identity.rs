@@ -130,7 +130,7 @@ pub(super) fn after_change(user: &ListedUser, change: IdentityChange) -> Result<
     .join(" and "))
 }
 
-/// Prints the broker's warnings about roles and attributes.
+/// Prints warnings about roles, attributes or the columns of a file.
 pub(super) fn warn(warnings: &[String]) {
     for warning in warnings {
         note(format_args!("warning: {}", printable(warning)));

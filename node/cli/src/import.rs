@@ -48,7 +48,7 @@ pub(super) struct ImportArgs {
     #[arg(long, value_parser = |text: &str| BareJid::new(None, text))]
     domain: Option<BareJid>,
     /// What happens to accounts that exist: they get the new roles and attributes, and with new credentials their sessions end, or they stay as they are, or that
-    /// is a refusal. One that has exactly these keys already is kept in any case
+    /// is a refusal. One that is as the file says is kept in any case
     #[arg(long, value_enum, default_value_t)]
     existing: ExistingArg,
     /// Only read the file and name the lines that cannot be used; no broker is needed
@@ -95,8 +95,9 @@ pub(super) fn run(args: &ImportArgs, form: Form, config: &Config) -> Result<(), 
         encoding: args.encoding,
         blanks: args.blanks,
     };
-    let bar = progress::bar(bytes);
     let accounts = Accounts::new(file, reading).map_err(unusable)?;
+    super::identity::warn(accounts.warning().as_slice());
+    let bar = progress::bar(bytes);
     let accounts = NamedAccounts::new(accounts.within(args.domain.clone()), bar.clone(), form);
     if args.check || args.dry_run {
         let present = args.dry_run.then(|| present_accounts(config)).transpose()?;

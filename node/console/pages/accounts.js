@@ -135,7 +135,7 @@ function importFile(changed) {
  * @param {Schema<"RefusedLine">[]} refusals
  * @param {boolean} isCheck
  */
-function report({ created, replaced, kept, refused, guessed_encoding_at: guessed }, refusals, isCheck) {
+function report({ created, replaced, kept, refused, guessed_encoding_at: guessed, warnings = [] }, refusals, isCheck) {
   tell(
     isCheck ? "The file is checked" : "The import is done",
     facts(
@@ -149,6 +149,7 @@ function report({ created, replaced, kept, refused, guessed_encoding_at: guessed
         "",
         `Line ${guessed} is not UTF-8, so the file was read as Windows-1252. For another code page use heronry user import.`,
       ),
+    ...warnings.map((warning) => notice("warn", "", `Warning: ${warning}`)),
     refusals.length > 0 &&
       table(
         "Refused lines",

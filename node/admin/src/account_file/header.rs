@@ -17,6 +17,9 @@ const EXPECTED: &str = "the header must be jid,password or jid,mechanism,iterati
 /// Columns that are read if they are there.
 const OPTIONAL: [&str; 5] = ["password", "hash", "roles", "attributes", "disabled"];
 
+/// Ignored columns that a warning names, and the characters of each.
+const NAMED_MAX: (usize, usize) = (12, 40);
+
 /// The columns of a file.
 #[derive(Debug)]
 pub(super) struct Header {
@@ -159,6 +162,16 @@ impl Header {
         let is_known =
             |name: &str| name == "jid" || OPTIONAL.contains(&name) || self.has_keys() && super::COLUMNS.contains(&name);
         name.is_some_and(is_known) || self.attributes.iter().any(|(column, _)| *column == place)
+    }
+
+    /// A sentence that names the columns that nobody reads, since one may be a mistyped `disabled` or `roles`.
+    pub(super) fn warning(&self) -> Option<String> {
+        let ignored = (0..self.len()).filter(|place| !self.is_read(*place) && !self.name_at(*place).is_empty());
+        let mut names =
+            ignored.map(|place| format!("{:?}", String::from_iter(self.name_at(place).chars().take(NAMED_MAX.1))));
+        let named = Vec::from_iter(names.by_ref().take(NAMED_MAX.0)).join(", ");
+        let more = if names.next().is_some() { ", …" } else { "" };
+        (!named.is_empty()).then(|| format!("these columns are ignored: {named}{more}"))
     }
 
     /// How many columns there are.

@@ -163,6 +163,11 @@ impl Accounts {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    /// A sentence that names the columns that are ignored, if there are any.
+    pub fn warning(&self) -> Option<String> {
+        self.header.warning()
+    }
+
     /// The first line that was taken for Windows-1252, without anything that says so.
     pub fn guessed(&self) -> Option<u64> {
         self.guessed
@@ -740,6 +745,23 @@ mod tests {
             "the header in line 1 has password twice"
         );
         assert_eq!(read("jid,password\n").unwrap(), (Vec::new(), Vec::new()));
+    }
+
+    #[test]
+    fn columns_that_are_ignored_are_named() {
+        let many = format!("jid,password{}", ",x".repeat(13));
+        for (header, ignored) in [
+            ("JID;Password;Role;Attr: Site;Disabled;;", None),
+            ("jid,password,disable,Rolse", Some("\"disable\", \"rolse\"".to_owned())),
+            ("jid,password,salt", Some("\"salt\"".to_owned())),
+            (&many, Some(format!("{}…", "\"x\", ".repeat(12)))),
+        ] {
+            let accounts = Accounts::new(io::Cursor::new(format!("{header}\n")), Reading::default()).unwrap();
+            assert_eq!(
+                accounts.warning(),
+                ignored.map(|it| format!("these columns are ignored: {it}"))
+            );
+        }
     }
 
     #[test]

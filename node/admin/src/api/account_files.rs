@@ -95,7 +95,7 @@ struct ImportProgress {
     refusals: Vec<RefusedLine>,
     /// The first line that is not UTF-8 and has been read as Windows-1252.
     guessed_encoding_at: Option<u64>,
-    /// Sentences about clearances that are not among the domain's security labels.
+    /// Sentences about ignored columns, and about clearances that are not among the domain's security labels.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }
@@ -139,14 +139,17 @@ async fn import(
         encoding: encoding.map_err(Problem::invalid)?,
         blanks: how.blanks,
     };
+    let bytes = file.len() as u64;
+    let accounts = Accounts::new(Cursor::new(file), reading).map_err(Problem::invalid)?;
     let mut progress = ImportProgress {
-        bytes: file.len() as u64,
+        bytes,
+        warnings: Vec::from_iter(accounts.warning()),
         ..ImportProgress::default()
     };
     let ((requests, requested), (reports, reported)) = (mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX));
     let reader = FileReader {
         admin: admin.clone(),
-        accounts: Accounts::new(Cursor::new(file), reading).map_err(Problem::invalid)?,
+        accounts,
         existing: match how.existing {
             None | Some(Existing::Replace) => ExistingUsers::Replace,
             Some(Existing::Keep) => ExistingUsers::Keep,
