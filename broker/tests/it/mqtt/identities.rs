@@ -156,9 +156,13 @@ fn imported_roles_come_back_from_a_backup_and_not_with_a_new_account() {
 
 #[test]
 fn an_import_disables_with_the_commit_that_writes_the_account() {
+    let enabled = |name| ImportedAccount {
+        name: String::new(),
+        ..with_hash(name)
+    };
     let disabled = |name| ImportedAccount {
         is_disabled: true,
-        ..with_hash(name)
+        ..enabled(name)
     };
     let mut world = world();
     let bob = world.client("bob/c");
@@ -182,7 +186,7 @@ fn an_import_disables_with_the_commit_that_writes_the_account() {
 
     // An import enables none.
     assert_eq!(
-        world.import_account(with_hash("bob"), Existing::Replace),
+        world.import_account(enabled("bob"), Existing::Replace),
         Imported::Replaced
     );
     assert_eq!(world.rows_in(Table::Disabled), 2);
@@ -190,6 +194,10 @@ fn an_import_disables_with_the_commit_that_writes_the_account() {
         let client = world.send_login((name, "secret"), "c", Listener::default());
         assert_ne!(world.reason(client), Reason::SUCCESS, "{name}");
     }
+    let enable = Administer::Enable(desk("bob").bare());
+    assert_eq!(world.ask_of_bob(enable), Administered::Done);
+    let client = world.send_login(("bob", "secret"), "c", Listener::default());
+    assert_eq!(world.reason(client), Reason::SUCCESS);
 }
 
 #[test]
