@@ -370,17 +370,17 @@ impl<H: Hooks> Router<'_, H> {
         // A former leader gave these to the device and had no time to remove their rows.
         let released = session.outbound.released();
         let (done, under_way): (Vec<_>, Vec<_>) = under_way.into_iter().partition(|(order, _)| *order <= released);
-        let handled = h.wrapping_sub(session.outbound.acknowledged());
-        let counted = under_way.iter().filter(|(_, row)| row.counted).count();
-        if handled as usize > counted {
+        // XEP-0198 §4: `h` leaves out what came before `<enabled/>`. A device that knows the SM-ID has read all of that.
+        let base = session.managed.as_ref().map_or(0, |managed| managed.delivery_base);
+        let early = under_way.partition_point(|(order, _)| *order <= base);
+        let handled = early.saturating_add(h.wrapping_sub(session.outbound.acknowledged()) as usize);
+        if handled > under_way.len() {
             let error = StanzaError::unexpected_request().with_text("h is higher than what was sent");
             return Err(refusal(error));
         }
         let until = session.detached_until();
         let last = session.outbound.last();
-        let base = session.managed.as_ref().map_or(0, |managed| managed.delivery_base);
-        let has_had = under_way.iter().filter(|(_, row)| row.counted).take(handled as usize);
-        let has_had: Vec<_> = has_had.map(|(_, row)| row.origin()).collect();
+        let has_had: Vec<_> = under_way[..handled].iter().map(|(_, row)| row.origin()).collect();
         self.engine.sessions.note_given(index, has_had, io.elapsed);
         let session = self.engine.sessions.get_mut(index).ok_or_else(gone)?;
         (session.edge, session.conn) = (edge, conn);
@@ -451,14 +451,13 @@ impl<H: Hooks> Router<'_, H> {
         Ok(rows.take_while(|(order, _)| *order < WAITING).collect())
     }
 
-    /// Drops the first `handled` of the counted deliveries, and sends the rest again as far as the session may still read
-    /// them.
+    /// Drops the first `handled` deliveries, and sends the rest again as far as the session may still read them.
     fn resend(
         &mut self,
         transaction: &mut Transaction,
         index: SessionIndex,
         under_way: Vec<(u64, QueueRow)>,
-        mut handled: u32,
+        mut handled: usize,
         io: &mut Io<'_>,
     ) {
         for (order, row) in under_way {
@@ -466,7 +465,7 @@ impl<H: Hooks> Router<'_, H> {
                 return;
             };
             transaction.delete(queue_key(&session.full, session.id, order));
-            if row.counted && handled > 0 {
+            if handled > 0 {
                 handled -= 1;
                 continue;
             }

@@ -15,12 +15,16 @@ fn broker(configure: impl FnOnce(&mut Config)) -> Lone {
 /// A session that can be resumed for ten seconds, and its SM-ID.
 pub(super) fn managed(broker: &mut Lone, name: &str) -> (Conn, String) {
     let (conn, _) = session(broker, &plain(name, name));
+    (conn, enable(broker, conn))
+}
+
+fn enable(broker: &mut Lone, conn: Conn) -> String {
     let enabled = broker.say(conn, "<enable xmlns='urn:xmpp:sm:3' resume='true' max='10'/>");
     let id = enabled
         .split_once(" id='")
         .and_then(|(_, rest)| rest.split_once('\''))
         .unwrap_or_else(|| panic!("{enabled}"));
-    (conn, id.0.to_owned())
+    id.0.to_owned()
 }
 
 pub(super) fn resume(broker: &mut Lone, name: &str, id: &str, h: u32) -> (Conn, String) {
@@ -56,6 +60,23 @@ fn who_acknowledges_more_than_was_sent_is_told_so_and_closed() {
         heard.ends_with("</stream:stream>") && !broker.is_open(juliet),
         "{heard}"
     );
+}
+
+/// §4: counting begins with `<enabled/>`. Each resumption comes while the broker still has the former socket.
+#[test]
+fn what_came_before_counting_began_is_neither_repeated_nor_counted() {
+    let resumed = [true, false].map(|alone| {
+        let mut broker = broker(|shard| shard.alone = alone);
+        let (romeo, _) = managed(&mut broker, "romeo");
+        let (juliet, address) = session(&mut broker, &plain("juliet", "juliet"));
+        let to_device = |body| chat(body).replace("juliet@example.org", &address);
+        broker.say(romeo, &to_device("early"));
+        assert_eq!(bodies(&broker.heard(juliet)), ["early"]);
+        let id = enable(&mut broker, juliet);
+        broker.say(romeo, &["one", "two", "three"].map(to_device).concat());
+        [1, 2].map(|h| bodies(&resume(&mut broker, "juliet", &id, h).1).join(" "))
+    });
+    assert_eq!(resumed, [["two three", "three"]; 2]);
 }
 
 /// RFC 6120 §4.9.1.1: it hears the end of our stream and no complaint about its own; §5: its session is not over.

@@ -215,7 +215,8 @@ pub struct QueueRow {
     /// When it was accepted, in the shard's microseconds.
     #[prost(uint64, tag = "2")]
     pub(crate) at: u64,
-    /// It was under way when the session lost its socket, and counts under XEP-0198.
+    /// It was under way when the session lost its socket, and counts under XEP-0198. Only older versions read this:
+    /// the row's number and [`ManagedRow::delivery_base`] tell it.
     #[prost(bool, tag = "3")]
     pub(crate) counted: bool,
     /// The session that sent it.
