@@ -11,8 +11,11 @@ use hashbrown::DefaultHashBuilder;
 use crate::identity::SessionIdentity;
 use crate::policy::Action;
 
-/// Entries for reading, and as many for writing. A new one replaces the one with its hash.
-const PLACES: usize = 128;
+/// Sets for reading, and as many for writing. A question's hash chooses its set.
+const SETS: usize = 16;
+
+/// Entries of a set. With one, two topics of a device could replace each other at every turn.
+const WAYS: usize = 8;
 
 /// The longest client name and topic, together, that get an entry.
 const BYTES_MAX: usize = 256;
@@ -32,8 +35,17 @@ pub(super) struct Asked<'a> {
 /// The cache of a shard. It takes no memory until there are rules.
 #[derive(Debug, Default)]
 pub(crate) struct VerdictCache {
-    places: RefCell<Vec<Entry>>,
+    sets: RefCell<Vec<Set>>,
     hasher: DefaultHashBuilder,
+}
+
+#[derive(Debug, Default)]
+struct Set {
+    /// Those of `entries`, apart from them so that a search reads little memory.
+    hashes: [u64; WAYS],
+    entries: [Entry; WAYS],
+    /// Entries that it has ever taken.
+    taken: u64,
 }
 
 /// An [`Asked`] that was allowed. An unused one has no name.
@@ -52,20 +64,38 @@ impl VerdictCache {
         if asked.name.len() + asked.topic.len() > BYTES_MAX {
             return rules();
         }
-        let mut places = self.places.borrow_mut();
-        if places.is_empty() {
-            places.resize_with(2 * PLACES, Entry::default);
+        let mut sets = self.sets.borrow_mut();
+        if sets.is_empty() {
+            sets.resize_with(2 * SETS, Set::default);
         }
-        let place = self.hasher.hash_one((asked.name, asked.topic)) as usize % PLACES;
-        let entry = &mut places[2 * place + usize::from(asked.action == Action::Subscribe)];
-        if entry.is_for(asked) {
+        let hash = self.hasher.hash_one((asked.name, asked.topic)) ^ asked.action as u64;
+        let set = &mut sets[2 * (hash as usize % SETS) + usize::from(asked.action == Action::Subscribe)];
+        let found = set.hashes.iter().position(|known| *known == hash);
+        if found.is_some_and(|way| set.entries[way].is_for(asked)) {
             return Ok(());
         }
         rules()?;
+        let way = found.unwrap_or_else(|| set.make_room(&self.hasher));
+        set.hashes[way] = hash;
+        let entry = &mut set.entries[way];
         asked.name.clone_into(&mut entry.name);
         asked.topic.clone_into(&mut entry.topic);
         (entry.identity, entry.action, entry.policies) = (asked.identity.clone(), asked.action, asked.policies);
         Ok(())
+    }
+}
+
+impl Set {
+    /// The way for a new entry: an unused one, else any. Among too many that take turns, the oldest would be the next.
+    fn make_room(&mut self, hasher: &DefaultHashBuilder) -> usize {
+        self.taken += 1;
+        let is_full = self.taken > WAYS as u64;
+        let way = if is_full {
+            hasher.hash_one(self.taken)
+        } else {
+            self.taken
+        };
+        way as usize % WAYS
     }
 }
 
@@ -110,5 +140,25 @@ mod tests {
             assert!(!allows(&other, false));
         }
         assert!(allows(&allowed, false));
+    }
+
+    #[test]
+    fn topics_in_turn_ask_the_rules_once_whatever_their_hashes() {
+        let identity = SessionIdentity::default();
+        for _ in 0..200 {
+            let cache = VerdictCache::default();
+            for by_rules in [Ok(()), Err("asked again")] {
+                for topic in ["s/a", "s/b", "s/c", "s/d", "s/e"] {
+                    let asked = Asked {
+                        name: "a@b/c",
+                        identity: &identity,
+                        action: Action::Publish,
+                        topic,
+                        policies: 1,
+                    };
+                    assert_eq!(cache.check(&asked, || by_rules), Ok(()));
+                }
+            }
+        }
     }
 }
