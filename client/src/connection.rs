@@ -21,7 +21,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf},
     time::timeout,
 };
-use tracing::{debug, warn};
+use tracing::debug;
 
 pub use crate::transport::Transport;
 use crate::{
@@ -71,17 +71,8 @@ pub struct Opened {
     /// Stanzas that came between the bind and `<enabled/>`, oldest first. They are not counted (XEP-0198 §4), and the
     /// server does not send them again.
     pub early: Vec<Bytes>,
-}
-
-impl Opened {
-    /// Drops the early stanzas with a warning. In `unread` the caller would count them, and acknowledge too many.
-    fn without_early(self) -> (OpenSession, Option<u32>) {
-        if !self.early.is_empty() {
-            let stanzas = self.early.len();
-            warn!(stanzas, "early stanzas are dropped: use OpenSession::resume_or_open");
-        }
-        (self.session, self.handled)
-    }
+    /// Whether the server counts the stanzas after them.
+    pub(crate) is_counted: bool,
 }
 
 impl OpenSession {
@@ -90,21 +81,27 @@ impl OpenSession {
     /// # Errors
     /// See [`ConnectError`].
     pub async fn open(options: &Options) -> Result<Self, ConnectError> {
-        Ok(Self::begin(options, None, false).await?.without_early().0)
+        let opened = Self::begin(options, None, false).await?;
+        Ok(opened.with_early_unread(options).await)
     }
 
     /// The same with stream management, if the server has it and the options want it: what the session is called is in
-    /// [`resumable`](Self::resumable). It drops [early stanzas](Opened::early); [`Self::resume_or_open`] keeps them.
+    /// [`resumable`](Self::resumable).
+    ///
+    /// [Early stanzas](Opened::early) are in [`unread`](Self::unread), and count like all others. That takes a second,
+    /// short session of the account; if the server refuses it, they are dropped with a warning. Prefer
+    /// [`Self::resume_or_open`], which needs none.
     ///
     /// # Errors
     /// See [`ConnectError`].
     pub async fn open_resumable(options: &Options) -> Result<Self, ConnectError> {
-        Ok(Self::resume_or_open(options, None, 0).await?.without_early().0)
+        let opened = Self::resume_or_open(options, None, 0).await?;
+        Ok(opened.with_early_unread(options).await)
     }
 
     /// Goes on with the session of this address and name, in which `received` of the server's stanzas had come
     /// (XEP-0198 §5). Gives how many of ours the server has; `None` when it has forgotten the session, and this is a
-    /// new one. It drops [early stanzas](Opened::early); [`Self::resume_or_open`] keeps them.
+    /// new one, as that of [`Self::open_resumable`].
     ///
     /// # Errors
     /// See [`ConnectError`].
@@ -114,11 +111,12 @@ impl OpenSession {
         received: u32,
     ) -> Result<(Self, Option<u32>), ConnectError> {
         let opened = Self::resume_or_open(options, Some((jid, previd)), received).await?;
-        Ok(opened.without_early())
+        let handled = opened.handled;
+        Ok((opened.with_early_unread(options).await, handled))
     }
 
-    /// As [`Self::resume`] with an `earlier` session and as [`Self::open_resumable`] without, and with all stanzas that
-    /// have come meanwhile.
+    /// As [`Self::resume`] with an `earlier` session and as [`Self::open_resumable`] without. It gives early stanzas
+    /// apart from those that count.
     ///
     /// # Errors
     /// See [`ConnectError`].
@@ -146,6 +144,7 @@ impl OpenSession {
         let negotiated = negotiate(options, wanted, None).await?;
         let (keys, mechanism) = (negotiated.learned.keys.clone(), negotiated.learned.by);
         identity.learn(negotiated.learned, options);
+        let is_counted = !matches!(&negotiated.begun, Begun::Bound { session, .. } if session.management.is_none());
         let (jid, resumable, handled) = match (negotiated.begun, earlier) {
             (Begun::Resumed { h }, Some((jid, resume))) => (jid, Some(resume.previd), Some(h.0)),
             (Begun::Resumed { .. }, None) => {
@@ -166,6 +165,7 @@ impl OpenSession {
             session,
             handled,
             early: negotiated.early,
+            is_counted,
         })
     }
 }
@@ -472,7 +472,7 @@ impl Negotiation {
             resumed: None,
             h_of_old: None,
             early: Vec::new(),
-            early_bytes_left: limits(options).stanza_bytes_max.saturating_mul(EARLY_LARGEST_MAX),
+            early_bytes_left: early_bytes_max(options),
         }
     }
 
@@ -544,6 +544,11 @@ pub(crate) fn limits(options: &Options) -> Limits {
         stanza_bytes_max: options.limits.stanza_bytes_max.max(10_000),
         ..Limits::after_auth()
     }
+}
+
+/// The most that is kept of what comes before the caller reads.
+pub(crate) fn early_bytes_max(options: &Options) -> usize {
+    limits(options).stanza_bytes_max.saturating_mul(EARLY_LARGEST_MAX)
 }
 
 /// The operating system's randomness. Where that fails nothing can be kept secret, and nothing is begun.

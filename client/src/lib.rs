@@ -53,6 +53,7 @@ mod delivery;
 mod direct;
 mod disco;
 mod driver;
+mod early;
 mod end_point;
 mod error;
 mod event;

@@ -218,6 +218,27 @@ async fn an_open_session_keeps_what_comes_before_counting_begins() {
 }
 
 #[tokio::test]
+async fn early_stanzas_are_unread_only_if_the_counts_agree() {
+    for (answer, unread) in [("failed", "<message id='early'/>"), ("enabled", "")] {
+        let server = TestServer::start(None).await;
+        let options = server.options().stream_management(true);
+        let serving = async {
+            let mut peer = server.accept().await;
+            assert_eq!(peer.element().await.name(), "enable");
+            peer.say(&format!("<message id='early'/><{answer} xmlns='urn:xmpp:sm:3'/>"))
+                .await;
+            if answer == "enabled" {
+                server.refuse("policy-violation").await;
+            }
+            peer
+        };
+        let opening = heronry_client::connection::OpenSession::open_resumable(&options);
+        let (opened, _peer) = tokio::join!(opening, serving);
+        assert_eq!(opened.expect("a session").unread, unread);
+    }
+}
+
+#[tokio::test]
 async fn many_early_stanzas_arrive_although_the_connection_breaks() {
     const EARLY: usize = 500;
     let server = TestServer::start(None).await;

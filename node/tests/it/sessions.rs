@@ -3,6 +3,7 @@
 use heronry_client::{
     Client, ConnectError, Disconnect, Event, Mechanism, Options, Password, Request, RequestError, Resumption, Server,
     StreamCondition, Tls, Trust,
+    connection::OpenSession,
     jid::{BareJid, FullJid, Jid},
     message,
     stanza::{PresenceType, Stanza},
@@ -221,6 +222,51 @@ async fn a_cut_session_is_resumed_and_nothing_is_lost() {
         sent += 50;
     }
     assert_eq!(juliet.client.jid(), to);
+}
+
+/// What an open session reads until it has had this text.
+async fn read_until(session: &mut OpenSession, text: &str) -> String {
+    let mut read = std::mem::take(&mut session.unread).to_vec();
+    while !String::from_utf8_lossy(&read).contains(text) {
+        let reading = tokio::time::timeout(PATIENCE, session.transport.read_buf(&mut read));
+        assert_ne!(reading.await.unwrap().unwrap(), 0);
+    }
+    String::from_utf8(read).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_session_counts_its_early_stanzas_as_the_broker_does() {
+    let broker = Broker::with(|config| config.tls.required = false).await;
+    let (romeo, mut proxy) = (
+        broker.device("romeo").await,
+        Proxy::holding(broker.c2s(), "<enable").await,
+    );
+    broker.user("juliet").await;
+    let direct = broker.options("juliet").tls(Tls::None).resource("balcony");
+    let held = direct.clone().server(Server::Address(proxy.address()));
+    let send = async |text| {
+        romeo.client.send(message(full("balcony"), text)).await.unwrap();
+        romeo.client.flush().await.unwrap();
+    };
+    let sending = async {
+        let _held = proxy.held().await;
+        send("early 1").await;
+        send("early 2").await;
+    };
+    let mut session = tokio::join!(OpenSession::open_resumable(&held), sending).0.unwrap();
+    send("counted").await;
+    let read = read_until(&mut session, "counted").await;
+    assert!(
+        read.contains("early 1") && read.find("early 1") < read.find("early 2"),
+        "{read}"
+    );
+    assert!(!read.contains("<iq"), "{read}");
+
+    send("missed").await;
+    let earlier = (full("balcony"), session.resumable.unwrap());
+    let (mut session, handled) = OpenSession::resume(&direct, earlier, 3).await.unwrap();
+    let read = read_until(&mut session, "missed").await;
+    assert_eq!((handled, read.matches("<message").count()), (Some(0), 1), "{read}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
