@@ -132,3 +132,15 @@ fn an_operator_reaches_every_account_at_every_node() {
         assert_eq!(all.matches(r#""disabled":true"#).count(), 1, "{all}");
     }
 }
+
+/// The shard of an older node would write it as enabled.
+#[test]
+fn a_disabled_account_is_not_imported_below_its_feature_level() {
+    let mut place = Place::new();
+    place.through = ["env", "NEXT_HERONRY_FEATURE_LEVEL=26"].map(str::to_owned).into();
+    let (_broker, file) = (place.start(), place.directory.path().join("accounts.csv"));
+    std::fs::write(&file, "jid,password,disabled\nann@localhost,secret,yes\n").unwrap();
+    let refused = place.run(&["user", "import", file.to_str().unwrap()]);
+    assert!(refused.stdout.contains("needs feature level 27"), "{refused:?}");
+    assert_eq!(listed(&place), Vec::<String>::new());
+}
