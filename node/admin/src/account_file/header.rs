@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use heronry_broker::identity::Identity;
 
 use super::rows::{Cell, Lines, cells};
+use crate::policy_file::shortened;
 
 /// Where a header is looked for: above it there may be a title, notes, or the line with which Excel says its separator.
 const LINES_MAX: u64 = 50;
@@ -17,8 +18,8 @@ const EXPECTED: &str = "the header must be jid,password or jid,mechanism,iterati
 /// Columns that are read if they are there.
 const OPTIONAL: [&str; 5] = ["password", "hash", "roles", "attributes", "disabled"];
 
-/// Ignored columns that a warning names, and the characters of each.
-const NAMED_MAX: (usize, usize) = (12, 40);
+/// Ignored columns that a warning names.
+const NAMED_MAX: usize = 12;
 
 /// The columns of a file.
 #[derive(Debug)]
@@ -167,9 +168,8 @@ impl Header {
     /// A sentence that names the columns that nobody reads, since one may be a mistyped `disabled` or `roles`.
     pub(super) fn warning(&self) -> Option<String> {
         let ignored = (0..self.len()).filter(|place| !self.is_read(*place) && !self.name_at(*place).is_empty());
-        let mut names =
-            ignored.map(|place| format!("{:?}", String::from_iter(self.name_at(place).chars().take(NAMED_MAX.1))));
-        let named = Vec::from_iter(names.by_ref().take(NAMED_MAX.0)).join(", ");
+        let mut names = ignored.map(|place| format!("{:?}", shortened(self.name_at(place))));
+        let named = Vec::from_iter(names.by_ref().take(NAMED_MAX)).join(", ");
         let more = if names.next().is_some() { ", …" } else { "" };
         (!named.is_empty()).then(|| format!("these columns are ignored: {named}{more}"))
     }
