@@ -96,9 +96,11 @@ impl Gateway {
         peer: Option<IpAddr>,
     ) -> Result<Session, Error> {
         let result = self.check_credentials(protocol, credentials, peer).await;
-        if let (Err(error), Some(peer)) = (&result, peer)
-            && error.kind == ErrorKind::Unauthorized
-        {
+        let is_refused = matches!(&result, Err(error) if error.kind == ErrorKind::Unauthorized);
+        if is_refused && self.0.config.added_domains.is_incomplete() {
+            return Err(Error::new(ErrorKind::Unavailable, "the broker awaits a restore"));
+        }
+        if let Some(peer) = peer.filter(|_| is_refused) {
             let account = match &credentials.0 {
                 Form::Password { user, .. } => {
                     let account = self.account_of_login(user);

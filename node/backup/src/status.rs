@@ -3,6 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use heronry_node_clock::micros;
+use heronry_node_control::DynBroker;
 use heronry_proto::backup::{Order, Role, Status};
 use tokio::time::{sleep, timeout};
 
@@ -80,9 +81,10 @@ impl Backups {
         metrics::gaps(0);
     }
 
-    /// Waits a moment until the runner has looked at the store, so that a fenced cluster takes no device after a restart.
+    /// Waits a moment until the runner has looked at the store, so that a fenced cluster takes no device after a restart,
+    /// and one that awaits a restore refuses none.
     pub async fn until_known(&self) {
-        if self.config.backup.to.is_some() {
+        if self.needs_status() {
             let mut status = self.status.subscribe();
             let _ = timeout(KNOWN_TIMEOUT, status.wait_for(|status| status.role() != Role::Unknown)).await;
         }
@@ -99,7 +101,7 @@ impl Backups {
 
     /// Keeps this node's copy up to date, if its configuration has anything that needs one.
     pub(crate) async fn follow_status(&self) {
-        while self.config.backup.to.is_some() || self.config.backup.await_restore {
+        while self.needs_status() {
             if let Ok(status) = self.order(Order::default()).await
                 && status.role() != Role::Unknown
                 && self.orders.borrow().is_none()
@@ -109,6 +111,22 @@ impl Backups {
             let is_known = self.status.borrow().role() != Role::Unknown;
             sleep(if is_known { ASK_EVERY.0 } else { ASK_EVERY.1 }).await;
         }
+    }
+
+    /// Has this node deny no domain while the cluster awaits a restore, which may bring it.
+    pub(crate) async fn await_domains(&self, broker: &dyn DynBroker) {
+        let mut status = self.status.subscribe();
+        status.mark_changed();
+        while status.changed().await.is_ok() {
+            let role = status.borrow_and_update().role();
+            if role != Role::Unknown || !self.needs_status() {
+                broker.added_domains().set_incomplete(role == Role::Awaiting);
+            }
+        }
+    }
+
+    fn needs_status(&self) -> bool {
+        self.config.backup.to.is_some() || self.config.backup.await_restore
     }
 
     /// Notes why the runner does not get further, or that it does.

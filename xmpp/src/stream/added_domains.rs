@@ -6,6 +6,7 @@
 )]
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use crate::jid::BareJid;
@@ -14,14 +15,30 @@ type ByName = HashMap<Box<str>, BareJid>;
 
 /// A set of domains that may change at any time. All clones see the same set.
 #[derive(Clone, Debug, Default)]
-pub struct AddedDomains(Arc<RwLock<ByName>>);
+pub struct AddedDomains(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    by_name: RwLock<ByName>,
+    is_incomplete: AtomicBool,
+}
 
 impl AddedDomains {
     /// Takes these domains in place of all.
     pub fn replace(&self, domains: impl IntoIterator<Item = BareJid>) {
         let by_name = domains.into_iter().map(|domain| (domain.as_str().into(), domain));
         let by_name = by_name.collect();
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = by_name;
+        *self.0.by_name.write().unwrap_or_else(PoisonError::into_inner) = by_name;
+    }
+
+    /// Says whether domains that have clients may still be missing, as before a restore.
+    pub fn set_incomplete(&self, is_incomplete: bool) {
+        self.0.is_incomplete.store(is_incomplete, Ordering::Release);
+    }
+
+    /// Whether a client of an unknown domain is told to try later. Many give up for good when they are refused.
+    pub fn is_incomplete(&self) -> bool {
+        self.0.is_incomplete.load(Ordering::Acquire)
     }
 
     /// The domain with this prepared name.
@@ -47,6 +64,6 @@ impl AddedDomains {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, ByName> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.by_name.read().unwrap_or_else(PoisonError::into_inner)
     }
 }

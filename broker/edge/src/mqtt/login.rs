@@ -21,6 +21,7 @@ use crate::outside;
 use crate::outside::{Expiry, Outside, Verdict};
 use crate::{EdgeLimits, Io, Output, Patience};
 use heronry_broker_engine::link::admission::Admitted;
+use heronry_broker_engine::link::mqtt::ANONYMOUS;
 use heronry_broker_engine::link::{Conn, ToShard};
 
 const WRONG_CREDENTIALS: Error = Error::new(Reason::BAD_USER_NAME_OR_PASSWORD, "wrong user name or password");
@@ -111,6 +112,9 @@ impl Login {
         if let Some(proven) = self.proven.take() {
             return proven.open(terms, cx).map(Some);
         }
+        if responder.added_domains.is_incomplete() && self.is_of_unknown_domain(&connect, cx) {
+            return Err(UNDECIDED);
+        }
         let enhanced = Enhanced::of(&connect.properties);
         enhanced.check(responder.outside.tokens && !self.listener.is_by_certificate)?;
         if let Some(method) = enhanced.method {
@@ -163,6 +167,14 @@ impl Login {
         let mut exchange = exchange.with_outside(outside, None);
         let step = exchange.receive(account.as_str().as_bytes(), cx.io.random);
         Ok((exchange, step))
+    }
+
+    /// Whether the user name, the listener or the certificate means a domain that is not served.
+    fn is_of_unknown_domain(&self, connect: &Connect, cx: &Context<'_, '_>) -> bool {
+        let name = connect.username.as_ref().filter(|name| !name.is_empty());
+        let name = name.map_or(ANONYMOUS, |name| name.as_str());
+        self.listener.account(name, &cx.config.edge.responder).is_none()
+            || self.certified(cx).len() < self.tls.all_accounts().len()
     }
 
     /// The accounts that the client's certificate names.

@@ -25,6 +25,10 @@ impl Shards for Leader {
     }
 }
 
+fn responder_of(domain: &str) -> ResponderConfig {
+    ResponderConfig::new(vec![BareJid::parse(domain).unwrap()], UnknownUsers::new(&[], &[]))
+}
+
 struct Rig {
     connection: Connection,
     version: Version,
@@ -37,8 +41,10 @@ struct Rig {
 impl Rig {
     /// A connection with the certificate of lamp@example.org.
     fn accepted(version: Version) -> Self {
-        let domains = vec![BareJid::parse("example.org").unwrap()];
-        let mut responder = ResponderConfig::new(domains, UnknownUsers::new(&[], &[]));
+        Self::accepted_by(responder_of("example.org"), version)
+    }
+
+    fn accepted_by(mut responder: ResponderConfig, version: Version) -> Self {
         responder.feature_level = Arc::new(heronry_broker_engine::levels::MQTT.into());
         let edge = Arc::new(crate::Config {
             responder: Arc::new(responder),
@@ -395,4 +401,29 @@ fn a_message_above_the_clients_limit_is_skipped_and_takes_no_alias() {
         seen.collect::<Vec<_>>(),
         [r#""t" []"#, r#""t" [TopicAlias(1)]"#, r#""" [TopicAlias(1)]"#]
     );
+}
+
+#[test]
+fn a_client_of_a_domain_that_may_still_come_is_told_to_try_later() {
+    for (served, name, refusal) in [
+        ("other.example", None, Reason::NOT_AUTHORIZED),
+        (
+            "example.org",
+            Some("lamp@other.example"),
+            Reason::BAD_USER_NAME_OR_PASSWORD,
+        ),
+    ] {
+        for (is_incomplete, reason) in [(false, refusal), (true, Reason::SERVER_UNAVAILABLE)] {
+            let responder = responder_of(served);
+            responder.added_domains.set_incomplete(is_incomplete);
+            let mut rig = Rig::accepted_by(responder, Version::V5);
+            rig.client_sends(&Packet::Connect(Box::new(Connect {
+                version: Version::V5,
+                client_id: "c".into(),
+                username: name.map(Into::into),
+                ..Connect::default()
+            })));
+            assert_eq!(rig.ending(), Some(reason), "{name:?} at {served}");
+        }
+    }
 }

@@ -1,9 +1,11 @@
 """Restores from a continuous backup, from a single one in S3, and from disks."""
 
 import json
+import re
 import shutil
+import socket
 
-from nodes import run, until
+from nodes import PATIENCE, port, run, until
 from sites import TRY_LATER, WRONG_PASSWORD, Device, Site, ask_gateway, encrypted_s3, gateway_settings, has_all, populate, three, web_server
 
 
@@ -137,6 +139,27 @@ def check_a_removed_domain_comes_back_alone(bench):
     site.kill()
     has_all(site.up(), "acme.example")
     has_all(site, "other.example")
+
+
+def check_devices_of_an_added_domain_try_later_until_the_restore(bench):
+    old, folder = shipping(bench)
+    old.command("domain", "add", "acme.example")
+    old.add("meter@acme.example").reached()
+    old.kill()
+
+    def answers(site, domain):
+        with socket.create_connection((bench.host, port(site.number, "edge.c2s")), PATIENCE) as xmpp:
+            xmpp.sendall(f"<stream:stream to='{domain}' version='1.0' xmlns:stream='http://etherx.jabber.org/streams'></stream:stream>".encode())
+            errors = re.findall(r"<stream:error><([a-z-]+)", xmpp.makefile().read())
+        return site.login(f"meter@{domain}"), errors, ask_gateway(bench, f"meter@{domain}", "GET /tokens").status
+
+    for number, setting in enumerate([f"backup.to={folder}", "backup.await_restore=true"], 1):
+        new = Site(bench, number, setting, *gateway_settings(bench)).up()
+        assert answers(new, "acme.example") == (TRY_LATER, ["resource-constraint"], 503)
+        new.command("restore", folder)
+        assert answers(new, "acme.example")[:2] == ("Success", [])
+        until(lambda site=new: answers(site, "acne.example") == (WRONG_PASSWORD, ["host-unknown"], 401))
+        new.kill()
 
 
 def check_a_domain_brings_its_webhooks_and_psk_identities(bench):

@@ -77,6 +77,9 @@ impl Opened {
         // XEP-0388 §2.1
         let of_other = |from: &BareJid| from.local().is_some() && from.domain() != self.host();
         match (&self.host, host) {
+            (None, _) if config.added_domains.is_incomplete() => {
+                Err(StreamError::resource_constraint().with_text("the domain is not known yet; try again"))
+            }
             (None, _) => Err(StreamError::host_unknown()),
             _ if self.from.as_ref().is_some_and(of_other) => {
                 Err(StreamError::invalid_from().with_text("'from' is of another domain than 'to'"))
