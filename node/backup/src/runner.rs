@@ -30,11 +30,7 @@ pub(crate) type Ordered = (What, oneshot::Sender<Result<()>>);
 impl Backups {
     /// Does this node's part until it is dropped.
     pub async fn run(self: Arc<Self>, broker: Arc<dyn DynBroker>) {
-        tokio::join!(
-            self.follow_status(),
-            self.await_domains(&*broker),
-            self.lead(Arc::clone(&broker))
-        );
+        tokio::join!(self.follow_status(), self.lead(broker));
     }
 
     /// Has the runner take an order, wherever it is, and gives its status.

@@ -3,7 +3,6 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use heronry_node_clock::micros;
-use heronry_node_control::DynBroker;
 use heronry_proto::backup::{Order, Role, Status};
 use tokio::time::{sleep, timeout};
 
@@ -113,16 +112,14 @@ impl Backups {
         }
     }
 
-    /// Has this node deny no domain while the cluster awaits a restore, which may bring it.
-    pub(crate) async fn await_domains(&self, broker: &dyn DynBroker) {
-        let mut status = self.status.subscribe();
-        status.mark_changed();
-        while status.changed().await.is_ok() {
-            let role = status.borrow_and_update().role();
-            if role != Role::Unknown || !self.needs_status() {
-                broker.added_domains().set_incomplete(role == Role::Awaiting);
-            }
-        }
+    /// Waits until this node has heard that the cluster `awaits` a restore, or that it does not.
+    pub async fn until_awaiting(&self, awaits: bool) {
+        let is_heard = |status: &Status| match status.role() {
+            // This node will hear more.
+            Role::Unknown if self.needs_status() => false,
+            role => (role == Role::Awaiting) == awaits,
+        };
+        let _ = self.status.subscribe().wait_for(is_heard).await;
     }
 
     fn needs_status(&self) -> bool {

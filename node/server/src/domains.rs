@@ -113,6 +113,18 @@ pub(super) fn follow(member: &Member, accounts: &Arc<Accounts>) {
     });
 }
 
+/// Has the node deny no domain while the cluster awaits a restore, nor before it has read those that this has brought.
+pub(super) async fn await_restored(accounts: Arc<Accounts>) {
+    loop {
+        accounts.backups.until_awaiting(true).await;
+        accounts.directory.served.set_incomplete(true);
+        accounts.backups.until_awaiting(false).await;
+        // After a failure, the map's mark brings them.
+        let _ = patiently(|| accounts.read_domains()).await;
+        accounts.directory.served.set_incomplete(false);
+    }
+}
+
 impl Accounts {
     /// The domains that are added or have settings, in the order of their names.
     pub(super) async fn domain_rows(&self) -> Result<Vec<DomainRow>, BrokerError> {
@@ -210,7 +222,7 @@ impl Accounts {
     }
 
     /// Has the first shard decide on a change, and gives the row to the others.
-    async fn spread_domain(&self, change: DomainChange) -> Result<DomainRow, BrokerError> {
+    pub(super) async fn spread_domain(&self, change: DomainChange) -> Result<DomainRow, BrokerError> {
         let ask = |shard: Target, step: DomainStep| patiently(move || self.ask_about_domains(shard, step.clone()));
         let row = ask(FIRST_SHARD.into(), DomainStep::Change(change)).await?.rows.pop();
         let row = row.ok_or_else(|| refused(FIRST_SHARD, Answer::Silent))?;

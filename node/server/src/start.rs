@@ -125,7 +125,11 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         config.storage.erase_within,
         config.limits.shard.executed_keep,
     ));
-    let backups = tokio::spawn(Arc::clone(&broker.accounts.backups).run(Arc::<LocalBroker>::clone(&broker)));
+    let backups = Arc::clone(&broker.accounts.backups).run(Arc::<LocalBroker>::clone(&broker));
+    let restored = domains::await_restored(Arc::clone(&broker.accounts));
+    let backups = tokio::spawn(async move {
+        tokio::join!(backups, restored);
+    });
     Ok(Node {
         broker,
         peering,
@@ -218,8 +222,8 @@ impl Node {
             // for long.
             let _ = tokio::time::timeout(AGREE_TIMEOUT, self.agreed.clone().wait_for(|agreed| *agreed)).await;
             let accounts = &self.broker.accounts;
-            if self.config.tls.client_ca.is_some() {
-                // The map that it has started with may be older than a revocation.
+            if is_member || self.config.tls.client_ca.is_some() {
+                // The map that it has started with may be older than a domain or a revocation.
                 let reading = heronry_node_control::patiently(|| accounts.read_domains());
                 let _ = tokio::time::timeout(AGREE_TIMEOUT, reading).await;
             }

@@ -76,3 +76,22 @@ fn an_edge_learns_the_domains_without_the_first_shard() {
         assert!(broker.accounts.directory.served.contains(DOMAIN));
     });
 }
+
+#[test]
+fn an_edge_opens_with_a_domain_that_its_map_does_not_tell_of() {
+    const EDGE: HostId = 4;
+    in_world(1, |seed, aloud| {
+        let mut world = World::of(Some(Layout::Apart { cores: 3, edges: 1 }), seed, aloud);
+        world.found();
+        world.host(EDGE).crash(false);
+        world.on_node(1, "only the shards have the domain", |node| async move {
+            let change = DomainChange::to(DOMAIN, DomainState::Added);
+            node.broker.accounts.spread_domain(change).await.expect("a domain");
+        });
+        world.host(EDGE).start();
+        world.until("it is ready", |world| world.hosts[&EDGE].is_open());
+        let broker = &world.hosts[&EDGE].node().expect("a node").broker;
+        assert!(broker.accounts.directory.served.contains(DOMAIN));
+        History::default()
+    });
+}
