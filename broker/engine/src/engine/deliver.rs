@@ -49,6 +49,10 @@ impl Engine {
         if self.sessions.is(index, |session| is_for_inbox(session, &stanza)) {
             return self.put_into_inbox(transaction, index, &stanza, awaited, io);
         }
+        // A sender that waits marks its repeats, for `absorb_repeat`.
+        if awaited.is_none() && self.sessions.is(index, |session| session.is_repeat(origin)) {
+            return;
+        }
         let at = self.stamp(io);
         // A stanza that causes a push notification is committed with it, so that a repeat causes no other.
         let is_pushed = self.pushes().wake_session(transaction, index, &stanza, io);
@@ -152,7 +156,7 @@ impl Engine {
             return false;
         };
         let edge_is_elsewhere = session.edge.node != node;
-        if session.given.as_ref().is_some_and(|given| given.contains(origin)) {
+        if session.was_given(origin) {
             if let Some((receipt, _)) = awaited {
                 transaction.answer(receipt, Vec::new());
             }

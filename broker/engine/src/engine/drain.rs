@@ -190,7 +190,7 @@ impl Engine {
             return;
         }
         let account = session.full.bare();
-        let given = session.given.as_ref().is_some_and(|given| given.contains(item.origin));
+        let given = session.was_given(item.origin) || session.is_repeat(item.origin);
         let released = stage == Stage::UnderWay && stamp_of(&key) <= session.outbound.released();
         if given || released {
             // A former leader gave it to the device and had no time to remove the row.

@@ -89,6 +89,16 @@ impl Serial {
 }
 
 impl Origin {
+    /// Whether this is a repeat for a session that has had the `earlier` one.
+    pub(crate) fn repeats(self, earlier: Self) -> bool {
+        match (self, earlier) {
+            (Self::Notification(this), Self::Notification(last)) => {
+                this.series == last.series && this.stamp <= last.stamp
+            }
+            _ => self == earlier && self != Self::None,
+        }
+    }
+
     /// The origin of a stanza for many devices. A session may get it both at its bare and at its full JID
     /// (`to_resource`): those are two messages.
     pub fn of_shared(stamp: u64, serial: Option<Serial>, to_resource: bool) -> Self {

@@ -85,6 +85,9 @@ impl<'a> Page<'a> {
 
     /// Numbers the shared notification for a session that can take it, and adds that to the message for its edge.
     pub(super) fn share(&mut self, permit: &SessionPermit<'_>, session: &mut Session, to: Addressee) {
+        if session.is_repeat(Origin::of_shared(self.stamp, self.serial, to == Addressee::Resource)) {
+            return;
+        }
         let seq = session
             .outbound
             .push_shared(permit, &self.notify.stanza, self.stamp, self.serial, to);

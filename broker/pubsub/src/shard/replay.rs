@@ -14,7 +14,7 @@ use heronry_broker_engine::link::pubsub::Notify;
 /// The treatment of a notification for one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Replay {
-    /// It comes after all that the session has. Its edge drops a repeat.
+    /// It comes after all that the session has. A repeat is dropped on the way.
     Append,
     /// Later ones of its node wait in the queue. Its own stamp gives it its position there.
     BeforeQueue,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::mqtt::faults::take_steps;
+use crate::mqtt::faults::{node_dies, take_steps};
 use crate::world::World;
 use crate::xmpp::rooms::{device, fault, say, use_actors};
 use heronry_broker::tables::Table;
@@ -214,4 +214,37 @@ fn each_comes_once_and_in_order_where_some_wait_in_the_queues_of_sessions() {
 #[test]
 fn each_comes_once_and_in_order_where_the_nodes_actors_cut_the_slices_and_panic() {
     (0..300).for_each(|seed| publish_through_faults(seed, if seed % 10 == 0 { 16 << 10 } else { 10 }, true));
+}
+
+/// The edge would drop the repeats, and cannot tell the shard that they do not count.
+#[test]
+fn notifications_and_answers_come_once_when_an_edge_dies_during_a_replay() {
+    for seed in 0..500 {
+        let mut draw = Seed::new(seed);
+        let mut world = subscribed(Topology::Apart, seed);
+        for item in 0..8 {
+            if item == 5 {
+                world.fault(Fault::Commit { shard: draw.below(3) });
+            }
+            publish(&mut world, 0, 10);
+            take_steps(&mut world, &mut draw, 40);
+        }
+        node_dies(&mut world, &mut draw, seed as usize % 2);
+        while world.step() {}
+        world.restart_edges();
+        for who in (0..DEVICES).map(device) {
+            let device = world.told(&who);
+            world.fault(Fault::Socket { device });
+            world.connect(&who, How::Resuming);
+        }
+        let heard = [world.quiet(), world.quiet()].concat();
+        let ids = |who| {
+            let own = heard.iter().filter(|(to, _)| *to == device(who));
+            Vec::from_iter(own.map(|(_, stanza)| stanza.attr("id").unwrap()))
+        };
+        assert_eq!(ids(0), ["1"; 8], "seed {seed}");
+        for who in 1..DEVICES - 1 {
+            assert_eq!(ids(who).join(" "), "1:0 2:0 3:0 4:0 5:0 6:0 7:0 8:0", "seed {seed}");
+        }
+    }
 }

@@ -310,10 +310,21 @@ impl Session {
         }
     }
 
+    /// Whether the device has confirmed a stanza of that origin recently.
+    pub(crate) fn was_given(&self, origin: Origin) -> bool {
+        self.given.as_ref().is_some_and(|given| given.contains(origin))
+    }
+
     /// Whether a stanza of that origin was delivered recently or is in flight.
     pub fn has_had(&self, origin: Origin) -> bool {
-        self.given.as_ref().is_some_and(|given| given.contains(origin))
-            || self.outbound.origins().any(|under_way| under_way == origin)
+        self.was_given(origin) || self.outbound.origins().any(|under_way| under_way == origin)
+    }
+
+    /// Whether the shard drops a stanza as a repeat, and does not leave that to the edge. An edge may die before it has
+    /// said what it dropped, and a resumption would then count stanzas that the device never got (XEP-0198 §5).
+    #[inline]
+    pub fn is_repeat(&self, origin: Origin) -> bool {
+        self.is_resumable() && origin != Origin::None && (self.was_given(origin) || self.outbound.is_repeat(origin))
     }
 
     /// Forgets the recent deliveries once they can no longer be repeated. Returns whether any remain.

@@ -241,6 +241,13 @@ impl Outbound {
         Some((queued, there))
     }
 
+    /// Whether a stanza repeats a delivery in flight that the edge or a row holds too.
+    pub(super) fn is_repeat(&self, origin: Origin) -> bool {
+        let is_safe = |queued: &Queued| queued.delivery.seq <= self.received || queued.row.is_some();
+        let mut queue = self.unreleased.queue.iter();
+        queue.any(|queued| origin.repeats(queued.delivery.origin) && is_safe(queued))
+    }
+
     /// The origins of the deliveries in flight.
     pub fn origins(&self) -> impl Iterator<Item = Origin> {
         self.unreleased.queue.iter().map(|queued| queued.delivery.origin)

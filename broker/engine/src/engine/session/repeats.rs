@@ -2,7 +2,8 @@
 //! it (docs/reference/design.md §4.7).
 //!
 //! The session's edge drops repeats. Its record moves with the session: to a new leader on attachment, from there into
-//! the session's row when the socket is lost, and to the edge at which the session is resumed.
+//! the session's row when the socket is lost, and to the edge at which the session is resumed. For a resumable session
+//! the shard [drops them first](super::Session::is_repeat).
 
 use std::collections::VecDeque;
 use std::time::Duration;
