@@ -89,8 +89,8 @@ impl OpenSession {
     /// [`resumable`](Self::resumable).
     ///
     /// [Early stanzas](Opened::early) are in [`unread`](Self::unread), and count like all others. That takes a second,
-    /// short session of the account; if the server refuses it, they are dropped with a warning. Prefer
-    /// [`Self::resume_or_open`], which needs none.
+    /// short session of the account. If the server refuses that, the stream ends after them and cannot be resumed.
+    /// Prefer [`Self::resume_or_open`], which needs no second session.
     ///
     /// # Errors
     /// See [`ConnectError`].

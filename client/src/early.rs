@@ -19,20 +19,22 @@ use crate::{
 };
 
 impl Opened {
-    /// The session with its early stanzas in front of `unread`. One whose filler does not come within
-    /// `connect_timeout` is dropped with a warning, since a count that is too high would end the session.
+    /// The session with its early stanzas in front of `unread`. If their fillers do not come within
+    /// `connect_timeout`, the session is ended: the caller's count would confirm stanzas that it has not got.
     pub(crate) async fn with_early_unread(mut self, options: &Options) -> OpenSession {
         if self.early.is_empty() {
             return self.session;
         }
         let mut input = BytesMut::from(&self.session.unread[..]);
         if self.is_counted {
-            let mut missing = self.early.len();
-            let filling = Box::pin(fill(&mut self.session, &mut input, &mut missing, options));
+            let stanzas = self.early.len();
+            let filling = Box::pin(fill(&mut self.session, &mut input, stanzas, options));
             let filled = timeout(options.connect_timeout, filling).await;
             if let Err(error) = filled.unwrap_or(Err(ConnectError::Timeout)) {
-                warn!(stanzas = missing, %error, "early stanzas are dropped: use OpenSession::resume_or_open");
-                self.early.truncate(self.early.len() - missing);
+                warn!(stanzas, %error, "the session ends after its early stanzas: use OpenSession::resume_or_open");
+                self.session.resumable = None;
+                // If the socket is broken, the caller will read that.
+                let _ = say(&mut self.session.transport, b"</stream:stream>").await;
             }
         }
         self.early.push(input.freeze());
@@ -45,15 +47,15 @@ impl Opened {
 async fn fill(
     session: &mut OpenSession,
     input: &mut BytesMut,
-    missing: &mut usize,
+    mut missing: usize,
     options: &Options,
 ) -> Result<(), ConnectError> {
     let mut id = [0; 12];
     random(&mut id);
     let id = hex::encode(&id);
-    let _sender = send_fillers(&session.jid, &id, *missing, options).await?;
+    let _sender = send_fillers(&session.jid, &id, missing, options).await?;
     let (mut framer, mut framed) = (Framer::headless(), 0);
-    while *missing > 0 {
+    while missing > 0 {
         let mut rest = &input[framed..];
         let frame = framer.next(&mut rest, &limits(options));
         framed = input.len() - rest.len();
@@ -62,7 +64,7 @@ async fn fill(
                 input.copy_within(framed.., framed - bytes.len());
                 input.truncate(input.len() - bytes.len());
                 framed -= bytes.len();
-                *missing -= 1;
+                missing -= 1;
             }
             Ok(Some(_)) => {}
             Ok(None) if framed > early_bytes_max(options) => return Err(ConnectError::Protocol("a flood of stanzas")),

@@ -218,8 +218,8 @@ async fn an_open_session_keeps_what_comes_before_counting_begins() {
 }
 
 #[tokio::test]
-async fn early_stanzas_are_unread_only_if_the_counts_agree() {
-    for (answer, unread) in [("failed", "<message id='early'/>"), ("enabled", "")] {
+async fn early_stanzas_are_unread_even_if_they_cannot_be_counted() {
+    for answer in ["failed", "enabled id='1' resume='true'"] {
         let server = TestServer::start(None).await;
         let options = server.options().stream_management(true);
         let serving = async {
@@ -227,14 +227,17 @@ async fn early_stanzas_are_unread_only_if_the_counts_agree() {
             assert_eq!(peer.element().await.name(), "enable");
             peer.say(&format!("<message id='early'/><{answer} xmlns='urn:xmpp:sm:3'/>"))
                 .await;
-            if answer == "enabled" {
+            if answer != "failed" {
                 server.refuse("policy-violation").await;
+                assert!(peer.next().await.is_none(), "the stream ends");
             }
             peer
         };
         let opening = heronry_client::connection::OpenSession::open_resumable(&options);
         let (opened, _peer) = tokio::join!(opening, serving);
-        assert_eq!(opened.expect("a session").unread, unread);
+        let session = opened.expect("a session");
+        assert_eq!(session.unread, "<message id='early'/>");
+        assert_eq!(session.resumable, None);
     }
 }
 

@@ -234,27 +234,50 @@ async fn read_until(session: &mut OpenSession, text: &str) -> String {
     String::from_utf8(read).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_open_session_counts_its_early_stanzas_as_the_broker_does() {
-    let broker = Broker::with(|config| config.tls.required = false).await;
-    let (romeo, mut proxy) = (
-        broker.device("romeo").await,
-        Proxy::holding(broker.c2s(), "<enable").await,
-    );
+async fn tell_juliet(romeo: &Device, text: &str) {
+    romeo.client.send(message(full("balcony"), text)).await.unwrap();
+    romeo.client.flush().await.unwrap();
+}
+
+/// Juliet's session, which gets two messages before `<enabled/>` and one after it, and her options.
+async fn with_early_stanzas(broker: &Broker, romeo: &Device) -> (OpenSession, Options, Proxy) {
+    let mut proxy = Proxy::holding(broker.c2s(), "<enable").await;
     broker.user("juliet").await;
     let direct = broker.options("juliet").tls(Tls::None).resource("balcony");
     let held = direct.clone().server(Server::Address(proxy.address()));
-    let send = async |text| {
-        romeo.client.send(message(full("balcony"), text)).await.unwrap();
-        romeo.client.flush().await.unwrap();
-    };
     let sending = async {
         let _held = proxy.held().await;
-        send("early 1").await;
-        send("early 2").await;
+        tell_juliet(romeo, "early 1").await;
+        tell_juliet(romeo, "early 2").await;
     };
-    let mut session = tokio::join!(OpenSession::open_resumable(&held), sending).0.unwrap();
-    send("counted").await;
+    let session = tokio::join!(OpenSession::open_resumable(&held), sending).0.unwrap();
+    tell_juliet(romeo, "counted").await;
+    (session, direct, proxy)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_session_loses_nothing_if_its_account_may_have_no_second_one() {
+    let broker = Broker::with(|config| {
+        config.tls.required = false;
+        config.limits.shard.sessions_per_account_max = 1;
+    })
+    .await;
+    let romeo = broker.device("romeo").await;
+    let (mut session, direct, _proxy) = with_early_stanzas(&broker, &romeo).await;
+    let read = read_until(&mut session, "</stream:stream>").await;
+    assert!(read.contains("early 1") && read.contains("early 2"), "{read}");
+
+    let mut session = OpenSession::open_resumable(&direct).await.unwrap();
+    session.transport.write_all(b"<presence/>").await.unwrap();
+    let read = read_until(&mut session, "counted").await;
+    assert!(!read.contains("early"), "{read}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_session_counts_its_early_stanzas_as_the_broker_does() {
+    let broker = Broker::with(|config| config.tls.required = false).await;
+    let romeo = broker.device("romeo").await;
+    let (mut session, direct, _proxy) = with_early_stanzas(&broker, &romeo).await;
     let read = read_until(&mut session, "counted").await;
     assert!(
         read.contains("early 1") && read.find("early 1") < read.find("early 2"),
@@ -262,7 +285,7 @@ async fn an_open_session_counts_its_early_stanzas_as_the_broker_does() {
     );
     assert!(!read.contains("<iq"), "{read}");
 
-    send("missed").await;
+    tell_juliet(&romeo, "missed").await;
     let earlier = (full("balcony"), session.resumable.unwrap());
     let (mut session, handled) = OpenSession::resume(&direct, earlier, 3).await.unwrap();
     let read = read_until(&mut session, "missed").await;
