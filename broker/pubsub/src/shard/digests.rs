@@ -194,7 +194,8 @@ impl PubsubService<'_> {
         let engine = &mut *self.engine;
         if !only_available && !options.asks_for_presence() {
             if !engine.deliver_from_service::<AccountArchives>(transaction, jid, &stanza, io) {
-                self.undeliverable(transaction, jid, &stanza, io);
+                let at = self.engine.stamp(io);
+                self.undeliverable(transaction, jid, &stanza, at, io);
             }
             return;
         }

@@ -17,9 +17,8 @@ use heronry_broker_engine::engine::rights::notifications::{is_governed, topic_of
 use heronry_broker_engine::engine::rights::{Asking, Revealed, SessionPermit};
 use heronry_broker_engine::engine::session::{Item, Session};
 use heronry_broker_engine::engine::{Config, Effect, Io, SessionIndex, Transaction};
-use heronry_broker_engine::link::address::{NodeAddress, node_of_notification};
+use heronry_broker_engine::link::pubsub::Notify;
 use heronry_broker_engine::link::pubsub::options::Options;
-use heronry_broker_engine::link::pubsub::{Finding, Notify};
 use heronry_broker_engine::link::{Addressee, EdgeId, Fanout, Origin, Recipient, Serial, ToEdge};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
@@ -271,9 +270,9 @@ impl PubsubService<'_> {
         let (Kind::Message(kind), Some(service)) = (stanza.kind, &stanza.from) else {
             return;
         };
-        let account = jid.to_bare();
+        let (account, at) = (jid.to_bare(), Timestamp(page.stamp_for(jid)));
         if self.engine.blocks(&account, service, io) {
-            return self.undeliverable(transaction, jid, stanza, io);
+            return self.undeliverable(transaction, jid, stanza, at, io);
         }
         match self.engine.dispose(kind, jid, &account, io) {
             Disposition::Deliver(indexes) => {
@@ -284,15 +283,10 @@ impl PubsubService<'_> {
             Disposition::Store
                 if is_storable(stanza) && self.engine.may_deliver_to(jid, &page.revealed, io).is_ok() =>
             {
-                let stanza = stanza.clone().with_to(jid.clone());
-                let at = Timestamp(page.stamp_for(jid));
-                if !self.engine.store(transaction, &account, &stanza, at, io) {
-                    self.engine.count_lost_stanza(&account, &stanza, io);
-                }
-                self.engine.pushes().wake_for_stored(transaction, &account, &stanza, io);
+                self.store_notification(transaction, jid, stanza, at, io);
             }
             Disposition::Store | Disposition::Ignore => {}
-            Disposition::Bounce(_) => self.undeliverable(transaction, jid, stanza, io),
+            Disposition::Bounce(_) => self.undeliverable(transaction, jid, stanza, at, io),
         }
     }
 
@@ -334,16 +328,6 @@ impl PubsubService<'_> {
         };
         page.share(permit, session, to);
         true
-    }
-
-    /// §12.4: reports an undeliverable notification to its node.
-    pub(super) fn undeliverable(&mut self, transaction: &mut Transaction, jid: &Jid, stanza: &Stanza, io: &mut Io<'_>) {
-        let service = stanza.from.as_ref().map(Jid::to_bare);
-        let node = stanza.id.as_deref().and_then(node_of_notification);
-        if let Some((service, node)) = service.zip(node) {
-            let address = NodeAddress::new(service, node);
-            self.report(transaction, address, 0, jid.clone(), "", Finding::Undeliverable, io);
-        }
     }
 }
 

@@ -85,7 +85,8 @@ impl Nodes for PubsubService<'_> {
     }
 
     fn not_delivered(&mut self, transaction: &mut Transaction, to: &Jid, stanza: &Stanza, io: &mut Io<'_>) {
-        self.undeliverable(transaction, to, stanza, io);
+        let at = self.engine.stamp(io);
+        self.undeliverable(transaction, to, stanza, at, io);
     }
 
     fn peer_message(&mut self, from: ShardId, message: ToPeer, io: &mut Io<'_>) {

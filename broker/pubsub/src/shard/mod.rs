@@ -7,11 +7,12 @@
 //! - Access: [`relations`] queries rosters; [`grants`] reports their changes; [`closing`] applies a stricter access
 //!   model; [`blocked`] applies blocklists.
 //! - Notifications: [`notifying`] notifies this shard's subscribers, [`fanout`] one slice of them, and
-//!   [`shortcuts`] those whose session the node's actor knows; [`followers`] writes their rows;
+//!   [`shortcuts`] those whose session the node's actor knows, [`absent`] those without one; [`followers`] writes their rows;
 //!   [`digests`] combines notifications; [`contacts`] and [`directed_presence`] have the recipients of accounts'
 //!   nodes that need no subscription.
 //! - Cleanup: [`housekeeping`] does periodic work; [`departing`] forgets removed accounts.
 
+mod absent;
 mod asked;
 mod at_once;
 mod blocked;
@@ -85,6 +86,8 @@ pub struct Pubsub {
     notifying: Notifying,
     /// For how long the oldest notification had waited at the last tick.
     pub behind: Duration,
+    /// Until then a resource keeps its subscriptions, even if its account has only other sessions.
+    awaits_resources_until: Duration,
     slowest: Slowest,
     /// Searches that wait for partners, by the id of the request to the partners. They count as gatherings.
     partner_searches: BTreeMap<String, partner_search::PartnerSearch>,

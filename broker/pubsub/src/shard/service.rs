@@ -65,6 +65,7 @@ impl Service for PubsubService<'_> {
     fn begin_term(&mut self, io: &mut Io<'_>) {
         self.inherit_leases(io);
         self.inherit_counts(io);
+        self.await_resources(io);
         self.resume_notifying(io);
     }
 

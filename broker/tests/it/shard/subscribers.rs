@@ -40,6 +40,71 @@ fn errors_that_may_pass_end_a_subscription_when_they_do_not() {
     assert!(!is_subscribed(&mut broker, romeo));
 }
 
+/// A further session of romeo, with the resource `pump`.
+fn pump(broker: &mut Lone) -> Conn {
+    let (conn, _) = broker.connect(OPEN);
+    let bind = "<bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'><resource>pump</resource></bind>";
+    broker.say(
+        conn,
+        &format!("{}{OPEN}<iq type='set' id='b'>{bind}</iq>", plain("romeo", "romeo")),
+    );
+    conn
+}
+
+/// Romeo's pump subscribes with its full JID, and loses its connection.
+fn subscribe_and_vanish(broker: &mut Lone) {
+    let conn = pump(broker);
+    done(broker, conn, "", "<subscribe node='n' jid='romeo@example.org/pump'/>");
+    broker.cut(conn);
+    broker.pass(Duration::from_secs(1));
+}
+
+#[test]
+fn a_resource_stays_subscribed_while_its_account_is_offline() {
+    for (type_, is_stored) in [("headline", false), ("normal", true)] {
+        let (mut broker, juliet, romeo) = broker();
+        create(&mut broker, juliet, &[("notification_type", type_)]);
+        broker.cut(romeo);
+        subscribe_and_vanish(&mut broker);
+        publish(&mut broker, juliet, "away");
+        broker.pass(Duration::from_secs(3600));
+        let conn = pump(&mut broker);
+        let heard = broker.say(conn, "<presence/>");
+        assert_eq!(heard.contains("<item id='away'>"), is_stored, "{type_}: {heard}");
+        publish(&mut broker, juliet, "back");
+        assert!(broker.heard(conn).contains("<item id='back'>"), "{type_}");
+    }
+}
+
+#[test]
+fn a_resource_among_others_has_the_time_of_a_resumption_after_a_failover() {
+    let (mut broker, juliet, romeo) = broker();
+    create(&mut broker, juliet, &[]);
+    subscribe_and_vanish(&mut broker);
+    broker.fail_over(true);
+    for (seconds, remains) in [(590, true), (20, false)] {
+        broker.pass(Duration::from_secs(seconds));
+        publish(&mut broker, juliet, "away");
+        broker.pass(Duration::from_secs(1));
+        assert_eq!(is_subscribed(&mut broker, romeo), remains);
+    }
+}
+
+#[test]
+fn nothing_waits_for_a_resource_whose_account_blocks_the_service() {
+    let (mut broker, juliet, romeo) = broker();
+    create(&mut broker, juliet, &[("notification_type", "normal")]);
+    subscribe_and_vanish(&mut broker);
+    let block = "<block xmlns='urn:xmpp:blocking'><item jid='pubsub.example.org'/></block>";
+    broker.say(romeo, &format!("<iq type='set' id='b'>{block}</iq>"));
+    broker.cut(romeo);
+    publish(&mut broker, juliet, "away");
+    broker.pass(Duration::from_secs(1));
+    let conn = pump(&mut broker);
+    let heard = broker.say(conn, "<presence/>");
+    assert!(heard.contains("<presence") && !heard.contains("<item"), "{heard}");
+}
+
 #[test]
 fn errors_of_somebody_who_is_not_subscribed_write_nothing() {
     let (mut broker, juliet, romeo) = broker();

@@ -1,6 +1,6 @@
 //! Notifications in a cluster: one commit for each, and every subscriber gets each once and in order, whatever fails.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::mqtt::faults::{node_dies, take_steps};
@@ -245,6 +245,45 @@ fn notifications_and_answers_come_once_when_an_edge_dies_during_a_replay() {
         assert_eq!(ids(0), ["1"; 8], "seed {seed}");
         for who in 1..DEVICES - 1 {
             assert_eq!(ids(who).join(" "), "1:0 2:0 3:0 4:0 5:0 6:0 7:0 8:0", "seed {seed}");
+        }
+    }
+}
+
+/// The sessions that were led at that node cannot be resumed.
+#[test]
+fn resources_stay_subscribed_and_miss_nothing_when_edge_and_leader_die() {
+    for seed in 0..100 {
+        let mut draw = Seed::new(seed);
+        let mut world = subscribed(Topology::Together, seed);
+        let normal = "<field var='pubsub#notification_type'><value>normal</value></field>";
+        let form = format!("<x xmlns='jabber:x:data' type='submit'>{normal}</x>");
+        request(
+            &mut world,
+            0,
+            &format!("<create node='2'/><configure>{form}</configure>"),
+        );
+        world.quiet();
+        (1..DEVICES - 1).for_each(|who| subscription(&mut world, who, "subscribe", 2));
+        world.quiet();
+        publish(&mut world, 2, 10);
+        let mut heard = world.quiet();
+        node_dies(&mut world, &mut draw, seed as usize % 3);
+        for devices in [0..1, 1..DEVICES - 1] {
+            for who in devices {
+                heard.extend(world.quiet());
+                let told = world.told(&device(who));
+                world.fault(Fault::Socket { device: told });
+                world.connect(&device(who), How::Managed);
+                say(&mut world, who, "<presence/>");
+                heard.extend(world.quiet());
+            }
+            publish(&mut world, 2, 10);
+            heard.extend(world.quiet());
+        }
+        for who in (1..DEVICES - 1).map(device) {
+            let own = heard.iter().filter(|(to, it)| *to == who && it.name() == "message");
+            let ids = BTreeSet::from_iter(own.map(|(_, stanza)| stanza.attr("id").unwrap()));
+            assert_eq!(Vec::from_iter(ids), ["1:2", "2:2", "3:2"], "seed {seed}: {who}");
         }
     }
 }
