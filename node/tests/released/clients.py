@@ -11,6 +11,8 @@ import struct
 import subprocess
 import sys
 from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager
 from io import BytesIO
 from pathlib import Path
 from typing import Any, BinaryIO, Self
@@ -34,8 +36,8 @@ MQTT_PORT, API_PORT, COMPONENT_PORT, WEBHOOK_PORT, SINK_PORT = 1883, 8080, 5347,
 SECRETS = ["gateway.secret=a-secret-of-the-tests-only", "component.secrets=bots.localhost=wherefore"]
 PUBSUB, THINGS, ROOM = "pubsub.localhost", "things.localhost", "hall@conference.localhost"
 PROTOCOL = "http://jabber.org/protocol"
-# The domain with a policy; localhost has none.
-PLANT = "plant.example"
+# The domains with a policy; localhost has none.
+PLANT, FLEET = "plant.example", "fleet.example"
 
 Metrics = dict[str, set[str]]
 # What the clients were told during the recording, such as tokens.
@@ -63,7 +65,31 @@ def file_of(commit: str, path: str) -> str:
 
 def released_page(name: str) -> str:
     """A generated page of the last release's manual."""
-    return file_of(LAST_RELEASE, f"docs/{name}.md")
+    return file_of(LAST_RELEASE, f"docs/reference/{name}.md")
+
+
+@contextmanager
+def backing_up(bench: Bench) -> Iterator[str]:
+    """Brokers that start meanwhile write a continuous backup to this directory. It is encrypted, and the bench keeps the key."""
+    key = bench.directory / "backup.key"
+    key.touch(0o600)
+    key.write_text("0123456789abcdef" * 4)
+    bench.environment |= {"HERONRY_BACKUP__KEY_FILE": str(key), "HERONRY_BACKUP__TO": str(bench.directory / "backup")}
+    yield bench.environment["HERONRY_BACKUP__TO"]
+    del bench.environment["HERONRY_BACKUP__TO"]
+
+
+def reached(node: Node) -> str:
+    """The time of a mark that was begun after now."""
+    seen: set[str] = {""}
+    while len(seen) < 4:
+        until(lambda: reach(node) not in seen)
+        seen.add(reach(node))
+    return max(seen)
+
+
+def reach(node: Node) -> str:
+    return json.loads(node.attempt("status", "--json").stdout).get("backup", {}).get("reaches") or ""
 
 
 def program(bench: Bench, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -298,9 +324,9 @@ class Mqtt:
         self.input.read()
 
 
-def api(method: str, path: str, body: Any = None, token: str = "") -> Any:
-    """A request to the HTTP gateway, by juliet or with a token."""
-    basic = base64.b64encode(f"juliet:{PASSWORD}".encode()).decode()
+def api(method: str, path: str, body: Any = None, token: str = "", account: str = "juliet") -> Any:
+    """A request to the HTTP gateway, by an account or with a token."""
+    basic = base64.b64encode(f"{account}:{PASSWORD}".encode()).decode()
     return fetch(method, f"http://{HOST}:{API_PORT}/v1{path}", body, f"Bearer {token}" if token else f"Basic {basic}")
 
 

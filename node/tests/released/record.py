@@ -10,17 +10,19 @@ import gzip
 import hashlib
 import json
 import re
+import shutil
 import signal
 import subprocess
 import tarfile
 import time
 
-from areas import devices, records, tenants, trust
+from areas import devices, operations, payloads, records, tenants, trust
 from clients import (
     API_PORT, COMPONENT_PORT, HERE, HOST, LAST_RELEASE, MQTT_PORT, PASSWORD, PLANT, PROTOCOL, PUBSUB, ROOM, SECRETS,
     THINGS, WEBHOOK_PORT,
     Bench, Component, Metrics, Mqtt, Node, Notes, Xmpp,
-    api, attribute, command, declared, file_of, form, has, isolate, metrics, pubsub, released_page, run, silence_dns, until,
+    api, attribute, backing_up, command, declared, file_of, form, has, isolate, metrics, pubsub, reached, released_page, run,
+    silence_dns, until,
 )  # fmt: skip
 from compare import FILES
 
@@ -58,7 +60,7 @@ CAPABILITIES = f"<c xmlns='{PROTOCOL}/caps' hash='sha-1' node='urn:example:clien
 # Its length, two octets, and its checksum.
 TEDS = base64.b64encode(bytes([0, 0, 0, 4, 1, 2, 0xFF, 0xF8])).decode()
 # Each needs those before it.
-AREAS = [tenants, devices, trust, records]
+AREAS = [tenants, devices, trust, records, operations, payloads]
 
 
 def tell_capabilities(client: Xmpp, sender: str = "") -> None:
@@ -262,20 +264,27 @@ def gateways(notes: Notes) -> None:
 
 
 def fill(bench: Bench) -> tuple[Node, Notes]:
-    """Starts a broker from a backup, uses all that it stores, and splits its shards."""
+    """Starts a broker from a backup, makes a promoted standby of it, uses all that it stores, and splits its shards."""
     silence_dns(bench)
     first = Node(bench, 2)
     (bench.directory / "accounts.csv").write_text(
         "jid,password\n" + "".join(f"{name}@localhost,{PASSWORD}\n" for name in ACCOUNTS.split())
     )
     first.start().ready().command("user", "import", f"{bench.directory}/accounts.csv")
-    first.command("backup", f"{bench.directory}/backup")
+    first.command("backup", f"{bench.directory}/single")
     first.kill()
     node = Node(bench, 0, *SETTINGS, *SECRETS, *SLOW).start().ready()
-    node.command("restore", f"{bench.directory}/backup")
-    # RocksDB writes its log into table files when it opens.
+    node.command("restore", f"{bench.directory}/single")
     node.kill()
-    node.start().ready()
+    with backing_up(bench) as backup:
+        reached(node.start().ready())
+        node.kill()
+        shutil.rmtree(node.data)
+        node.start().ready().command("restore", backup, "--follow")
+        node.command("cluster", "promote")
+        # RocksDB writes its log into table files when it opens.
+        node.kill()
+        node.start().ready()
     bots = Component(bench)
     notes: Notes = {}
     accounts(node, notes)
@@ -326,6 +335,7 @@ def kill_at_work(node: Node) -> None:
     carts, app = [about_to_be_disowned(node, f"cart-{number}") for number in range(6)], Xmpp(node).available("app")
     juliet.enter("Jule")
     sender.publish("firmware", FIRMWARE)
+    reached(node)
     edge.process.send_signal(signal.SIGSTOP)
     juliet.set(PUBSUB, f"<pubsub xmlns='{PROTOCOL}/pubsub#owner'><delete node='doomed'/></pubsub>")
 
@@ -376,11 +386,14 @@ def check_data(bench: Bench) -> None:
     (folder / "notes.json").write_text(json.dumps(notes | {"time": int(time.time())}, indent=2) + "\n")
     with tarfile.open(folder / "data.tar.gz", "w:gz") as archive:
         archive.add(node.data, "data", filter=lambda file: None if "/LOG" in file.name else file)
+    with tarfile.open(folder / "backup.tar.gz", "w:gz") as archive:
+        archive.add(bench.directory / "backup", "backup")
+    del bench.environment["HERONRY_BACKUP__KEY_FILE"]
     shown = Node(bench, 0, *SETTINGS, *SECRETS).command("config", "show").replace(str(node.data), "heronry-data")
     (folder / "heronry.toml").write_text("".join(f"{line}\n" for line in shown.splitlines() if line and line[0] != "#"))
     (folder / "metrics.txt").write_text(lines(served))
     (folder / "metrics-declared.txt").write_text(lines(declared(released_page("metrics"))))
-    source = file_of(LAST_RELEASE, "broker/src/tables/mod.rs")
+    source = file_of(LAST_RELEASE, "broker/engine/src/tables/mod.rs")
     tables = sorted((int(number), name) for name, number in re.findall(r"^    (\w+) = (\d+),$", source, re.MULTILINE))
     (folder / "tables.txt").write_text("".join(f"{number} {name}\n" for number, name in tables))
 

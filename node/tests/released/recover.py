@@ -1,31 +1,17 @@
 """recover.py --heronry PROGRAM: checks that each way back from a disaster has what record.py has stored, which is every kind of row."""
 
-import json
 import shutil
 
 import use
 from areas.trust import may_read
-from clients import HOST, PLANT, Bench, Mqtt, Node, isolate, run, until
-
-
-def reached(node: Node) -> str:
-    """The time of a mark that was begun after now."""
-    seen: set[str] = {""}
-    while len(seen) < 4:
-        until(lambda: reach(node) not in seen)
-        seen.add(reach(node))
-    return max(seen)
-
-
-def reach(node: Node) -> str:
-    return json.loads(node.attempt("status", "--json").stdout).get("backup", {}).get("reaches") or ""
+from clients import FLEET, HOST, PLANT, Bench, Mqtt, Node, backing_up, isolate, reached, run, until
 
 
 def shipping(bench: Bench) -> tuple[Node, str]:
-    """A broker with the release's data, and its continuous backup."""
-    backup = bench.environment["HERONRY_BACKUP__TO"] = str(bench.directory / "backup")
-    node = use.start(bench, 30)
-    del bench.environment["HERONRY_BACKUP__TO"]
+    """A broker with the release's data that continues the release's backup."""
+    with backing_up(bench) as backup:
+        shutil.unpack_archive(use.RELEASE / "backup.tar.gz", bench.directory)
+        node = use.start(bench, 30)
     # The edge that hung during the recording.
     until(lambda: node.attempt("cluster", "evict", f"{HOST}:5316").returncode == 0)
     node.command("cluster", "upgrade")
@@ -46,6 +32,14 @@ def has_all(node: Node) -> None:
     assert Mqtt(node.bench, "sleeper-0").message() == ("firmware", use.FIRMWARE)
     for area in use.STORED_AREAS:
         area.find_lasting(node, use.NOTES)
+
+
+def check_the_released_backup_has_all(bench: Bench) -> None:
+    with backing_up(bench) as backup:
+        shutil.unpack_archive(use.RELEASE / "backup.tar.gz", bench.directory)
+    node = use.later(bench, 30).start().ready()
+    node.command("restore", backup)
+    has_all(node)
 
 
 def check_a_standby_has_all(bench: Bench) -> None:
@@ -70,7 +64,7 @@ def check_a_rescue_has_all(bench: Bench) -> None:
 def check_the_domains_together_have_all(bench: Bench) -> None:
     node, backup = shipping(bench)
     replace(node)
-    for domain in ("acme.example", PLANT, "localhost"):
+    for domain in ("acme.example", PLANT, FLEET, "localhost"):
         node.command("restore", backup, "--domain", domain)
     has_all(node)
 

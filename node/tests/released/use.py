@@ -9,8 +9,8 @@ import glob
 import hmac
 import json
 import os
+import shutil
 import ssl
-import tarfile
 import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -22,26 +22,31 @@ from clients import (
 from record import ACCOUNTS, AREAS, FIRMWARE, SLEEPERS, TEDS, fill
 
 RELEASE = HERE / os.environ.get("HERON_RELEASE", LAST_RELEASE)
-STORED_AREAS = [] if RELEASE.name == "8403b22" else AREAS
+STORED_AREAS = AREAS[: {"8403b22": 0, "3d166918": 4}.get(RELEASE.name)]
 NOTES = json.loads((RELEASE / "notes.json").read_text())
 FERRIES = "<search xmlns='urn:nfi:iot:geo:1.0' minLat='0' maxLat='2' minLon='0' maxLon='3' maxCount='9'/>"
 
 
-def start(bench: Bench, seconds_later: int) -> Node:
-    """A broker with the release's data directory and configuration, so long after they were recorded."""
+def later(bench: Bench, seconds_later: int) -> Node:
+    """A broker with the release's configuration and no data, so long after the recording. It is not started."""
     silence_dns(bench)
     libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
     assert libraries, "libfaketime is not installed: tools/setup.sh tests installs it"
     offset = NOTES["time"] + seconds_later - int(time.time())
     bench.environment |= {"LD_PRELOAD": libraries[0], "FAKETIME": f"{offset:+}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-    with tarfile.open(RELEASE / "data.tar.gz") as archive:
-        archive.extractall(bench.directory)
     node = Node(bench, 0)
     node.data = bench.directory / "data"
     node.certificate = node.data / "tls/self-signed.pem"
     node.flags = [f"--data={node.data}", f"--config={RELEASE}/heronry.toml", *(f"--set={secret}" for secret in SECRETS)]
     # A repeat may be due before the app server is back, and the next would take minutes.
     node.flags += ["--set=limits.push.retry_after=1s", "--set=limits.push.attempts_max=10"]
+    return node
+
+
+def start(bench: Bench, seconds_later: int) -> Node:
+    """Starts such a broker on the release's data directory."""
+    node = later(bench, seconds_later)
+    shutil.unpack_archive(RELEASE / "data.tar.gz", bench.directory)
     certificate = node.certificate.read_text()
     node.start().ready()
     assert seconds_later > 86400 or ssl.get_server_certificate(node.address("edge.c2s_tls")) in certificate

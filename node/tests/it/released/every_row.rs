@@ -40,6 +40,7 @@ fn the_data_directory_has_a_row_of_every_table() {
     // The step that writes this row deletes it again, unless it has more than 2 048 subscriptions to notify.
     assert_eq!(empty_tables("8403b22", 0), ["GeoChange"]);
     assert_eq!(empty_tables("3d166918", 1), ["GeoChange"]);
+    assert_eq!(empty_tables("185bff6c", 1), ["GeoChange"]);
 }
 
 /// Runs a check of `use.py`, which starts this program on a release's data directory, with its configuration.
@@ -58,6 +59,11 @@ fn clients_find_all_that_was_stored_after_a_split() {
 }
 
 #[test]
+fn clients_find_all_that_was_stored_after_a_promotion() {
+    check_data("185bff6c", "clients_find_all_that_was_stored");
+}
+
+#[test]
 fn years_later_only_what_expires_is_gone() {
     check_data("8403b22", "years_later_only_what_expires_is_gone");
 }
@@ -65,6 +71,16 @@ fn years_later_only_what_expires_is_gone() {
 #[test]
 fn years_later_only_what_expires_is_gone_after_a_split() {
     check_data("3d166918", "years_later_only_what_expires_is_gone");
+}
+
+#[test]
+fn years_later_only_what_expires_is_gone_after_a_promotion() {
+    check_data("185bff6c", "years_later_only_what_expires_is_gone");
+}
+
+#[test]
+fn the_continuous_backup_of_a_release_is_restored() {
+    check(&mut script("recover.py"), "the_released_backup_has_all");
 }
 
 #[test]
