@@ -1,4 +1,4 @@
-//! `heronry domain` against running brokers: logins at every node, restarts, backups, removal and feature levels.
+//! `heronry domain` against running brokers: logins, restarts, backups, removal and feature levels.
 
 use std::process::Command;
 
@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::{
-    fleet::{CORES, Fleet, until},
     gateways,
     process::{Ended, PATIENCE, Place, ended},
 };
@@ -108,24 +107,6 @@ async fn a_domain_is_served_in_every_protocol_over_a_restart_and_a_restore_until
     assert_eq!(policy, "# acme.example has no policy\n");
     add_account(&place);
     assert_eq!(run(&place, "pubsub list --service pubsub.acme.example").ok().stdout, "");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_domain_is_served_at_every_node_and_at_one_that_was_away() {
-    let mut fleet = Fleet::start();
-    let (here, away) = (CORES, CORES + 1);
-    fleet.end(away, "KILL");
-    run(&fleet.nodes[0].place, "domain add acme.example").ok();
-    add_account(&fleet.nodes[1].place);
-    assert!(log_in(&fleet.nodes[here].place).await.is_some());
-    fleet.end(0, "KILL");
-    fleet.restart(away);
-    let away = &fleet.nodes[away].place;
-    until("the edge knows the domain", || {
-        run(away, "status").stdout.contains("acme.example")
-    });
-    run(away, "domain remove acme.example --yes").ok();
-    assert!(log_in(&fleet.nodes[here].place).await.is_none());
 }
 
 #[test]

@@ -1,15 +1,14 @@
-//! Registration keys with real processes: a quota over the death of a core, and batches.
+//! Registration keys with real processes: a quota, an invitation, and batches.
 
 use std::{fs, time::Duration};
 
-use futures::{StreamExt as _, stream};
 use heronry_client::{
     Client, Options, Password, RegisterError, Registration, Server, Tls, Trust, jid::BareJid, stanza::Condition,
 };
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    fleet::{CORES, EDGES, Fleet, until},
+    fleet::until,
     process::{PATIENCE, Place},
 };
 
@@ -45,29 +44,25 @@ async fn register(options: Options, registration: &Registration) -> Result<(), C
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quota_is_exact_while_a_core_dies() {
-    let mut fleet = Fleet::start_at((0..CORES + EDGES).map(|_| Place::new().with(&FLAGS)).collect());
-    let secret = fleet.run(&["key", "add", "acme", "--quota", "30"]).ok().stdout;
+async fn a_key_of_the_operator_registers_its_quota() {
+    let place = Place::new().with(&FLAGS);
+    let _broker = place.start();
+    let secret = place.run(&["key", "add", "acme", "--quota", "2"]).ok().stdout;
     let key = Registration::Signed {
         key: "acme".to_owned(),
         secret: secret.trim().to_owned(),
     };
-    let devices: Vec<_> = (0..50)
-        .map(|device| options(&fleet.nodes[CORES + device % EDGES].place, &format!("lamp{device}")))
-        .collect();
-    let mut results = stream::iter(devices).map(|device| register(device, &key)).buffered(6);
-    for _ in 0..5 {
-        assert_eq!(results.next().await, Some(Ok(())));
+    for (name, expected) in [
+        ("lamp1", Ok(())),
+        ("lamp2", Ok(())),
+        ("lamp3", Err(Condition::NotAllowed)),
+    ] {
+        assert_eq!(register(options(&place, name), &key).await, expected);
     }
-    fleet.end(0, "KILL");
-    assert_eq!(
-        results.collect::<Vec<_>>().await.pop(),
-        Some(Err(Condition::NotAllowed))
-    );
     until("the key is used up", || {
-        fleet.run(&["key", "list"]).stdout == "acme used-up 30/30 *\n"
+        place.run(&["key", "list"]).stdout == "acme used-up 2/2 *\n"
     });
-    assert_eq!(fleet.run(&["user", "list", "--count"]).ok().stdout.trim(), "30");
+    assert_eq!(place.run(&["user", "list", "--count"]).ok().stdout.trim(), "2");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,30 +1,19 @@
-//! Rooms with real nodes: the SDK across sessions, a core that is killed under a thousand occupants, and the load
-//! scenario.
-
-use std::time::Duration;
+//! Rooms with real nodes: the SDK across sessions, and the load scenario.
 
 use clap::Parser as _;
-use futures::{StreamExt as _, stream};
 use heronry_client::{
-    Client, Event, Events, Failure, Limits, Message, Options, Outcome, Password, Resumption, Server, Tls,
+    Client, Event, Events, Failure, Message, Outcome, Resumption,
     jid::BareJid,
     rooms::{Affiliation, JoinOptions, Occupant, Role, RoomConfig},
     stanza::Condition,
 };
 use heronry_loadtest::{options::Scenario, scenario::room};
-use heronry_xmpp::sasl::{ClientKeys, Mechanism, ScramHash, Secret};
 use tokio::time::timeout;
 
 use crate::{
     broker::{Broker, Device, PATIENCE},
-    fleet::{CORES, EDGES, Fleet},
     process::Place,
 };
-
-/// The keys of the password "wherefore" with [`SALT`], as `user import` reads them: a thousand logins derive none.
-const KEYS: &str = "SCRAM-SHA-256,4096,b25lIHNhbHQgZm9yIGFsbA==,\
-    5P9eHuwsBxiQY7Mc1qFIh9YpF/J6uAah1+QUIKkuEBU=,EGCYKC78EYNuZ3+ZRWjib5cTG0ytjOVedvwJ6u1zoK0=";
-const SALT: &[u8] = b"one salt for all";
 
 fn hall() -> BareJid {
     BareJid::parse("hall@conference.localhost").unwrap()
@@ -127,103 +116,6 @@ async fn sdk_enters_again_in_a_new_session_and_misses_nothing() {
         timeout(PATIENCE, texts(&mut romeo.events, 2)).await.unwrap(),
         ["twice", "last"]
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cores_are_killed_under_a_thousand_occupants_and_all_hear_one_order() {
-    const OCCUPANTS: usize = 1000;
-    const SPEAKERS: usize = 3;
-    const ROUNDS: usize = 4;
-    let flags = [
-        "--set=tls.required=false",
-        "--set=limits.rate.enabled=false",
-        "--set=limits.muc.shown_occupants_max=3",
-    ];
-    let mut fleet = Fleet::start_at((0..CORES + EDGES).map(|_| Place::new().with(&flags)).collect());
-    let accounts = tempfile::NamedTempFile::new().unwrap();
-    let lines: String = (0..OCCUPANTS)
-        .map(|number| format!("d{number}@localhost,{KEYS}\n"))
-        .collect();
-    std::fs::write(
-        &accounts,
-        format!("jid,mechanism,iterations,salt,stored_key,server_key\n{lines}"),
-    )
-    .unwrap();
-    fleet.run(&["user", "import", accounts.path().to_str().unwrap()]);
-    let password = || Password::new("wherefore").unwrap();
-    let keys = ClientKeys::derive(ScramHash::Sha256, &password(), SALT, 4096).unwrap();
-    let enter = async |number: usize| {
-        let account = BareJid::parse(&format!("d{number}@localhost")).unwrap();
-        let edge = Server::Address((fleet.nodes[CORES + number % EDGES].place.ip, 5222).into());
-        // A message that comes twice is to be seen.
-        let mut limits = Limits::default();
-        limits.remembered_max = 0;
-        let options = Options::with_secret(account, Secret::new(password()).with_keys(keys.clone()))
-            .mechanism(Mechanism::from_name("SCRAM-SHA-256").unwrap())
-            .limits(limits);
-        let device = Device::connect(options.server(edge).tls(Tls::None)).await;
-        device
-            .client
-            .room(hall())
-            .join(&JoinOptions::new(number.to_string()))
-            .await
-            .unwrap();
-        device
-    };
-    let mut devices = vec![enter(0).await];
-    devices.extend(
-        stream::iter(1..OCCUPANTS)
-            .map(&enter)
-            .buffered(16)
-            .collect::<Vec<_>>()
-            .await,
-    );
-    let listen = |Device { client, mut events }| {
-        (
-            client,
-            tokio::spawn(async move { texts(&mut events, CORES * ROUNDS * SPEAKERS + 1).await }),
-        )
-    };
-    let (clients, listeners): (Vec<_>, Vec<_>) = devices.into_iter().map(listen).unzip();
-
-    // One of them leads the room.
-    let mut said = Vec::new();
-    for core in 0..CORES {
-        for round in 0..ROUNDS {
-            for (speaker, client) in clients[..SPEAKERS].iter().enumerate() {
-                said.push(format!("{core} {round} {speaker}"));
-                client
-                    .send(client.room(hall()).message(said.last().unwrap()))
-                    .await
-                    .unwrap();
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            if round == ROUNDS / 2 {
-                fleet.end(core, "KILL");
-            }
-        }
-        for client in &clients[..SPEAKERS] {
-            timeout(PATIENCE, client.flush()).await.unwrap().unwrap();
-        }
-        fleet.restart(core);
-        fleet.leads(core);
-    }
-    said.push("end".to_owned());
-    clients[0].send(clients[0].room(hall()).message("end")).await.unwrap();
-
-    let mut heard = timeout(4 * PATIENCE, futures::future::try_join_all(listeners))
-        .await
-        .unwrap()
-        .unwrap();
-    heard.dedup();
-    assert_eq!(
-        heard.len(),
-        1,
-        "occupants have heard different orders: {:?}",
-        &heard[..2]
-    );
-    heard[0].sort();
-    assert_eq!(heard[0], said);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -108,6 +108,46 @@ fn a_leader_that_dies_at_any_step_loses_and_doubles_no_message() {
 }
 
 #[test]
+fn two_components_keep_their_order_whichever_core_dies() {
+    const MESSAGES: usize = 1100;
+    for node in 2..5 {
+        let (meters, billing) = ("meters.example.org", "billing.example.org");
+        let mut world = after(
+            &format!("{meters}/1 connects\n{billing}/1 connects"),
+            Topology::Apart,
+            1,
+        );
+        for id in 0..MESSAGES {
+            let reading = format!("<message from='{id}@{meters}' to='{billing}' id='{id}'/>");
+            say(&mut world, &format!("{meters}/1"), &reading);
+            let bill = format!("<message to='{id}@{meters}' id='{id}'/>");
+            say(&mut world, &format!("{billing}/1"), &bill);
+            // About a hundred are in flight when the core dies.
+            while !(400..=500).contains(&id) && world.step() {}
+            if id == 500 {
+                world.expect_fault(
+                    world.steps() + 200,
+                    Fault::Node {
+                        node,
+                        keep_messages: node == 2,
+                        keep_batches: node == 3,
+                    },
+                );
+            }
+        }
+        let heard = world.quiet();
+        for domain in [meters, billing] {
+            let there = heard.iter().filter(|(who, _)| who.domain() == domain);
+            let ids = there.map(|(_, message)| {
+                assert_ne!(message.attr("type"), Some("error"), "{message:?}");
+                message.attr("id").unwrap().parse().unwrap()
+            });
+            assert_eq!(Vec::<usize>::from_iter(ids), Vec::from_iter(0..MESSAGES), "node {node}");
+        }
+    }
+}
+
+#[test]
 fn a_split_at_any_step_loses_and_doubles_no_message() {
     exchange(40, |world, seed| {
         world.split_until(24, Phase::Ready);

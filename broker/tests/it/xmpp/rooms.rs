@@ -24,13 +24,18 @@ pub(crate) fn say(world: &mut World, number: usize, xml: &str) {
 }
 
 fn occupied_room(topology: Topology, seed: u64) -> World {
-    let text: String = (0..OCCUPANTS)
+    room_of(OCCUPANTS, topology, seed)
+}
+
+fn room_of(occupants: usize, topology: Topology, seed: u64) -> World {
+    let text: String = (0..occupants)
         .map(|number| format!("device{number}/desk connects managed\n"))
         .collect();
     let conversation = Conversation::read(&text).unwrap();
     let mut world = World::stage(topology, seed, &conversation);
+    world.configure(|config| config.limits.muc.shown_occupants_max = OCCUPANTS as u32);
     conversation::play(&conversation, &mut world).unwrap();
-    for number in 0..OCCUPANTS {
+    for number in 0..occupants {
         say(
             &mut world,
             number,
@@ -47,7 +52,9 @@ fn occupied_room(topology: Topology, seed: u64) -> World {
                 &format!("<iq type='set' id='1' to='{ROOM}'>{unlock}</iq>"),
             );
         }
-        world.quiet();
+        if number < OCCUPANTS || number + 1 == occupants {
+            world.quiet();
+        }
     }
     world
 }
@@ -155,6 +162,46 @@ fn order_holds_where_messages_wait_in_the_queues_of_sessions() {
 #[test]
 fn order_holds_where_the_rooms_actors_cut_the_slices_and_panic() {
     (0..100).for_each(|seed| talk_through_a_fault(seed, if seed % 5 == 0 { 16 << 10 } else { 10 }, true));
+}
+
+#[test]
+fn a_thousand_occupants_hear_one_order_while_each_core_dies() {
+    let (mut world, mut said) = (room_of(1000, Topology::Apart, 1), Vec::new());
+    let mut heard: BTreeMap<FullJid, Vec<String>> = BTreeMap::new();
+    // One of them leads the room.
+    for node in 2..5 {
+        for round in 0..4 {
+            for speaker in 0..3 {
+                let id = format!("{node} {round} {speaker}");
+                let message = format!("<message type='groupchat' id='{id}' to='{ROOM}'><body>hark</body></message>");
+                say(&mut world, speaker, &message);
+                said.push(id);
+            }
+            for _ in 0..500 {
+                world.step();
+            }
+            if round == 2 {
+                world.fault(Fault::Node {
+                    node,
+                    keep_messages: node == 2,
+                    keep_batches: node == 3,
+                });
+            }
+        }
+        for (occupant, stanza) in [world.quiet(), world.quiet()].concat() {
+            assert!(stanza.child("body", CLIENT).is_some(), "{occupant} hears {stanza:?}");
+            heard
+                .entry(occupant)
+                .or_default()
+                .push(stanza.attr("id").unwrap().to_owned());
+        }
+    }
+    let mut orders = Vec::from_iter(heard.into_values());
+    assert_eq!(orders.len(), 1000);
+    orders.dedup();
+    assert_eq!(orders.len(), 1, "{:?}", &orders[..2]);
+    orders[0].sort();
+    assert_eq!(orders[0], said);
 }
 
 #[test]

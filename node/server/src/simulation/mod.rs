@@ -30,7 +30,8 @@
 //! | `splits.rs` | stories of splits |
 //! | `standbys.rs` | stories of backups and standbys |
 //! | `cuts.rs` | stories of single links that are cut for long |
-//! | `tenants.rs` | stories of added domains |
+//! | `tenants.rs` | stories of added domains and their quotas |
+//! | `registration.rs` | a story of a registration key |
 //! | `weather.rs` | what goes wrong, when |
 //! | `world.rs` | all of them |
 
@@ -47,6 +48,7 @@ mod maker;
 mod mqtt;
 mod net;
 mod plant;
+mod registration;
 mod roamer;
 mod shadow;
 mod sparkplug;

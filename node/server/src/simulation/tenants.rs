@@ -1,15 +1,20 @@
-//! Nodes that start while shards are down, in a cluster with an added domain (docs/decisions/0037-tenants.md).
+//! A cluster with an added domain whose nodes die and start (docs/decisions/0037-tenants.md).
 
 use heronry_broker::domains::{DomainChange, DomainState};
+use heronry_mqtt::{Packet, Publish, QoS};
+use heronry_node_control::Broker as _;
 use heronry_proto::admin::OperateRequest;
-use serde_json::json;
+use heronry_xmpp::jid::BareJid;
+use serde_json::{Value, json};
 use tonic::Code;
 
 use super::{
     History, in_world,
+    ledger::connect,
     maker::ask,
+    mqtt::Link,
     net::HostId,
-    plant::is_placed,
+    plant::{APART, is_placed},
     world::{Layout, SHARDS, World},
 };
 
@@ -28,6 +33,55 @@ fn play(layout: Layout, story: fn(&mut World)) {
         world.until("all have stored the map", |world| world.now >= stored_at);
         story(&mut world);
         History::default()
+    });
+}
+
+/// Calls an operation on [`DOMAIN`] at a node, and retries while the cluster is unavailable.
+fn operate(world: &mut World, host: HostId, operation: &str, body: Option<Value>) {
+    let call = OperateRequest {
+        operation: operation.to_owned(),
+        parameters: json!({"domain": DOMAIN}).to_string(),
+        media_type: body.as_ref().map_or("", |_| "application/json").to_owned(),
+        body: body.map(|body| body.to_string()).unwrap_or_default().into(),
+    };
+    world.on_node(host, operation, |node| async move {
+        while let Err(error) = ask(node.clone(), call.clone()).await {
+            assert_eq!(error.code(), Code::Unavailable, "{error}");
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    });
+}
+
+fn add_accounts(world: &mut World, names: &[&str]) {
+    let account = |name: &&str| BareJid::new(Some(*name), DOMAIN).expect("an address");
+    world.add_accounts(names.iter().map(account).collect());
+}
+
+/// The connection of an account of [`DOMAIN`], unless it is refused.
+fn log_in(world: &mut World, edge: HostId, name: &str) -> Option<Link> {
+    let account = format!("{name}@{DOMAIN}");
+    world.on_devices("a login is answered", |plug| async move {
+        connect(&plug, edge, &account).await.ok()
+    })
+}
+
+/// Publishes retained values, each to a topic of its own, and disconnects.
+fn publish(world: &mut World, mut link: Link, topics: std::ops::Range<u16>) {
+    world.on_devices("the values are acknowledged", |_| async move {
+        for topic in topics {
+            let publish = Publish {
+                qos: QoS::AtLeastOnce,
+                id: 1,
+                retain: true,
+                topic: format!("t/{topic}").into(),
+                payload: "x".into(),
+                ..Publish::default()
+            };
+            link.write(&mut vec![Packet::Publish(publish)])
+                .await
+                .expect("a connection");
+            assert!(matches!(link.read().await.expect("an answer")[..], [Packet::PubAck(_)]));
+        }
     });
 }
 
@@ -93,5 +147,60 @@ fn an_edge_opens_with_a_domain_that_its_map_does_not_tell_of() {
         let broker = &world.hosts[&EDGE].node().expect("a node").broker;
         assert!(broker.accounts.directory.served.contains(DOMAIN));
         History::default()
+    });
+}
+
+#[test]
+fn a_domain_is_served_at_every_node_and_at_one_that_was_away() {
+    in_world(1, |seed, aloud| {
+        let (mut world, here, away) = (World::of(Some(APART), seed, aloud), 4, 5);
+        world.found();
+        world.until("no shard moves", |world| world.hosts.values().all(is_placed));
+        world.host(away).crash(false);
+        operate(&mut world, 2, "add_domain", Some(json!({})));
+        add_accounts(&mut world, &["ann"]);
+        assert!(log_in(&mut world, here, "ann").is_some());
+        world.host(1).crash(false);
+        world.host(away).start();
+        world.until("the edge knows the domain", |world| {
+            let node = world.hosts[&away].node();
+            node.is_some_and(|node| node.broker.accounts.directory.served.contains(DOMAIN))
+        });
+        operate(&mut world, away, "remove_domain", None);
+        assert!(log_in(&mut world, here, "ann").is_none());
+        History::default()
+    });
+}
+
+#[test]
+fn every_node_knows_the_usage_of_the_cluster_also_after_a_failover() {
+    play(APART, |world| {
+        let all_know = |world: &mut World, topics: u64| {
+            world.until("all nodes know the usage", |world| {
+                let nodes = world.hosts.values().filter_map(|host| host.node().zip(host.runtime()));
+                nodes.into_iter().all(|(node, runtime)| {
+                    let _context = runtime.enter();
+                    let usage = node.broker().domain_usage(DOMAIN);
+                    (usage.connections, usage.topics) == (2, topics) && usage.stored_bytes != 0
+                })
+            });
+        };
+        add_accounts(world, &["juliet", "romeo", "nurse"]);
+        let _clients = ["juliet", "romeo"].map(|name| log_in(world, 4, name).expect("a connection"));
+        let publisher = log_in(world, 4, "nurse").expect("a connection");
+        publish(world, publisher, 0..8);
+        all_know(world, 8);
+
+        world.host(1).crash(false);
+        operate(world, 5, "change_domain", Some(json!({"quotas": {"connections": 3}})));
+        let free_by = world.now + 60_000;
+        let publisher = loop {
+            match log_in(world, 5, "nurse") {
+                Some(link) => break link,
+                None => assert!(world.now < free_by, "the third connection is refused"),
+            }
+        };
+        publish(world, publisher, 8..9);
+        all_know(world, 9);
     });
 }

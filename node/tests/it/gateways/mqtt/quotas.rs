@@ -1,4 +1,4 @@
-//! Usage and quotas of a domain, and `$SYS`: the commands, the edge's pace, and the figures between nodes.
+//! Usage and quotas of a domain, and `$SYS`: the commands, and the edge's pace.
 
 use std::time::{Duration, Instant};
 
@@ -110,34 +110,4 @@ fn a_client_above_the_message_rate_waits_and_stays_connected() {
     busy.send(&flood(2000));
     run(&place, "domain set localhost --max-message-rate unlimited").ok();
     assert!(matches!(busy.packet(), Some(Packet::PubAck(_))));
-}
-
-#[test]
-fn every_node_knows_the_usage_of_the_cluster_also_after_a_failover() {
-    let mut fleet = Fleet::start_at((0..CORES + EDGES).map(|_| place()).collect());
-    let edge = &fleet.nodes[CORES].place;
-    add_users(edge, &["juliet", "romeo"]);
-    let _clients = ["juliet", "romeo"].map(|user| Raw::log_in(edge, Version::V5, user, 0));
-    for topic in 0..8 {
-        mosquitto(edge, "mosquitto_pub", "romeo", &format!("-q 1 -r -t t/{topic} -m x")).ok();
-    }
-    let is_known = |place: &Place| {
-        let usage = &shown(place)["usage"];
-        usage["connections"] == 2 && usage["topics"] == 8 && usage["stored_bytes"] != 0
-    };
-    until("all nodes know", || {
-        fleet.nodes.iter().all(|node| is_known(&node.place))
-    });
-    fleet.leads(0);
-    fleet.end(0, "KILL");
-    let edge = &fleet.nodes[CORES + 1].place;
-    run(edge, "domain set localhost --max-connections 3").ok();
-    until("a place is free", || {
-        mosquitto(edge, "mosquitto_pub", "romeo", "-q 1 -t more -m x").code == Some(0)
-    });
-    until("the others know", || {
-        let usage = |node: &crate::fleet::Node| shown(&node.place)["usage"].clone();
-        let mut usages = fleet.nodes[1..].iter().map(usage);
-        usages.all(|usage| usage["connections"] == 2 && usage["topics"] == 9)
-    });
 }
