@@ -227,6 +227,9 @@ fn announce(config: &Config, node: &Node, admin: SocketAddr, flags: &str, trying
     config.admin.listen = admin;
     let saying = thread::Builder::new().name("announce".to_owned()).spawn(move || {
         say(ready);
+        if env!("HERONRY_BASE_PROFILE") != "release" {
+            say("heronry: this build is not optimized and not for measuring; `make build` creates the release build");
+        }
         say(help);
         if let Some(trying) = trying {
             say(trying.text(&config, &called, &flags));

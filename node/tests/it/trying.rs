@@ -68,6 +68,7 @@ fn what_is_printed_works_at_every_start() {
         ready.starts_with(&listeners) && ready.ends_with(&format!(", admin {ip}:5280\n")),
         "{ready}"
     );
+    assert_eq!(first[0].contains("not for measuring"), cfg!(debug_assertions));
     paste_all(&first);
     let password = std::fs::read_to_string(place.data().join("demo.password")).unwrap();
     assert!(!broker.end_with("KILL", PATIENCE).stderr.contains(password.trim()));
