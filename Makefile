@@ -2,9 +2,10 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup rocksdb build build-quick build-incremental pgo package dist run cluster cluster-demo bikes pipeline disaster docs book clean
-.PHONY: bench million soak scale-out console-at-scale simulate control-plane fuzz instructions deny check lint clippy rustdoc
-.PHONY: test test-rust test-packages test-clients test-build test-built test-doc test-licences test-operations test-operations-tools test-quick
+.PHONY: help setup rocksdb build build-quick build-quick-load build-incremental pgo package dist release release-tag run cluster cluster-demo bikes pipeline disaster docs book clean
+.PHONY: bench million soak scale-out console-at-scale simulate control-plane fuzz instructions deny check lint lint-packages clippy rustdoc
+.PHONY: test phases test-rust test-packages test-clients test-build test-built test-doc test-licences test-quick
+.PHONY: test-operations test-operations-tools test-operations-built
 .PHONY: verify test-long test-measuring test-semver test-api test-fleet test-zigbee2mqtt test-upgrade test-kubernetes test-install test-shipped test-examples test-first-run
 .NOTPARALLEL:
 MAKEFLAGS += --no-print-directory
@@ -12,13 +13,14 @@ MAKEFLAGS += --no-print-directory
 # Where rustup puts cargo, also in the run that installs it.
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
-# RocksDB's C++ is compiled once per machine; every build links that archive.
-CARGO = rocksdb=$$(tools/rocksdb.sh) && ROCKSDB_LIB_DIR=$$rocksdb ROCKSDB_STATIC=1 cargo
+CARGO = tools/cargo.sh
 # RUSTFLAGS, even if empty, replaces the flag in .cargo/config.toml that only tests need.
 BUILD = export RUSTFLAGS="$${RUSTFLAGS:-}"; $(CARGO) build -p heronry-node -p heronry-loadtest
-test-build test-quick control-plane docs: export RUSTC_WRAPPER ?= $(CURDIR)/tools/rustc-tests.sh
-# Many tests wait for a process or a timer.
-NEXTEST = $(CARGO) nextest run --test-threads $$(($$(nproc) + 1))
+# An incremental build takes a fifth longer from an empty cache. These targets share one build, so that none compiles it again.
+WHOLE = test-build test-doc test-upgrade test-fleet control-plane docs instructions clippy rustdoc
+$(WHOLE): export CARGO_INCREMENTAL ?= 0
+# Many tests wait for a process or a timer, so one more runs than there are processors.
+TESTS_AT_ONCE = $$(($$(nproc) + 1))
 
 help:
 	@echo 'make run      install what is missing, build, start the broker with --try (ARGS="--set tls.required=false" adds flags)'
@@ -76,6 +78,11 @@ build-quick build-incremental: build-%: setup
 	@$(BUILD) --profile $*
 	@tools/link-binaries.sh $* heronry heronry-loadtest
 
+# The programs of `make run`, with the path of a message optimized.
+build-quick-load: setup
+	@$(BUILD) --profile quick --config .cargo/load.toml
+	@tools/link-binaries.sh quick heronry heronry-loadtest
+
 pgo: setup
 	@tools/pgo/record.sh
 
@@ -92,9 +99,10 @@ dist:
 run: build-quick
 	@exec target/quick/heronry run --try $(ARGS)
 
-# These try what `make run` builds, or the two programs in BIN=DIRECTORY.
+# These try the programs in target/quick, or those in BIN=DIRECTORY.
 TRIED = $(or $(BIN),target/quick)
-cluster cluster-demo pipeline disaster bikes test-examples test-api test-fleet test-zigbee2mqtt: $(if $(BIN),,build-quick)
+cluster: $(if $(BIN),,build-quick)
+cluster-demo pipeline disaster bikes test-examples test-api test-fleet test-zigbee2mqtt: $(if $(BIN),,build-quick-load)
 
 cluster:
 	@exec tools/cluster.sh $(TRIED)/heronry

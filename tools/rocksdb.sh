@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Compiles RocksDB's C++ once per machine and prints the directory that holds librocksdb.a.
+# Compiles RocksDB's C++ once per machine and prints the directory that holds librocksdb.a. --path only prints it.
 #
 # Cargo would compile it again for every profile and target directory, so the archive is made outside all of them, keyed by the version of librocksdb-sys in Cargo.lock and by rocksdb-c++, and every build is pointed at it with
-# ROCKSDB_LIB_DIR and ROCKSDB_STATIC=1 (see Makefile). HERONRY_CACHE moves the place. Progress goes to standard error.
+# ROCKSDB_LIB_DIR and ROCKSDB_STATIC=1 (see cargo.sh). HERONRY_CACHE moves the place. Progress goes to standard error.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,7 +10,7 @@ version=$(awk '/^name = "librocksdb-sys"$/ { getline; gsub(/"/, "", $3); print $
 [ -n "$version" ] || { echo "rocksdb.sh: librocksdb-sys is not in Cargo.lock" >&2; exit 1; }
 cache=${HERONRY_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/heronry}
 dir=$cache/rocksdb-$version-$(sha256sum tools/rocksdb-c++ | cut -c 1-8)
-if [ -f "$dir/librocksdb.a" ]; then echo "$dir"; exit 0; fi
+if [ -f "$dir/librocksdb.a" ] || [ "${1:-}" = --path ]; then echo "$dir"; exit 0; fi
 
 mkdir -p "$dir/build/src"
 exec 9>"$dir/lock"
@@ -18,7 +18,7 @@ flock 9
 if [ -f "$dir/librocksdb.a" ]; then echo "$dir"; exit 0; fi
 
 cat >&2 <<TXT
-heronry: compiling RocksDB ${version#*+} (C++). This happens once per machine and takes 3 to 7 minutes on two cores.
+heronry: compiling RocksDB ${version#*+} (C++). This happens once per machine and takes some minutes.
          The archive is kept in $dir
 TXT
 cat >"$dir/build/Cargo.toml" <<TOML
@@ -34,7 +34,9 @@ echo 'fn main() {}' >"$dir/build/src/main.rs"
 
 # tools/rocksdb-c++ compiles 6 units instead of 343 files.
 export CXX=$PWD/tools/rocksdb-c++
-unset ROCKSDB_LIB_DIR ROCKSDB_STATIC CARGO_BUILD_TARGET RUSTFLAGS
+# Huge pages save the compiler time.
+export GLIBC_TUNABLES=glibc.malloc.hugetlb=1
+unset ROCKSDB_LIB_DIR ROCKSDB_STATIC CARGO_BUILD_TARGET RUSTFLAGS RUSTC_WRAPPER
 
 started=$(date +%s)
 (

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows the README in a fresh Debian 12: `make run` in a clone of the last commit, and a login. Prints how long the broker
+# Follows the README in a fresh Debian 12: `make run` in a clone of the last commit, its demo, and a login. Prints how long the broker
 # took to be ready. Of this machine that Debian gets only Rust, names and certificate authorities. Needs root.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -23,11 +23,16 @@ cd /heronry
 export HERONRY_ADMIN__LISTEN=$1:5280 HERONRY_EDGE__C2S=$1:5222 HERONRY_EDGE__C2S_TLS=$1:5223 HERONRY_GATEWAY__MQTT__LISTEN=$1:1883
 SECONDS=0
 exec 3< <(make run)
-grep -m 1 '^heronry: ready' <&3
+until [[ ${line:-} = 'heronry: ready'* ]]; do read -r line <&3; done
 echo "ok      make run is ready after $((SECONDS / 60)) min $((SECONDS % 60)) s"
+read -r line <&3
+grep 'not for measuring' <<<"$line"
+target/quick/heronry-loadtest demo --for 30s &
+until target/quick/heronry pubsub items plant/north/pump-1/state --retained --raw 2>/dev/null | grep rpm; do kill -0 $!; sleep 1; done
+wait $!
+target/quick/heronry status
 target/quick/heronry user add juliet@localhost --password wherefore
 target/quick/heronry self-test
-target/quick/heronry-loadtest --version
 SCRIPT
 # The mounts and the broker end with these namespaces.
 # shellcheck disable=SC2016
