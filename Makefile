@@ -40,6 +40,7 @@ help:
 	@echo 'make console-at-scale  the time of each page at 100 000 sessions (SESSIONS=), and what ten open consoles cost'
 	@echo 'make package  a Debian package of what make build leaves, in target/package'
 	@echo 'make dist     a release in target/dist: archive, Debian package, image, chart, bill of materials, notices and checksums'
+	@echo 'make release  test these files and publish them: TAG=v1.0.0, and REGISTRY=HOST/OWNER for the image and the chart'
 	@echo 'make simulate whole nodes in virtual time, SEEDS=1000 of them'
 	@echo 'make control-plane  map, placement and controller of 300 nodes with 1 024 shards, and what they cost'
 	@echo 'make fuzz     search for input that breaks something: TIME=60 seconds for each target, or TARGET=sasl'
@@ -95,6 +96,13 @@ package:
 
 dist:
 	@tools/dist.sh $(SHIPPED)
+
+release: release-tag test-shipped
+	@tools/publish.sh "$${TAG:-}"
+
+# A wrong tag fails before the build.
+release-tag:
+	@tools/publish.sh --check "$${TAG:-}"
 
 run: build-quick
 	@exec target/quick/heronry run --try $(ARGS)

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # dist.sh BIN: `make dist`. Leaves the files of a release in target/dist, of the programs in BIN, which must be built from this checkout.
+# With REGISTRY=HOST/OWNER, the image is named for that registry, and the chart pulls it from there.
 set -euo pipefail
 bin=$(realpath -m "$1")
 cd "$(dirname "$0")/.."
@@ -22,7 +23,7 @@ helm=$(command -v helm) || { tools/install-servers.sh python3-venv && helm=$(too
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 umask 022
-out=$work/dist name=heronry-$version-linux-$(uname -m)
+out=$work/dist name=heronry-$version-linux-$(uname -m) repository=${REGISTRY:+${REGISTRY,,}/}heronry
 mkdir -p "$out" target
 
 say "making the archive"
@@ -35,8 +36,10 @@ tools/package.sh "$bin" "$out" >/dev/null
 say "making the image"
 revision=$(git describe --always --dirty --abbrev=40 --exclude '*' 2>/dev/null || true)
 # Debian 12's buildah and skopeo fail to load it after gzip.
-"${as_root[@]}" tools/dist/image.sh "$bin" "$out/THIRD-PARTY-NOTICES.txt" "$revision" >"$out/heronry-$version-image-$(uname -m).tar"
-"$helm" package helm/heronry --destination "$out" >/dev/null
+"${as_root[@]}" tools/dist/image.sh "$bin" "$out/THIRD-PARTY-NOTICES.txt" "$revision" "$repository" >"$out/heronry-$version-image-$(uname -m).tar"
+cp -r helm/heronry "$work/chart"
+sed -i "s|^  repository: heronry$|  repository: $repository|" "$work/chart/values.yaml"
+"$helm" package "$work/chart" --destination "$out" >/dev/null
 (cd "$out" && sha256sum -- *) >"$work/SHA256SUMS"
 mv "$work/SHA256SUMS" "$out"
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints what is not Rust: shell with shellcheck, Python with ruff and mypy, JavaScript with ESLint, and the console
-# also with Prettier and TypeScript. Installs them once per machine. With --write, it first formats the console.
+# also with Prettier and TypeScript, and the workflows with actionlint. Installs them once per machine. With --write, it first formats the console.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cache=${HERONRY_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/heronry}
@@ -22,6 +22,8 @@ fi
 "$tools/node_modules/.bin/prettier" --log-level warn --print-width 120 "${1:---check}" node/console node/tests/interop/web/console
 
 git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck
+actionlint=$(command -v actionlint) || actionlint=$(tools/conda.sh actionlint-1.7.12 'put actionlint on the PATH' actionlint=1.7.12)/actionlint
+"$actionlint" .github/workflows/*.yml
 git ls-files -z '*.py' | xargs -0 "$tools/bin/ruff" check --quiet --no-cache --select E4,E7,E9,F --output-format concise
 "$tools/bin/mypy" --no-error-summary --cache-dir "$tools/mypy" --config-file tools/chart/pyproject.toml tools/chart tools/dist/materials.py
 "$tools/bin/mypy" --no-error-summary --cache-dir "$tools/mypy" --strict --allow-untyped-calls --follow-imports silent \

@@ -29,6 +29,7 @@ expect 'the chart asks for the image by the name that it is loaded with' \
   "$("$helm" template "$dist/heronry-$version.tgz" | grep -oP '^ *image: "?\K[^"]+' | sort -u)" \
   "$(tar -xOf "$image" manifest.json | grep -oP '"RepoTags":\["(docker.io/library/)?\K[^"]+')"
 tools/test-image.sh "$image"
+tools/test-publish.sh
 
 tools/test-package.sh "$package"
 make_root "$work/debian" "$package"

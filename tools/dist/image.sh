@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# image.sh BIN NOTICES [REVISION]: writes the image `heronry:VERSION` of the programs in BIN to standard output, for `docker load`.
+# image.sh BIN NOTICES [REVISION [REPOSITORY]]: writes the image `REPOSITORY:VERSION` of the programs in BIN to standard output, for `docker load`.
 #
 # It builds the Dockerfile without the stages that compile, on a Debian that is made here: it needs root, but no engine and no registry.
 set -euo pipefail
-bin=$(realpath "$1") notices=$(realpath "$2") revision=${3:-}
+bin=$(realpath "$1") notices=$(realpath "$2") revision=${3:-} repository=${4:-heronry}
 cd "$(dirname "$0")/../.."
 command -v buildah >/dev/null || tools/install-servers.sh buildah
 work=$(mktemp -d)
@@ -33,5 +33,5 @@ awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$built/etc/ssl/certs/ca-certifi
   sed -n '/^FROM debian/,$p' Dockerfile
 } >"$work/image/Dockerfile"
 version=$("$bin/heronry" --version | cut -d ' ' -f 2)
-build --build-arg "VERSION=$version" --build-arg "REVISION=$revision" --tag "docker-archive:$work/image.tar:heronry:$version" "$work/image"
+build --build-arg "VERSION=$version" --build-arg "REVISION=$revision" --tag "docker-archive:$work/image.tar:$repository:$version" "$work/image"
 cat "$work/image.tar"
