@@ -183,17 +183,18 @@ lint:
 	@tools/book.py check
 
 clippy:
-	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
+	@$(CARGO) clippy --workspace --all-targets --quiet -- -Dwarnings
 
 # Private items are documented, so links to them lead somewhere.
-# With the examples, dependencies have the features that they have for clippy, and are not checked again.
+# With the examples and the variables that `cargo clippy` sets, Cargo reuses what clippy has checked.
 rustdoc:
-	@export RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links'; $(CARGO) doc --workspace --lib --examples --no-deps --document-private-items --quiet
+	@export RUSTC_WORKSPACE_WRAPPER="$$(rustc --print sysroot)/bin/clippy-driver" CLIPPY_ARGS=-Dwarnings__CLIPPY_HACKERY__; \
+	  export RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links'; $(CARGO) doc --workspace --lib --examples --no-deps --document-private-items --quiet
 
 # The profile `quick` of .config/nextest.toml selects them.
 test-quick: setup
 	@tools/nextest.sh
-	@$(NEXTEST) --workspace --profile quick
+	@$(CARGO) nextest run --workspace --profile quick --test-threads $(TESTS_AT_ONCE)
 
 # The same selection of packages as in test-rust, so that nothing is compiled again.
 test-upgrade: setup_for := tests
@@ -245,7 +246,7 @@ test-build:
 
 # From the list, so that it does not wait for clippy's lock on the build directory.
 test-built:
-	@$(NEXTEST) --binaries-metadata target/tests.json
+	@$(CARGO) nextest run --binaries-metadata target/tests.json --profile whole --test-threads $$((2 * $(TESTS_AT_ONCE) + 1))
 
 test-doc:
 	@$(CARGO) test --workspace --doc --quiet

@@ -172,7 +172,11 @@ fn check_features(plain: &[f64], counts: &[f64]) {
 fn build() -> String {
     let compiler = Command::new("rustc").arg("--version").output().expect("rustc runs");
     let compiler = String::from_utf8_lossy(&compiler.stdout);
-    let profile = if cfg!(debug_assertions) { "dev" } else { "release" };
+    let profile = match (cfg!(debug_assertions), option_env!("CARGO_INCREMENTAL")) {
+        (true, Some("0")) => "dev",
+        (true, _) => "dev, incremental",
+        (false, _) => "release",
+    };
     format!("{}, {}, {profile}", compiler.trim(), env::consts::ARCH)
 }
 
