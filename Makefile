@@ -1,4 +1,4 @@
-# Heronry. `make run` starts the broker on a machine that has never seen it; `make test` runs everything.
+# Heronry. `make run` starts the broker on a machine that has never seen it; `.ci/run` checks everything.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -44,8 +44,10 @@ help:
 	@echo 'make simulate whole nodes in virtual time, SEEDS=1000 of them'
 	@echo 'make control-plane  map, placement and controller of 300 nodes with 1 024 shards, and what they cost'
 	@echo 'make fuzz     search for input that breaks something: TIME=60 seconds for each target, or TARGET=sasl'
-	@echo 'make test     formatting, lints, licences, and the tests'
-	@echo 'make verify   all that make test has no time for, with the release build; goes on where it was stopped (PARTS="deny test-api" for some)'
+	@echo 'make test     the tests'
+	@echo 'make check    formatting, lints, rustdoc, links, workflows and licences'
+	@echo 'make test-operations  the chart, the alerts, the image and the Debian package; needs root'
+	@echo 'make verify   all that .ci/run has no time for, with the release build; goes on where it was stopped (PARTS="book test-api" for some)'
 	@echo 'make test-long  200 simulations, small runs of the measuring scripts and the pipeline, and the SDK beside its last release'
 	@echo 'make test-quick  the Rust tests that need no other process'
 	@echo 'make test-api  schemathesis compares the admin API with its description (ARGS="--max-examples 500" adds flags)'
@@ -57,11 +59,10 @@ help:
 	@echo 'make test-shipped  make dist, and try each of its files; the package in a fresh Debian 12'
 	@echo 'make test-examples  the files in examples/, with HAProxy, certbot and PostgreSQL (ARGS=haproxy for one)'
 	@echo 'make test-first-run  make run in a fresh Debian 12, and how long it takes'
-	@echo 'make check    formatting, lints and links only'
 	@echo 'make docs     write the pages that the program generates'
 	@echo 'make book     the manual as a web site with search, in target/book'
 	@echo 'make clean    remove what Cargo has built'
-	@echo 'make deny     check licences and sources of dependencies, installing cargo-deny first'
+	@echo 'make deny     check only the licences and sources of dependencies'
 
 setup:
 	@tools/setup.sh $(setup_for)
@@ -159,11 +160,16 @@ control-plane: setup
 fuzz: setup
 	@ROCKSDB_LIB_DIR=$$(tools/rocksdb.sh) ROCKSDB_STATIC=1 tools/fuzz.sh "$(or $(TIME),60)" "$(TARGET)"
 
-test:
-	@tools/test.sh
+# Named together, as in .ci/run, they run side by side.
+SUITES = test check test-operations
+$(SUITES): phases
+	@:
 
-# What `make test` has no time for, the short parts first.
-PARTS = deny book test-shipped test-examples cluster-demo pipeline disaster test-api test-fleet test-zigbee2mqtt test-kubernetes test-upgrade control-plane test-long test-install test-first-run
+phases:
+	@tools/test.sh $(filter $(SUITES),$(MAKECMDGOALS))
+
+# What .ci/run has no time for, the short parts first.
+PARTS = book test-shipped test-examples cluster-demo pipeline disaster test-api test-fleet test-zigbee2mqtt test-kubernetes test-upgrade control-plane test-long test-install test-first-run
 verify: setup_for := tests
 verify: setup
 	@tools/verify.sh $(PARTS)
@@ -172,9 +178,6 @@ test-long: setup_for := tests
 test-long: setup
 	@$(MAKE) test-clients test-build test-measuring test-semver
 	@export HERON_SEEDS=200; $(CARGO) nextest run --binaries-metadata target/tests.json -E 'test(/simulation::seeds/)'
-
-check: setup_for := lints
-check: setup lint clippy rustdoc
 
 lint:
 	@cargo fmt --all --check
@@ -221,6 +224,9 @@ test-kubernetes: setup
 
 test-rust: test-clients test-build test-built test-doc
 
+lint-packages:
+	@tools/setup.sh lints
+
 test-packages:
 	@tools/setup.sh tests
 
@@ -253,7 +259,7 @@ test-doc:
 
 test-operations-tools:
 	@tools/chart/setup.sh >/dev/null
-	@[ "$$(id -u)" != 0 ] || tools/debian-base.sh bookworm >/dev/null
+	@tools/debian-base.sh bookworm >/dev/null
 
 # Small runs of bench, million, scale-out and pipeline. They mostly wait, so two run at a time.
 test-measuring:
@@ -263,7 +269,7 @@ test-measuring:
 	  tools/beside.sh 'python3 -m unittest --quiet test_measuring.Runs' 'python3 -m unittest --quiet test_measuring.Scenarios test_measuring.Verdicts'
 
 # What runs the broker elsewhere: the chart and its pods, alerts, the Debian package, the image.
-test-operations:
+test-operations-built:
 	@tools/link-binaries.sh debug heronry heronry-loadtest
 	@tools/pgo/test.sh
 	@tools/test-verify.sh
@@ -284,17 +290,12 @@ test-first-run:
 test-semver: setup
 	@tools/test-semver.sh
 
-test-licences:
-	@if command -v cargo-deny >/dev/null; then $(MAKE) deny; else \
-	  echo 'heronry: cargo-deny is not installed, licences were not checked (make deny installs it)'; fi
-
 # Not a part of `make test`: it compiles everything once more, as `make run` does.
 test-install: setup
 	@ROCKSDB_LIB_DIR=$$(tools/rocksdb.sh) ROCKSDB_STATIC=1 tools/test-install.sh
 
-deny:
-	@command -v cargo-deny >/dev/null || CARGO_PROFILE_DEV_DEBUG=false cargo install --debug --locked cargo-deny
-	@cargo deny check bans licenses sources
+deny test-licences:
+	@deny=$$(tools/cargo-deny.sh); "$$deny" --locked check --hide-inclusion-graph bans licenses sources
 
 docs:
 	@export UPDATE_EXPECT=1; $(CARGO) test --quiet --workspace --lib the_page_is_up_to_date

@@ -4,6 +4,7 @@
 set -euo pipefail
 release=$1
 say() { echo "heronry: $*" >&2; }
+[ "$(id -u)" = 0 ] || { say "making a Debian system for the image and the package needs root"; exit 1; }
 cache=${HERONRY_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/heronry}
 base=$cache/debian-$release-$(uname -m).tar
 if [ ! -f "$base" ]; then

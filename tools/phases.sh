@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Phases of `make test` and parts of `make verify`: targets of the Makefile, each with a line in a record.
+# Phases of tools/test.sh and parts of `make verify`: targets of the Makefile, each with a line in a record.
 #
 #   phases.sh run RECORD TARGET…     makes those that have not passed yet, also after a failure; fails if one has failed
 #   phases.sh table RECORD TARGET…   prints result, wall time and CPU time of each; fails unless all have passed

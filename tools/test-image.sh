@@ -1,8 +1,6 @@
 #!/usr/bin/env bash
 # test-image.sh [ARCHIVE]: loads an image and runs its programs. Without an archive, it makes one of the broker in $HERONRY_BIN, or the one that
-# was built last, and the load tool beside it.
-#
-# Where the machine does not allow buildah to work at all, or this is not root, it says so and is content.
+# was built last, and the load tool beside it. Needs root.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 say() { echo "heronry: $*" >&2; }
@@ -13,7 +11,7 @@ for built in target/release/heronry target/quick/heronry target/debug/heronry; d
 done
 [ -n "$archive" ] || [ -x "$binary" ] || { say "there is no broker to put into an image: run 'make build', or name one with HERONRY_BIN"; exit 1; }
 
-if [ "$(id -u)" != 0 ]; then say "only root can make a Debian for the image, so the image is not tested"; exit 0; fi
+[ "$(id -u)" = 0 ] || { say "testing the image needs root"; exit 1; }
 
 work=$(mktemp -d)
 store=(--root "$work/store" --runroot "$work/run" --storage-driver vfs)
@@ -24,15 +22,6 @@ finish() {
   rm -rf "$work"
 }
 trap finish EXIT
-
-# Whether buildah can do anything here: a container of nothing, and an image without a command.
-mkdir "$work/probe"
-printf 'FROM scratch\nCOPY file /\n' >"$work/probe/Dockerfile"
-touch "$work/probe/file"
-if ! { buildah "${store[@]}" from scratch && buildah "${store[@]}" bud --isolation chroot "$work/probe"; } >"$work/probe.log" 2>&1; then
-  say "this machine does not let buildah build images, so the image is not tested: $(tail -n 1 "$work/probe.log")"
-  exit 0
-fi
 
 if [ -z "$archive" ]; then
   archive=$work/image.tar

@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 say() { echo "heronry: $*" >&2; }
-if [ "$(id -u)" != 0 ]; then say "only root can install a package, so it is not tested"; exit 0; fi
+[ "$(id -u)" = 0 ] || { say "testing the package needs root"; exit 1; }
 
 work=$(mktemp -d)
 root=$work/debian
