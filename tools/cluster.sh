@@ -42,7 +42,7 @@ the cluster serves
 
   devices log in at  127.80.0.4:5222 and 127.80.0.5:5222 (TLS from the start: port 5223)
   look at a node     $heronry status --data $data/core-1 --set admin.listen=127.80.0.1:5280
-  kill a core        kill -9 ${pids[1]}   (or ${pids[2]}, or ${pids[3]}): no device notices
+  kill a core        kill -9 ${pids[2]}   (or ${pids[3]}): no device notices
 E2
 
 wait

@@ -4,4 +4,4 @@
 set -euo pipefail
 command -v cargo-nextest >/dev/null && exit
 echo "heronry: installing cargo-nextest, which runs the tests; it is compiled, for some minutes" >&2
-CARGO_PROFILE_DEV_DEBUG=false cargo install --debug --locked --quiet cargo-nextest
+CARGO_PROFILE_DEV_DEBUG=false cargo install --debug --locked --quiet --version 0.9.143 cargo-nextest

@@ -10,13 +10,15 @@ fail() { echo "heronry: $*" >&2; exit 1; }
 tag=${*: -1} version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) registry=${REGISTRY:-}
 [ "$tag" = "v$version" ] || fail "the tag is '$tag', but the version in Cargo.toml needs TAG=v$version"
 if [ -n "$registry" ]; then
-  [[ $registry =~ ^[[:alnum:].:-]+(/[[:alnum:]._-]+)+$ ]] || fail "REGISTRY is '$registry', but must be HOST/OWNER"
+  [[ $registry =~ ^[[:alnum:]-]+([.:][[:alnum:]-]+)+(/[[:alnum:]][[:alnum:]._-]*)+$ ]] || fail "REGISTRY is '$registry', but must be HOST/OWNER"
   [[ -n ${REGISTRY_USER:-} && -n ${REGISTRY_PASSWORD:-} ]] || fail "pushing to $registry needs REGISTRY_USER and REGISTRY_PASSWORD"
 fi
 [ "$1" != --check ] || exit 0
 
 cd target/dist
 sha256sum --check --quiet SHA256SUMS
+command -v gh >/dev/null || ../../tools/install-servers.sh gh
+! gh release view "$tag" >/dev/null 2>&1 || fail "$tag is released already, and its files are not replaced"
 if [ -n "$registry" ]; then
   registry=${registry,,} logins=$(mktemp -d)
   trap 'rm -rf "$logins"' EXIT
@@ -29,5 +31,4 @@ if [ -n "$registry" ]; then
 else
   echo 'heronry: REGISTRY is not set, so the image and the chart are published only as files of the release' >&2
 fi
-command -v gh >/dev/null || ../../tools/install-servers.sh gh
-gh release create "$tag" --title "Heronry $version" --notes "Check the files with \`sha256sum -c SHA256SUMS\`." ./*
+gh release create "$tag" --verify-tag --title "Heronry $version" --notes "Check the files with \`sha256sum -c SHA256SUMS\`." ./*

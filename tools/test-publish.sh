@@ -23,7 +23,10 @@ YAML
 docker-registry serve "$work/registry.yml" >"$work/log" 2>&1 &
 pid=$!
 curl --silent --noproxy '*' --retry 30 --retry-delay 1 --retry-connrefused --cacert "$work/certificate" "https://$ip:5000/" >/dev/null
-printf '#!/bin/sh\nprintf "%%s\\n" "$@" >%s/released\n' "$work" | install -D /dev/stdin "$work/bin/gh"
+install -D /dev/stdin "$work/bin/gh" <<SCRIPT
+#!/bin/sh
+if [ "\$2" = view ]; then test -f "$work/released"; else printf '%s\n' "\$@" >"$work/released"; fi
+SCRIPT
 
 # publish TAG PASSWORD: prints whether a release was made.
 publish() {
@@ -34,6 +37,8 @@ publish() {
 expect 'a tag of another version is refused' "$(publish v0.0.1 wherefore | grep -o 'needs TAG=.*')" "needs TAG=v$version"
 expect 'no release is made when the registry refuses' "$(publish "v$version" wrong | grep -o 'invalid username/password')" 'invalid username/password'
 expect 'the right tag is published' "$(publish "v$version" wherefore)" released
+publish "v$version" wherefore >/dev/null
+expect 'and only once' "$(grep -o 'released already' "$work/said")" 'released already'
 expect 'the release has every file' "$(sed -n 's|^\./||p' "$work/released")" "$(ls target/dist)"
 
 export SSL_CERT_FILE=$work/certificate

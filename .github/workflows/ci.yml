@@ -37,5 +37,7 @@ jobs:
             /usr/local/cargo/bin/cargo-nextest
             /usr/local/cargo/registry
           key: ci-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-${{ github.sha }}
-          restore-keys: ci-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-
+          restore-keys: |
+            ci-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-
+            ci-${{ runner.arch }}-
       - run: .ci/run

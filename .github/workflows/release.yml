@@ -6,7 +6,6 @@ on:
 
 permissions:
   contents: write
-  packages: write
 
 jobs:
   release:
@@ -27,6 +26,6 @@ jobs:
           TAG: ${{ github.ref_name }}
           GH_REPO: ${{ github.repository }}
           GH_TOKEN: ${{ github.token }}
-          REGISTRY: ${{ vars.REGISTRY && format('{0}/{1}', vars.REGISTRY, github.repository_owner) }}
-          REGISTRY_USER: ${{ vars.REGISTRY_USER || github.actor }}
-          REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD || github.token }}
+          REGISTRY: ${{ vars.REGISTRY_HOST && format('{0}/{1}', vars.REGISTRY_HOST, github.repository_owner) }}
+          REGISTRY_USER: ${{ vars.REGISTRY_USER || github.repository_owner }}
+          REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
