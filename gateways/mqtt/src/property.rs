@@ -107,6 +107,19 @@ properties! {
 }
 
 impl Property {
+    /// Whether a CONNACK without this property means the same (§3.2.2.3).
+    pub const fn is_connack_default(&self) -> bool {
+        matches!(
+            self,
+            Self::ReceiveMaximum(u16::MAX)
+                | Self::TopicAliasMaximum(0)
+                | Self::RetainAvailable(true)
+                | Self::WildcardsAvailable(true)
+                | Self::SubscriptionIdsAvailable(true)
+                | Self::SharedSubscriptionsAvailable(true)
+        )
+    }
+
     fn check_value(&self) -> Result<(), Error> {
         match self {
             Self::TopicAlias(0) => Err(Error::new(Reason::TOPIC_ALIAS_INVALID, "the topic alias is 0")),

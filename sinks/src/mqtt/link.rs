@@ -90,8 +90,8 @@ impl Link {
         if password.as_ref().is_some_and(|text| text.len() > u16::MAX.into()) {
             return Err(Problem("the password is longer than MQTT allows".to_owned()));
         }
-        let properties = [
-            Property::SessionExpiry(if session == Session::None { 0 } else { SESSION_SECONDS }),
+        let expiry = (session != Session::None).then_some(Property::SessionExpiry(SESSION_SECONDS));
+        let limits = [
             Property::ReceiveMaximum(WINDOW),
             Property::MaximumPacketSize(PACKET_BYTES_MAX),
         ];
@@ -100,7 +100,7 @@ impl Link {
             keep_alive: KEEP_ALIVE_SECONDS,
             username: user.map(Into::into),
             password: password.map(Bytes::from),
-            properties: Properties::from_iter(properties),
+            properties: expiry.into_iter().chain(limits).collect(),
             will: context.settings.state_topic.as_deref().map(|topic| Will {
                 topic: topic.into(),
                 payload: "0".into(),

@@ -10,6 +10,9 @@ const TOPIC_BYTES_MAX: usize = 1023;
 /// What an alias adds to a packet at most, in bytes: the property, and one for each of two lengths.
 pub(super) const OVERHEAD_BYTES: usize = 5;
 
+/// The highest alias that is offered to a client or sent to it. Paho for Java 1.2.5 reads a higher one as negative.
+pub(super) const HIGHEST: u16 = i16::MAX.cast_unsigned();
+
 /// The aliases of one connection.
 #[derive(Default)]
 pub(super) struct Aliases {

@@ -44,18 +44,22 @@ impl Rig {
         Self::accepted_by(responder_of("example.org"), version)
     }
 
-    fn accepted_by(mut responder: ResponderConfig, version: Version) -> Self {
+    fn accepted_by(responder: ResponderConfig, version: Version) -> Self {
+        let limits = Limits {
+            backlog_bytes_max: 1000,
+            keep_alive_max: 10,
+            ..Limits::default()
+        };
+        Self::accepted_with(responder, limits, version)
+    }
+
+    fn accepted_with(mut responder: ResponderConfig, limits: Limits, version: Version) -> Self {
         responder.feature_level = Arc::new(heronry_broker_engine::levels::MQTT.into());
         let edge = Arc::new(crate::Config {
             responder: Arc::new(responder),
             limits: EdgeLimits::default(),
             location: None,
         });
-        let limits = Limits {
-            backlog_bytes_max: 1000,
-            keep_alive_max: 10,
-            ..Limits::default()
-        };
         let tls = ChannelBindings::none().with_client(vec![CertifiedName::Host("lamp.example.org".into())]);
         Self {
             connection: Connection::mqtt(CONN, Arc::new(Config { edge, limits }), Some(tls), Duration::ZERO),
@@ -69,8 +73,13 @@ impl Rig {
 
     fn authenticated(version: Version, properties: &[Property]) -> Self {
         let mut rig = Self::accepted(version);
-        rig.client_sends(&Packet::Connect(Box::new(Connect {
-            version,
+        rig.authenticate(properties);
+        rig
+    }
+
+    fn authenticate(&mut self, properties: &[Property]) {
+        self.client_sends(&Packet::Connect(Box::new(Connect {
+            version: self.version,
             client_id: "c".into(),
             properties: properties.iter().cloned().collect(),
             ..Connect::default()
@@ -80,7 +89,7 @@ impl Rig {
             version: 1,
             hashes: Box::default(),
         });
-        rig.step(|connection, io| {
+        self.step(|connection, io| {
             connection.from_shard(
                 ToEdge::Credentials {
                     conn: CONN,
@@ -89,8 +98,7 @@ impl Rig {
                 io,
             );
         });
-        assert_eq!(rig.shard_gets(), ["connect"]);
-        rig
+        assert_eq!(self.shard_gets(), ["connect"]);
     }
 
     fn connected(version: Version, properties: &[Property]) -> Self {
@@ -425,5 +433,27 @@ fn a_client_of_a_domain_that_may_still_come_is_told_to_try_later() {
             })));
             assert_eq!(rig.ending(), Some(reason), "{name:?} at {served}");
         }
+    }
+}
+
+#[test]
+fn connack_has_no_default_and_no_number_that_paho_for_java_reads_as_negative() {
+    for (topic_aliases_max, expected) in [
+        (0, "[MaximumPacketSize(1000)]"),
+        (32, "[MaximumPacketSize(1000), TopicAliasMaximum(32)]"),
+        (u16::MAX, "[MaximumPacketSize(1000), TopicAliasMaximum(32767)]"),
+    ] {
+        let limits = Limits {
+            topic_aliases_max,
+            packet_bytes_max: 1000,
+            ..Limits::default()
+        };
+        let mut rig = Rig::accepted_with(responder_of("example.org"), limits, Version::V5);
+        rig.authenticate(&[]);
+        rig.shard_sends(Notice::Connected(Connected::default()));
+        let Some(Packet::ConnAck(ack)) = rig.client_gets().pop() else {
+            panic!("no CONNACK");
+        };
+        assert_eq!(format!("{:?}", ack.properties), expected);
     }
 }

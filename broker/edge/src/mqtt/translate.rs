@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Limits;
 use super::renewal::Tenure;
+use super::{Limits, aliases};
 use crate::Io;
 use heronry_broker_engine::devices::Cause;
 use heronry_broker_engine::link::mqtt as link;
@@ -65,7 +65,7 @@ impl Terms {
                 Property::ReceiveMaximum(count) => terms.request.receive_maximum = count.into(),
                 Property::MaximumPacketSize(bytes) => terms.packet_bytes_max = bytes,
                 Property::RequestProblemInformation(wanted) => terms.takes_reasons = wanted,
-                Property::TopicAliasMaximum(count) => terms.aliases_max = count.min(limits.topic_aliases_max),
+                Property::TopicAliasMaximum(count) => terms.aliases_max = count.min(aliases_offered(limits)),
                 _ => {}
             }
         }
@@ -122,12 +122,13 @@ impl Terms {
         }))
     }
 
-    /// The answer, once the shard has granted the session.
+    /// The answer, once the shard has granted the session. Defaults are left out: Paho for Java 1.2.5 reads a Receive
+    /// Maximum of 65,535 as -1, and then publishes nothing.
     pub(super) fn connack(self, granted: Connected, limits: &Limits) -> ConnAck {
         let limits = [
             Property::ReceiveMaximum(RECEIVE_MAX),
             Property::MaximumPacketSize(limits.packet_bytes_max.try_into().unwrap_or(u32::MAX)),
-            Property::TopicAliasMaximum(limits.topic_aliases_max),
+            Property::TopicAliasMaximum(aliases_offered(limits)),
         ];
         let is_shortened = granted.session_expiry != self.request.session_expiry;
         let expiry = is_shortened.then_some(Property::SessionExpiry(granted.session_expiry));
@@ -138,9 +139,13 @@ impl Terms {
         ConnAck {
             session_present: granted.session_present,
             reason: Reason::SUCCESS,
-            properties: properties.chain(limits).collect(),
+            properties: properties.chain(limits).filter(|it| !it.is_connack_default()).collect(),
         }
     }
+}
+
+fn aliases_offered(limits: &Limits) -> u16 {
+    limits.topic_aliases_max.min(aliases::HIGHEST)
 }
 
 /// The JID of a client.

@@ -48,7 +48,7 @@ pub struct Mqtt {
     /// Follows `limits.payload_bytes_max`, if four payloads are more.
     #[serde(with = "units::Bytes")]
     pub backlog_bytes_max: usize,
-    /// Topic aliases of a connection, in each direction. A client that uses a higher one is disconnected.
+    /// Topic aliases of a connection, in each direction; at most 32767 are offered. A client that exceeds this setting is disconnected.
     pub topic_aliases_max: u16,
     /// The keep-alive of MQTT 5 clients that ask for a longer one or for none, rounded up to seconds, 18 hours at most. `0s`: clients choose.
     #[serde(with = "units::Time")]
