@@ -457,3 +457,30 @@ fn connack_has_no_default_and_no_number_that_paho_for_java_reads_as_negative() {
         assert_eq!(format!("{:?}", ack.properties), expected);
     }
 }
+
+#[test]
+fn every_disconnect_has_a_reason_string() {
+    let has_text = |rig: &mut Rig| {
+        let Some(Packet::Disconnect(why)) = rig.client_gets().pop() else {
+            panic!("no DISCONNECT");
+        };
+        matches!(why.properties.iter().next(), Some(Property::ReasonString(text)) if !text.is_empty())
+    };
+    for code in 0x80..=0xA2 {
+        let mut rig = Rig::connected(Version::V5, &[Property::RequestProblemInformation(false)]);
+        rig.shard_sends(Notice::Closed(code));
+        assert!(has_text(&mut rig), "{code:#x}");
+    }
+    let mut rig = Rig::connected(Version::V5, &[]);
+    rig.step(|connection, io| connection.fail(StreamCondition::SystemShutdown.into(), io));
+    assert!(has_text(&mut rig));
+}
+
+#[test]
+fn a_reason_string_above_the_clients_limit_is_emptied_or_left_out() {
+    for (bytes_max, expected) in [(30, &b"\xe0\x05\x8e\x03\x1f\0\0"[..]), (6, b"\xe0\x01\x8e")] {
+        let mut rig = Rig::connected(Version::V5, &[Property::MaximumPacketSize(bytes_max)]);
+        rig.shard_sends(Notice::Closed(Reason::SESSION_TAKEN_OVER.0.into()));
+        assert_eq!(rig.bytes, expected);
+    }
+}

@@ -111,12 +111,19 @@ impl Writer {
         };
         let detail = text.unwrap_or_default();
         io.report(Incident::new(kind, Cause::of_reason(reason, detail)).with_detail(detail));
+        // Paho for Python reads the reason code of DISCONNECT only if a property follows it. An empty string is enough
+        // where the text would exceed the client's Maximum Packet Size (§3.14.2.2.3).
+        let texts = match self.is_connected() {
+            true => [Some(text.unwrap_or_else(|| disconnect_text(reason))), Some(""), None],
+            false => [text, None, None],
+        };
         let start = io.bytes.len();
-        self.write_last(reason, text, io.bytes);
-        if io.bytes.len() - start > self.bytes_max as usize {
-            // §3.14.2.2.3
+        for text in texts {
             io.bytes.truncate(start);
-            self.write_last(reason, None, io.bytes);
+            self.write_last(reason, text, io.bytes);
+            if io.bytes.len() - start <= self.bytes_max as usize {
+                break;
+            }
         }
         self.close(Some(reason), io);
     }
@@ -172,5 +179,18 @@ fn for_disconnect(reason: Reason) -> Reason {
         Reason::SERVER_UNAVAILABLE => Reason::SERVER_BUSY,
         Reason::BAD_USER_NAME_OR_PASSWORD | Reason::BANNED => Reason::NOT_AUTHORIZED,
         other => other,
+    }
+}
+
+/// The reason string of a DISCONNECT of which only the code is known.
+fn disconnect_text(reason: Reason) -> &'static str {
+    match for_disconnect(reason) {
+        Reason::SESSION_TAKEN_OVER => "another connection uses the same client identifier",
+        Reason::ADMINISTRATIVE_ACTION => "an administrator changed the account or ended the session",
+        Reason::NOT_AUTHORIZED => "the client is no longer authorized",
+        Reason::QUOTA_EXCEEDED => "the client exceeded a limit",
+        Reason::SERVER_SHUTTING_DOWN => "the server is shutting down",
+        Reason::SERVER_BUSY => "the server cannot continue this connection; reconnect",
+        _ => "the server closed the connection",
     }
 }

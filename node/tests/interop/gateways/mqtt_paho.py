@@ -115,6 +115,14 @@ def a_request_finds_its_response() -> None:
     assert client.message().properties.CorrelationData == b"\0\xff"
 
 
+def a_takeover_is_read_with_its_reason() -> None:
+    for bytes_max in (1000, 30):
+        first = Device("twin").connect(MaximumPacketSize=bytes_max)
+        second = Device("twin").connect()
+        assert first.wait("disconnect")[1] == "Session taken over"
+        second.leave()
+
+
 def receive_maximum_holds_deliveries_back() -> None:
     slow = Device(manual_ack=True).connect(ReceiveMaximum=1).subscribe("flow")
     for number in range(5):
@@ -143,6 +151,7 @@ CHECKS = [
     a_session_expires,
     a_shared_subscription_delivers_each_message_once,
     a_request_finds_its_response,
+    a_takeover_is_read_with_its_reason,
     receive_maximum_holds_deliveries_back,
     a_refused_publish_has_a_reason_code,
 ]

@@ -185,7 +185,7 @@ fn mosquitto_and_paho_consume_a_queue_as_its_page_says() {
 #[test]
 fn paho_uses_every_feature() {
     let (place, _broker) = start(place());
-    assert_eq!(checks(&mut script(&python(), "mqtt_paho.py", &place)), 11);
+    assert_eq!(checks(&mut script(&python(), "mqtt_paho.py", &place)), 12);
 }
 
 #[test]
