@@ -27,7 +27,7 @@ pub enum Kind {
 }
 
 impl<'a> Document<'a> {
-    /// Bytes that are JSON, without a byte order mark and the blanks around them.
+    /// Bytes that are JSON, without the blanks around them and what [`text`] skips.
     ///
     /// # Errors
     /// They are not one value, have more than 127 levels, or have a number beyond the range of a float.
@@ -211,17 +211,25 @@ pub fn is_pointer(text: &str) -> bool {
     text.starts_with('/') && text.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']))
 }
 
-/// Bytes as text, without a byte order mark.
+/// Bytes as text, without a byte order mark before it and the NULs of a C string after it.
 ///
 /// # Errors
 /// They are not UTF-8.
 pub fn text(bytes: &[u8]) -> Result<&str, Invalid> {
-    str::from_utf8(unmarked(bytes)).map_err(|_| Invalid::new("is not UTF-8"))
+    str::from_utf8(unmarked(unterminated(bytes))).map_err(|_| Invalid::new("is not UTF-8"))
 }
 
 pub(crate) const fn unmarked(bytes: &[u8]) -> &[u8] {
     let ([0xef, 0xbb, 0xbf, rest @ ..] | rest) = bytes;
     rest
+}
+
+/// Firmware in C often sends the NUL that ends its string, or a whole buffer that is padded with NULs.
+pub(crate) const fn unterminated(mut bytes: &[u8]) -> &[u8] {
+    while let [rest @ .., 0] = bytes {
+        bytes = rest;
+    }
+    bytes
 }
 
 fn tokens(pointer: &str) -> impl Iterator<Item = Cow<'_, str>> {

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use serde_json::{Number, Value};
 
 use crate::Invalid;
-use crate::document::unmarked;
+use crate::document::{unmarked, unterminated};
 
 /// Arrays and objects inside each other.
 const LEVELS_MAX: usize = 127;
@@ -46,9 +46,9 @@ struct Scanner<'a> {
     tokens: Vec<Token<'a>>,
 }
 
-/// The tokens of one value, before which there may be a byte order mark.
+/// The tokens of one value. A byte order mark before it and NULs after it are skipped.
 pub(crate) fn of(json: &[u8]) -> Result<Vec<Token<'_>>, Invalid> {
-    let json = unmarked(json);
+    let json = unmarked(unterminated(json));
     if let Ok(text) = str::from_utf8(json) {
         let mut scanner = Scanner {
             text,

@@ -121,7 +121,9 @@ impl Value {
             (same @ Self::Json(_), Type::Json) | (same @ Self::Text(_), Type::Text) => return Ok(same),
             (Self::Time(time), Type::Integer) => return Ok(Self::Integer(time.timestamp_micros())),
             (value, Type::Json) => return Ok(Self::Json(value.to_json().into_owned())),
-            (Self::Bytes(bytes), _) => Self::Text(String::from_utf8(bytes.into()).map_err(|_| "is not UTF-8")?),
+            (Self::Bytes(bytes), _) => {
+                Self::Text(heronry_payload::text(&bytes).map_err(|_| "is not UTF-8")?.to_owned())
+            }
             (Self::Json(json), _) if json.starts_with('"') => Self::Json(json).unwrapped(),
             (value, _) => value,
         };

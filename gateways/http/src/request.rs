@@ -9,7 +9,7 @@ use axum::{
 use bytes::Bytes;
 pub(crate) use heronry_gateway::things::address;
 use heronry_gateway::{Credentials, Payload, Peer, Session, server};
-use heronry_xmpp::xep::security_labels;
+use heronry_xmpp::xep::{iot::json::trimmed, security_labels};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::{
@@ -108,7 +108,7 @@ fn with_wildcards(topic: &str, written: &str) -> String {
 
 /// A JSON body, whatever its declared type. An empty one is `{}`.
 pub(crate) fn json_body<T: DeserializeOwned>(body: &[u8]) -> Answer<T> {
-    let body = body.strip_prefix("\u{FEFF}".as_bytes()).unwrap_or(body);
+    let body = trimmed(body);
     serde_json::from_slice(if body.is_empty() { b"{}" } else { body })
         .map_err(|error| Problem::bad_request(format!("the body is not the expected JSON: {error}")))
 }
@@ -147,4 +147,16 @@ pub(crate) fn payload(headers: &HeaderMap, body: Bytes) -> Answer<Payload> {
 fn labels(headers: &HeaderMap) -> Vec<String> {
     let labels = headers.get_all(LABEL_HEADER).into_iter();
     Vec::from_iter(labels.map(|label| String::from_utf8_lossy(label.as_bytes()).into_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_json_body_may_have_a_byte_order_mark_and_end_as_a_c_string() {
+        let read = |body: &str| json_body::<Vec<u8>>(body.as_bytes()).ok();
+        assert_eq!(read("\u{feff}[1]\0\0"), Some(vec![1]));
+        assert_eq!(read("[1]\0[2]"), None);
+    }
 }

@@ -59,7 +59,8 @@ export function numbers(message) {
   };
   try {
     const json = message.decoded ?? (message.encoding === "text" ? message.payload : "null");
-    return new Map(collect(JSON.parse(json), []).slice(0, NUMBERS_MAX));
+    // Firmware in C often sends the NUL that ends its string.
+    return new Map(collect(JSON.parse(json.replaceAll("\0", " ")), []).slice(0, NUMBERS_MAX));
   } catch {
     return new Map();
   }

@@ -45,6 +45,26 @@ fn only_one_whole_value_is_json_and_any_utf_8_is_text() {
 }
 
 #[test]
+fn the_nuls_that_end_a_c_string_are_skipped_in_text_formats_only() {
+    assert_eq!(read(Reader::plain(), b"{}\r\n\0\0"), "{}");
+    assert_eq!(read(&Reader::of(Format::Text), b"a\0b\0"), r#""a\u0000b""#);
+    let (senml, pack) = (Reader::of(Format::Senml), r#"[{"n":"a","v":1}]"#);
+    assert_eq!(
+        read(&senml, format!("{pack}\0").as_bytes()),
+        read(&senml, pack.as_bytes())
+    );
+    let checked = reader(Format::Json, r#"{"required": ["t"]}"#);
+    assert_eq!(
+        [&b"{\"t\":1}\0"[..], b"{}\0"].map(|it| checked.check(it).is_ok()),
+        [true, false]
+    );
+    for other in [&b"\0"[..], b"\0{}", b"{}\0x", b"{\0}"] {
+        assert!(read(Reader::plain(), other).starts_with("the payload is no JSON: "));
+    }
+    assert_eq!(read(&Reader::of(Format::Cbor), b"\x81\0"), "[0]");
+}
+
+#[test]
 fn cbor_keeps_its_numbers() {
     for (hex, json) in [
         (

@@ -144,7 +144,9 @@ impl Points {
                 serde_json::from_str(node.as_json()).map_err(|error| format!("the payload cannot be read: {error}"))?
             }
             Err(reason) if record.decoder.is_some() => return Err(reason),
-            Err(_) => Json::from(str::from_utf8(&record.payload).map_err(|_| "the payload is neither JSON nor text")?),
+            Err(_) => {
+                Json::from(heronry_payload::text(&record.payload).map_err(|_| "the payload is neither JSON nor text")?)
+            }
         };
         let (typed, short) = match payload {
             Json::Object(_) => ("", ""),
@@ -270,6 +272,8 @@ mod tests {
     fn a_payload_becomes_fields_without_a_mapping() {
         for (payload, fields) in [
             ("21", r#"id="ID",value=21.0"#),
+            ("21\0", r#"id="ID",value=21.0"#),
+            ("idle\0", r#"id="ID",text="idle""#),
             ("true", r#"id="ID",state=true"#),
             ("a\"\nb", "id=\"ID\",text=\"a\\\"\nb\""),
             (r#"{"a b":{"c":[1]},"d":null}"#, r#"a\ b_c_0=1.0,id="ID""#),

@@ -103,6 +103,30 @@ fn all_that_looks_into_a_payload_uses_its_format_and_schema() {
 }
 
 #[test]
+fn a_c_string_gives_the_same_rows_as_its_text() {
+    for (sink, text, expected) in [
+        (
+            json!({"columns": ["t:float=/t"], "where": ["/t > 1"]}),
+            r#"{"t":1.5}"#,
+            "1.5",
+        ),
+        (json!({"columns": ["p:json=payload"]}), r#"{"t":1.5}"#, r#"{"t":1.5}"#),
+        (json!({"columns": ["each"], "each": "payload"}), "[1,2]", "1 2"),
+        (json!({"columns": ["p:float=payload"]}), "1.5", "1.5"),
+        (json!({"columns": ["p:text=payload"]}), "idle", "idle"),
+    ] {
+        for end in ["", "\0", "\0\0\0"] {
+            let record = record(7, "t", format!("{text}{end}"));
+            assert_eq!(rows(sink.clone(), &record), expected, "{sink} {end:?}");
+        }
+    }
+    assert_eq!(
+        rows(json!({"columns": ["p:bytes=payload"]}), &record(7, "t", "1\0")),
+        "MQA="
+    );
+}
+
+#[test]
 fn metrics_are_rows_with_the_names_and_types_of_their_birth() {
     // bdSeq, and the Int8 `t` with the alias 1; then 255 for that alias.
     let birth = b"\x12\x0b\x0a\x05bdSeq\x20\x04\x58\x00\x12\x09\x0a\x01t\x10\x01\x20\x01\x50\x07";

@@ -76,9 +76,7 @@ impl<'a> Sent<'a> {
         let payload = self.payload.clone()?;
         check(payload.len())?;
         match self.reader.format() {
-            None | Some(Format::Json | Format::Text) => {
-                Ok(heronry_payload::text(payload)?.trim_end_matches('\0').into())
-            }
+            None | Some(Format::Json | Format::Text) => Ok(heronry_payload::text(payload)?.into()),
             // In Protobuf it has the default of every field.
             Some(format) if payload.is_empty() && format != Format::Protobuf => Ok("".into()),
             Some(_) => {

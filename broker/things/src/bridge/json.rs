@@ -251,7 +251,7 @@ pub(super) fn adopt(cx: &mut Evaluation<'_>) -> Result<()> {
 /// Reads the payload of a publish.
 pub(super) fn document(cx: &Evaluation<'_>, payload: &[u8]) -> Result<Map<String, Json>> {
     at_most(cx.limits.request_bytes_max, "bytes", payload.len())?;
-    let json = heronry_payload::text(payload).and_then(|text| Document::json(text.trim_end_matches('\0').as_bytes()));
+    let json = heronry_payload::text(payload).and_then(|text| Document::json(text.as_bytes()));
     match json.map(|json| json.to_value()) {
         Ok(Json::Object(members)) => Ok(members),
         Ok(_) => Err(iot::malformed("the document is no JSON object")),

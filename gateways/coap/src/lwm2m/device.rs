@@ -15,7 +15,7 @@ use heronry_gateway::{
     Delivery, ErrorKind, Inbox, Payload, Protocol, Session, random_id,
     things::device::{self, Events, Verb},
 };
-use heronry_xmpp::xep::iot::Tags;
+use heronry_xmpp::xep::iot::{Tags, json::trimmed};
 use serde_json::{Value, json};
 use tokio::{
     sync::{oneshot, watch},
@@ -222,7 +222,7 @@ impl Device {
     /// A command is accepted when its result is sent. Other messages stay for the account's other readers.
     async fn answer(&mut self, delivery: Delivery) {
         let message = &delivery.message;
-        let json = serde_json::from_slice::<Value>(&message.payload.bytes).ok();
+        let json = serde_json::from_slice::<Value>(trimmed(&message.payload.bytes)).ok();
         let Some(json) = json.filter(|json| json.get("op").is_some()) else {
             return;
         };

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use axum::http::Method;
 use heronry_gateway::{Error, Payload, random_id};
+use heronry_xmpp::xep::iot::json::trimmed;
 use serde_json::{Map, Value, json};
 
 use self::answer::{CREATED, DELETED, OK, UPDATED};
@@ -193,7 +194,8 @@ fn given(request: &Request, kind: Kind) -> Result<Map<String, Value>, Failure> {
 fn body(request: &Request) -> Result<Value, Failure> {
     let media_type = request.header("content-type").unwrap_or_default().to_ascii_lowercase();
     if media_type.contains("json") {
-        Ok(serde_json::from_slice(&request.body).map_err(|error| invalid(format!("the body is not JSON: {error}")))?)
+        Ok(serde_json::from_slice(trimmed(&request.body))
+            .map_err(|error| invalid(format!("the body is not JSON: {error}")))?)
     } else if media_type.contains("xml") {
         Ok(xml::to_json(&parse_xml(&request.body)?))
     } else {

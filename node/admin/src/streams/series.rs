@@ -255,7 +255,7 @@ impl FieldSeries {
 fn each_number(payload: &[u8], take: &mut dyn FnMut(&str, f64)) {
     if let Ok(document) = Document::json(payload) {
         walk(document.root(), "", 0, take);
-    } else if let Some(value) = std::str::from_utf8(payload).ok().and_then(number_in) {
+    } else if let Some(value) = heronry_payload::text(payload).ok().and_then(number_in) {
         take("value", value);
     }
 }
@@ -311,6 +311,8 @@ mod tests {
         for (payload, expected) in [
             (" 21.5\n", "value=21.5"),
             ("OFF", "value=0"),
+            ("ON\0", "value=1"),
+            ("{\"t\":2}\0", "t=2"),
             (
                 r#"{"a":{"b":[1,"2.5"]},"on":true,"t":"NaN","n":null}"#,
                 "a.b.0=1 a.b.1=2.5 on=1",

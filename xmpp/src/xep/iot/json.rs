@@ -76,14 +76,19 @@ pub fn of_field(field: &Field) -> Json {
     })
 }
 
-/// Reads a document, which is one object. A byte order mark before it and NULs after it are skipped.
+/// A device's JSON, without a byte order mark before it and the NULs of a C string after it.
+pub fn trimmed(bytes: &[u8]) -> &[u8] {
+    let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
+    let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    &bytes[..end]
+}
+
+/// Reads a document, which is one object once it is [`trimmed`].
 ///
 /// # Errors
 /// When it is no JSON, or no object.
 pub fn object(bytes: &[u8]) -> Result<Map<String, Json>, StanzaError> {
-    let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
-    let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    match serde_json::from_slice(&bytes[..end]) {
+    match serde_json::from_slice(trimmed(bytes)) {
         Ok(Json::Object(members)) => Ok(members),
         Ok(_) => Err(malformed("the document is no JSON object")),
         Err(error) => Err(malformed(format!("the document is no JSON: {error}"))),
