@@ -1,5 +1,7 @@
 //! Births: the names, aliases and types of the metrics of an edge node or a device, and the commands that set them.
 
+use std::collections::BTreeSet;
+
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -50,6 +52,11 @@ pub struct Declared {
     #[prost(double, optional, tag = "7")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max: Option<f64>,
+    /// The edge node writes this integer of up to 32 bits into `long_value`, and may read only that field. Eclipse Tahu
+    /// does so with UInt32. Older programs neither set nor read it.
+    #[prost(bool, tag = "8")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uses_long_value: bool,
 }
 
 /// Whether a metric is a part of the protocol, and no value of a device.
@@ -60,6 +67,14 @@ pub fn is_protocol(name: &str) -> bool {
 impl Birth {
     /// Reads an NBIRTH or a DBIRTH.
     pub fn of(topic: &Topic<'_>, payload: &Payload) -> Self {
+        let sent = payload.metrics.iter().map(|(_, sent)| sent);
+        let widened = sent.filter(|sent| {
+            matches!(
+                (sent.datatype, &sent.value),
+                (1..=3 | 5..=7, Some(wire::Value::Long(_)))
+            )
+        });
+        let widened_types = BTreeSet::from_iter(widened.map(|sent| sent.datatype));
         let all = payload.resolved(None).into_iter().zip(&payload.metrics);
         let metrics = all.filter_map(|(metric, (outer, sent))| {
             let bound = |name| {
@@ -78,6 +93,9 @@ impl Birth {
                 is_read_only: !is_simple || sent.property("readOnly").is_some_and(|flag| flag.boolean),
                 min: bound("engLow"),
                 max: bound("engHigh"),
+                // A null metric has neither field, so it follows the others of its type.
+                uses_long_value: widened_types.contains(&sent.datatype)
+                    && !matches!(sent.value, Some(wire::Value::Int(_))),
             })
         });
         Self {
@@ -112,6 +130,10 @@ impl Declared {
             (Some(number), _, Some(max)) if number > max => return Err(format!("is above {max}")),
             _ => {}
         }
+        let value = match json.as_i64() {
+            Some(whole) if self.uses_long_value => wire::Value::Long(whole.cast_unsigned()),
+            _ => value,
+        };
         // §6.4.6: an alias replaces the name. A rebirth is asked for by name (§5.17).
         let alias = self.alias.filter(|_| !is_protocol(&self.name));
         let metric = wire::Metric {

@@ -174,3 +174,37 @@ fn a_command_keeps_to_type_and_range() {
         assert!(declared.command(text, 1).unwrap_err().contains(reason));
     }
 }
+
+#[test]
+fn a_command_has_an_integer_in_the_field_that_its_birth_used() {
+    let null = |datatype| {
+        encoded(&wire::Metric {
+            name: "null".to_owned(),
+            datatype,
+            is_null: true,
+            ..Default::default()
+        })
+    };
+    let cases = [
+        (
+            metric("a", None, 7, Value::Long(1)),
+            "4294967295",
+            Value::Long(u32::MAX.into()),
+        ),
+        (metric("b", None, 7, Value::Int(1)), "1500", Value::Int(1500)),
+        (null(7), "1500", Value::Long(1500)),
+        (null(6), "1500", Value::Int(1500)),
+        (metric("c", None, 3, Value::Long(1)), "-1", Value::Long(u64::MAX)),
+        (metric("d", None, 2, Value::Int(1)), "-1", Value::Int(u32::MAX.into())),
+        (metric("e", None, 8, Value::Long(1)), "7", Value::Long(7)),
+    ];
+    let birth = Payload::decode(&message(&cases.clone().map(|(sent, ..)| sent))).unwrap();
+    let birth = Birth::of(&Topic::parse("spBv1.0/g/NBIRTH/e").unwrap(), &birth);
+    assert_eq!(birth.metrics.len(), cases.len());
+    for (declared, (_, text, expected)) in birth.metrics.iter().zip(cases) {
+        let (payload, awaited) = declared.command(text, 1).unwrap();
+        let command = Payload::decode(&payload).unwrap();
+        assert_eq!(command.metrics[0].1.value, Some(expected), "{declared:?}");
+        assert_eq!(command.metrics(None)[0].value, Ok(awaited));
+    }
+}
