@@ -188,6 +188,21 @@ fn paho_uses_every_feature() {
     assert_eq!(checks(&mut script(&python(), "mqtt_paho.py", &place)), 12);
 }
 
+/// Paho for Java is not a Debian package. With a JDK, and with `org.eclipse.paho.client.mqttv3` and
+/// `org.eclipse.paho.mqttv5.client` 1.2.5 in `CLASSPATH`:
+///
+/// ```text
+/// cargo nextest run -p heronry-node --run-ignored only paho_for_java
+/// ```
+#[test]
+#[ignore = "needs Paho for Java in CLASSPATH"]
+fn paho_for_java_works_with_both_versions() {
+    for program in ["PahoMqtt3.java", "PahoMqtt5.java"] {
+        let (place, _broker) = start(place());
+        assert_eq!(checks(&mut script("java", program, &place)), 4, "{program}");
+    }
+}
+
 #[test]
 fn mqtt_js_uses_every_transport() {
     let (place, _broker) = start(place());
