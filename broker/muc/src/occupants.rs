@@ -6,7 +6,7 @@ use super::presence::Cause;
 use super::room::Room;
 use super::rows::{Occupant, folded};
 use heronry_broker_engine::census;
-use heronry_broker_engine::engine::rights::{Audience, Content, Facts, Party, may_read};
+use heronry_broker_engine::engine::rights::{Audience, Facts, Party, ReadCheck, check_read};
 use heronry_broker_engine::link::rooms::{Action, Client, Seat};
 use heronry_broker_engine::tables::Table;
 use heronry_rows::Key;
@@ -127,12 +127,9 @@ impl Room<'_> {
     }
 
     fn holds_office(&self, user: &str) -> bool {
-        let content = Content {
-            audience: Audience::Office(self.address.domain()),
-            ..Content::default()
-        };
+        let check = ReadCheck::Audience(Audience::Office(self.address.domain()));
         let facts = Facts::without_rows(self.broker);
-        Jid::parse(user).is_ok_and(|user| may_read(&facts, &Party::at(&user, None), (), &content).is_ok())
+        Jid::parse(user).is_ok_and(|user| check_read(&facts, &Party::at(&user, None), check).is_ok())
     }
 
     fn count_occupant(&mut self, occupant: &Occupant, by: i32) {

@@ -9,7 +9,7 @@ use heronry_broker_engine::actors::subscriber::subscriber_of;
 use heronry_broker_engine::engine::Creators;
 use heronry_broker_engine::engine::account::roster::relation::RosterRelation;
 use heronry_broker_engine::engine::rights::{
-    Audience, Content, Denial, Facts, NodeDenial, ReadPermit, Standing, Target, may_read, may_write,
+    Content, Denial, Facts, NodeDenial, ReadPermit, Standing, Target, may_read, may_write,
 };
 use heronry_broker_engine::rows::decode;
 use heronry_rows::Key;
@@ -153,10 +153,7 @@ impl Evaluation<'_> {
     }
 
     pub(super) fn may_read_node<'n>(&'n self, node: &'n Node, standing: Standing) -> Result<NodePermit<'n>, Denial> {
-        let content = Content {
-            audience: Audience::Node(standing),
-            ..Content::default()
-        };
+        let content = Content::node(standing);
         may_read(&Facts::without_rows(self.config), &self.requester(), node, &content)
     }
 

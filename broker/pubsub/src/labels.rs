@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::config::Config;
 use super::payload::NewItem;
 use super::{Answer, Evaluation, ItemRow, Node, Waiver, attachments};
-use heronry_broker_engine::engine::rights::{Content, Denial, Facts, Target, may_read, may_write};
+use heronry_broker_engine::engine::rights::{Denial, Facts, ReadCheck, Target, check_read, may_write};
 use heronry_broker_engine::identity::SessionIdentity;
 use heronry_broker_engine::policy::{Bounds, Catalogue, Label, Level, Subject};
 use heronry_xmpp::spec::Spec;
@@ -138,11 +138,8 @@ impl<'a> Evaluation<'a> {
     /// Whether the requester is cleared for an item. Operators are.
     pub(crate) fn is_cleared_for(&self, item: &ItemRow) -> bool {
         self.label_of(item).is_none_or(|label| {
-            let content = Content {
-                label: Some(&label),
-                ..Content::default()
-            };
-            may_read(&Facts::without_rows(self.config), &self.requester(), item, &content).is_ok()
+            let facts = Facts::without_rows(self.config);
+            check_read(&facts, &self.requester(), ReadCheck::Label(Some(&label))).is_ok()
         })
     }
 

@@ -10,7 +10,7 @@ use super::evaluation::{Evaluation, Node};
 use super::rows::subscriptions_prefix;
 use super::rules;
 use heronry_broker_engine::engine::Config;
-use heronry_broker_engine::engine::rights::{AccessModel, Audience, Content, Facts, Party, Standing, may_read};
+use heronry_broker_engine::engine::rights::{AccessModel, Audience, Facts, Party, ReadCheck, Standing, check_read};
 use heronry_broker_engine::link::pubsub::SubscriberRow;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -23,11 +23,8 @@ pub(super) fn counts(config: &Config, service: &BareJid, subscriber: &Jid, row: 
 }
 
 fn admits(config: &Config, reader: &Jid, audience: Audience<'_>) -> bool {
-    let content = Content {
-        audience,
-        ..Content::default()
-    };
-    may_read(&Facts::without_rows(config), &Party::at(reader, None), (), &content).is_ok()
+    let facts = Facts::without_rows(config);
+    check_read(&facts, &Party::at(reader, None), ReadCheck::Audience(audience)).is_ok()
 }
 
 impl Evaluation<'_> {

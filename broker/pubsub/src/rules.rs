@@ -10,7 +10,8 @@ use super::{Action, Answer, Evaluation, Node};
 use crate::topic::rows::retained_key;
 use heronry_broker_engine::engine::rights::notifications::{is_governed, topic_of};
 use heronry_broker_engine::engine::rights::{
-    Age, Asking, Content, Delegation, Denial, Facts, Party, ReadPermit, Target, may_read, may_write,
+    Age, Asking, Content, Delegation, Denial, Facts, Party, ReadCheck, ReadPermit, Target, check_read, may_read,
+    may_write,
 };
 use heronry_broker_engine::engine::{Config, Engine, Io};
 use heronry_broker_engine::identity::{Identity, SessionIdentity};
@@ -56,9 +57,7 @@ impl Governed {
         let party = Party::at(origin, self.identity.as_deref());
         for (right, topic) in &self.needed {
             let _ = match right {
-                Right::Subscribe => engine
-                    .may_read(&party, (), &Content::of(&[topic]), Asking::First, io)
-                    .map(drop),
+                Right::Subscribe => engine.check_read(&party, (topic, ReadCheck::Topic(topic)), Asking::First, io),
                 _ => engine
                     .may_write(&party, (), (topic, &Target::Action(*right, topic)), io)
                     .map(drop),
@@ -295,11 +294,8 @@ impl<'a> Evaluation<'a> {
             .as_deref()
             .filter(|_| reader.bare_str() == self.origin.bare_str());
         let topic = topic_of(self.address);
-        let content = Content {
-            age: Age::At(&topic, item.at),
-            ..Content::default()
-        };
-        may_read(&self.facts(), &Party::at(reader, identity), item, &content).is_err()
+        let check = ReadCheck::Age(Age::At(&topic, item.at));
+        check_read(&self.facts(), &Party::at(reader, identity), check).is_err()
     }
 
     /// The items of a page of the history that the requester gets.
@@ -307,11 +303,7 @@ impl<'a> Evaluation<'a> {
         let (facts, topic) = (self.facts(), topic_of(self.address));
         let permit = |entry: &'i (String, ItemRow)| {
             let label = self.label_of(&entry.1);
-            let content = Content {
-                age: Age::At(&topic, entry.1.at),
-                label: label.as_ref(),
-                ..Content::default()
-            };
+            let content = Content::item(&topic, entry.1.at, label.as_ref());
             may_read(&facts, &self.requester(), entry, &content).ok()
         };
         page.iter()
@@ -324,7 +316,7 @@ impl<'a> Evaluation<'a> {
 /// Asks for a right at a qualified topic, as far as it does not depend on the node.
 fn ask(facts: &Facts<'_>, party: &Party<'_, '_>, right: Right, topic: &str) -> Result<(), Denial> {
     match right {
-        Right::Subscribe => may_read(facts, party, topic, &Content::of(&[topic])).map(drop),
+        Right::Subscribe => check_read(facts, party, ReadCheck::Topic(topic)),
         _ => may_write(facts, party, topic, &Target::Action(right, topic)).map(drop),
     }
 }

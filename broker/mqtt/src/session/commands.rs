@@ -3,7 +3,7 @@
 
 use super::profiles::may_copy;
 use super::{Sessions, State};
-use heronry_broker_engine::engine::rights::{Content, Denial, Facts, may_read};
+use heronry_broker_engine::engine::rights::{Denial, Facts, ReadCheck, check_read};
 use heronry_broker_engine::engine::{Engine, Io};
 use heronry_broker_engine::link::mqtt::peer::{Member, Publish, account_of};
 use heronry_broker_pubsub::topic::things::Receivers;
@@ -25,7 +25,7 @@ impl Sessions {
             let Some(client) = self.client(name).filter(|client| client.state == State::Connected) else {
                 continue;
             };
-            if let Err(refusal) = may_read(facts, &client.party(name), (), &Content::of(&[topic])) {
+            if let Err(refusal) = check_read(facts, &client.party(name), ReadCheck::Topic(topic)) {
                 denial = Some(refusal);
                 continue;
             }

@@ -10,7 +10,7 @@ use super::delivering::{Recipient, merged};
 use super::{Sessions, TICK_MAX};
 use crate::MqttService;
 use heronry_broker_engine::engine::Io;
-use heronry_broker_engine::engine::rights::{Audience, Content, Facts, ReadPermit, may_read};
+use heronry_broker_engine::engine::rights::{Content, Facts, ReadPermit, may_read};
 use heronry_broker_engine::link::mqtt::{Message, Notice, Options, SECOND};
 use heronry_broker_engine::quotas::{Figure, LOAD_MINUTES, Totals, domain_of_client};
 use heronry_broker_engine::topic_index::unqualified;
@@ -180,10 +180,7 @@ impl MqttService<'_> {
     fn may_read_counter<'n>(&self, name: &'n str, topic: &'n str) -> Option<ReadPermit<'n, &'n str>> {
         let config = self.engine.config();
         let qualified = super::qualified(config, name, topic).unwrap_or_default();
-        let content = Content {
-            audience: Audience::Administrators(&qualified),
-            ..Content::default()
-        };
+        let content = Content::counter(&qualified);
         may_read(
             &Facts::without_rows(config),
             &self.mqtt.sessions.client(name)?.party(name),

@@ -131,7 +131,7 @@ pub(super) fn may_copy<'n, 'm>(
 }
 
 /// The publisher of a message for a client with a profile, if the thing's owner does not let it command: see
-/// [`Content::unwanted_command_of`](heronry_broker_engine::engine::rights::Content::unwanted_command_of). The topic is qualified.
+/// [`Content::mqtt_message`](heronry_broker_engine::engine::rights::Content::mqtt_message). The topic is qualified.
 pub(super) fn unwanted_command<'p>(
     engine: &Engine,
     name: &str,

@@ -10,7 +10,7 @@ use crate::MqttService;
 use crate::rows::{Position, slot_of_client};
 use heronry_broker_engine::engine::rights;
 use heronry_broker_engine::engine::rights::{
-    Accounts, Age, Asking, Audience, Content, Denial, Facts, Party, ReadPermit, WritePermit,
+    Accounts, Age, Asking, Audience, Content, Denial, Facts, Party, ReadCheck, ReadPermit, WritePermit,
 };
 use heronry_broker_engine::engine::{Config, Engine, Io, Transaction};
 use heronry_broker_engine::identity::{Identity, SessionIdentity};
@@ -52,7 +52,7 @@ pub(super) const fn reason_for(denial: &Denial) -> Reason {
 }
 
 /// A message on its way to a client.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 struct Offer<'a> {
     /// Qualified; `None` if it is private to the client's account, or no mechanism asks for it.
     topic: Option<&'a str>,
@@ -61,7 +61,7 @@ struct Offer<'a> {
     /// Empty for the things service; `None` for a retained value, or one that an older program has handed on.
     publisher: Option<&'a str>,
     audience: Audience<'a>,
-    /// As [`Content::standing`].
+    /// As in [`Content::mqtt_message`].
     standing: &'a [u32],
     /// It is from before the owner of the thing that its topic names.
     is_former: bool,
@@ -152,7 +152,8 @@ impl Client {
                 (.., Some(sender)) if position.is_some() => Audience::of_waiting_message(sender, config),
                 _ => Audience::All,
             },
-            ..Offer::default()
+            // Its age was checked before it became a row.
+            is_former: false,
         };
         self.may_read(engine, (name, object), &offer, asking, io)
     }
@@ -170,19 +171,16 @@ impl Client {
             .message
             .and_then(|message| Label::of_message(message, name, engine.config()));
         let command = offer.topic.filter(|_| self.has_profile(engine, name, io));
-        let content = Content {
-            source: offer.topic.or_else(|| offer.sender.map(Jid::bare_str)).unwrap_or(name),
-            sender: offer.sender,
-            audience: offer.audience,
-            standing: offer.standing,
-            topics: offer.topic.as_slice(),
-            age: offer.topic.filter(|_| offer.is_former).map_or(Age::Live, Age::Former),
-            label: label.as_ref(),
-            unwanted_command_of: command
+        let content = Content::mqtt_message(
+            name,
+            (offer.topic, offer.sender),
+            (offer.audience, offer.standing),
+            offer.topic.filter(|_| offer.is_former).map_or(Age::Live, Age::Former),
+            label.as_ref(),
+            command
                 .and_then(|topic| unwanted_command(engine, name, (offer.publisher, topic), io))
                 .or_else(|| former_commander(engine, name, offer.commands, io).map(Some)),
-            ..Content::default()
-        };
+        );
         let may_block = offer.sender.is_some() && has_block_list(engine, name, io);
         engine.may_read(&self.party(name).blocking(may_block), object, &content, asking, io)
     }
@@ -306,13 +304,9 @@ impl Sessions {
         }
         let reads = |value: &Message| {
             let topic = [account_of(filter), "/", &value.topic].concat();
-            let content = Content {
-                age: Age::Former(&topic),
-                ..Content::default()
-            };
-            let facts = Facts::without_rows(config);
+            let (facts, check) = (Facts::without_rows(config), ReadCheck::Age(Age::Former(&topic)));
             self.is(name, |client| {
-                rights::may_read(&facts, &client.party(name), (), &content).is_ok()
+                rights::check_read(&facts, &client.party(name), check).is_ok()
             })
         };
         let values = std::mem::take(&mut page.retained).into_iter();
@@ -349,12 +343,9 @@ impl MqttService<'_> {
             .sessions
             .client(name)
             .map_or(&plain, |client| &client.identity);
-        let content = Content {
-            filter: Some(filter),
-            ..Content::default()
-        };
+        let (reader, check) = (Party::of_client(name, identity), ReadCheck::Filter(filter));
         self.engine
-            .may_read(&Party::of_client(name, identity), filter, &content, Asking::First, io)
+            .check_read(&reader, (filter, check), Asking::First, io)
             .is_ok()
     }
 

@@ -3,7 +3,7 @@
 use super::access::reads;
 use crate::{Affiliation, Evaluation, PubsubService};
 use heronry_broker_engine::engine::Io;
-use heronry_broker_engine::engine::rights::{Content, Denial, Explained, NodeDenial, Target, may_read, may_write};
+use heronry_broker_engine::engine::rights::{Denial, Explained, NodeDenial, ReadCheck, Target, check_read, may_write};
 use heronry_broker_engine::policy::Action;
 use heronry_xmpp::jid;
 
@@ -45,11 +45,7 @@ fn decide(cx: &Evaluation<'_>, attempt: &Explained<'_>) -> Result<(), Denial> {
         if !node.config.subscribe {
             return Err(NodeDenial::Unlisted.into());
         }
-        let content = Content {
-            label: label.as_ref(),
-            ..Content::default()
-        };
-        return may_read(&facts, party, (), &content).map(drop);
+        return check_read(&facts, party, ReadCheck::Label(label.as_ref()));
     }
     let standing = cx.publishers_standing(&node).map_err(|_| Denial::Unreadable)?;
     drop(may_write(&facts, party, (), &Target::Node(standing))?);

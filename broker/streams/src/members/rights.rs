@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use super::super::checks::{self, no_stream, quoted};
-use heronry_broker_engine::engine::rights::{Age, Asking, Audience, Content, Party, ReadPermit};
+use heronry_broker_engine::engine::rights::{Asking, Audience, Content, Party, ReadCheck, ReadPermit};
 use heronry_broker_engine::engine::{Engine, Io};
 use heronry_broker_engine::link::mqtt::queue::PREFIX;
 use heronry_broker_engine::link::streams::{
@@ -104,22 +104,16 @@ pub(crate) fn may_read<'a>(
         String::new()
     };
     let label = Label::of_message(&record.message, reader.account(), config);
-    let content = Content {
-        source: &topic,
-        audience: match record.is_closed {
-            // The owner's rules are about single fields and the present, and only the thing's shard has them.
-            true if record.message.topic.starts_with(REPORTS) => Audience::Owner(false),
-            true => Audience::ClosedRecord {
-                is_private: record.is_private,
-                is_own: has_published(engine, reader.account(), record, io),
-            },
-            false => Audience::All,
+    let audience = match record.is_closed {
+        // The owner's rules are about single fields and the present, and only the thing's shard has them.
+        true if record.message.topic.starts_with(REPORTS) => Audience::Owner(false),
+        true => Audience::ClosedRecord {
+            is_private: record.is_private,
+            is_own: has_published(engine, reader.account(), record, io),
         },
-        topics: &[&topic],
-        age: Age::At(&topic, record.at),
-        label: label.as_ref(),
-        ..Content::default()
+        false => Audience::All,
     };
+    let content = Content::record(&topic, audience, record.at, label.as_ref());
     engine.may_read(reader, record.id(), &content, Asking::First, io).ok()
 }
 
@@ -138,7 +132,7 @@ fn may_subscribe(engine: &Engine, subject: &Subject<'_>, topic: &[&str], io: &mu
         let (address, topic) = (subject.address(), qualified(engine, subject.domain(), topic));
         let reader = Party::named(&address, subject.identity);
         engine
-            .may_read(&reader, (), &Content::of(&[&topic]), Asking::First, io)
+            .check_read(&reader, (&topic, ReadCheck::Topic(&topic)), Asking::First, io)
             .is_ok()
     }
 }

@@ -22,7 +22,7 @@ use super::{Result, notices, provisioning};
 use heronry_broker_engine::engine::Activity;
 use heronry_broker_engine::engine::account::management;
 use heronry_broker_engine::engine::account::management::AccountRow;
-use heronry_broker_engine::engine::rights::{Content, Denial, Facts, Party, may_read};
+use heronry_broker_engine::engine::rights::{Denial, Facts, Party, ReadCheck, check_read};
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::fleet::FleetRow;
 use heronry_broker_engine::profiles::{Heard, Said, Sent, Update, sparkplug_command};
@@ -247,15 +247,12 @@ pub(super) fn command_denial(cx: &Evaluation<'_>, publisher: &BareJid, topic: &s
     if !is_own {
         return Ok(None);
     }
-    let content = Content {
-        unwanted_command_of: (!hears(cx, Some(publisher.as_str()), topic)?).then_some(Some(publisher.as_str())),
-        ..Content::default()
-    };
+    let stranger = (!hears(cx, Some(publisher.as_str()), topic)?).then_some(publisher.as_str());
     let (facts, thing) = (
         Facts::without_rows(cx.engine.config()),
         Party::named(cx.home.as_str(), None),
     );
-    Ok(may_read(&facts, &thing, (), &content).err())
+    Ok(check_read(&facts, &thing, ReadCheck::UnwantedCommandOf(stranger)).err())
 }
 
 /// The home's profile and its name in topics. A profile that the configuration no longer has counts as none.

@@ -16,7 +16,7 @@ use super::route::{LABEL, Request};
 use contracts::Chosen;
 use heronry_broker_engine::engine::Activity;
 use heronry_broker_engine::engine::rights::{
-    Audience, Content, DeviceRequest, Facts, Party, Target, WritePermit, may_read, may_write,
+    Content, DeviceRequest, Facts, Party, Target, WritePermit, may_read, may_write,
 };
 use heronry_broker_engine::rows::at_most;
 use heronry_xmpp::jid::Jid;
@@ -243,11 +243,7 @@ fn permitted(cx: &Evaluation<'_>, query: &Query, by_owner: Option<Selection>) ->
         Jid::from(&cx.home),
         Jid::from(&query.caller),
     );
-    let content = Content {
-        sender: Some(&thing),
-        audience: Audience::Owner(by_owner.is_some()),
-        ..Content::default()
-    };
+    let content = Content::fields_of(&thing, by_owner.is_some());
     may_read(&facts, &Party::at(&caller, None), by_owner, &content)
         .ok()?
         .into_object()

@@ -4,7 +4,7 @@ use super::ThingsService;
 use crate::bridge::state;
 use crate::evaluation::Evaluation;
 use heronry_broker_engine::engine::Io;
-use heronry_broker_engine::engine::rights::{Audience, Content, Denial, Explained, Target, may_read, may_write};
+use heronry_broker_engine::engine::rights::{Audience, Denial, Explained, ReadCheck, Target, check_read, may_write};
 use heronry_broker_engine::policy::Action;
 use heronry_broker_pubsub::topic::things::ShadowTopic;
 use heronry_xmpp::jid::{self, BareJid, Jid};
@@ -32,10 +32,6 @@ impl ThingsService<'_> {
         if !is_reading {
             return may_write(&facts, &attempt.party, (), &Target::Thing(&address, allows)).map(drop);
         }
-        let content = Content {
-            audience: Audience::Owner(allows),
-            ..Content::default()
-        };
-        may_read(&facts, &attempt.party, (), &content).map(drop)
+        check_read(&facts, &attempt.party, ReadCheck::Audience(Audience::Owner(allows)))
     }
 }

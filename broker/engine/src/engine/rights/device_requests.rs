@@ -9,7 +9,7 @@
 //!
 //! Such a request is a message to the device, a use of its fields' topics, and a read or a command for its owner's rules.
 
-use super::{Asking, Content, Denial, Party, Target};
+use super::{Asking, Denial, Party, ReadCheck, Target};
 use crate::engine::{Config, Hooks, Io, Router, Service as _};
 use crate::link::Forward;
 use crate::policy::Action;
@@ -106,13 +106,9 @@ impl<H: Hooks> Router<'_, H> {
             } else {
                 let catalogue = config.catalogue_at(domain);
                 let label = catalogue.and_then(|catalogue| catalogue.bounds(Some(name)).label_for(None));
-                let topics = [topic.as_str()];
-                let content = Content {
-                    source: &topic,
-                    label: label.as_ref(),
-                    ..Content::of(&topics)
-                };
-                drop(engine.may_read(requester, (), &content, Asking::First, io)?);
+                for check in [ReadCheck::Topic(&topic), ReadCheck::Label(label.as_ref())] {
+                    engine.check_read(requester, (&topic, check), Asking::First, io)?;
+                }
             }
         }
         let identity = engine.identity_at(&device, io)?;

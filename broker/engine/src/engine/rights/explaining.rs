@@ -4,7 +4,7 @@
 //! what it knows.
 
 use super::facts::Findings;
-use super::{Content, Denial, Facts, Party, Target, may_read, may_write};
+use super::{Denial, Facts, Party, ReadCheck, Target, check_read, may_write};
 use crate::engine::{Administered, Hooks, Io, Router, Service as _};
 use crate::policy::{Action, Explanation, Label, Question, RulesAnswer, Subject, Verdict};
 use heronry_xmpp::jid::{self, BareJid, Jid};
@@ -131,12 +131,8 @@ impl<H: Hooks> Router<'_, H> {
             )?);
         }
         if action == Action::Subscribe {
-            let content = Content {
-                filter: Some(&topic),
-                label: label.as_ref(),
-                ..Content::default()
-            };
-            drop(may_read(&facts, party, (), &content)?);
+            check_read(&facts, party, ReadCheck::Filter(&topic))?;
+            check_read(&facts, party, ReadCheck::Label(label.as_ref()))?;
         } else {
             drop(may_write(
                 &facts,

@@ -3,7 +3,8 @@
 //!
 //! [`may_read`] and [`may_write`] combine all mechanisms, and return a [`Permit`] or a [`Denial`]. A caller only names
 //! the [`Party`] and states facts: the [`Content`] that is read, or the [`Target`] that is written. Functions that
-//! deliver, page, copy or command take the permit, and only this module can make one.
+//! deliver, page, copy or command take the permit, and only this module can make one. A caller that has only
+//! some of the facts uses [`check_read`], which gives no permit.
 //!
 //! | mechanism | its facts | decided in |
 //! |---|---|---|
@@ -21,6 +22,7 @@
 //! [`device_requests`] for a gateway.
 
 mod accounts;
+mod content;
 mod delegation;
 mod denial;
 mod device_requests;
@@ -38,6 +40,7 @@ mod verdict_cache;
 mod writing;
 
 pub use accounts::Accounts;
+pub use content::{Age, Audience, Content};
 pub use delegation::Delegation;
 pub use denial::{Denial, NodeDenial};
 pub use device_requests::DeviceRequest;
@@ -49,7 +52,7 @@ pub use nodes::{AccessModel, Affiliation, PublishModel, Standing};
 pub use party::Party;
 pub(crate) use permit::Read;
 pub use permit::{Permit, ReadPermit, WritePermit};
-pub use reading::{Age, Audience, Content, may_read};
+pub use reading::{ReadCheck, check_read, may_read};
 pub use recording::Asking;
 pub(super) use recording::Audited;
 pub use stanzas::{Revealed, SessionPermit};

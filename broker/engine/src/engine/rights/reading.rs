@@ -1,103 +1,28 @@
 //! The decision whether an account may read.
 
-use super::accounts::Accounts;
+use super::content::{Age, Audience, Content};
 use super::denial::{Denial, NodeDenial};
 use super::facts::Facts;
-use super::nodes::Standing;
 use super::party::Party;
 use super::permit::{Permit, ReadPermit};
-use crate::config::Config;
 use crate::policy::{Action, Attempt, Holder, Label};
-use heronry_xmpp::jid::Jid;
 
-/// What is known of something that is read. The default is open to all that are not barred.
-#[derive(Clone, Copy, Default)]
-pub struct Content<'a> {
-    /// The qualified topic that it is of, or the bare JID that it is from, for the record of a denial.
-    pub source: &'a str,
-    /// The address that it comes from, which its reader may block or be isolated from.
-    pub sender: Option<&'a Jid>,
-    /// It only keeps a protocol going, as an error or an answer does, so no list stops it at its reader.
-    pub is_signal: bool,
-    /// Those whom its node or its thing admits.
-    pub audience: Audience<'a>,
-    /// The [marks](crate::policy::Policies::reading_marks) of the standing by which its thing has admitted the reader.
-    pub standing: &'a [u32],
-    /// The qualified topics whose names or values it has.
-    pub topics: &'a [&'a str],
-    /// The qualified filter, if it is all that a subscription could ever get.
-    pub filter: Option<&'a str>,
-    /// Whether it may be from before a thing's present owner.
-    pub age: Age<'a>,
-    /// Its security label.
-    pub label: Option<&'a Label>,
-    /// Its reader is a thing that takes it for a command, and whose owner does not let its publisher give one. The inner
-    /// `None` is the unknown publisher of a retained value.
-    pub unwanted_command_of: Option<Option<&'a str>>,
-}
-
-impl<'a> Content<'a> {
-    /// That of these qualified topics, of which nothing else is known.
-    pub fn of(topics: &'a [&'a str]) -> Self {
-        Self {
-            topics,
-            ..Self::default()
-        }
-    }
-}
-
-/// Those whom the node or the thing that has some content admits.
-#[derive(Clone, Copy, Default)]
-pub enum Audience<'a> {
-    /// All, or it has decided before.
-    #[default]
-    All,
-    /// The node is in this shard.
-    Node(Standing),
-    /// The node has named them.
-    Accounts(&'a Accounts),
-    /// It has waited in a queue, and its node admits only these by now.
-    Remaining(&'a Accounts),
-    /// It is a 1:1 message from this address that has waited in a queue: those to whom access rules let that write.
-    RecipientsOf(&'a Jid),
-    /// It is the record of a topic that was not open to all. Its publisher and administrators read it, and under access
-    /// rules all others too, unless the node had an access model of its own.
-    ClosedRecord {
-        /// The node had an access model of its own.
-        is_private: bool,
-        /// The reader has published it.
-        is_own: bool,
-    },
-    /// The administrators of the reader's domain; where that has rules, those whom they allow this qualified topic.
-    Administrators(&'a str),
-    /// The administrators of the service at this domain, whose node or room admits the reader only as one of them.
-    Office(&'a str),
-    /// The thing's owner, and those whom its rules or contracts allow; the flag says whether the reader is one.
-    Owner(bool),
-}
-
-impl<'a> Audience<'a> {
-    /// That of a message from this address that has waited in a queue. Access rules about messages have no say in those of
-    /// services, and of the nodes of an account.
-    pub fn of_waiting_message(sender: &'a Jid, config: &Config) -> Self {
-        let is_of_client = || (!sender.is_bare() && config.is_account(sender)) || config.is_remote(sender);
-        match config.policies.have_rules() && is_of_client() {
-            true => Self::RecipientsOf(sender),
-            false => Self::All,
-        }
-    }
-}
-
-/// When a value of a qualified topic was published, as far as the owners of a thing are concerned.
-#[derive(Clone, Copy, Default)]
-pub enum Age<'a> {
-    /// Just now.
-    #[default]
-    Live,
-    /// At this stamp.
-    At(&'a str, u64),
-    /// Before the present owner's claim, as the topic's shard has found.
-    Former(&'a str),
+/// A question to a single mechanism, for a caller that refuses early, shortens a list or explains. The answer is no
+/// permit, so nothing can be delivered with it.
+#[derive(Clone, Copy)]
+pub enum ReadCheck<'a> {
+    /// Whether access rules allow this qualified topic.
+    Topic(&'a str),
+    /// Whether they allow any topic that matches this qualified filter.
+    Filter(&'a str),
+    /// Whether the reader belongs to this audience.
+    Audience(Audience<'a>),
+    /// Whether a value of this age is not hidden by a change of its thing's owner.
+    Age(Age<'a>),
+    /// Whether the reader is cleared for this security label.
+    Label(Option<&'a Label>),
+    /// Whether the reader, a thing, takes a command. It has the publisher if the thing's owner does not allow that.
+    UnwantedCommandOf(Option<&'a str>),
 }
 
 /// Decides whether a party may read an object with this content.
@@ -114,6 +39,26 @@ pub fn may_read<'a, O>(
     decide(facts, reader, content).map(|()| Permit::new(reader.address, object))
 }
 
+/// Asks one of the mechanisms of [`may_read`]. A party that the access lists bar fails every check.
+///
+/// # Errors
+/// Its denial.
+#[inline]
+pub fn check_read(facts: &Facts<'_>, reader: &Party<'_, '_>, check: ReadCheck<'_>) -> Result<(), Denial> {
+    if facts.may_separate(reader) {
+        facts.check_bars(reader)?;
+    }
+    match check {
+        ReadCheck::Topic(topic) => facts.check_rules(reader, Attempt::Topic(Action::Subscribe, topic)),
+        ReadCheck::Filter(filter) => facts.check_rules(reader, Attempt::Filter(filter)),
+        ReadCheck::Audience(audience) => check_audience(facts, reader, audience),
+        ReadCheck::Age(age) if is_of_former_owner(facts, reader, age) => Err(Denial::FormerOwner),
+        ReadCheck::Label(Some(label)) => check_label(facts, reader, label),
+        ReadCheck::UnwantedCommandOf(Some(publisher)) => Err(Denial::Command(Some(publisher.into()))),
+        ReadCheck::Age(_) | ReadCheck::Label(None) | ReadCheck::UnwantedCommandOf(None) => Ok(()),
+    }
+}
+
 fn decide(facts: &Facts<'_>, reader: &Party<'_, '_>, content: &Content<'_>) -> Result<(), Denial> {
     if facts.may_separate(reader) {
         check_lists(facts, reader, content)?;
@@ -124,17 +69,17 @@ fn decide(facts: &Facts<'_>, reader: &Party<'_, '_>, content: &Content<'_>) -> R
     if !content.standing.is_empty() {
         check_standing(facts, reader, content.standing)?;
     }
-    for topic in content.topics {
+    if let Some(topic) = content.topic {
         facts.check_rules(reader, Attempt::Topic(Action::Subscribe, topic))?;
     }
-    if let Some(filter) = content.filter {
-        facts.check_rules(reader, Attempt::Filter(filter))?;
+    for topic in content.revealed_topics {
+        facts.check_rules(reader, Attempt::Topic(Action::Subscribe, topic))?;
     }
     if !matches!(content.age, Age::Live) && is_of_former_owner(facts, reader, content.age) {
         return Err(Denial::FormerOwner);
     }
-    if let Some(label) = content.label.filter(|_| !reader.is_operator(facts.config)) {
-        reader.as_subject(|reader| label.check(Holder::Recipient, reader))?;
+    if let Some(label) = content.label {
+        check_label(facts, reader, label)?;
     }
     match content.unwanted_command_of {
         Some(publisher) => Err(Denial::Command(publisher.map(Into::into))),
@@ -152,6 +97,13 @@ fn check_lists(facts: &Facts<'_>, reader: &Party<'_, '_>, content: &Content<'_>)
     content
         .sender
         .map_or(Ok(()), |sender| facts.check_contact(reader, sender))
+}
+
+fn check_label(facts: &Facts<'_>, reader: &Party<'_, '_>, label: &Label) -> Result<(), Denial> {
+    if !reader.is_operator(facts.config) {
+        reader.as_subject(|reader| label.check(Holder::Recipient, reader))?;
+    }
+    Ok(())
 }
 
 #[cold]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::denial::RuleDenial;
-use super::{Content, Denial, Party, ReadPermit, Target, WritePermit, may_read, may_write};
+use super::{Content, Denial, Party, ReadCheck, ReadPermit, Target, WritePermit, check_read, may_read, may_write};
 use crate::devices::{Cause, Incident, IncidentKind};
 use crate::engine::{Act, Activity, Audit, Engine, Event, Io, Output, RefusalReason};
 use crate::policy::{Action, Holder, LabelDenial, Subject};
@@ -55,6 +55,28 @@ impl Engine {
             && asking != Asking::Ahead
         {
             self.record_withheld(reader, content.source, denial, io);
+        }
+        decision
+    }
+
+    /// [`check_read`] with the facts of this step. `topic` is the qualified topic or filter that it is about.
+    ///
+    /// # Errors
+    /// The denial, which is recorded as `asking` says.
+    pub fn check_read(
+        &self,
+        reader: &Party<'_, '_>,
+        (topic, check): (&str, ReadCheck<'_>),
+        asking: Asking,
+        io: &mut Io<'_>,
+    ) -> Result<(), Denial> {
+        let mut facts = self.facts(io);
+        facts.is_tried = asking == Asking::First;
+        let decision = check_read(&facts, reader, check);
+        if let Err(denial) = &decision
+            && asking != Asking::Ahead
+        {
+            self.record_withheld(reader, topic, denial, io);
         }
         decision
     }

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use smallvec::SmallVec;
-
 use super::notifications::{has_items, topics_in};
 use super::{
     Accounts, Asking, Audience, Content, Denial, Facts, Party, Permit, Read, ReadPermit, Target, WritePermit, may_read,
@@ -114,26 +112,21 @@ impl<'a> Revealed<'a> {
         let own = is_unsigned
             .then(|| Label::of(self.stanza, Some(reader.domain()), config))
             .flatten();
-        let content = Content {
-            source: if is_unsigned { reader.account() } else { self.source },
-            sender: self.stanza.from.as_ref().filter(|_| !self.is_signal),
-            is_signal: self.is_signal,
-            audience: match (&self.remaining, &self.stanza.from) {
-                (Some(readers), _) => Audience::Remaining(readers),
-                (None, Some(sender)) if self.is_waiting_message => Audience::of_waiting_message(sender, config),
-                _ => Audience::All,
-            },
-            label: self.label.as_ref().or(own.as_ref()),
-            ..Content::default()
+        let source = if is_unsigned { reader.account() } else { self.source };
+        let sender = self.stanza.from.as_ref().filter(|_| !self.is_signal);
+        let audience = match (&self.remaining, &self.stanza.from) {
+            (Some(readers), _) => Audience::Remaining(readers),
+            (None, Some(sender)) if self.is_waiting_message => Audience::of_waiting_message(sender, config),
+            _ => Audience::All,
         };
-        if self.topics.is_empty() {
-            return ask(&content);
-        }
-        let topics: SmallVec<[&str; 2]> = self.topics.iter().map(String::as_str).collect();
-        ask(&Content {
-            topics: &topics,
-            ..content
-        })
+        let label = self.label.as_ref().or(own.as_ref());
+        ask(&Content::stanza(
+            (source, sender),
+            self.is_signal,
+            audience,
+            &self.topics,
+            label,
+        ))
     }
 }
 
@@ -337,12 +330,7 @@ impl Label {
 }
 
 fn only_labelled<'a>(content: &Content<'a>) -> Content<'a> {
-    Content {
-        source: content.source,
-        is_signal: true,
-        label: content.label,
-        ..Content::default()
-    }
+    Content::stanza((content.source, None), true, Audience::All, &[], content.label)
 }
 
 /// The label of a stanza by the catalogue of its sender's domain, and by that of its recipient's.

@@ -8,7 +8,7 @@ use crate::MqttService;
 use crate::session::messages::{Sent, await_answer};
 use crate::session::rights::{IGNORED, ignores_denied};
 use crate::session::{FrameRef, things};
-use heronry_broker_engine::engine::rights::{Asking, Content, Denial, Party};
+use heronry_broker_engine::engine::rights::{Asking, Denial, Party, ReadCheck};
 use heronry_broker_engine::engine::{Engine, Io};
 use heronry_broker_engine::link::mqtt::peer::{Publish, Reply, Routing, account_of};
 use heronry_broker_engine::link::{Forward, ShardId};
@@ -114,12 +114,8 @@ impl MqttService<'_> {
 
 /// Records for both a publisher and a thing that a command to a qualified topic is refused.
 fn record_command(engine: &Engine, (client, thing): (&str, &str), topic: &str, io: &mut Io<'_>) {
-    let content = Content {
-        source: topic,
-        unwanted_command_of: Some(Some(account_of(client))),
-        ..Content::default()
-    };
-    if let Err(denial) = engine.may_read(&Party::named(thing, None), (), &content, Asking::Again, io) {
+    let check = ReadCheck::UnwantedCommandOf(Some(account_of(client)));
+    if let Err(denial) = engine.check_read(&Party::named(thing, None), (topic, check), Asking::Again, io) {
         engine.record_refused(&Party::named(client, None), topic, &denial, io);
     }
 }
