@@ -110,7 +110,9 @@ fn write(
     if record.publisher == publisher && properties.iter().any(is_reason) {
         return;
     }
-    let message = message_of(consumer, record, &properties, &why.reason);
+    // The record may be older than the rules.
+    let is_closed = record.is_closed || engine.config().policies.rules_of(&part.domain).is_some();
+    let message = message_of(consumer, (record, is_closed), &properties, &why.reason);
     let topic = format!("{}.{}/{}", engine.config().pubsub_label, part.domain, message.topic);
     let to = engine.config().shard_of(&topic);
     let publish = Publish {
@@ -126,7 +128,12 @@ fn write(
 
 /// The message for the topic of dead letters. That has other readers than the record's own topic, so of a closed record
 /// it tells only the id.
-fn message_of(consumer: &Consumer, record: &Record, properties: &Properties, reason: &str) -> Message {
+fn message_of(
+    consumer: &Consumer,
+    (record, is_closed): (&Record, bool),
+    properties: &Properties,
+    reason: &str,
+) -> Message {
     let user = |name: &str, value: &str| Property::User(name.into(), value.into());
     let id = user(PROPERTY_ORIGINAL_ID, &record.id().to_string());
     let mut message = Message {
@@ -137,7 +144,7 @@ fn message_of(consumer: &Consumer, record: &Record, properties: &Properties, rea
         qos: 1,
         ..Message::default()
     };
-    let properties: Properties = if record.is_closed {
+    let properties: Properties = if is_closed {
         let reason = "not all accounts may read this record: see `heronry stream read --dead-letters`";
         [id, user(PROPERTY_REASON, reason)].into_iter().collect()
     } else {

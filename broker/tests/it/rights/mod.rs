@@ -5,6 +5,7 @@
 //! arrives. In the second round Dan loses it at the moment that the way names.
 
 mod contracts;
+mod copies;
 mod losses;
 mod reading;
 mod refusals;
