@@ -357,11 +357,13 @@ impl Engine {
         (ids, claim): (&[u64], Claim),
         io: &mut Io<'_>,
     ) -> Vec<u64> {
+        let domain = Subject::at(jid, None).domain();
+        let message = self.config.with_default_label(domain, message.clone());
         let entry = Entry {
             is_relayed: false,
-            domain: Subject::at(jid, None).domain(),
+            domain,
             publisher: jid,
-            message,
+            message: &message,
             is_closed: true,
             is_private: false,
             claim,

@@ -378,6 +378,16 @@ impl Config {
         self.policies.of(domain)?.catalogue.as_ref()
     }
 
+    /// A message that the broker has generated, with the default label of its topic in a domain. A pubsub node labels
+    /// what passes it, so this is for messages that pass none.
+    pub fn with_default_label(&self, domain: &str, mut message: Message) -> Message {
+        if let Some(catalogue) = self.catalogue_at(domain) {
+            let bounds = catalogue.bounds(Some(&message.topic));
+            message.label_by_default(bounds.default_name());
+        }
+        message
+    }
+
     /// The disco features of labels, if the entities at a domain enforce them.
     pub fn label_features(&self, domain: &str) -> impl Iterator<Item = &'static str> + use<> {
         let features = self.catalogue_at(domain).map(|_| security_labels::FEATURES);

@@ -12,6 +12,7 @@ use crate::MqttService;
 use heronry_broker_engine::engine::Io;
 use heronry_broker_engine::engine::rights::{Content, Facts, ReadPermit, may_read};
 use heronry_broker_engine::link::mqtt::{Message, Notice, Options, SECOND};
+use heronry_broker_engine::policy::{Label, Subject};
 use heronry_broker_engine::quotas::{Figure, LOAD_MINUTES, Totals, domain_of_client};
 use heronry_broker_engine::topic_index::unqualified;
 use heronry_mqtt::topic;
@@ -153,38 +154,46 @@ impl MqttService<'_> {
             let recipient = merged(matching.map(|(_, options)| (name, *options))).pop();
             if let Some((_, recipient)) = recipient
                 && (also_unchanged || *sent != Some(value))
-                && let Some(permit) = self.may_read_counter(name, topic)
+                && let message = self.counter_message(name, topic, source.text(value, version))
+                && let Some(permit) = self.may_read_counter(name, &message)
             {
                 *sent = Some(value);
-                self.send_counter(&permit, &recipient, source.text(value, version));
+                self.send_counter(&permit, &recipient);
             }
         }
         self.mqtt.sessions.watchers.sent.insert(name.into(), sent);
     }
 
-    fn send_counter(&mut self, permit: &ReadPermit<'_, &str>, recipient: &Recipient, text: String) {
-        let (name, topic) = (permit.account(), *permit.object());
+    fn counter_message(&self, name: &str, topic: &str, text: String) -> Message {
         let message = Message {
             topic: topic.to_owned(),
             payload: text.into(),
             retain: true,
             ..Message::default()
         };
+        self.engine
+            .config()
+            .with_default_label(Subject::at(name, None).domain(), message)
+    }
+
+    fn send_counter(&mut self, permit: &ReadPermit<'_, &Message>, recipient: &Recipient) {
+        let (name, message) = (permit.account(), *permit.object());
         if let Some(client) = self.mqtt.sessions.connected(name) {
             self.engine
-                .defer(client.notice(Notice::Deliver(recipient.gets(&message).into_delivery(permit))));
+                .defer(client.notice(Notice::Deliver(recipient.gets(message).into_delivery(permit))));
         }
     }
 
     /// Where a domain has rules, they decide. Elsewhere only administrators read counters.
-    fn may_read_counter<'n>(&self, name: &'n str, topic: &'n str) -> Option<ReadPermit<'n, &'n str>> {
+    fn may_read_counter<'n>(&self, name: &'n str, message: &'n Message) -> Option<ReadPermit<'n, &'n Message>> {
         let config = self.engine.config();
-        let qualified = super::qualified(config, name, topic).unwrap_or_default();
-        let content = Content::counter(&qualified);
+        let qualified = super::qualified(config, name, &message.topic).unwrap_or_default();
+        let label = Label::of_message(message, name, config);
+        let content = Content::counter(&qualified, label.as_ref());
         may_read(
             &Facts::without_rows(config),
             &self.mqtt.sessions.client(name)?.party(name),
-            topic,
+            message,
             &content,
         )
         .ok()

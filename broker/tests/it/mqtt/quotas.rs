@@ -52,7 +52,7 @@ fn explained(answer: Option<Packet>) -> (Reason, String) {
 }
 
 impl World {
-    fn begin_metering(&mut self) {
+    pub(crate) fn begin_metering(&mut self) {
         let ledger: Arc<dyn Ledger> = Arc::new(OneDomain::default());
         self.configure(|config| config.ledger = Some(Arc::clone(&ledger)));
         self.fail_over();

@@ -1,11 +1,14 @@
 //! Content that the broker itself copies or generates: it reaches no reader whom the policy denies.
 
-use super::losses::Loss;
-use super::scene::{STATE, Scene};
-use crate::mqtt::rules::apply;
-use crate::mqtt::{message, options};
+use super::losses::{Loss, catalogue};
+use super::scene::{SHADOW, STATE, Scene};
+use crate::mqtt::rules::{apply, apply_row};
+use crate::mqtt::{NOTHING, message, options};
 use crate::streams::stream;
 use crate::world::World;
+use heronry_broker::policy::TopicLabelsRow;
+use heronry_broker::testkit::rows::labels_of;
+use heronry_broker::testkit::written_rules;
 use heronry_mqtt::{Ack, Packet, Reason};
 
 /// A member of a consumer that acknowledges nothing by itself.
@@ -23,6 +26,23 @@ pub(super) fn reject(world: &mut World, member: usize) {
     let reason = Reason::PAYLOAD_FORMAT_INVALID;
     world.mqtt_send(member, Packet::PubAck(Ack { reason, ..Ack::new(id) }));
     world.calm();
+}
+
+/// Applies rules that allow all, and makes the topics of a filter secret by default.
+fn make_secret(world: &mut World, filter: &str) {
+    let mut policy = catalogue();
+    policy.rules = written_rules("allow publish,subscribe who=* topics=#,$events/#,$queue/#,$aws/#,$SYS/#");
+    policy.catalogue.as_mut().unwrap().topics.push(TopicLabelsRow {
+        filter: filter.to_owned(),
+        default_label: Some("secret".to_owned()),
+        clearance: None,
+    });
+    apply_row(world, policy);
+}
+
+/// Clients of Dan, who is cleared for secrets, and of Ann, who is not. `NAME` in their filter stands for the user.
+fn readers(world: &mut World, filter: &str) -> [usize; 2] {
+    ["dan", "ann"].map(|user| world.subscriber(&format!("{user}/c"), &filter.replace("NAME", user), 1))
 }
 
 #[test]
@@ -44,4 +64,53 @@ fn a_dead_letter_has_no_payload_under_rules_that_are_newer_than_its_record() {
     reject(&mut world, member);
     assert!(!format!("{:?}", world.clients[monitor].messages).contains(STATE));
     assert_eq!(world.got(monitor), ["dead-letters/s/q "]);
+}
+
+#[test]
+fn connection_events_have_their_default_label_in_a_stream_as_at_their_topic() {
+    for filter in ["$queue/s/NAME", "$events/mqtt/bob/pump"] {
+        let mut world = Scene::at_home(Loss::Clearance).world;
+        make_secret(&mut world, "$events/#");
+        world.put_stream(stream("s", "$events/mqtt/bob/pump"));
+        let [dan, ann] = readers(&mut world, filter);
+        let pump = world.client("bob/pump");
+        world.leave_silently(pump);
+        world.calm();
+        assert_eq!(world.got(dan).len(), 2, "{filter}");
+        assert_eq!(world.got(ann), NOTHING, "{filter}");
+    }
+}
+
+/// Only sinks read them, which pass the label on.
+#[test]
+fn recorded_reports_have_their_default_label() {
+    let Scene { mut world, lamp, .. } = Scene::at_home(Loss::Clearance);
+    make_secret(&mut world, "$SYS/reports/#");
+    world.put_stream(stream("s", "$SYS/reports/#"));
+    world.publish(lamp, message("$things/report", r#"{"Level": 1}"#, 1));
+    assert_eq!(labels_of(&world.records("s")[0].message), ["secret"]);
+}
+
+#[test]
+fn the_messages_of_a_shadow_have_their_default_label() {
+    let Scene { mut world, lamp, .. } = Scene::at_home(Loss::Clearance);
+    let accepted = format!("{SHADOW}/update/accepted");
+    let clients = readers(&mut world, &accepted);
+    for (secret, expected) in [("other", [1, 1]), (&*accepted, [1, 0])] {
+        make_secret(&mut world, secret);
+        let update = r#"{"state": {"reported": {"Level": 1}}}"#;
+        world.publish(lamp, message(&format!("{SHADOW}/update"), update, 1));
+        assert_eq!(clients.map(|client| world.got(client).len()), expected, "{secret}");
+    }
+}
+
+#[test]
+fn counters_have_their_default_label() {
+    for (secret, expected) in [("other", [1, 1]), ("$SYS/#", [1, 0])] {
+        let mut world = Scene::at_home(Loss::Clearance).world;
+        world.begin_metering();
+        make_secret(&mut world, secret);
+        let clients = readers(&mut world, "$SYS/broker/version");
+        assert_eq!(clients.map(|client| world.got(client).len()), expected, "{secret}");
+    }
 }

@@ -259,7 +259,7 @@ fn rules_for(who: &str) -> String {
     )
 }
 
-fn catalogue() -> PolicyRow {
+pub(super) fn catalogue() -> PolicyRow {
     let label = |name: &str| LabelRow {
         name: name.to_owned(),
         ..LabelRow::default()

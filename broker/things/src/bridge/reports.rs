@@ -43,10 +43,12 @@ pub(crate) fn note(cx: &mut Evaluation<'_>, updates: &[Update]) {
             Property::ContentType("application/json".into()),
             Property::User(TIME.into(), time.as_str().into()),
         ];
-        cx.caused.reports.push(Message {
+        let message = Message {
             properties: Properties::from_iter(properties).bytes().clone(),
             ..super::json::message(topic, &values.into())
-        });
+        };
+        let message = cx.engine.config().with_default_label(cx.home.domain(), message);
+        cx.caused.reports.push(message);
     }
 }
 

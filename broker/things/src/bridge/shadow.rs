@@ -323,6 +323,7 @@ fn publish(
     let mut accounts = Accounts::of_shadow(readers.are_listed, readers.listed.iter().map(BareJid::as_str));
     accounts.standing.clone_from(&readers.standing);
     let message = json::message(name, &document::stamped(document, cx.now, token));
+    let message = config.with_default_label(cx.home.domain(), message);
     cx.caused
         .told
         .push((to, Deliver::of_things(qualified, message, accounts, cx.now)));

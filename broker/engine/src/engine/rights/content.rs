@@ -136,7 +136,7 @@ impl<'a> Content<'a> {
     }
 
     /// The counter at a qualified topic below `$SYS/broker`.
-    pub const fn counter(topic: &'a str) -> Self {
+    pub const fn counter(topic: &'a str, label: Option<&'a Label>) -> Self {
         Self {
             source: topic,
             sender: None,
@@ -146,7 +146,7 @@ impl<'a> Content<'a> {
             topic: None,
             revealed_topics: &[],
             age: Age::Live,
-            label: None,
+            label,
             unwanted_command_of: None,
         }
     }
