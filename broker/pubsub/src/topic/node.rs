@@ -207,7 +207,10 @@ impl Evaluation<'_> {
 
     fn message_of(&self, item: &ItemRow) -> Message {
         let mut message = Message::of_payload(self.address.node.as_str(), Payload::from_xml(&item.payload));
-        add_label(&mut message, &item.label);
+        match self.label_of(item) {
+            Some(label) if item.label.is_empty() => message.add_label(label.catalogue.name(&label.level)),
+            _ => add_label(&mut message, &item.label),
+        }
         message
     }
 

@@ -1,7 +1,7 @@
 //! Content that the broker itself copies or generates: it reaches no reader whom the policy denies.
 
 use super::losses::{Loss, catalogue};
-use super::scene::{SHADOW, STATE, Scene};
+use super::scene::{PUBSUB, SHADOW, STATE, Scene, pubsub, xml_of};
 use crate::mqtt::rules::{apply, apply_row};
 use crate::mqtt::{NOTHING, message, options};
 use crate::streams::stream;
@@ -10,6 +10,7 @@ use heronry_broker::policy::TopicLabelsRow;
 use heronry_broker::testkit::rows::labels_of;
 use heronry_broker::testkit::written_rules;
 use heronry_mqtt::{Ack, Packet, Reason};
+use heronry_xmpp::xep::security_labels::SecurityLabel;
 
 /// A member of a consumer that acknowledges nothing by itself.
 pub(super) fn member_of(world: &mut World, name: &str, queue: &str) -> usize {
@@ -113,4 +114,17 @@ fn counters_have_their_default_label() {
         let clients = readers(&mut world, "$SYS/broker/version");
         assert_eq!(clients.map(|client| world.got(client).len()), expected, "{secret}");
     }
+}
+
+#[test]
+fn a_retained_item_from_before_the_catalogue_has_the_label_in_its_payload() {
+    let mut scene = Scene::at_home(Loss::Outcast);
+    scene.create_topic(STATE, &[]);
+    let label = xml_of(&SecurityLabel::named("secret").to_element(None));
+    let publish = format!("<publish node='{STATE}'><item id='current'><x xmlns='x'>{label}</x></item></publish>");
+    scene.order("fay", &pubsub("set", PUBSUB, &publish));
+    apply_row(&mut scene.world, catalogue());
+    scene.clear("dan", "secret");
+    let clients = readers(&mut scene.world, STATE);
+    assert_eq!(clients.map(|client| scene.world.got(client).len()), [1, 0]);
 }

@@ -176,7 +176,7 @@ impl Scene {
         }
     }
 
-    fn clear(&mut self, user: &str, level: &str) {
+    pub(super) fn clear(&mut self, user: &str, level: &str) {
         let change = IdentityChange {
             attributes: [("clearance".to_owned(), level.to_owned())].into(),
             ..IdentityChange::default()
