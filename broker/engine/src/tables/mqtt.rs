@@ -135,8 +135,8 @@ pub struct QueueRow {
     /// The length of that payload, which counts as stored for each queue. Not below feature level 12.
     #[prost(uint64, tag = "160")]
     pub payload_bytes: u64,
-    /// The account that has published it, if a thing with a profile may get it; empty for the things service. Programs
-    /// below feature level 16 ignore it.
+    /// The account or operator that has published it, if a thing with a profile may get it; empty for the things service.
+    /// Programs below feature level 16 ignore it.
     #[prost(string, optional, tag = "96")]
     pub publisher: Option<String>,
     /// What it sets at a thing, if it is of the things service. Older programs neither set nor read it.

@@ -4,7 +4,7 @@
 use super::rights::label_by_policy;
 use super::{Client, Sessions, things};
 use heronry_broker_engine::engine::rights::{Facts, Party, Target, WritePermit, may_write};
-use heronry_broker_engine::engine::{Engine, Io, Transaction};
+use heronry_broker_engine::engine::{Engine, Io, OPERATOR_RESOURCE, Transaction};
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::peer::{Deliver, EffectBody, account_of};
 use heronry_broker_engine::link::mqtt::things::{Commanded, Subscribed};
@@ -90,7 +90,7 @@ impl Sessions {
         // A member without a profile may hand the message on to a member with one.
         let may_move = !deliver.members.is_empty() && !publisher.is_empty() && engine.may_have_profiles();
         let is_needed = deliver.readers.are_of_shadow || may_move || self.has_profile(engine, name, io);
-        is_needed.then(|| account_of(publisher).to_owned())
+        is_needed.then(|| stored_publisher(publisher, name).to_owned())
     }
 
     /// Whether [`unwanted_command`] is not asked for any subscriber of a qualified topic.
@@ -138,9 +138,26 @@ pub(super) fn unwanted_command<'p>(
     (publisher, topic): (Option<&'p str>, &str),
     io: &Io<'_>,
 ) -> Option<Option<&'p str>> {
+    if publisher.is_some_and(|publisher| is_operator_of(publisher, name)) {
+        return None;
+    }
     let (account, publisher) = (account_of(name), publisher.map(account_of));
     let is_own = publisher.is_some_and(|publisher| publisher.is_empty() || publisher == account);
     (!is_own && !thing_hears(engine, account, publisher, unqualified(topic), io)).then_some(publisher)
+}
+
+/// What a queue keeps of a publisher for [`unwanted_command`]: its account, or the whole address of the operator.
+pub(super) fn stored_publisher<'p>(publisher: &'p str, client: &str) -> &'p str {
+    match is_operator_of(publisher, client) {
+        true => publisher,
+        false => account_of(publisher),
+    }
+}
+
+/// Whether a publisher is the admin port of a client's domain, which may command every thing there. A bridge is not: it
+/// brings the messages of another broker's clients.
+fn is_operator_of(publisher: &str, client: &str) -> bool {
+    publisher.split_once('/') == Some((Subject::at(client, None).domain(), OPERATOR_RESOURCE))
 }
 
 /// A caller that may no longer set what a message sets at the thing of this client. Only the thing's own shard knows.

@@ -3,7 +3,7 @@
 
 use super::messages::sender_in;
 use super::payloads::Batch;
-use super::profiles::{former_commander, unwanted_command};
+use super::profiles::{former_commander, stored_publisher, unwanted_command};
 use super::sequencer::{Target, target_of};
 use super::{Client, Sessions, qualified};
 use crate::MqttService;
@@ -407,7 +407,7 @@ impl MqttService<'_> {
         share.publisher = deliver
             .publisher()
             .filter(|it| !it.is_empty())
-            .map(|it| account_of(it).to_owned());
+            .map(|it| stored_publisher(it, name).to_owned());
         let publication = Publication {
             publisher: name.to_owned(),
             ..deliver.publication.clone()

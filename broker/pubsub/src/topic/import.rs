@@ -60,7 +60,7 @@ impl Evaluation<'_> {
             id: Some(ITEM.to_owned()),
             payload: Some(Verbatim::known(&message.to_xml())),
         };
-        self.topic.source = Some(message.clone());
+        (self.topic.source, self.topic.is_second_hand) = (Some(message.clone()), true);
         self.publish(&[item], None)?;
         Ok(Administered::Done)
     }

@@ -43,6 +43,8 @@ pub(crate) struct AsTopic<'a> {
     pub(super) is_admitted: bool,
     /// Whether the publisher's shard has checked the payload.
     pub(super) is_checked: bool,
+    /// It is a dead letter or an imported value: the operator only passes it on, so it must not command a thing.
+    pub(super) is_second_hand: bool,
     /// What is wrong with the published payloads.
     pub(crate) invalid: Vec<InvalidPayload>,
     /// The message that the item was made of.
@@ -385,7 +387,10 @@ impl Evaluation<'_> {
         let has_stamps = self.feature_level >= heronry_broker_engine::levels::SEQUENCER;
         outcome.routed = (!self.topic.messages.is_empty()).then(|| Publication {
             topic: self.address.entity().to_owned(),
-            publisher: self.origin.to_string(),
+            publisher: match self.topic.is_second_hand {
+                true => self.origin.bare_str().to_owned(),
+                false => self.origin.to_string(),
+            },
             messages: std::mem::take(&mut self.topic.messages),
             at: if has_stamps { self.now.0 } else { 0 },
             commands: Vec::new(),

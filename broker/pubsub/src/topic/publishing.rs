@@ -232,6 +232,9 @@ impl PubsubService<'_> {
             if publish.is_sequenced {
                 let topic = &mut evaluation.topic;
                 (topic.topics, topic.sequencer, topic.retained_at) = (None, Some(from), publish.at);
+            } else {
+                // Only dead letters come this way in the name of the operator.
+                evaluation.topic.is_second_hand = evaluation.config.is_operator(evaluation.origin);
             }
             match mode {
                 Mode::Accepted(waiver) => (evaluation.pressure, evaluation.waiver) = (&|_| Pressure::default(), waiver),

@@ -135,7 +135,8 @@ impl Evaluation<'_> {
     fn commanded_thing(&self) -> Option<BareJid> {
         let name = self.config.things.commanded_name(self.address.node.as_str())?;
         let thing = jid::local_account(name, self.config.domain_of(self.address.service.domain())?).ok()?;
-        (self.topic.is_answered && self.feature_level >= levels::COMMAND_STANZAS).then_some(thing)
+        let may_be_refused = self.topic.is_answered && !self.config.is_operator(self.origin);
+        (may_be_refused && self.feature_level >= levels::COMMAND_STANZAS).then_some(thing)
     }
 }
 

@@ -7,6 +7,7 @@
 mod contracts;
 mod copies;
 mod losses;
+mod operator;
 mod reading;
 mod refusals;
 mod scene;

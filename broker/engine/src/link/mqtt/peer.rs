@@ -283,7 +283,7 @@ pub struct Publication {
     /// The qualified topic.
     #[prost(string, tag = "1")]
     pub topic: String,
-    /// A full JID.
+    /// A full JID; the bare domain for a dead letter or an imported value.
     #[prost(string, tag = "2")]
     pub publisher: String,
     /// One, or the items of a batch. All have the same QoS.
