@@ -100,9 +100,10 @@ fn write(
         return Err(Invalid::new("is an unknown version").below("bver"));
     }
     // §4.2. An extension may have the value, as `vlo` of LwM2M does.
+    let has_other_value = vs.or(vb).or(vd).is_some() || others.iter().any(|(label, _)| label.starts_with('v'));
     match [v, vs, vb, vd].iter().flatten().count() {
         0 if others.is_empty() && fields[BASES..].iter().all(Option::is_none) => return Ok(()),
-        0 if others.is_empty() && s.is_none() => return Err(Invalid::new("has no value")),
+        0 if others.is_empty() && s.or(bs).or(bv).is_none() => return Err(Invalid::new("has no value")),
         2.. => return Err(Invalid::new("has several values")),
         _ => {}
     }
@@ -119,11 +120,18 @@ fn write(
         let now = now.map(|micros| (micros as f64 / 1e6).to_string());
         out.member("t")?.literal(sum(now.as_deref(), &time)?);
     }
-    let plain = [("u", u.or(bu)), ("vs", vs), ("vb", vb), ("ut", ut)].map(|(label, value)| (label, None, value));
-    for (label, base, value) in plain.into_iter().chain([("v", bv, v), ("s", bs, s)]) {
+    for (label, value) in [("u", u.or(bu)), ("vs", vs), ("vb", vb), ("ut", ut)] {
         if let Some(value) = value {
-            out.member(label)?
-                .literal(sum(base.map(Node::as_json), value.as_json())?);
+            out.member(label)?.literal(value.as_json());
+        }
+    }
+    // §4.5.4: beside its base, a missing value or sum is zero.
+    let bv = bv.filter(|_| v.is_some() || !has_other_value);
+    for (label, base, value) in [("v", bv, v), ("s", bs, s)] {
+        match (base, value) {
+            (Some(base), Some(value)) => out.member(label)?.literal(sum(Some(base.as_json()), value.as_json())?),
+            (Some(only), None) | (None, Some(only)) => out.member(label)?.literal(only.as_json()),
+            (None, None) => {}
         }
     }
     if let Some(data) = vd.and_then(Node::as_str) {
