@@ -24,6 +24,7 @@ pub use self::document::{Document, Kind, Node, is_pointer, text};
 pub use self::invalid::Invalid;
 pub use self::reader::{Context, Format, Reader};
 pub use self::readers::Readers;
+pub use self::writer::is_non_finite;
 
 /// Bytes of the JSON that another format becomes. Beyond: the payload is invalid.
 pub const BYTES_MAX: usize = 4 << 20;

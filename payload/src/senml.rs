@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::document::unmarked;
-use crate::writer::Writer;
+use crate::writer::{Writer, is_non_finite};
 use crate::{Document, Invalid, Kind, Node, cbor};
 
 /// The labels with their types, in the order of their numbers in CBOR from -6 on (§6). The first six are base fields.
@@ -71,7 +71,7 @@ fn take<'a>(record: Node<'a>, fields: &mut Fields<'a>) -> Result<Vec<(Cow<'a, st
             Err(_) => LABELS.iter().position(|(label, _)| *label == name),
         };
         match place.map(|place| (place, LABELS[place])) {
-            Some((_, (label, kind))) if value.kind() != kind => {
+            Some((_, (label, kind))) if value.kind() != kind && !is_failed_measurement(label, value) => {
                 return Err(Invalid::new(format!("is no {kind:?}").to_lowercase()).below(label));
             }
             Some((..BASES, (label, _))) if value.as_json().len() > BASE_BYTES_MAX => {
@@ -129,6 +129,9 @@ fn write(
     let bv = bv.filter(|_| v.is_some() || !has_other_value);
     for (label, base, value) in [("v", bv, v), ("s", bs, s)] {
         match (base, value) {
+            (Some(base), Some(value)) if base.kind() == Kind::String || value.kind() == Kind::String => {
+                out.member(label)?.double(float(base) + float(value));
+            }
             (Some(base), Some(value)) => out.member(label)?.literal(sum(Some(base.as_json()), value.as_json())?),
             (Some(only), None) | (None, Some(only)) => out.member(label)?.literal(only.as_json()),
             (None, None) => {}
@@ -144,6 +147,15 @@ fn write(
     }
     out.close(b'}');
     Ok(())
+}
+
+/// Whether a value or sum is not finite. That does not make the other records of its pack invalid.
+fn is_failed_measurement(label: &str, value: Node<'_>) -> bool {
+    matches!(label, "v" | "bv" | "s" | "bs") && value.as_str().is_some_and(|text| is_non_finite(&text))
+}
+
+fn float(number: Node<'_>) -> f64 {
+    number.as_json().trim_matches('"').parse().unwrap_or(f64::NAN)
 }
 
 /// A value, to which a base is added if there is one. The sum has no more decimals than the two have.

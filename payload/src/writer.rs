@@ -86,6 +86,11 @@ impl Writer {
     }
 }
 
+/// Whether a string is one of those that stand for a number which JSON cannot express.
+pub fn is_non_finite(text: &str) -> bool {
+    matches!(text, "NaN" | "Infinity" | "-Infinity")
+}
+
 pub(crate) fn too_large() -> Invalid {
     Invalid::new(format!("decodes to more than {BYTES_MAX} bytes"))
 }

@@ -77,6 +77,8 @@ impl Settings {
 
 fn compare(value: Value, wanted: &Value, local: Local) -> Result<Option<Ordering>, String> {
     let kind = match wanted {
+        // Like a missing value, it meets no condition.
+        Value::Integer(_) | Value::Float(_) if value.is_non_finite() => return Ok(None),
         Value::Integer(_) if value.clone().convert(Type::Integer, local).is_ok() => Type::Integer,
         Value::Integer(_) | Value::Float(_) => Type::Float,
         Value::Boolean(_) => Type::Boolean,

@@ -160,9 +160,12 @@ impl<'a> Reading<'a> {
     pub(crate) fn row(&self, columns: &[Column]) -> Result<Vec<Value>, String> {
         let value = |column: &Column| {
             let kind = column.kind.unwrap_or_else(|| column.from.natural_type());
-            match self.typed(&column.from, kind)? {
-                Value::Null if !column.optional => Err(format!("{} is missing", column.from)),
-                value => Ok(value),
+            match self.typed(&column.from, kind) {
+                Ok(Value::Null) if !column.optional => Err(format!("{} is missing", column.from)),
+                Err(_) if column.optional && self.value(&column.from).is_ok_and(|it| it.is_non_finite()) => {
+                    Ok(Value::Null)
+                }
+                value => value,
             }
         };
         let named = |column: &Column| value(column).map_err(|reason| format!("column {}: {reason}", column.name));

@@ -112,6 +112,17 @@ impl Value {
         scalar.unwrap_or(self)
     }
 
+    /// Whether it spells NaN or an infinity, as a failed sensor sends them.
+    pub(crate) fn is_non_finite(&self) -> bool {
+        let text = match self {
+            Self::Text(text) => text.as_str(),
+            Self::Json(json) => json.trim_matches('"'),
+            Self::Bytes(bytes) => heronry_payload::text(bytes).unwrap_or_default(),
+            _ => return false,
+        };
+        !text.contains(char::is_numeric) && text.trim().parse::<f64>().is_ok()
+    }
+
     /// The same value with another type; null stays null. The error is the end of a sentence.
     pub(crate) fn convert(self, to: Type, local: Local) -> Result<Self, String> {
         let value = match (self, to) {

@@ -138,6 +138,12 @@ fn senml_is_resolved() {
     ] {
         assert_eq!(read(&senml, pack.as_bytes()), resolved);
     }
+    // The values NaN and 1, and then the base 1 with the value -Infinity.
+    let failed = bytes("83 a2 00 6161 02 f97e00 a2 00 6162 02 01 a3 00 6163 24 01 02 f9fc00");
+    assert_eq!(
+        senml.read(&failed).unwrap().as_json(),
+        r#"[{"n":"a","v":"NaN"},{"n":"b","v":1},{"n":"c","v":"-Infinity"}]"#
+    );
     let in_cbor = bytes("81 a3 21 6170 00 6171 08 42ff00");
     assert_eq!(read(&senml, &in_cbor), r#"[{"n":"pq","t":1800000000.5,"vd":"_wA"}]"#);
 }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
+use heronry_payload::is_non_finite;
 use serde_json::Value as Json;
 
 use super::instants::Instants;
@@ -93,6 +94,7 @@ impl Points {
                 }
                 (Role::Time, _) | (_, Value::Null) => {}
                 (Role::Tag, value) => _ = tags.insert(column.name.as_str(), value.to_text().into_owned()),
+                (Role::Field, Value::Json(json)) if is_non_finite(json.trim_matches('"')) => {}
                 (Role::Field, value) => _ = fields.insert(column.name.clone(), field(value)?),
             }
         }
@@ -190,6 +192,8 @@ fn flatten(name: String, json: Json, found: &mut Vec<(String, Value)>) -> Result
             return elements.try_for_each(|(index, element)| flatten(inner(index.to_string()), element, found));
         }
         Json::Null => return Ok(()),
+        // InfluxDB has no such floats, and refuses the whole point for a string in a field of floats.
+        Json::String(text) if is_non_finite(&text) => return Ok(()),
         Json::Bool(truth) => Value::Boolean(truth),
         Json::Number(number) => Value::Float(number.as_f64().unwrap_or_default()),
         Json::String(text) => Value::Text(text),
@@ -277,6 +281,7 @@ mod tests {
             ("true", r#"id="ID",state=true"#),
             ("a\"\nb", "id=\"ID\",text=\"a\\\"\nb\""),
             (r#"{"a b":{"c":[1]},"d":null}"#, r#"a\ b_c_0=1.0,id="ID""#),
+            (r#"{"t":1,"rh":"NaN"}"#, r#"id="ID",t=1.0"#),
             (r#"{"id":1,"time":2}"#, r#"id="ID",payload_id=1.0,payload_time=2.0"#),
         ] {
             let expected = format!(r"m,topic=a\,b\=c {fields} 7000");
@@ -286,7 +291,7 @@ mod tests {
 
     #[test]
     fn columns_are_tags_fields_and_the_time() {
-        let payload = r#"{"t":21,"n":3,"room":"k","at":1798372800}"#;
+        let payload = r#"{"t":21,"n":3,"rh":"NaN","room":"k","at":1798372800}"#;
         for (columns, tags, expected) in [
             ("d=topic.2 t=/t n:integer=/n", &[][..], "m,d=d1 n=3i,t=21 7000"),
             ("d=topic.2 room=/room", &["room"][..], r#"m,room=k d="d1" 7000"#),
@@ -295,6 +300,7 @@ mod tests {
                 &[][..],
                 "m,topic=air/d1 t=21 1798372800000000000",
             ),
+            ("t=/t rh=/rh", &[][..], "m,topic=air/d1 t=21 7000"),
             ("id t=/t time=/at", &["id"][..], "m,id=ID t=21 1798372800000000000"),
             ("topic=/t", &[][..], "m,heronry_topic=air/d1 topic=21 7000"),
         ] {

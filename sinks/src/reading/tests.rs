@@ -148,6 +148,22 @@ fn metrics_are_rows_with_the_names_and_types_of_their_birth() {
 }
 
 #[test]
+fn a_failed_sensor_costs_only_its_own_value() {
+    let columns = json!({"columns": ["t:float=/t", "rh:float:optional=/rh", "n:integer:optional=/rh"]});
+    for failed in ["NaN", "-Infinity", "nan", "inf"] {
+        let air = record(7, "t", json!({"t": 21.5, "rh": failed}).to_string());
+        assert_eq!(rows(columns.clone(), &air), "21.5||");
+        assert_eq!(rows(json!({"columns": ["rh:text:optional=/rh"]}), &air), failed);
+        assert!(rows(json!({"columns": ["rh:float=/rh"]}), &air).starts_with("dead"));
+        let plain = json!({"columns": ["topic", "v:float:optional=payload"]});
+        assert_eq!(rows(plain, &record(7, "t", failed)), "t|");
+    }
+    assert!(rows(columns, &record(7, "t", r#"{"t":1,"rh":"wet"}"#)).starts_with("dead"));
+    let list = json!({"each": "payload", "columns": ["v:float=each"], "where": ["each > 0"]});
+    assert_eq!(rows(list, &record(7, "t", r#"[1,"NaN",3]"#)), "1.0 3.0");
+}
+
+#[test]
 fn attributes_and_local_times_are_columns() {
     let columns = ["site=attribute.site", "line:optional=attribute.line", "at:time=/Time"];
     let record = Record {
