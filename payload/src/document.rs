@@ -6,13 +6,13 @@ use serde_json::Value;
 
 use crate::Invalid;
 
-/// A decoded payload: one valid JSON value.
+/// A decoded payload: one valid JSON value. It may have an [unmapped](Self::unmapped) form too.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Document<'a>(Cow<'a, str>);
+pub struct Document<'a>(Cow<'a, str>, Option<Box<str>>);
 
-/// A value in a [`Document`]. Each lookup scans its text once.
+/// A value in a [`Document`], with the same value of its unmapped form. Each lookup scans its text once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Node<'a>(&'a str);
+pub struct Node<'a>(&'a str, Option<&'a str>);
 
 /// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl<'a> Document<'a> {
     /// They are not one value, have more than 127 levels, or have a number beyond the range of a float.
     pub fn json(bytes: &'a [u8]) -> Result<Self, Invalid> {
         crate::tokens::of(bytes)?;
-        Ok(Self(text(bytes)?.trim_ascii().into()))
+        Ok(Self(text(bytes)?.trim_ascii().into(), None))
     }
 
     /// The document of a tree.
@@ -43,12 +43,23 @@ impl<'a> Document<'a> {
 
     /// A text that is known to be valid.
     pub(crate) const fn written(json: String) -> Self {
-        Self(Cow::Owned(json))
+        Self(Cow::Owned(json), None)
+    }
+
+    /// The same with an unmapped form.
+    pub(crate) fn with_unmapped(self, unmapped: Option<Self>) -> Self {
+        Self(self.0, unmapped.map(|it| it.as_json().into()))
+    }
+
+    /// The payload with Protobuf's `Struct`, `Value`, `ListValue` and `Duration` as ordinary messages, if it has any.
+    /// A pointer that finds nothing else continues there, so both `/a/b` and `/a/fields/b/number_value` work.
+    pub fn unmapped(&self) -> Option<Node<'_>> {
+        self.1.as_deref().map(|json| Node(json, None))
     }
 
     /// The whole value.
     pub fn root(&self) -> Node<'_> {
-        Node(&self.0)
+        Node(&self.0, self.1.as_deref())
     }
 
     /// See [`Node::pointer`].
@@ -68,7 +79,7 @@ impl<'a> Document<'a> {
 
     /// The same with a copy of what it has borrowed.
     pub fn into_owned(self) -> Document<'static> {
-        Document::written(self.0.into_owned())
+        Document(Cow::Owned(self.0.into_owned()), self.1)
     }
 }
 
@@ -80,21 +91,26 @@ impl<'a> Node<'a> {
 
     /// A member of an object, the last if its name is repeated, or an element of an array.
     pub fn get(self, name_or_index: &str) -> Option<Self> {
-        match self.kind() {
-            Kind::Array => self.elements().nth(name_or_index.parse().ok()?),
-            _ => Some(self.members().filter(|(name, _)| name == name_or_index).last()?.1),
+        let unmapped = self.1.and_then(|json| child(json, name_or_index));
+        match child(self.0, name_or_index) {
+            Some(json) => Some(Self(json, unmapped)),
+            None => Some(Self(unmapped?, None)),
         }
     }
 
     /// The members of an object, as they are written. Other values have none.
     pub fn members(self) -> impl Iterator<Item = (Cow<'a, str>, Self)> {
-        let mut values = self.inside(b'{');
-        std::iter::from_fn(move || Some((values.next()?.as_str()?, values.next()?)))
+        let mut unmapped = self.1.map(members);
+        members(self.0).map(move |(name, json)| {
+            let same = unmapped.as_mut().and_then(Iterator::next).filter(|it| it.0 == name);
+            (name, Self(json, same.map(|it| it.1)))
+        })
     }
 
     /// The elements of an array. Other values have none.
     pub fn elements(self) -> impl Iterator<Item = Self> {
-        self.inside(b'[')
+        let mut unmapped = self.1.map(|json| inside(json, b'['));
+        inside(self.0, b'[').map(move |json| Self(json, unmapped.as_mut().and_then(Iterator::next)))
     }
 
     /// Its type.
@@ -142,13 +158,25 @@ impl<'a> Node<'a> {
     pub fn to_value(self) -> Value {
         serde_json::from_str(self.0).unwrap_or_default()
     }
+}
 
-    fn inside(self, bracket: u8) -> Values<'a> {
-        let is_it = self.0.as_bytes().first() == Some(&bracket);
-        Values {
-            text: if is_it { self.0 } else { "" },
-            at: 1,
-        }
+fn child<'a>(json: &'a str, name_or_index: &str) -> Option<&'a str> {
+    match json.starts_with('[') {
+        true => inside(json, b'[').nth(name_or_index.parse().ok()?),
+        false => Some(members(json).filter(|(name, _)| name == name_or_index).last()?.1),
+    }
+}
+
+fn members(json: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
+    let mut values = inside(json, b'{');
+    std::iter::from_fn(move || Some((Node(values.next()?, None).as_str()?, values.next()?)))
+}
+
+fn inside(json: &str, bracket: u8) -> Values<'_> {
+    let is_it = json.as_bytes().first() == Some(&bracket);
+    Values {
+        text: if is_it { json } else { "" },
+        at: 1,
     }
 }
 
@@ -159,9 +187,9 @@ struct Values<'a> {
 }
 
 impl<'a> Iterator for Values<'a> {
-    type Item = Node<'a>;
+    type Item = &'a str;
 
-    fn next(&mut self) -> Option<Node<'a>> {
+    fn next(&mut self) -> Option<&'a str> {
         let (bytes, mut start) = (self.text.as_bytes(), self.at);
         while matches!(bytes.get(start)?, 0..=b' ' | b',' | b':') {
             start += 1;
@@ -175,7 +203,7 @@ impl<'a> Iterator for Values<'a> {
                 .position(|byte| matches!(byte, 0..=b' ' | b',' | b']' | b'}'))?,
         };
         self.at = start + length;
-        self.text.get(start..self.at).map(Node)
+        self.text.get(start..self.at)
     }
 }
 

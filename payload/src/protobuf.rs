@@ -22,13 +22,28 @@ pub(crate) fn read(type_: &MessageDescriptor, payload: &[u8]) -> Result<Document
     })?;
     let mut view = View::default();
     view.message(&message)?;
-    Ok(view.out.finish())
+    let unmapped = view.has_mapped.then(|| unmapped(&message)).flatten();
+    Ok(view.out.finish().with_unmapped(unmapped))
+}
+
+/// See [`Document::unmapped`]. It is deeper and longer, so it may be beyond a bound that the payload meets.
+fn unmapped(message: &DynamicMessage) -> Option<Document<'static>> {
+    let mut view = View {
+        is_unmapped: true,
+        ..View::default()
+    };
+    view.message(message).ok()?;
+    Some(view.out.finish())
 }
 
 #[derive(Default)]
 struct View {
     out: Writer,
     fields: usize,
+    /// Whether the types of `struct.proto` and `duration.proto` are written as ordinary messages.
+    is_unmapped: bool,
+    /// Whether one of them was written as in Protobuf's JSON mapping.
+    has_mapped: bool,
 }
 
 impl View {
@@ -39,10 +54,18 @@ impl View {
                 .string(&time(message).ok_or_else(|| Invalid::new("is no time"))?);
             return Ok(());
         }
-        if type_.parent_file().name() == "google/protobuf/wrappers.proto"
-            && let Some(field) = type_.get_field(1)
-        {
-            return self.value(&message.get_field(&field), &field.kind());
+        match type_.parent_file().name() {
+            "google/protobuf/wrappers.proto" => return self.content(message),
+            "google/protobuf/struct.proto" if !self.is_unmapped => {
+                self.has_mapped = true;
+                return self.content(message);
+            }
+            "google/protobuf/duration.proto" if !self.is_unmapped => {
+                self.has_mapped = true;
+                self.out.string(&duration(message).unwrap_or_default());
+                return Ok(());
+            }
+            _ => {}
         }
         self.fields += type_.fields().len();
         if self.fields > FIELDS_MAX {
@@ -59,6 +82,19 @@ impl View {
             }
         }
         self.out.close(b'}');
+        Ok(())
+    }
+
+    /// A message that stands for one of its fields: the only one, or the one that is set in a `Value`.
+    fn content(&mut self, message: &DynamicMessage) -> Result<(), Invalid> {
+        let type_ = message.descriptor();
+        let field = type_
+            .fields()
+            .find(|it| !it.supports_presence() || message.has_field(it));
+        match field.filter(|it| it.name() != "null_value") {
+            Some(field) => self.value(&message.get_field(&field), &field.kind())?,
+            None => self.out.literal("null"),
+        }
         Ok(())
     }
 
@@ -120,4 +156,15 @@ fn time(timestamp: &DynamicMessage) -> Option<String> {
     let seconds = timestamp.get_field_by_number(1)?.as_i64()?;
     let nanos = timestamp.get_field_by_number(2)?.as_i32()?.try_into().ok()?;
     Some(DateTime::from_timestamp(seconds, nanos)?.to_rfc3339_opts(SecondsFormat::AutoSi, true))
+}
+
+/// Such as `1.500s`, with 0, 3, 6 or 9 decimals.
+fn duration(duration: &DynamicMessage) -> Option<String> {
+    const NANOS: i128 = 1_000_000_000;
+    let seconds = i128::from(duration.get_field_by_number(1)?.as_i64()?);
+    let nanos = seconds * NANOS + i128::from(duration.get_field_by_number(2)?.as_i32()?);
+    let sign = if nanos < 0 { "-" } else { "" };
+    let fraction = format!(".{:09}", nanos.abs() % NANOS);
+    let fraction = fraction.trim_end_matches("000").trim_end_matches('.');
+    Some(format!("{sign}{}{fraction}s", nanos.abs() / NANOS))
 }

@@ -170,6 +170,39 @@ fn protobuf_has_its_zeros_and_the_names_of_its_file() {
 }
 
 #[test]
+fn a_struct_and_a_duration_are_plain_json_and_their_fields_are_found_too() {
+    let uplinks = reader(
+        Format::Protobuf,
+        "syntax = 'proto3'; import 'google/protobuf/struct.proto'; import 'google/protobuf/duration.proto';
+        message Uplink { repeated google.protobuf.Struct objects = 1; repeated google.protobuf.Duration delays = 2; }",
+    );
+    // `t` is 21.5, and `l` a list of true, null and a value without a kind. Then 1.5 s, -1 ns and 0.
+    let payload = bytes(
+        "0a23 0a0e0a0174 1209110000000000803540 0a110a016c 120c320a 0a022001 0a020800 0a00 \
+         1208 0801 1080cab5ee01 120b 10ffffffffffffffffff01 1200",
+    );
+    let document = uplinks.read(&payload).unwrap().into_owned();
+    assert_eq!(
+        document.as_json(),
+        r#"{"objects":[{"l":[true,null,null],"t":21.5}],"delays":["1.500s","-0.000000001s","0s"]}"#
+    );
+    for (pointer, found) in [
+        ("/objects/0/t", Some("21.5")),
+        ("/objects/0/fields/t/number_value", Some("21.5")),
+        ("/objects/0/fields/l/list_value/values/0/bool_value", Some("true")),
+        ("/objects/0/fields/t/string_value", None),
+        ("/delays/0/seconds", Some("1")),
+        ("/delays/1/nanos", Some("-1")),
+    ] {
+        assert_eq!(document.pointer(pointer).map(Node::as_json), found, "{pointer}");
+    }
+    // As a sink with `each` looks for them.
+    let (_, delays) = document.root().members().last().unwrap();
+    let nanos = Vec::from_iter(delays.elements().map(|it| it.get("nanos").unwrap().as_json()));
+    assert_eq!(nanos, ["500000000", "-1", "0"]);
+}
+
+#[test]
 fn depth_and_growth_have_bounds() {
     let stages = (0..1000).fold(Vec::new(), |inner, _| {
         let mut outer = Vec::new();

@@ -148,11 +148,7 @@ impl Mapping {
         heard: &mut Heard,
     ) -> Result<(), String> {
         let is_empty = sent.text()?.is_empty();
-        let json = sent.json().map(|json| {
-            json.get(&report.within)
-                .filter(|_| !report.within.is_empty())
-                .unwrap_or(json)
-        });
+        let json = sent.json().map(|json| within(json, &report.within));
         let root = json.clone().unwrap_or(&Json::Null);
         let skipped = report
             .skip
@@ -186,8 +182,16 @@ impl Mapping {
             let text_at = |pointer: &str| root.pointer(pointer)?.as_str();
             let has_unit = template::variables(&reading.unit).all(|pointer| text_at(pointer).is_some());
             let unit = template::fill(if has_unit { &reading.unit } else { "" }, text_at);
-            let found = bound.find(&reading.pointer, made.as_ref().unwrap_or(root)).into_iter();
-            for (bound, value) in found.filter(|(bound, _)| bound.is_channel(reading.channels)) {
+            let mut found = bound.find(&reading.pointer, made.as_ref().unwrap_or(root));
+            if found.is_empty()
+                && let Some(unmapped) = sent.unmapped()
+            {
+                found = bound.find(&reading.pointer, within(unmapped, &report.within));
+            }
+            for (bound, value) in found
+                .into_iter()
+                .filter(|(bound, _)| bound.is_channel(reading.channels))
+            {
                 let channel = report
                     .channel
                     .as_ref()
@@ -219,6 +223,11 @@ impl Mapping {
         }
         Ok(())
     }
+}
+
+/// See [`Report::within`].
+fn within<'j>(json: &'j Json, member: &str) -> &'j Json {
+    json.get(member).filter(|_| !member.is_empty()).unwrap_or(json)
 }
 
 /// The length of a name bounds the recursion.
@@ -258,5 +267,29 @@ pub(crate) fn check_form(name: &str, form: Form<'_>) -> Result<(), String> {
         ("", "") => Ok(()),
         (on, off) if form.type_ == "boolean" && !on.is_empty() && !off.is_empty() => Ok(()),
         _ => Err("`on` and `off` go together, and with the type boolean".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use heronry_payload::{Format, Reader, SchemaSource};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_value_of_protobuf_is_found_in_both_of_its_forms() {
+        let proto = "import 'google/protobuf/struct.proto'; message M { optional google.protobuf.Value on = 1; }";
+        let reader = Reader::with_schema(Format::Protobuf, SchemaSource::new("m", proto, "").unwrap());
+        for (pointer, updates) in [("/on", 1), ("/on/bool_value", 1), ("/on/number_value", 0)] {
+            let report = json!({"topics": ["t"], "fields": [{"name": "on", "pointer": pointer}]});
+            let mapping = Mapping {
+                reports: vec![serde_json::from_value(report).unwrap()],
+                ..Mapping::default()
+            };
+            let mut heard = Heard::default();
+            mapping.read("d", &Sent::new("t", b"\x0a\x02\x20\x01", &reader, 0, 100), &mut heard);
+            assert_eq!((heard.updates.len(), heard.problems.len()), (updates, 0), "{pointer}");
+        }
     }
 }

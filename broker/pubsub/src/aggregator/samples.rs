@@ -31,11 +31,15 @@ fn in_content(reader: &Reader, bytes: &[u8], field: &str) -> Option<Vec<f64>> {
         let root = declared.map_or(text, |(_, root)| root.trim_start());
         return Some(in_xml(&Element::parse(root, &Limits::trusted()).ok()?, field));
     }
-    let json = reader.read(bytes).ok()?.to_value();
+    let document = reader.read(bytes).ok()?;
+    let json = document.to_value();
     Some(match (field, reader.format()) {
         ("", _) => numbers(&json).collect(),
         (_, Some(Format::Senml)) => in_senml(json.as_array()?, field),
-        _ => in_json(&json, field),
+        _ => match (in_json(&json, field), document.unmapped()) {
+            (samples, Some(unmapped)) if samples.is_empty() => in_json(&unmapped.to_value(), field),
+            (samples, _) => samples,
+        },
     })
 }
 
