@@ -1,9 +1,12 @@
 //! Definitions: the formats of a domain's topics and its schemas, as they are stored and sent.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Format, schema};
+use crate::link::unusable;
+use crate::{Format, Linked, schema};
 
 /// The `format` that exempts topics from that of a wider filter.
 pub const NO_FORMAT: &str = "bytes";
@@ -46,7 +49,7 @@ pub struct TopicFormat {
     pub refuses: bool,
 }
 
-/// A schema as its file has it.
+/// A schema that needs no other file.
 #[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize, JsonSchema)]
 pub struct SchemaSource {
     /// Unique in its domain.
@@ -103,6 +106,7 @@ impl Definitions {
 impl SchemaSource {
     /// A schema that compiles. A text that begins with `{` is a JSON Schema, and any other a `.proto` file, which needs
     /// no `message` if it has only one. A byte order mark and the kind of line ends make no difference.
+    /// The text is [linked](Linked) if it needs that.
     ///
     /// # Errors
     /// A sentence about the name or the text.
@@ -113,15 +117,10 @@ impl SchemaSource {
                 "the name of a schema has 1 to {NAME_BYTES_MAX} letters and digits, and after the first also `-`, `_` or `.`"
             ));
         }
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let message = match text.trim_start().chars().next() {
-            _ if text.len() > SCHEMA_BYTES_MAX => Err(format!("it has more than {SCHEMA_BYTES_MAX} bytes")),
-            None => Err("it is empty".to_owned()),
-            Some('{') if message.is_empty() => schema::JsonSchema::new(&text).map(|_| String::new()),
-            Some('{') => Err("only a .proto file has a `message`".to_owned()),
-            Some(_) => schema::proto::message(&text, message).map(|found| found.full_name().to_owned()),
-        };
-        let message = message.map_err(|why| format!("the schema cannot be used: {why}"))?;
+        if text.len() - text.matches("\r\n").count() > SCHEMA_BYTES_MAX {
+            return Err(unusable(format!("it has more than {SCHEMA_BYTES_MAX} bytes")));
+        }
+        let Linked { text, message, .. } = Linked::of_text("", text, message, &BTreeMap::<String, String>::new())?;
         Ok(Self {
             name: name.to_owned(),
             text,

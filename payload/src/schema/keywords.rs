@@ -13,17 +13,17 @@ const WARNINGS_MAX: usize = 20;
 const QUOTED_MAX: usize = 100;
 
 /// Keywords whose value is a subschema or a list of them, those with subschemas by name, and the other ones that check.
-const APPLYING: &str = "items prefixItems additionalItems unevaluatedItems contains additionalProperties \
+pub(crate) const APPLYING: &str = "items prefixItems additionalItems unevaluatedItems contains additionalProperties \
     unevaluatedProperties propertyNames allOf anyOf oneOf not if then else";
-const NAMING: &str = "properties patternProperties dependencies dependentSchemas $defs definitions";
-const CHECKING: &str = "type enum const required dependentRequired minimum maximum exclusiveMinimum exclusiveMaximum \
-    multipleOf minLength maxLength pattern minItems maxItems uniqueItems minContains maxContains minProperties \
-    maxProperties $ref";
+pub(crate) const NAMING: &str = "properties patternProperties dependencies dependentSchemas $defs definitions";
+pub(crate) const CHECKING: &str = "type enum const required dependentRequired minimum maximum exclusiveMinimum \
+    exclusiveMaximum multipleOf minLength maxLength pattern minItems maxItems uniqueItems minContains maxContains \
+    minProperties maxProperties $ref";
 
 /// What nobody takes for a check, in the drafts and in common use.
-const DESCRIBING: &str = "$schema $id id $anchor $dynamicAnchor $recursiveAnchor $vocabulary $comment $defs definitions \
-    title description default examples deprecated readOnly writeOnly contentEncoding contentMediaType contentSchema \
-    example unit units version markdownDescription";
+pub(crate) const DESCRIBING: &str = "$schema $id id $anchor $dynamicAnchor $recursiveAnchor $vocabulary $comment \
+    $defs definitions title description default examples deprecated readOnly writeOnly contentEncoding \
+    contentMediaType contentSchema example unit units version markdownDescription";
 
 #[derive(Default)]
 struct Review<'a> {
@@ -63,7 +63,8 @@ impl<'a> Review<'a> {
     }
 }
 
-fn doubt(keyword: &str, schema: &Value, draft: Draft) -> Option<String> {
+/// A predicate about a keyword of a subschema, if it checks nothing although it seems to.
+pub(crate) fn doubt(keyword: &str, schema: &Value, draft: Draft) -> Option<String> {
     if has(DESCRIBING, keyword) || keyword.starts_with("x-") || keyword.starts_with('@') {
         return None;
     }
@@ -99,6 +100,6 @@ fn nearest(word: &str) -> Option<&'static str> {
         .or_else(|| all().find(|it| word.len() >= 3 && it.starts_with(&word)))
 }
 
-fn has(list: &str, keyword: &str) -> bool {
+pub(crate) fn has(list: &str, keyword: &str) -> bool {
     list.split(' ').any(|it| it == keyword)
 }

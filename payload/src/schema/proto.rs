@@ -1,36 +1,65 @@
-//! `.proto` files. Nothing is fetched: Google's well-known types are built in, and any other import is empty. Custom
-//! options, such as those of nanopb, are dropped, since they do not change the encoding.
+//! `.proto` files. Nothing is fetched: Google's well-known types are built in, and a missing import is empty.
+//! Custom options, such as those of nanopb, are dropped, since they do not change the encoding.
 
-use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, UninterpretedOption};
-use prost_reflect::{Cardinality, Kind, MessageDescriptor};
-use protox::file::{File, FileResolver, GoogleFileResolver};
-use protox::{Compiler, Error};
+use std::collections::BTreeSet;
+use std::fmt::Debug;
 
-/// The name under which the text is compiled. Errors have it before the number of their line.
-const FILE: &str = "line";
+use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto, UninterpretedOption};
+use prost_reflect::{Cardinality, DescriptorPool, Kind, MessageDescriptor};
+use protox::file::{File, FileResolver as _, GoogleFileResolver};
+
+/// The name of a text without a path. Errors have it before the number of their line.
+pub(crate) const FILE: &str = "line";
+
+/// Begins a linked file, and is followed by the name of its message.
+pub(crate) const MESSAGE_MARK: &str = "// Linked by Heronry for the message ";
+
+/// Files that import each other in a row.
+const IMPORT_DEPTH_MAX: usize = 64;
 
 /// Fields of a `oneof`. The decoder looks at all of them for each one that it reads.
 const ONEOF_FIELDS_MAX: usize = 256;
 
+/// Finds a file by the name of the importing one and of the import. The error is a clause.
+pub(crate) type Importer<'a> = &'a dyn Fn(&str, &str) -> Result<Option<FileDescriptorProto>, String>;
+
+/// Adds files to a pool, each after its imports.
+struct Loader<'a> {
+    importer: Importer<'a>,
+    pool: DescriptorPool,
+    /// The files whose imports are being added.
+    open: Vec<String>,
+    /// The imports that were not found. Often they only declare options.
+    missing: Vec<String>,
+}
+
+/// A message of a text that imports only well-known types; see [`compile`].
+pub(crate) fn message(text: &str, name: &str) -> Result<MessageDescriptor, String> {
+    let marked = text.lines().next().and_then(|line| line.strip_prefix(MESSAGE_MARK));
+    let name = marked.filter(|_| name.is_empty()).unwrap_or(name);
+    compile(parse(FILE, text)?, name, &|_, _| Ok(None))
+}
+
+/// Parses proto2 or proto3. The error is a clause.
+pub(crate) fn parse(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
+    File::from_source(name, text).map(Into::into).map_err(unusable)
+}
+
 /// The message with this full name, or with this name in the file's package; without a name, the only one at the top of
 /// the file. The error is a clause.
-pub(crate) fn message(text: &str, name: &str) -> Result<MessageDescriptor, String> {
-    let unusable = |error: Error| {
-        format!(
-            "it is no usable .proto file: {}",
-            format!("{error:?}").replacen("line:", "line ", 1)
-        )
+pub(crate) fn compile(
+    file: FileDescriptorProto,
+    name: &str,
+    importer: Importer<'_>,
+) -> Result<MessageDescriptor, String> {
+    let mut loader = Loader {
+        importer,
+        pool: DescriptorPool::new(),
+        open: Vec::new(),
+        missing: Vec::new(),
     };
-    let mut file = File::from_source(FILE, text)
-        .map_err(unusable)?
-        .file_descriptor_proto()
-        .clone();
-    (file.service, file.extension) = (Vec::new(), Vec::new());
-    strip(file.options.as_mut().map(|it| &mut it.uninterpreted_option));
-    file.message_type.iter_mut().for_each(strip_message);
-    file.enum_type.iter_mut().for_each(strip_enum);
-    let mut compiler = Compiler::with_file_resolver(OneFile(File::from_file_descriptor_proto(file.clone())));
-    let pool = compiler.open_file(FILE).map_err(unusable)?.descriptor_pool();
+    loader.add(file.clone())?;
+    let pool = loader.pool;
     if pool
         .all_messages()
         .any(|message| message.oneofs().any(|oneof| oneof.fields().len() > ONEOF_FIELDS_MAX))
@@ -66,21 +95,86 @@ pub(crate) fn message(text: &str, name: &str) -> Result<MessageDescriptor, Strin
     };
     let found = pool
         .get_message_by_name(name)
-        .or_else(|| pool.get_message_by_name(&format!("{}.{name}", file.package())));
+        .or_else(|| pool.get_message_by_name(&qualified(file.package(), name)));
     found.ok_or_else(|| format!("it has no message {name:?}, only {}", names.join(", ")))
 }
 
-struct OneFile(File);
-
-impl FileResolver for OneFile {
-    fn open_file(&self, name: &str) -> Result<File, Error> {
-        match name {
-            FILE => Ok(self.0.clone()),
-            _ => GoogleFileResolver::new()
-                .open_file(name)
-                .or_else(|_| File::from_source(name, "")),
-        }
+/// The full name of a type in a package, which may be empty.
+pub(crate) fn qualified(package: &str, name: &str) -> String {
+    match package {
+        "" => name.to_owned(),
+        _ => format!("{package}.{name}"),
     }
+}
+
+/// Whether a file is one of Google's that are built in.
+pub(crate) fn is_well_known(name: &str) -> bool {
+    GoogleFileResolver::new().open_file(name).is_ok()
+}
+
+impl Loader<'_> {
+    fn add(&mut self, mut file: FileDescriptorProto) -> Result<(), String> {
+        let name = file.name().to_owned();
+        if self.open.contains(&name) || self.open.len() == IMPORT_DEPTH_MAX {
+            return Err(format!(
+                "its imports form a cycle or are too deep: {} -> {name}",
+                self.open.join(" -> ")
+            ));
+        }
+        if BTreeSet::from_iter(&file.dependency).len() < file.dependency.len() {
+            return Err("it imports a file twice".to_owned());
+        }
+        self.open.push(name.clone());
+        for import in &mut file.dependency {
+            let imported = self.find(&name, import)?;
+            imported.name().clone_into(import);
+            if self.pool.get_file_by_name(import).is_none() {
+                self.add(imported)?;
+            }
+        }
+        self.open.pop();
+        strip_file(&mut file);
+        let added = self.pool.add_file_descriptor_proto(file).map_err(unusable);
+        added.map_err(|why| match why.contains("is not defined") && !self.missing.is_empty() {
+            true => format!(
+                "{why}, and these imports were not found: {}; give their folder to `--include`, or build a descriptor \
+                 set with `--include_imports`",
+                self.missing.join(", ")
+            ),
+            false => why,
+        })
+    }
+
+    fn find(&mut self, importer: &str, name: &str) -> Result<FileDescriptorProto, String> {
+        if let Ok(well_known) = GoogleFileResolver::new().open_file(name) {
+            return Ok(well_known.into());
+        }
+        Ok((self.importer)(importer, name)?.unwrap_or_else(|| {
+            if self.pool.get_file_by_name(name).is_none() {
+                self.missing.push(name.to_owned());
+            }
+            FileDescriptorProto {
+                name: Some(name.to_owned()),
+                ..FileDescriptorProto::default()
+            }
+        }))
+    }
+}
+
+/// Only the debug form of an error has its line.
+fn unusable(error: impl Debug) -> String {
+    let error = format!("{error:?}");
+    match error.strip_prefix("line:") {
+        Some(place) => format!("it is no usable .proto file: line {place}"),
+        None => format!("it is no usable .proto file: {error}"),
+    }
+}
+
+fn strip_file(file: &mut FileDescriptorProto) {
+    (file.service, file.extension) = (Vec::new(), Vec::new());
+    strip(file.options.as_mut().map(|it| &mut it.uninterpreted_option));
+    file.message_type.iter_mut().for_each(strip_message);
+    file.enum_type.iter_mut().for_each(strip_enum);
 }
 
 fn strip_message(message: &mut DescriptorProto) {

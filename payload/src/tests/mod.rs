@@ -2,6 +2,7 @@
 
 mod formats;
 mod fuzz;
+mod linking;
 mod schemas;
 mod tokens;
 

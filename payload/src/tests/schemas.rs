@@ -84,7 +84,7 @@ fn a_json_schema_that_could_hold_up_a_shard_is_refused() {
         ),
         (
             json!({"items": {"$id": "b", "$ref": "#/a", "a": {"$ref": "#"}}, "a": {}}),
-            "inner identifier",
+            "refers to itself",
         ),
         (json!({"$ref": "other.json"}), "nothing is fetched"),
         (json!({"$schema": "urn:example:mine"}), "nothing is fetched"),
@@ -221,7 +221,7 @@ fn a_proto_file_names_its_message_or_its_mistake() {
         (
             "import 'b.proto';\nmessage A { optional B b = 1; }",
             "",
-            "'B' is not defined",
+            "'B' is not defined, and these imports were not found: b.proto;",
         ),
         (
             "message E { option map_entry = true; } message A { repeated E e = 1; }",
@@ -236,6 +236,14 @@ fn a_proto_file_names_its_message_or_its_mistake() {
         ),
         (&format!("package deep; {deep_option}"), "", "deep.A"),
         (" \n", "", "it is empty"),
+        ("// A pump.\n{}", "", "a comment in line 1"),
+        ("{\n  /* A pump. */\n}", "", "a comment in line 2"),
+        ("type: object", "", "looks like YAML"),
+        ("# A pump.\ntype: object", "", "looks like YAML"),
+        ("<!DOCTYPE html>", "", "XML or HTML"),
+        ("[{}]", "", "not an object"),
+        ("edition = '2099'; message A {}", "", "the edition 2099"),
+        ("edition = '2023';\nmessage A { int32 a 1; }", "", "line 2:"),
         ("{}", "A", "only a .proto file"),
     ] {
         let found = SchemaSource::new("s", text, message).map_or_else(|why| why, |source| source.message);
