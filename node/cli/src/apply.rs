@@ -18,6 +18,7 @@ use super::{
     output::{Form, counted},
     policy::{invalid, name, read, refusal_of},
     printable, say,
+    schema::with_schemas,
 };
 
 /// The exit code of `--dry-run` when the cluster differs from the file. No failure has it then.
@@ -53,7 +54,7 @@ pub(super) struct ApplyArgs {
 }
 
 pub(super) fn run(args: &ApplyArgs, config: &Config) -> Result<ExitCode, Failure> {
-    let text = read(&args.file)?;
+    let text = with_schemas(&args.file, &read(&args.file)?)?;
     if args.check {
         let outcome = apply::check(&text, config).map_err(|problem| invalid(&args.file, problem))?;
         warn(&outcome.into());

@@ -1,5 +1,8 @@
 //! `heronry schema add|list|show|remove|try`.
 
+mod declared;
+mod files;
+
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Args, Subcommand};
@@ -9,13 +12,13 @@ use heronry_node_admin::{
     things::rollouts::OfDomain,
 };
 use heronry_node_config::Config;
-use heronry_payload::{Format, SCHEMA_BYTES_MAX};
+use heronry_payload::Format;
 use serde_json::{Value, json};
 
+pub(super) use self::declared::with_schemas;
 use super::{
     Failure, client, note,
     output::{Form, Preview, counted},
-    policy::{invalid, read},
     printable, say,
     thing::table,
 };
@@ -76,9 +79,12 @@ enum SchemaCommand {
 
 #[derive(Debug, Args)]
 struct FileArgs {
-    /// A JSON Schema or a .proto file; - is standard input
+    /// A JSON Schema, a .proto file, a folder of either, or a Protobuf descriptor set; - is standard input
     file: PathBuf,
-    /// The message that a payload is, if a .proto file has several
+    /// Another folder or file in which imports and references are resolved; may be repeated
+    #[arg(long, short = 'I', value_name = "PATH")]
+    include: Vec<PathBuf>,
+    /// The message that a payload is, if there are several; in a folder of JSON Schemas, the file
     #[arg(long, value_name = "NAME")]
     message: Option<String>,
 }
@@ -156,16 +162,11 @@ pub(super) fn run(args: SchemaArgs, config: &Config) -> Result<ExitCode, Failure
 
 impl FileArgs {
     fn read(self) -> Result<SchemaFile, Failure> {
-        let text = read(&self.file)?.replace("\r\n", "\n");
-        if text.len() > SCHEMA_BYTES_MAX {
-            return Err(invalid(
-                &self.file,
-                format!("a schema has at most {SCHEMA_BYTES_MAX} bytes"),
-            ));
-        }
+        let linked = files::link(&self.file, &self.include, &self.message.unwrap_or_default())?;
+        warn(&linked.warnings);
         Ok(SchemaFile {
-            text,
-            message: self.message,
+            text: linked.text,
+            message: Some(linked.message).filter(|name| !name.is_empty()),
         })
     }
 }

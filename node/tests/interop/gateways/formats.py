@@ -108,6 +108,23 @@ def check_a_file_declares_a_message_of_protobuf(bench: Bench) -> None:
     assert json.loads(node.command("schema", "list", "--json")) == []
 
 
+def check_a_message_with_imports_comes_from_a_folder_or_from_protoc(bench: Bench) -> None:
+    node, _ = recording(bench)
+    (folder := bench.directory / "protos").mkdir()
+    (folder / "place.proto").write_text('syntax = "proto3"; package shared; message Place { sint32 floor = 1; }')
+    uplink = 'syntax = "proto3"; import "place.proto"; message Uplink { shared.Place place = 1; optional bool late = 2; }'
+    (folder / "uplink.proto").write_text(uplink)
+    protoc, built = ["-m", "grpc_tools.protoc", f"-I{folder}", "uplink.proto"], str(bench.directory / "uplink.binpb")
+    stranger("formats", *protoc, "--include_imports", f"-o{built}")
+    node.command("schema", "add", "up", built, "--message", "Uplink")
+    node.command("policy", "apply", saved(bench, "up.toml", "[[topics]]\nfilter = 'up'\nformat = 'protobuf'\nschema = 'up'"))
+    publish(bench, "up", stranger("formats", *protoc, "--encode=Uplink", given=b"place { floor: -1 }"))
+    assert decoded(node) == [{"place": {"floor": -1}}]
+    assert "1 record checked, 0 invalid" in node.command("schema", "try", str(folder / "uplink.proto"), "--stream", "all")
+    declared = "[[domain]]\nname = 'localhost'\n[[domain.schema]]\nname = 'up'\nfile = 'protos'\nmessage = 'Uplink'"
+    assert "nothing to change" in node.command("apply", saved(bench, "all.toml", declared))
+
+
 def check_records_of_sparkplug_have_the_names_of_their_birth(bench: Bench) -> None:
     node, _ = recording(bench)
     node.command("policy", "apply", saved(bench, "policy.toml", "[[topics]]\nfilter = 'spBv1.0/#'\nformat = 'sparkplug'"))

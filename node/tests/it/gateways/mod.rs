@@ -66,7 +66,7 @@ fn access_rules_hold_in_all_gateways() {
 
 #[test]
 fn payloads_of_cbor2_protoc_and_pysparkplug_are_checked_and_decoded() {
-    checks("formats.py", 5);
+    checks("formats.py", 6);
 }
 
 #[test]

@@ -1,0 +1,165 @@
+//! The files of a schema on this machine, from which the text for the broker is linked.
+
+use std::{
+    cell::OnceCell,
+    fs::{self, File},
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+use heronry_node_admin::policy_file::FILE_BYTES_MAX;
+use heronry_node_config::text_file;
+use heronry_payload::{Linked, SchemaFiles};
+
+use crate::{Failure, policy::name};
+
+/// The files and folders that are listed in a search.
+const ENTRIES_MAX: usize = 200_000;
+
+/// The places in which imports and references are resolved.
+struct Places {
+    /// Files, and folders with all that is below them.
+    named: Vec<PathBuf>,
+    /// The folder of a schema that was given as a file. It may be a home directory, so a search does not descend.
+    beside: Option<PathBuf>,
+    paths: OnceCell<Result<Vec<String>, String>>,
+}
+
+/// The schema in a file, a folder or a descriptor set, with what it uses from there and from `include`.
+pub(super) fn link(source: &Path, include: &[PathBuf], message: &str) -> Result<Linked, Failure> {
+    let mut places = Places {
+        named: Vec::new(),
+        beside: None,
+        paths: OnceCell::new(),
+    };
+    for path in include {
+        places
+            .named
+            .push(absolute(path).map_err(|error| unreadable(path, &error))?);
+    }
+    let linked = places
+        .link(source, message)
+        .map_err(|error| unreadable(source, &error))?;
+    linked.map_err(Failure::refused)
+}
+
+impl Places {
+    fn link(mut self, source: &Path, message: &str) -> io::Result<Result<Linked, String>> {
+        let (path, reader): (PathBuf, Box<dyn Read>) = match source {
+            _ if source == Path::new("-") => (PathBuf::new(), Box::new(io::stdin())),
+            _ if source.is_dir() => {
+                let folder = absolute(source)?;
+                self.named.push(folder.clone());
+                return Ok(Linked::of_folder(&folder.to_string_lossy(), message, &self));
+            }
+            _ => (absolute(source)?, Box::new(File::open(source)?)),
+        };
+        let mut bytes = Vec::new();
+        reader.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+        if bytes.len() > FILE_BYTES_MAX {
+            return Err(io::Error::other(format!("it is longer than {FILE_BYTES_MAX} bytes")));
+        }
+        if let Some(linked) = Linked::of_descriptor_set(&bytes, message) {
+            return Ok(linked);
+        }
+        let text = text_file::decode(&bytes[..], FILE_BYTES_MAX as u64)?;
+        self.beside = path.parent().map(Path::to_owned);
+        Ok(Linked::of_text(&path.to_string_lossy(), &text, message, &self))
+    }
+
+    /// Hidden folders and links to folders are skipped.
+    fn list(&self) -> Result<Vec<String>, String> {
+        let (folders, mut files): (Vec<_>, Vec<_>) = self.named.iter().cloned().partition(|path| path.is_dir());
+        let deep = folders.into_iter().map(|folder| (folder, true));
+        let mut pending = Vec::from_iter(deep.chain(self.beside.clone().map(|folder| (folder, false))));
+        let mut entries = 0;
+        while let Some((folder, descends)) = pending.pop() {
+            let unlisted = |error: io::Error| format!("{} cannot be listed: {error}", folder.display());
+            for entry in fs::read_dir(&folder).map_err(unlisted)? {
+                let entry = entry.map_err(unlisted)?;
+                entries += 1;
+                if entries > ENTRIES_MAX {
+                    return Err(format!(
+                        "its folders have more than {ENTRIES_MAX} files: name smaller ones"
+                    ));
+                }
+                match entry.file_type().map_err(unlisted)?.is_dir() {
+                    _ if entry.file_name().as_encoded_bytes().starts_with(b".") => {}
+                    true => pending.extend(descends.then(|| (entry.path(), true))),
+                    false => files.push(entry.path()),
+                }
+            }
+        }
+        files.sort();
+        files.dedup();
+        Ok(files.iter().map(|path| path.to_string_lossy().into_owned()).collect())
+    }
+}
+
+impl SchemaFiles for Places {
+    fn read(&self, path: &str) -> Result<Option<String>, String> {
+        // The import of a lone file is a path from some folder above it. Any other way out is closed, or a schema could
+        // have a JSON file with secrets sent to the broker.
+        let is_import = self.beside.is_some() && path.ends_with(".proto");
+        let file = Path::new(path);
+        let is_inside = self
+            .named
+            .iter()
+            .chain(&self.beside)
+            .any(|place| file.starts_with(place));
+        let text = ((is_import || is_inside) && file.is_file()).then(|| text_file::read(file, FILE_BYTES_MAX as u64));
+        text.transpose()
+            .map_err(|error| format!("{path} cannot be read: {error}"))
+    }
+
+    fn paths(&self) -> Result<Vec<&str>, String> {
+        let paths = self.paths.get_or_init(|| self.list()).as_ref().map_err(Clone::clone)?;
+        Ok(paths.iter().map(String::as_str).collect())
+    }
+}
+
+/// A path that exists, without `..`. A link to a file stays one, as in a ConfigMap, so that its neighbours are found.
+fn absolute(path: &Path) -> io::Result<PathBuf> {
+    match (fs::metadata(path)?.is_dir(), path.parent(), path.file_name()) {
+        (false, Some(folder), Some(name)) => Ok(Path::new(".").join(folder).canonicalize()?.join(name)),
+        _ => path.canonicalize(),
+    }
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Failure {
+    Failure::usage(format!("{} cannot be read: {error}", name(path)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reference_leaves_the_folder_of_its_schema_only_for_an_included_one() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |path: &str| top.path().join(path);
+        fs::create_dir(at("air")).unwrap();
+        for (path, text) in [
+            ("air/schema.json", r#"{"$ref": "../common.json"}"#),
+            ("common.json", r#"{"maximum": 7}"#),
+            ("air/a.proto", "import 'b.proto'; message A { optional B b = 1; }"),
+            ("b.proto", "message B {}"),
+        ] {
+            fs::write(at(path), text).unwrap();
+        }
+        for (source, include, message, said) in [
+            ("air/schema.json", None, "", "matches no file"),
+            ("air/schema.json", Some("common.json"), "", r#"{"maximum":7}"#),
+            ("air/schema.json", Some("air/.."), "", r#"{"maximum":7}"#),
+            ("air/schema.json", Some("none"), "", "none cannot be read"),
+            (".", None, "air/schema.json", r#"{"maximum":7}"#),
+            ("air/a.proto", None, "", "message B {"),
+            (".", None, "A", "message B {"),
+            ("air", None, "A", "were not found: b.proto"),
+        ] {
+            let linked = link(&at(source), include.map(at).as_slice(), message);
+            let text = linked.map_or_else(|failure| failure.sentence, |linked| linked.text);
+            assert!(text.contains(said), "{source}: {text}");
+        }
+    }
+}
