@@ -14,6 +14,9 @@ const TOO_MANY_SUBSCRIPTIONS: &str = "the session has too many subscriptions (li
 const TOPIC_IS_FULL: &str = "there are too many topics (limits.pubsub.nodes_per_shard_max, \
     limits.pubsub.topics_per_account_max), or this one is configured to refuse the message (pubsub#max_payload_size, \
     pubsub#publish_node_full)";
+const MESSAGE_IS_REFUSED: &str = "the message is too large for a stanza (limits.pubsub.payload_bytes_max), too many \
+    messages are in flight (limits.shard.forwards_max), or its recipient has no room for it";
+const REQUEST_IS_REFUSED: &str = "the things service is busy, or the request exceeds one of its limits (limits.things)";
 
 impl Config {
     fn level(&self) -> u32 {
@@ -56,7 +59,12 @@ impl Config {
                 let (message, item) = (&publish.message, self.item_bound());
                 let bound = self.bound_exceeded_by(message);
                 let bound = bound.or_else(|| (message.to_xml().len() > item.bytes).then_some(item));
-                Some(bound.map_or_else(|| TOPIC_IS_FULL.to_owned(), |bound| bound.to_string()))
+                let otherwise = match message.topic.split('/').next() {
+                    Some("$xmpp") => MESSAGE_IS_REFUSED,
+                    Some("$things") => REQUEST_IS_REFUSED,
+                    _ => TOPIC_IS_FULL,
+                };
+                Some(bound.map_or_else(|| otherwise.to_owned(), |bound| bound.to_string()))
             }
             Action::Publish(publish) if has(Reason::TOPIC_NAME_INVALID) => {
                 (publish.message.topic.len() > ID_BYTES_MAX).then(too_long)

@@ -192,9 +192,13 @@ impl MqttService<'_> {
         let error = replies.iter().find_map(|reply| reply.stanza_error());
         match (error.filter(|error| !is_told(error)), id) {
             (None, Some(id)) => self.accept_exactly_once(frame_ref, id, io),
-            (error, _) => self
-                .engine
-                .defer(Task::Step(frame_ref, error.as_ref().map_or(Reason::SUCCESS, reason_of))),
+            (error, _) => {
+                let reason = error.as_ref().map_or(Reason::SUCCESS, reason_of);
+                if reason == Reason::QUOTA_EXCEEDED {
+                    self.explain_frame(&frame_ref, error.and_then(|error| error.text).map(String::from));
+                }
+                self.engine.defer(Task::Step(frame_ref, reason));
+            }
         }
     }
 

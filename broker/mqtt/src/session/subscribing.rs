@@ -150,6 +150,7 @@ impl MqttService<'_> {
             steps,
             reasons,
             granted,
+            explanation: None,
         }
     }
 
@@ -322,11 +323,11 @@ impl MqttService<'_> {
             }
         }
         self.finish_step(transaction_of(&frame_ref.client), frame_ref, Reason::SUCCESS, io);
-        let granted = Vec::new();
         Running {
             steps,
             reasons,
-            granted,
+            granted: Vec::new(),
+            explanation: None,
         }
     }
 

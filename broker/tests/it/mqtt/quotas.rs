@@ -38,7 +38,7 @@ fn storing(bytes: u64) -> Quotas {
 }
 
 /// The code and the reason string of an answer.
-fn explained(answer: Option<Packet>) -> (Reason, String) {
+pub(super) fn explained(answer: Option<Packet>) -> (Reason, String) {
     let (reason, properties) = match answer {
         Some(Packet::ConnAck(ack)) => (ack.reason, ack.properties),
         Some(Packet::PubAck(ack) | Packet::PubRec(ack)) => (ack.reason, ack.properties),

@@ -504,3 +504,25 @@ fn the_next_owner_reads_nothing_from_before_its_claim() {
     world.tell(lamp, "$things/report", r#"{"On": true}"#);
     assert_eq!(world.state_of_bob("dan")["state"], json!({"reported": {"On": true}}));
 }
+
+#[test]
+fn the_refusal_of_a_large_report_names_the_limit_that_it_exceeds() {
+    let mut world = world();
+    world.configure(|config| config.limits.things.twin_fields_max = 2);
+    let lamp = world.client("bob/c");
+    assert_eq!(world.tell(lamp, "$things/register", REGISTER), Reason::SUCCESS);
+    let large = json!({"On": "x".repeat(40_000)}).to_string();
+    for (payload, limit) in [
+        (
+            r#"{"a": 1, "b": 2, "c": 3}"#,
+            "2 fields (limits.things.twin_fields_max)",
+        ),
+        (&*large, "32768 bytes"),
+    ] {
+        world.clients[lamp].answers.clear();
+        world.publish(lamp, message("$things/report", payload, 1));
+        let (reason, text) = super::quotas::explained(world.clients[lamp].answers.pop());
+        assert_eq!(reason, Reason::QUOTA_EXCEEDED);
+        has(&text, limit);
+    }
+}

@@ -373,7 +373,7 @@ fn report(cx: &mut Evaluation<'_>, document: &Map<String, Json>, invalid: Option
     record(cx)?;
     adopt(cx)?;
     let fields = forms::fields(document, &date_time(cx.now))?;
-    at_most(cx.limits.twin_fields_max, "fields", fields.len())?;
+    super::state::check_size(cx, fields.len())?;
     cx.count(Activity::Bridge("reported"));
     let mut updates = Vec::from_iter(fields.into_iter().map(Update::from));
     if let Some(invalid) = invalid {

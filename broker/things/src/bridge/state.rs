@@ -315,8 +315,13 @@ pub(super) fn check_version(twin: &TwinRow, expected: Option<u64>) -> Result<()>
     }
 }
 
-fn check_size(cx: &Evaluation<'_>, fields: usize) -> Result<()> {
-    at_most(cx.limits.twin_fields_max, "fields", fields)
+/// Refuses more fields than a twin keeps.
+pub(super) fn check_size(cx: &Evaluation<'_>, fields: usize) -> Result<()> {
+    at_most(
+        cx.limits.twin_fields_max,
+        "fields (limits.things.twin_fields_max)",
+        fields,
+    )
 }
 
 /// As [`rights`]; where no rule says, the owner is asked.

@@ -36,7 +36,7 @@ impl MqttService<'_> {
                 self.take_turns(name, io);
             } else if let Some((frame, lane, done)) = frames.running.pop_front_if(|(.., running)| running.steps == 0) {
                 match done.granted.is_empty() {
-                    true => self.answer_frame(name, (frame, lane), done.reasons),
+                    true => self.answer_frame(name, (frame, lane), done.reasons, done.explanation),
                     false => self.subscriptions_routed(name, frame, done, io),
                 }
             } else if let Some(next) = frames.next_to_begin() {
@@ -137,11 +137,20 @@ impl MqttService<'_> {
         }
     }
 
+    /// Notes the sentence that the answer to a running frame gets as its Reason String (§3.4.2.2.2).
+    pub(in crate::session) fn explain_frame(&mut self, frame_ref: &FrameRef, explanation: Option<String>) {
+        if let Some(frames) = self.mqtt.sequencer.frames_of(frame_ref)
+            && let Some((.., running)) = frames.running.iter_mut().find(|(of, ..)| *of == frame_ref.frame)
+        {
+            running.explanation = explanation;
+        }
+    }
+
     /// Answers the SUBSCRIBE that was [postponed](super::Sequencer::postpone).
     pub(in crate::session) fn answer_first_frame(&mut self, name: &str, io: &Io<'_>) {
         let frames = self.mqtt.sequencer.frames.get_mut(name);
         if let Some((frame, lane, done)) = frames.and_then(|frames| frames.running.pop_front()) {
-            self.answer_frame(name, (frame, lane), done.reasons);
+            self.answer_frame(name, (frame, lane), done.reasons, done.explanation);
             for granted in done.granted {
                 self.mqtt.sessions.opening.remove(&*granted.key);
                 if granted.awaits_counters() {
@@ -152,9 +161,9 @@ impl MqttService<'_> {
         }
     }
 
-    fn answer_frame(&mut self, name: &str, (frame, lane): (u64, Lane), reasons: Vec<u8>) {
+    fn answer_frame(&mut self, name: &str, (frame, lane): (u64, Lane), reasons: Vec<u8>, explanation: Option<String>) {
         let refusals = &mut self.mqtt.sessions.consuming.refusals;
-        let explanation = (lane == Lane::Subscribe).then(|| refusals.remove(name)).flatten();
+        let explanation = explanation.or_else(|| (lane == Lane::Subscribe).then(|| refusals.remove(name))?);
         if let Some(client) = self.mqtt.sessions.client(name).filter(|_| frame != 0) {
             self.engine.defer(client.notice(Notice::Done(Done {
                 frame,

@@ -42,6 +42,8 @@ pub(in crate::session) struct Running {
     pub(in crate::session) reasons: Vec<u8>,
     /// The subscriptions that a SUBSCRIBE has added.
     pub(in crate::session) granted: Vec<Granted>,
+    /// The limit behind a refusal, if the edge cannot know it.
+    pub(in crate::session) explanation: Option<String>,
 }
 
 /// The path that a request takes. A request begins when all running ones are direct or in its own lane.
@@ -74,6 +76,7 @@ impl Running {
             steps,
             reasons: vec![Reason::SUCCESS.0],
             granted: Vec::new(),
+            explanation: None,
         }
     }
 }
