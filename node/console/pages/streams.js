@@ -42,7 +42,7 @@ const [LIMIT, LATEST] = [1000, 20];
 
 /** The members of a sink that are no settings of its target. */
 const SINK_STATE =
-  "domain name stream topics dead_letter_topic trusted paused lag lag_seconds dead_letters missed position complete runner problem problem_since";
+  "domain name stream topics dead_letter_topic trusted paused lag lag_seconds dead_letters missed skipped position complete runner problem problem_since";
 
 const ALL = { label: "Streams", href: href("streams") };
 
@@ -370,6 +370,7 @@ const LAG = [
   ["Lag", ({ lag }) => (lag == null ? "?" : count(lag)), "number"],
   ["Behind", ({ lag_seconds: seconds }) => (seconds == null ? "?" : duration(seconds)), "number wide"],
   ["Dead letters", ({ dead_letters: dead }) => count(dead), "number wide"],
+  ["Skipped", ({ skipped }) => count(skipped ?? 0), "number wide"],
 ];
 
 /**
@@ -412,7 +413,7 @@ function sinkTable(sinks, hasStreams) {
 const waiting = (sink) => notice("warn", "", h("p", {}, "The sink ", sinkLink(sink), ` waits: ${sink.problem}.`));
 
 /** @param {Consumer | Sink} reader */
-function progress({ lag, lag_seconds: seconds, dead_letters: dead, missed, complete }) {
+function progress({ lag, lag_seconds: seconds, dead_letters: dead, missed, skipped, complete }) {
   return [
     !complete && incomplete(),
     figures([
@@ -420,6 +421,7 @@ function progress({ lag, lag_seconds: seconds, dead_letters: dead, missed, compl
       ["Behind", seconds == null ? "?" : duration(seconds), "The oldest of them"],
       ["Dead letters", count(dead), "Given up"],
       ["Missed", count(missed), "Deleted before their turn"],
+      ["Skipped", count(skipped ?? 0), "By conditions or rights"],
     ]),
   ];
 }

@@ -62,11 +62,16 @@ pub(super) struct Page {
     pub(super) records: Vec<Record>,
     /// Those for which the filter cannot be decided.
     pub(super) rejected: Vec<Rejected>,
+    /// The number of those that do not pass it, or give no row.
+    pub(super) skipped: usize,
     /// The time of the last record that was looked at.
     pub(super) through: u64,
     /// The rows that its records give, and about their bytes.
     pub(super) size: (usize, usize),
 }
+
+/// The numbers of skipped records, by their part and the time up to which they were read.
+pub(super) type Skipped = BTreeMap<(u32, u64), usize>;
 
 /// The pages of all parts, those of each in order. The reading ends when this is dropped.
 pub(super) struct Pages {
@@ -227,12 +232,14 @@ impl Parts {
         Ok((answer.page.unwrap_or_default(), answer.policy_version))
     }
 
-    /// Moves the position in some parts, and makes dead letters of the rejected records that it passes. With
-    /// `ancestors_first` no crash repeats an ancestor's records without the later ones of its successors.
+    /// Moves the position in some parts, and makes dead letters of the rejected records that it passes. It takes the
+    /// counts that it passes out of `skipped`. With `ancestors_first` no crash repeats an ancestor's records without
+    /// the later ones of its successors.
     pub(super) async fn commit(
         &self,
         through: &Position,
         rejected: Vec<Rejected>,
+        skipped: &mut Skipped,
         ancestors_first: bool,
     ) -> Result<(), Problem> {
         let mut by_part = BTreeMap::<u32, BTreeMap<u64, String>>::new();
@@ -242,7 +249,9 @@ impl Parts {
         let mut waves = BTreeMap::<usize, Vec<_>>::new();
         for (&part, &through) in through {
             let wave = usize::from(ancestors_first) * self.definition.stream.ancestors(part).count();
-            let commit = self.commit_part(part, through, by_part.remove(&part).unwrap_or_default());
+            let passed = skipped.extract_if((part, 0)..=(part, through), |_, _| true);
+            let count = passed.map(|(_, count)| count as u64).sum();
+            let commit = self.commit_part(part, through, by_part.remove(&part).unwrap_or_default(), count);
             waves.entry(wave).or_default().push(commit);
         }
         for commits in waves.into_values() {
@@ -253,7 +262,7 @@ impl Parts {
 
     async fn position_in(&self, part: u32) -> Result<(u32, u64), Problem> {
         // Figures do not say whether the shard has heard of the last seek. A commit is refused until it has.
-        self.commit_part(part, 0, BTreeMap::new()).await?;
+        self.commit_part(part, 0, BTreeMap::new(), 0).await?;
         let SinkDefinition { sink, stream, .. } = &*self.definition;
         let figures = self.ask(part, What::Figures(stream.name.clone())).await?.figures;
         let mut consumers = figures
@@ -349,7 +358,13 @@ impl Parts {
         Ok((page, policy_version))
     }
 
-    async fn commit_part(&self, part: u32, through: u64, rejected: BTreeMap<u64, String>) -> Result<(), Problem> {
+    async fn commit_part(
+        &self,
+        part: u32,
+        through: u64,
+        rejected: BTreeMap<u64, String>,
+        skipped: u64,
+    ) -> Result<(), Problem> {
         let consumer = &self.definition.consumer;
         let mut left = rejected.into_iter();
         loop {
@@ -362,6 +377,7 @@ impl Parts {
                 part,
                 through: rejected.last().filter(|_| !is_last).map_or(through, |last| last.at),
                 rejected,
+                skipped: if is_last { skipped } else { 0 },
             };
             self.ask(part, What::Commit(commit)).await?;
             if is_last {
@@ -394,7 +410,7 @@ impl Parts {
 impl Page {
     /// Takes as many records as fit. `through` is the time up to which all of them were read.
     async fn of(part: u32, records: &mut std::vec::IntoIter<Record>, through: u64, settings: &Settings) -> Self {
-        let (mut page, mut skipped) = (Self::default(), 0);
+        let mut page = Self::default();
         (page.part, page.through) = (part, through);
         for record in records {
             let id = record.id;
@@ -407,7 +423,7 @@ impl Page {
                     page.size = (page.size.0 + rows, page.size.1 + bytes);
                     page.records.push(record);
                 }
-                Ok(Selected::Unmet(_) | Selected::Empty) => skipped += 1,
+                Ok(Selected::Unmet(_) | Selected::Empty) => page.skipped += 1,
                 Err(reason) => page.rejected.push(Rejected { id, reason }),
             }
             if page.size.0 >= PAGE_MAX.0 || page.size.1 >= PAGE_MAX.1 {
@@ -415,7 +431,7 @@ impl Page {
                 break;
             }
         }
-        metrics::records("skipped", skipped);
+        metrics::records("skipped", page.skipped);
         page
     }
 }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     metrics,
-    parts::{Page, Pages, Parts, one_line},
+    parts::{Page, Pages, Parts, Skipped, one_line},
     publishing,
 };
 
@@ -55,6 +55,8 @@ struct Progress {
     committed: Position,
     /// The rejections that no position has passed yet.
     rejected: Vec<Rejected>,
+    /// The skipped records that no position has passed yet.
+    skipped: Skipped,
     /// The parts whose position has moved.
     begun: BTreeSet<u32>,
 }
@@ -107,6 +109,7 @@ impl Pump {
         let mut progress = Progress {
             committed,
             rejected: Vec::new(),
+            skipped: Skipped::new(),
             begun: BTreeSet::new(),
         };
         if let Some(resumed) = target.resumed() {
@@ -144,7 +147,7 @@ impl Pump {
                 () = self.stop.cancelled() => return Ok(()),
                 () = &mut more_parts, if stalled.is_some() => return Ok(()),
                 problem = target.broken() => return Err(problem),
-                Some(page) = pages.next.recv() => gather(&mut batch, page?, &mut pages).await?,
+                Some(page) = pages.next.recv() => gather(&mut batch, &mut progress, page?, &mut pages).await?,
                 () = until(due) => {}
                 () = sleep(CALM), if has_trouble && due.is_none() => {
                     self.report(stalled.clone().or_else(|| target.warning()));
@@ -202,8 +205,9 @@ impl Pump {
         through.retain(|part, at| progress.committed.get(part).is_some_and(|committed| *committed < *at));
         let begun = progress.begun.len();
         progress.begun.extend(through.keys());
+        let has_new_parts = progress.begun.len() > begun;
         self.parts
-            .commit(&through, passed, progress.begun.len() > begun)
+            .commit(&through, passed, &mut progress.skipped, has_new_parts)
             .await?;
         progress.committed.extend(through);
         Ok(())
@@ -296,11 +300,15 @@ impl Cluster for Pump {
 }
 
 /// Fills a batch with a page and those that follow soon.
-async fn gather(batch: &mut Batch, mut page: Page, pages: &mut Pages) -> Result<(), Problem> {
+async fn gather(batch: &mut Batch, progress: &mut Progress, mut page: Page, pages: &mut Pages) -> Result<(), Problem> {
     let (deadline, mut rows, mut bytes) = (Instant::now() + LINGER, 0, 0);
     loop {
         (rows, bytes) = (rows + page.size.0, bytes + page.size.1);
         batch.through.insert(page.part, page.through);
+        // A restored target gets records again that are counted already.
+        if page.skipped > 0 && progress.committed.get(&page.part).is_some_and(|at| *at < page.through) {
+            progress.skipped.insert((page.part, page.through), page.skipped);
+        }
         batch.records.append(&mut page.records);
         batch.rejected.append(&mut page.rejected);
         if rows + batch.rejected.len() >= BATCH_MAX.0 || bytes >= BATCH_MAX.1 {

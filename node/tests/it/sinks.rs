@@ -99,8 +99,9 @@ fn a_core_waits_for_the_target_passes_what_does_not_fit_and_follows_a_seek() {
     assert_ne!(waiting["lag"], 0);
 
     receiver.open();
-    state(&place, |state| state["lag"] == 0 && state["problem"].is_null());
+    let done = state(&place, |state| state["lag"] == 0 && state["problem"].is_null());
     assert_eq!(receiver.numbers(), [1, 3]);
+    assert_eq!(done["skipped"], 1);
     let dead = run(&place, "stream read all --dead-letters");
     assert_eq!(dead.matches("which is no integer").count(), 1, "{dead}");
     assert_eq!(dead.matches("condition /n != 0").count(), 1, "{dead}");

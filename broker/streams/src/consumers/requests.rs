@@ -124,6 +124,7 @@ impl StreamsService<'_> {
         let (cursor, part) = self.current(id, io).ok()??;
         if commit.through > cursor.through.at {
             cursor.pass_over(part.mark_at(io.rows, commit.through).ok()?, false);
+            cursor.counts.skipped += commit.skipped;
             self.save(transaction, id);
         }
         Some(Answer::default())

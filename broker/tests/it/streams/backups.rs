@@ -47,6 +47,7 @@ fn ids_and_positions_stay_in_fewer_and_in_more_shards() {
         id: sink.id,
         part: last.part,
         through: last.at,
+        skipped: 0,
         rejected: vec![Rejected {
             at: last.at,
             reason: "it does not fit".to_owned(),

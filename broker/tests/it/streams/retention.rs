@@ -195,11 +195,16 @@ fn a_stream_that_refuses_deletes_only_what_all_its_consumers_are_done_with() {
             consumer: consumer.into(),
             id: consumer.id,
             through: records[done - 1].at,
+            skipped: 3,
             ..Commit::default()
         };
-        assert_eq!(world.ask_streams(0, What::Commit(commit)).refusal, None);
+        // A retry changes nothing.
+        for _ in 0..2 {
+            assert_eq!(world.ask_streams(0, What::Commit(commit.clone())).refusal, None);
+        }
         world.calm();
     }
+    assert_eq!(world.consumed(|it| it.skipped), 3);
     assert_eq!(publish(&mut world, other, taken), Reason::SUCCESS);
     assert_eq!(numbers(&mut world), Vec::from_iter(10..=taken));
 }

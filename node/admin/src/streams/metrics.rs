@@ -66,6 +66,11 @@ pub const METRICS: &[Metric] = &[
         "Records that were ever deleted before it had done them",
     )
     .with(CONSUMER),
+    Metric::gauge(
+        "heronry_consumer_skipped_records",
+        "Records skipped since its last seek, because of a sink's conditions or a member's rights",
+    )
+    .with(CONSUMER),
 ];
 
 impl AdminService {
@@ -106,11 +111,29 @@ fn record(mut survey: Survey) {
         }
     }
     let (sinks, queues) = (survey.sinks.into_iter(), survey.consumers.into_iter());
-    let sinks = sinks.map(|it| ("sink", it.domain, it.settings.stream, it.settings.name, it.progress));
-    let queues = queues.map(|it| ("queue", it.domain, it.settings.stream, it.settings.name, it.progress));
+    let sinks = sinks.map(|it| {
+        (
+            "sink",
+            it.domain,
+            it.settings.stream,
+            it.settings.name,
+            it.skipped,
+            it.progress,
+        )
+    });
+    let queues = queues.map(|it| {
+        (
+            "queue",
+            it.domain,
+            it.settings.stream,
+            it.settings.name,
+            it.skipped,
+            it.progress,
+        )
+    });
     let mut all = Vec::from_iter(sinks.chain(queues));
     all.sort_by_key(|(kind, .., progress)| (*kind == "sink", progress.lag_seconds.map(|age| age as u64)));
-    for (kind, domain, stream, name, progress) in all.into_iter().rev().take(SUBJECTS_MAX) {
+    for (kind, domain, stream, name, skipped, progress) in all.into_iter().rev().take(SUBJECTS_MAX) {
         let labels = [
             ("domain", domain),
             ("stream", stream),
@@ -124,6 +147,7 @@ fn record(mut survey: Survey) {
         if progress.complete {
             gauge!("heronry_consumer_dead_letters", &labels).set(progress.dead_letters as f64);
             gauge!("heronry_consumer_missed_records", &labels).set(progress.missed as f64);
+            gauge!("heronry_consumer_skipped_records", &labels).set(skipped as f64);
         }
     }
 }
@@ -157,6 +181,6 @@ mod tests {
         });
         assert_eq!(text.matches("\nheronry_consumer_lag_seconds{").count(), SUBJECTS_MAX);
         let series = ["c43", "c44", "c299"].map(|name| text.matches(&format!("consumer=\"{name}\"")).count());
-        assert_eq!(series, [0, 4, 2]);
+        assert_eq!(series, [0, 5, 2]);
     }
 }

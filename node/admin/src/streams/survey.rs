@@ -109,6 +109,9 @@ pub struct SinkState {
     /// Its progress in the stream.
     #[serde(flatten)]
     pub progress: Progress,
+    /// The records since its last seek that did not meet its conditions, or gave no row.
+    #[serde(default)]
+    pub skipped: u64,
     /// Whether an operator or a rehearsal has paused it.
     #[serde(default)]
     pub(crate) paused: bool,
@@ -233,6 +236,7 @@ impl Survey {
                     settings: SinkSettings::shown(sink, consumer),
                     trusted: sink.is_trusted,
                     progress: state.progress,
+                    skipped: state.skipped,
                     runner: None,
                     paused: consumer.is_paused,
                     problem: match consumer.is_paused {

@@ -7,7 +7,7 @@ use heronry_node_config::Config;
 use super::{All, One, Row, progress, refusal};
 use crate::{Failure, output::Preview};
 
-pub(super) const HEADER: &str = "stream consumer members unacknowledged lag behind dead missed";
+pub(super) const HEADER: &str = "stream consumer members unacknowledged lag behind dead missed skipped";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConsumerCommand {
@@ -127,5 +127,5 @@ pub(crate) fn run(command: ConsumerCommand, config: &Config) -> Result<(), Failu
 pub(super) fn row(consumer: &ConsumerState) -> Row {
     let names = [&consumer.domain, &consumer.settings.stream, &consumer.settings.name].map(String::clone);
     let members = [consumer.members.to_string(), consumer.unacknowledged.to_string()];
-    [&names[..], &members, &progress(&consumer.progress)].concat()
+    [&names[..], &members, &progress(&consumer.progress, consumer.skipped)].concat()
 }

@@ -225,8 +225,8 @@ fn table(header: &str, rows: Vec<Row>) -> String {
     cluster::table(&header, rows.into_iter().map(cells))
 }
 
-/// The cells below `lag behind dead missed`.
-fn progress(progress: &Progress) -> [String; 4] {
+/// The cells below `lag behind dead missed skipped`.
+fn progress(progress: &Progress, skipped: u64) -> [String; 5] {
     let behind = progress.lag_seconds.map(|seconds| Duration::from_secs(seconds as u64));
     let behind = behind.map_or_else(|| "?".to_owned(), duration_text);
     [
@@ -234,6 +234,7 @@ fn progress(progress: &Progress) -> [String; 4] {
         behind.split_inclusive(char::is_alphabetic).take(2).collect(),
         progress.dead_letters.to_string(),
         progress.missed.to_string(),
+        skipped.to_string(),
     ]
 }
 

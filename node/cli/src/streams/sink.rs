@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{All, One, Row, call, consumer::Place, progress, refusal, target::TargetFlags};
 use crate::{ConfigurationArgs, Failure, cluster, output::Preview, printable, run::RunArgs, say, sink_run};
 
-pub(super) const HEADER: &str = "sink stream to lag behind dead missed state";
+pub(super) const HEADER: &str = "sink stream to lag behind dead missed skipped state";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SinkCommand {
@@ -201,5 +201,5 @@ pub(super) fn row(sink: &SinkState) -> Row {
         .problem
         .as_deref()
         .unwrap_or_else(|| if sink.runner.is_some() { "running" } else { "starting" });
-    [&names[..], &progress(&sink.progress), &[state.to_owned()]].concat()
+    [&names[..], &progress(&sink.progress, sink.skipped), &[state.to_owned()]].concat()
 }

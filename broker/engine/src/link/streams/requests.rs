@@ -156,6 +156,10 @@ pub struct Commit {
     /// Those of them that become dead letters, unless the position has passed them already.
     #[prost(message, repeated, tag = "5")]
     pub rejected: Vec<Rejected>,
+    /// How many records since the last commit the sink has skipped. They are counted only if the position moves, so a
+    /// retry counts nothing twice. Older programs ignore it.
+    #[prost(uint64, tag = "6")]
+    pub skipped: u64,
 }
 
 /// A record that does not fit its target.
@@ -315,7 +319,7 @@ pub struct ConsumerFigures {
     /// The records that retention has deleted before they were done.
     #[prost(uint64, tag = "8")]
     pub missed: u64,
-    /// The records that it has skipped because their member could not read them.
+    /// The records that it has skipped because their member could not read them, or because of a sink's conditions.
     #[prost(uint64, tag = "9")]
     pub skipped: u64,
 }
