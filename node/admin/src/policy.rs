@@ -22,6 +22,19 @@ use tonic::{Code, Status};
 use super::{clearances::labels_of, service::AdminService};
 use crate::policy_file;
 
+/// The refusal of a policy that says nothing of a domain's labels.
+const LACKS_LABELS: &str = "the domain has security labels, and this policy has none, so everybody could read what is \
+    labelled: if that is meant, write `label = []` in its first line";
+
+/// What a change would lead to.
+pub(super) struct Outlook {
+    pub(super) former: PolicyRow,
+    /// With the domain's schemas.
+    pub(super) new: PolicyRow,
+    /// Its [effects](policy_file::effects()).
+    pub(super) effects: Vec<String>,
+}
+
 /// What a shard has. The text, the formats and the schemas are empty unless they were asked for.
 #[derive(Debug, Default)]
 pub(super) struct HeldPolicy {
@@ -80,6 +93,18 @@ impl AdminService {
         Err(Status::unavailable(
             "others keep changing the policy or the schemas; try again",
         ))
+    }
+
+    /// What a change of a prepared domain would lead to, or its refusal. Nothing is changed.
+    pub(super) async fn preview_policy(&self, domain: &str, change: &PolicyChange) -> Result<Outlook, Status> {
+        let (new, _) = self.changed_policy(domain, change).await?;
+        let held = self.held_policy(domain, true, PATIENCE).await?;
+        let former = policy_file::parse(&held.text, u32::MAX).unwrap_or_default();
+        if new.catalogue.is_none() && !labels_of(&former).is_empty() {
+            return Err(Status::failed_precondition(LACKS_LABELS));
+        }
+        let effects = policy_file::effects(&former, &new, domain, self.config().limits.pubsub.default_items);
+        Ok(Outlook { former, new, effects })
     }
 
     /// The row that a change would lead to, and the version that this follows.
@@ -150,11 +175,11 @@ impl AdminService {
         policy.is_provisional = !self.config().pubsub.open_topics;
         let (topics, rules) = (policy.topics.len() as u64, policy.rule_count() as u64);
         let labels = labels_of(&policy);
-        let is_open = policy.rules.is_empty();
-        let former = match is_open || !labels.is_empty() {
+        let former = match policy.rules.is_empty() || !labels.is_empty() {
             true => self.policy_in_force(&domain).await,
             false => PolicyRow::default(),
         };
+        let opening = policy_file::opening(&former, &policy, &domain);
         let request = PolicyRequest {
             domain: domain.clone(),
             policy: Some(policy),
@@ -166,11 +191,7 @@ impl AdminService {
         let spread = tokio::spawn(async move { service.spread_policy(request, &change).await }).await;
         spread.map_err(|_| Status::unavailable("the broker is stopping: apply the policy again"))??;
         let mut warnings = self.warn_of_labels(&domain, &labels_of(&former), labels).await;
-        if is_open && !former.rules.is_empty() {
-            warnings.push(format!(
-                "no access rule protects the topics of {domain} any more: a policy replaces all of the former one"
-            ));
-        }
+        warnings.extend(opening);
         Ok(PolicyApplyReply {
             domain,
             topics,
@@ -318,10 +339,7 @@ impl AdminService {
                 payloads,
             }),
             Administered::Unknown => Err(Status::aborted("the policy has changed meanwhile")),
-            Administered::Exists => Err(Status::failed_precondition(
-                "the domain has security labels, and this policy has none, so everybody could read what is labelled: \
-                 if that is meant, write `label = []` in its first line",
-            )),
+            Administered::Exists => Err(Status::failed_precondition(LACKS_LABELS)),
             _ => Err(Status::internal("the shard has not answered with a policy")),
         }
     }

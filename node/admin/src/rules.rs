@@ -14,6 +14,7 @@ use heronry_broker::{
 };
 use heronry_mqtt::topic;
 use heronry_node_control::{BrokerError, ShardOfMap, Target, patience::patiently};
+use heronry_payload::Definitions;
 use heronry_proto::admin::{
     PolicyDryRunReply, PolicyDryRunRequest, PolicyExplainReply, PolicyExplainRequest, policy_dry_run_reply::Refusal,
 };
@@ -23,6 +24,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::{
+    clearances::labels_of,
+    policy::{Outlook, PolicyChange},
     service::{AdminService, Replies},
     stanzas::random,
 };
@@ -38,6 +41,8 @@ struct DryRun {
     id: u64,
     domain: String,
     rules: Vec<RuleRow>,
+    /// `None` unless a format refuses.
+    payloads: Option<Definitions>,
 }
 
 impl AdminService {
@@ -134,21 +139,45 @@ impl AdminService {
         })
     }
 
-    /// Begins a dry run. A task of its own takes its steps, so that it is ended in all shards when the caller hangs up.
-    pub(super) fn try_rules(&self, request: PolicyDryRunRequest) -> Result<Replies<PolicyDryRunReply>, Status> {
+    /// Begins a dry run, unless applying the policy would be refused. A task of its own takes its steps, so that it is
+    /// ended in all shards when the caller hangs up.
+    pub(super) async fn try_rules(&self, request: PolicyDryRunRequest) -> Result<Replies<PolicyDryRunReply>, Status> {
         let domain = self.served_domain(&request.domain)?;
-        let rules = self.checked_policy(&request.text, &domain)?.rules;
-        if rules.is_empty() {
-            return Err(Status::invalid_argument(
-                "there is no rule, so nothing would be refused",
-            ));
+        let change = PolicyChange::of_text(request.text);
+        let Outlook {
+            former,
+            new,
+            effects: mut warnings,
+        } = self.preview_policy(&domain, &change).await?;
+        let labels = labels_of(&new);
+        if !labels.is_empty() && new.catalogue != former.catalogue {
+            warnings.push("a dry run does not count what security labels would refuse".to_owned());
         }
+        if !new.standing.is_empty() && new.standing != former.standing {
+            warnings.push("a dry run does not count what rules with `things` would refuse".to_owned());
+        }
+        warnings.extend(self.warn_of_labels(&domain, &labels_of(&former), labels).await);
         self.audit("dry-run-policy", &domain);
+        if !new.may_refuse_traffic() {
+            let reply = PolicyDryRunReply {
+                domain,
+                warnings,
+                ..PolicyDryRunReply::default()
+            };
+            return Ok(futures::stream::iter([Ok(reply)]).boxed());
+        }
+        let payloads = new.payloads.filter(|it| it.topics.iter().any(|entry| entry.refuses));
+        let rules = new.rules;
         let (id, time) = (random()?, Duration::from_millis(request.millis));
         let (service, (replies, receiver)) = (self.clone(), mpsc::channel(4));
         tokio::spawn(async move {
-            let run = DryRun { id, domain, rules };
-            let last = service.count_refusals(&run, time, &replies).await;
+            let run = DryRun {
+                id,
+                domain,
+                rules,
+                payloads,
+            };
+            let last = service.count_refusals(&run, time, warnings, &replies).await;
             let ended = service.step_everywhere(&run, true).await;
             let _ = replies.send(last.and(ended)).await;
         });
@@ -185,12 +214,14 @@ impl AdminService {
         &self,
         run: &DryRun,
         time: Duration,
+        warnings: Vec<String>,
         replies: &mpsc::Sender<Result<PolicyDryRunReply, Status>>,
     ) -> Result<(), Status> {
         self.share_owners(&run.domain, &run.rules).await?;
         // No shard knows the dry run at first, which leaves no gap.
         let mut reply = PolicyDryRunReply {
             has_gap: false,
+            warnings,
             ..self.step_everywhere(run, false).await?
         };
         let began = Instant::now();
@@ -219,6 +250,8 @@ impl AdminService {
                 continue;
             };
             reply.attempts += counted.attempts;
+            reply.payloads += counted.payloads.unwrap_or_default();
+            reply.has_gap |= run.payloads.is_some() && counted.payloads.is_none();
             reply
                 .refusals
                 .extend(counted.refusals.into_iter().map(|refusal| Refusal {
@@ -227,6 +260,7 @@ impl AdminService {
                     client: refusal.client,
                     count: refusal.count,
                     example: refusal.example,
+                    invalid: refusal.invalid,
                 }));
         }
         Ok(reply)
@@ -234,14 +268,24 @@ impl AdminService {
 
     /// The new counts of one shard; `None` if it has not been counting. A shard that needs the rules gets them.
     async fn step(&self, shard: ShardOfMap, run: &DryRun, ends: bool) -> Result<Option<RulesAnswer>, Status> {
-        let with_rules = |rules: &[RuleRow]| {
-            let (id, rules) = (run.id, rules.to_vec());
-            request(&run.domain, RulesQuery::Trial(Trial { id, rules, ends }))
+        let with_rules = |rules, payloads| {
+            let id = run.id;
+            request(
+                &run.domain,
+                RulesQuery::Trial(Trial {
+                    id,
+                    rules,
+                    ends,
+                    payloads,
+                }),
+            )
         };
-        let mut answer = self.ask_shard(shard, with_rules(&[])).await;
+        let mut answer = self.ask_shard(shard, with_rules(Vec::new(), None)).await;
         let is_new = matches!(answer, Ok(Administered::Unknown));
         if is_new && !ends {
-            answer = self.ask_shard(shard, with_rules(&run.rules)).await;
+            answer = self
+                .ask_shard(shard, with_rules(run.rules.clone(), run.payloads.clone()))
+                .await;
         }
         match answer {
             Ok(Administered::Rules(counted)) if !is_new => Ok(Some(*counted)),

@@ -213,7 +213,7 @@ pub(super) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
     let mut typed = String::new();
     match io::stdin().read_line(&mut typed).is_ok() && typed.trim() == name {
         true => Ok(()),
-        false => Err(Failure::refused("that is not its name: nothing was removed")),
+        false => Err(Failure::refused("that is not its name: nothing was changed")),
     }
 }
 

@@ -105,29 +105,27 @@ function editor(lifetime, { domain, text: stored, applied, shards_behind: behind
 
   /** @param {AbortSignal} signal */
   async function check(signal) {
-    const { rules, topics, warnings } = await call("POST /domains/{domain}/policy/check", {
-      params,
-      body: area.value,
-      signal,
-    });
+    const checked = await call("POST /domains/{domain}/policy/check", { params, body: area.value, signal });
+    const { rules, topics, warnings, effects } = checked;
     const content = `It has ${counted(rules, "rule")} and ${counted(topics, "topic setting")}.`;
     show(
       outcome,
       notice("good", "The policy is valid", content),
-      warnings.map((warning) => notice("warn", "", sentence(warning))),
+      [...effects, ...warnings].map((warning) => notice("warn", "", sentence(warning))),
     );
-    return { rules, content, warnings };
+    return { ...checked, content };
   }
 
   /** @param {AbortSignal} signal */
   async function apply(signal) {
     const body = area.value;
-    const { rules, content, warnings } = await check(signal);
+    const { access_rules: rules, content, warnings, effects } = await check(signal);
     const isOvertaken = (await call("GET /domains/{domain}/policy", { params, signal })).text !== base;
     ask({
       title: `Apply this policy to ${domain}?`,
-      about: `${content} ${rules ? "What no rule allows is refused at once, also for open subscriptions." : "Without rules, every account may use every topic."}`,
+      about: `${content} ${rules ? "What no access rule allows is refused at once, also for open subscriptions." : "Without access rules, every account may use every topic."}`,
       fields: [
+        effects.map((effect) => notice("bad", "", sentence(effect))),
         warnings.length > 0 && notice("warn", "", `The check has ${counted(warnings.length, "warning")}.`),
         isOvertaken &&
           notice(
@@ -137,6 +135,7 @@ function editor(lifetime, { domain, text: stored, applied, shards_behind: behind
           ),
       ],
       verb: "Apply",
+      destructive: effects.length > 0,
       run: () =>
         call("PUT /domains/{domain}/policy", { params, body }).then(() => `The policy of ${domain} is in force.`),
       done: reopen,
@@ -169,7 +168,7 @@ function editor(lifetime, { domain, text: stored, applied, shards_behind: behind
 }
 
 /**
- * Shows what the rules of a text would refuse of the present traffic, while that is counted.
+ * Shows what the rules and formats of a text would refuse of the present traffic, while that is counted.
  * @param {AbortSignal} lifetime
  * @param {HTMLElement} place
  * @param {string} domain
@@ -179,20 +178,24 @@ async function dryRun(lifetime, place, domain, body) {
   const stop = new AbortController();
   /** @type {Map<string, Schema<"DryRunRefusal">>} */
   const refusals = new Map();
-  let [attempts, refused, isComplete] = [0, 0, true];
+  /** @type {string[]} */
+  const warnings = [];
+  let [attempts, refused, payloads, invalid, isComplete] = [0, 0, 0, 0, true];
 
   /** @param {boolean} isOver */
   function draw(isOver) {
     const title = isOver ? "The dry run is over" : `Counting for ${DRY_RUN_SECONDS} seconds`;
-    const sums = `${count(refused)} of ${counted(attempts, "attempt")} would be refused that are allowed now. Nothing is changed.`;
+    const byFormats = payloads > 0 ? `${count(invalid)} of ${counted(payloads, "payload")} and ` : "";
+    const sums = `${byFormats}${count(refused - invalid)} of ${counted(attempts, "attempt")} would be refused that are allowed now. Nothing is changed.`;
     update(
       place,
       notice(
-        refused ? "warn" : isOver ? "good" : "info",
+        refused || warnings.length > 0 ? "warn" : isOver ? "good" : "info",
         title,
         sums,
         !isComplete && " Some shards have not counted all the time.",
       ),
+      warnings.map((warning) => notice("warn", "", sentence(warning))),
       h(
         "div",
         { hidden: isOver },
@@ -205,7 +208,7 @@ async function dryRun(lifetime, place, domain, body) {
           [
             ["Client", ({ client }) => client ?? "Others"],
             ["Attempt", ({ action, first }) => [action, " ", code(first)]],
-            ["Because", ({ line }) => (line ? `Line ${line} denies it` : "No rule allows it")],
+            ["Because", because],
             ["Times", (refusal) => count(refusal.count), "number"],
           ],
           { tall: true },
@@ -221,11 +224,14 @@ async function dryRun(lifetime, place, domain, body) {
       signal,
     })) {
       attempts += counts.attempts;
+      payloads += counts.payloads;
+      warnings.push(...counts.warnings);
       isComplete &&= counts.complete;
       for (const refusal of counts.refusals) {
-        const key = JSON.stringify([refusal.client, refusal.action, refusal.line]);
+        const key = JSON.stringify([refusal.client, refusal.action, refusal.line, !refusal.invalid]);
         const known = refusals.get(key);
         refused += refusal.count;
+        if (refusal.invalid) invalid += refusal.count;
         if (known) known.count += refusal.count;
         else if (refusals.size < REFUSALS_MAX) refusals.set(key, refusal);
       }
@@ -235,6 +241,12 @@ async function dryRun(lifetime, place, domain, body) {
     if (!stop.signal.aborted) throw error;
   }
   draw(true);
+}
+
+/** @param {Schema<"DryRunRefusal">} refusal */
+function because({ line, invalid }) {
+  if (invalid) return `Invalid payload: ${invalid}`;
+  return line ? `Line ${line} denies it` : "No rule allows it";
 }
 
 /** @param {string} domain */

@@ -4,8 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
+use heronry_payload::Readers;
+
 use super::{Administered, Engine, Hooks, Io, Output, Router};
-use crate::policy::{Attempt, Refusal, RulesAnswer, RulesQuery, RulesRequest, Subject, Tally, Trial, Verdict};
+use crate::policy::{Action, Attempt, Refusal, RulesAnswer, RulesQuery, RulesRequest, Subject, Tally, Trial, Verdict};
 
 /// A dry run ends when its command has not been heard for so long.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,10 +23,19 @@ pub(super) struct DryRun {
     domain: String,
     heard: Duration,
     attempts: Cell<u64>,
+    /// The formats of its policy, and the number of payloads that they have checked.
+    readers: Option<Arc<Readers>>,
+    payloads: Cell<u64>,
     tally: RefCell<Tally>,
 }
 
 impl Engine {
+    /// Whether any domain has a dry run.
+    #[inline]
+    pub const fn has_dry_runs(&self) -> bool {
+        !self.trials.is_empty()
+    }
+
     /// Counts an attempt that the rules in force allow, and what the rules of each dry run would say.
     pub(super) fn count_in_dry_runs(&self, subject: &Subject<'_>, attempt: Attempt<'_>) {
         for trial in &self.trials {
@@ -33,6 +44,16 @@ impl Engine {
                 attempt,
                 self.config.verdict_on_trial(&trial.domain, subject, attempt),
             );
+        }
+    }
+
+    /// Counts a payload that a qualified topic takes now, and what the formats of a dry run would say.
+    #[inline]
+    pub fn count_payload_in_dry_runs(&self, publisher: &str, topic: &str, payload: &[u8], is_retained: bool) {
+        for trial in &self.trials {
+            if let Some((_, topic)) = self.config.split_topic(topic).filter(|it| it.0 == trial.domain) {
+                trial.count_payload(publisher, &topic[1..], payload, is_retained);
+            }
         }
     }
 }
@@ -48,6 +69,25 @@ impl DryRun {
                 client: subject.address(),
                 count: 1,
                 example: attempt.target().chars().take(EXAMPLE_CHARS_MAX).collect(),
+                invalid: String::new(),
+            };
+            self.tally.borrow_mut().add(refusal, COUNTS_MAX);
+        }
+    }
+
+    fn count_payload(&self, publisher: &str, topic: &str, payload: &[u8], is_retained: bool) {
+        let Some(reader) = self.readers.as_ref().map(|it| it.of(topic)).filter(|it| it.refuses()) else {
+            return;
+        };
+        self.payloads.set(self.payloads.get() + 1);
+        if let Some(invalid) = reader.fault_of_publish(payload, is_retained) {
+            let refusal = Refusal {
+                line: 0,
+                action: Action::Publish.into(),
+                client: publisher.to_owned(),
+                count: 1,
+                example: topic.chars().take(EXAMPLE_CHARS_MAX).collect(),
+                invalid: invalid.to_string().chars().take(EXAMPLE_CHARS_MAX).collect(),
             };
             self.tally.borrow_mut().add(refusal, COUNTS_MAX);
         }
@@ -79,16 +119,19 @@ impl<H: Hooks> Router<'_, H> {
     /// Answers `Unknown` if it needs the rules, and `Full` if the domain has another dry run.
     fn go_on_with_trial(&mut self, domain: String, step: &Trial, io: &Io<'_>) -> Administered {
         let Some(at) = self.engine.trials.iter().position(|trial| trial.domain == domain) else {
-            if step.rules.is_empty() {
+            if step.rules.is_empty() && step.payloads.is_none() {
                 return Administered::Unknown;
             }
             let policies = &mut Arc::make_mut(&mut self.engine.config).policies;
             policies.put_on_trial(&domain, &step.rules);
+            let readers = step.payloads.as_ref().and_then(|it| policies.readers_for(it));
             self.engine.trials.push(DryRun {
                 id: step.id,
                 domain,
                 heard: io.elapsed,
                 attempts: Cell::default(),
+                readers,
+                payloads: Cell::default(),
                 tally: RefCell::default(),
             });
             return Administered::Rules(Box::default());
@@ -102,6 +145,7 @@ impl<H: Hooks> Router<'_, H> {
             explanation: None,
             refusals: trial.tally.get_mut().take(),
             attempts: trial.attempts.take(),
+            payloads: trial.readers.is_some().then(|| trial.payloads.take()),
         };
         if step.ends {
             self.end_trial(at);

@@ -1,6 +1,8 @@
 //! Formats of topics: the reader that a domain's policy gives to each (`docs/data/payloads.md`).
 
-use heronry_payload::{Definitions, Invalid, Reader};
+use std::sync::Arc;
+
+use heronry_payload::{Definitions, Invalid, Reader, Readers};
 
 use super::Policies;
 use crate::config::Config;
@@ -19,6 +21,11 @@ impl Policies {
     #[inline]
     pub const fn have_formats(&self) -> bool {
         self.has_formats
+    }
+
+    /// The readers of formats and schemas that need not be in force.
+    pub(crate) fn readers_for(&self, definitions: &Definitions) -> Option<Arc<Readers>> {
+        self.interned.readers(definitions)
     }
 
     /// The formats and schemas of a domain.

@@ -176,6 +176,18 @@ impl Policy {
     }
 }
 
+impl PolicyRow {
+    /// A function from a topic, as clients write it, to the settings that this policy gives it.
+    pub fn settings_by_topic(&self) -> impl Fn(&str) -> TopicSettings + use<> {
+        let row = Self {
+            topics: self.topics.clone(),
+            ..Self::default()
+        };
+        let policy = Policy::of("", &row, &Interned::default());
+        move |topic| policy.settings(&["/", topic].concat())
+    }
+}
+
 impl Policies {
     /// The policy of a domain.
     pub fn of(&self, domain: &str) -> Option<&Policy> {
@@ -317,7 +329,7 @@ impl Config {
 
     /// The domain whose policy holds for a qualified topic, and the topic with an empty qualifier. `None` for the node
     /// of an account.
-    fn split_topic<'t>(&self, qualified_topic: &'t str) -> Option<(&str, &'t str)> {
+    pub(crate) fn split_topic<'t>(&self, qualified_topic: &'t str) -> Option<(&str, &'t str)> {
         let end = qualified_topic.bytes().position(|byte| byte == b'/' || byte == b'@')?;
         let (service, topic) = qualified_topic.split_at(end);
         Some((self.domain_of(service)?, topic)).filter(|_| topic.as_bytes()[0] == b'/')

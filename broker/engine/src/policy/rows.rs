@@ -46,6 +46,11 @@ impl PolicyRow {
         self.rules.len() + self.standing.len()
     }
 
+    /// Whether it has access rules or formats that refuse, whose refusals a dry run counts.
+    pub fn may_refuse_traffic(&self) -> bool {
+        !self.rules.is_empty() || self.payloads.iter().flat_map(|it| &it.topics).any(|it| it.refuses)
+    }
+
     /// A policy that has not been applied: a file's text, and its entries in any order.
     pub fn new(text: &str, mut topics: Vec<TopicsRow>) -> Self {
         topics.sort_by_cached_key(|entry| breadth(&entry.filter));

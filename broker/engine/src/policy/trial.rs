@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use heronry_payload::Definitions;
+
 use super::{Action, RuleRow, Verdict};
 use crate::identity::Identity;
 
@@ -18,7 +20,6 @@ pub struct RulesRequest {
 
 /// The kinds of a [`RulesRequest`].
 #[derive(Clone, PartialEq, prost::Oneof)]
-#[expect(clippy::large_enum_variant, reason = "the request is boxed as a whole")]
 pub enum RulesQuery {
     /// For the shard of the account in the question.
     #[prost(message, tag = "2")]
@@ -102,6 +103,9 @@ pub struct Trial {
     /// Whether this step is the last.
     #[prost(bool, tag = "3")]
     pub ends: bool,
+    /// The formats and schemas, if any of them refuses. They are sent when `rules` is.
+    #[prost(message, optional, tag = "4")]
+    pub payloads: Option<Definitions>,
 }
 
 /// The answer to a [`RulesRequest`].
@@ -116,9 +120,13 @@ pub struct RulesAnswer {
     /// How many attempts they were asked about in that time.
     #[prost(uint64, tag = "3")]
     pub attempts: u64,
+    /// How many payloads its formats have checked in that time. `None` without formats, and from older programs, which
+    /// ignore them.
+    #[prost(uint64, optional, tag = "4")]
+    pub payloads: Option<u64>,
 }
 
-/// Attempts of one client that are allowed now, and that the rules of a dry run would refuse for one reason.
+/// Attempts of one client that are allowed now, and that a dry run would refuse for one reason.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Refusal {
     /// The line of the rule that denies them; 0 if no rule allows them.
@@ -136,11 +144,14 @@ pub struct Refusal {
     /// The topic, filter or recipient of the first.
     #[prost(string, tag = "5")]
     pub example: String,
+    /// What is wrong with the payload of the first, if a format refuses them; empty if the rules do.
+    #[prost(string, tag = "6")]
+    pub invalid: String,
 }
 
-/// Counts of refusals by rule, action and client.
+/// Counts of refusals: those of rules and then those of formats, by rule, action and client.
 #[derive(Debug, Default)]
-pub struct Tally(BTreeMap<(u32, i32, String), (u64, String)>);
+pub struct Tally(BTreeMap<(bool, u32, i32, String), Refusal>);
 
 impl Verdict {
     /// The action that it is about, when this one was asked about.
@@ -162,24 +173,20 @@ impl Verdict {
 
 impl Tally {
     /// Adds refusals. Beyond `max` counts, further clients share one for each rule and action.
-    pub fn add(&mut self, refusal: Refusal, max: usize) {
-        let mut key = (refusal.line, refusal.action, refusal.client);
+    pub fn add(&mut self, mut refusal: Refusal, max: usize) {
+        let (client, count) = (std::mem::take(&mut refusal.client), std::mem::take(&mut refusal.count));
+        let mut key = (!refusal.invalid.is_empty(), refusal.line, refusal.action, client);
         if self.0.len() >= max && !self.0.contains_key(&key) {
-            key.2.clear();
+            key.3.clear();
         }
-        self.0.entry(key).or_insert((0, refusal.example)).0 += refusal.count;
+        self.0.entry(key).or_insert(refusal).count += count;
     }
 
     /// Hands out all counts, in the order of rules, actions and clients.
     pub fn take(&mut self) -> Vec<Refusal> {
         let counts = std::mem::take(&mut self.0).into_iter();
-        let refusals = counts.map(|((line, action, client), (count, example))| Refusal {
-            line,
-            action,
-            client,
-            count,
-            example,
-        });
-        refusals.collect()
+        counts
+            .map(|((.., client), first)| Refusal { client, ..first })
+            .collect()
     }
 }

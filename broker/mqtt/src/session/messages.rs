@@ -104,7 +104,7 @@ impl MqttService<'_> {
         let permit = self.engine.may_write(&sender, message, leaving, io);
         let message = permit.map_err(|denial| reason_for(&denial))?.into_object();
         if message.topic.starts_with(THINGS) {
-            if self.engine.config().policies.have_formats()
+            if self.engine.checks_payloads()
                 && let Some(topic) = super::qualified(self.engine.config(), client, &message.topic)
                 && self.engine.refuses_payload(client, &topic, message, io)
             {

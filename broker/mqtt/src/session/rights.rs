@@ -397,7 +397,12 @@ impl MqttService<'_> {
                 self.engine.record_invalid(name, &topic, &invalid, io);
                 Err(Reason::PAYLOAD_FORMAT_INVALID)
             }
-            _ => Ok(()),
+            Ok(_) => {
+                self.engine
+                    .count_payload_in_dry_runs(name, &topic, &will.payload, will.retain);
+                Ok(())
+            }
+            Err(_) => Ok(()),
         }
     }
 

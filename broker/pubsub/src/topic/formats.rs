@@ -12,7 +12,8 @@ impl Evaluation<'_> {
     /// `invalid-payload` with the reason (XEP-0060 §7.1.3.6), if the topic refuses one of them.
     pub(crate) fn check_payloads(&mut self, items: &[NewItem]) -> Result<(), StanzaError> {
         let topic = self.address.entity();
-        if self.topic.is_checked || self.config.reader(topic).format().is_none() {
+        let trying = self.topic.engine.filter(|engine| engine.has_dry_runs());
+        if self.topic.is_checked || (trying.is_none() && self.config.reader(topic).format().is_none()) {
             return Ok(());
         }
         for item in items {
@@ -24,6 +25,9 @@ impl Evaluation<'_> {
                     .then(|| errors::invalid_payload().with_text(invalid.reason.to_string()));
                 self.topic.invalid.push(invalid);
                 refusal.map_or(Ok(()), Err)?;
+            }
+            if let Some(engine) = trying {
+                engine.count_payload_in_dry_runs(self.origin.as_str(), topic, &payload.bytes, is_retained);
             }
         }
         Ok(())

@@ -1,13 +1,13 @@
 //! Formats and schemas of topics: every way of publishing is checked once, also after a failover, a split and a restore.
 
-use super::rules::{answer, apply_row, insist};
+use super::rules::{answer, apply_row, ask, insist};
 use super::rules_in_xmpp::element;
 use super::*;
 use heronry_broker::browse::{self, Bridged, Browse, Browsing};
 use heronry_broker::devices::{Cause, IncidentKind};
 use heronry_broker::levels;
 use heronry_broker::link::mqtt::Message;
-use heronry_broker::policy::{PolicyRequest, PolicyRow, TopicsRow};
+use heronry_broker::policy::{PolicyRequest, PolicyRow, RulesQuery, TopicsRow, Trial};
 use heronry_broker::shard::{Administer, Administered, Inspect};
 use heronry_broker::testkit::Fault;
 use heronry_mqtt::Version;
@@ -95,6 +95,48 @@ fn by_default_an_invalid_payload_is_delivered_and_reported_once() {
     );
     assert_eq!(world.got(backend), vec![format!("t {BAD}"); 5]);
     assert_eq!(incidents(&mut world), vec![(IncidentKind::Warning, REASON.into()); 5]);
+}
+
+#[test]
+fn a_dry_run_counts_the_payloads_that_its_schema_refuses_once_it_is_applied() {
+    let (mut world, strict) = (world(), policy("pumps/+", "json", true));
+    let (backend, device) = (world.subscriber("ann/c", "#", 2), world.client("bob/c"));
+    let step = |world: &mut World| {
+        let trial = Trial {
+            payloads: strict.payloads.clone(),
+            ..Trial::default()
+        };
+        Vec::from_iter(
+            (0..world.disks().count()).map(|shard| ask(world, shard, RulesQuery::Trial(trial.clone())).unwrap()),
+        )
+    };
+    let delivered = |world: &mut World| {
+        for (topic, payload, qos) in [
+            ("pumps/7", BAD, 0),
+            ("pumps/7", BAD, 1),
+            ("pumps/7", GOOD, 2),
+            ("fans/7", BAD, 1),
+        ] {
+            world.publish(device, message(topic, payload, qos));
+        }
+        let item = format!("<item><json xmlns='urn:xmpp:json:0'>{BAD}</json></item>");
+        world.pubsub("cy", "set", &format!("<publish node='pumps/7'>{item}</publish>"));
+        world.got(backend).len()
+    };
+    step(&mut world);
+    assert_eq!(delivered(&mut world), 5);
+    let answers = step(&mut world);
+    let refusals = Vec::from_iter(answers.iter().flat_map(|it| &it.refusals));
+    assert_eq!(answers.iter().filter_map(|it| it.payloads).sum::<u64>(), 4);
+    assert_eq!(refusals.iter().map(|it| it.count).sum::<u64>(), 3);
+    assert!(
+        refusals
+            .iter()
+            .all(|it| it.example == "pumps/7" && it.invalid == REASON)
+    );
+
+    apply_row(&mut world, strict.clone());
+    assert_eq!(delivered(&mut world), 2);
 }
 
 #[test]

@@ -383,7 +383,12 @@ fn a_dry_run_counts_refuses_nothing_and_ends_by_itself() {
     let mut world = world_of(Topology::Apart, 1);
     let step = |id, text: &str| {
         let (rules, ends) = (written_rules(text), false);
-        RulesQuery::Trial(Trial { id, rules, ends })
+        RulesQuery::Trial(Trial {
+            id,
+            rules,
+            ends,
+            payloads: None,
+        })
     };
     let (device, shard) = (world.subscriber("bob/c", "#", 1), world.shard_of(&desk("bob").bare()));
     ask(

@@ -543,7 +543,7 @@ fn a_dry_run_counts_and_neither_refuses_nor_opens() {
         let trial = Trial {
             id: 1,
             rules: written_rules("allow publish,subscribe who=ann topics=#"),
-            ends: false,
+            ..Trial::default()
         };
         let answers = (0..world.disks().count()).map(|shard| ask(world, shard, RulesQuery::Trial(trial.clone())));
         let refusals = answers.flat_map(|answer| answer.unwrap().refusals);

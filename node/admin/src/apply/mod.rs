@@ -125,24 +125,34 @@ pub fn check(text: &str, config: &Config) -> Result<Outcome, String> {
 impl AdminService {
     /// What [`apply_file`](Self::apply_file) would change, or its refusal.
     pub(super) async fn diff_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
-        Ok(self.plan(request).await?.2)
+        let (.., mut outcome, effects) = self.plan(request).await?;
+        outcome.warnings.splice(..0, effects);
+        Ok(outcome)
     }
 
     /// Makes domains, policies and streams what a file says. A refusal comes before the first change.
     pub(super) async fn apply_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
-        let (plan, streams, mut outcome) = self.plan(request).await?;
+        let (plan, streams, mut outcome, _) = self.plan(request).await?;
         let service = self.clone();
         let warnings = to_the_end(async move { service.carry_out(plan, streams).await }).await?;
         outcome.warnings.splice(..0, warnings);
         Ok(outcome)
     }
 
-    async fn plan(&self, request: &ApplyRequest) -> Result<(Plan, Vec<StreamPlan>, Outcome), Status> {
+    /// Also returns what the steps would remove or delete although no entry is removed.
+    async fn plan(&self, request: &ApplyRequest) -> Result<(Plan, Vec<StreamPlan>, Outcome, Vec<String>), Status> {
         let declared = file::parse(&request.text, self.config()).map_err(Status::invalid_argument)?;
         let held = self.held(&declared, request.prune).await?;
         let mut plan = Plan::new(&declared, held, self.config(), request.prune).map_err(Status::failed_precondition)?;
+        let mut effects = Vec::new();
         for step in &plan.policies {
-            self.changed_policy(&step.domain, &step.change).await?;
+            let outlook = self.preview_policy(&step.domain, &step.change).await?;
+            effects.extend(
+                outlook
+                    .effects
+                    .iter()
+                    .map(|effect| format!("{}: {effect}", step.domain)),
+            );
         }
         for row in &plan.removals {
             self.check_removal(row, &request.allow_removal).await?;
@@ -152,7 +162,7 @@ impl AdminService {
         let mut changes = std::mem::take(&mut plan.changes);
         let of_streams = streams.iter_mut().flat_map(|plan| std::mem::take(&mut plan.changes));
         changes.splice(first_removal..first_removal, of_streams);
-        Ok((plan, streams, Outcome::new(changes, declared.warnings)))
+        Ok((plan, streams, Outcome::new(changes, declared.warnings), effects))
     }
 
     /// The plans for the streams of the named domains. A stream with records is removed only if the caller has named it.

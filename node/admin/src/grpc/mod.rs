@@ -173,7 +173,7 @@ impl admin_server::Admin for AdminService {
     type PolicyDryRunStream = Replies<PolicyDryRunReply>;
 
     async fn policy_dry_run(&self, request: Request<PolicyDryRunRequest>) -> Answer<Self::PolicyDryRunStream> {
-        self.try_rules(request.into_inner()).map(Response::new)
+        self.try_rules(request.into_inner()).await.map(Response::new)
     }
 
     async fn user_messages(&self, request: Request<UserMessagesRequest>) -> Answer<UserMessagesReply> {

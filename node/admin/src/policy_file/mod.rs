@@ -1,5 +1,6 @@
 //! The policy file: TOML, checked and turned into a row.
 
+mod effects;
 mod formats;
 mod labels;
 mod rules;
@@ -16,6 +17,7 @@ use heronry_broker::mqtt::is_private;
 use heronry_broker::policy::{PolicyRow, RuleRow, StandingRow, TopicsRow};
 use heronry_gateway::units::duration;
 
+pub use self::effects::{effects, opening};
 pub use self::warnings::warnings;
 
 /// The largest file, in bytes of UTF-8.

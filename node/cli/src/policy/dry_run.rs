@@ -1,4 +1,4 @@
-//! `heronry policy apply --dry-run`: what a file's rules would refuse, counted in the running cluster.
+//! `heronry policy apply --dry-run`: what a file's rules and formats would refuse, counted in the running cluster.
 
 use std::{
     cmp::Reverse,
@@ -7,6 +7,7 @@ use std::{
 };
 
 use heronry_broker::policy::{Action, Refusal, Tally};
+use heronry_node_admin::policy_file;
 use heronry_node_config::{Config, duration_text};
 use heronry_proto::admin::{PolicyDryRunReply, PolicyDryRunRequest};
 use serde_json::json;
@@ -35,6 +36,8 @@ struct Counts {
     domain: String,
     tally: Tally,
     attempts: u64,
+    payloads: u64,
+    warnings: Vec<String>,
     has_gap: bool,
 }
 
@@ -42,6 +45,8 @@ impl Counts {
     fn add(&mut self, reply: PolicyDryRunReply) {
         self.domain = reply.domain;
         self.attempts += reply.attempts;
+        self.payloads += reply.payloads;
+        self.warnings.extend(reply.warnings);
         self.has_gap |= reply.has_gap;
         for refusal in reply.refusals {
             let action = Action::ALL.into_iter().find(|action| action.name() == refusal.action);
@@ -51,6 +56,7 @@ impl Counts {
                 client: refusal.client,
                 count: refusal.count,
                 example: refusal.example,
+                invalid: refusal.invalid,
             };
             self.tally.add(refusal, COUNTS_MAX);
         }
@@ -63,17 +69,21 @@ pub(super) fn run(file: &Path, domain: String, time: Duration, json: bool, confi
         text: read(file)?,
         millis: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
     };
+    let policy = policy_file::parse(&request.text, u32::MAX).unwrap_or_default();
     let (mut counts, elapsed) = client::ask_within(config, None, async |admin| {
         let replies = admin.policy_dry_run(request).await;
         let mut replies = replies.map_err(|status| refusal_of(file, status))?.into_inner();
         let mut counts = Counts::default();
         counts.add(replies.message().await?.unwrap_or_default());
         let (mut signals, began) = (Signals::new().map_err(Failure::from)?, Instant::now());
-        note(format_args!(
-            "counting for {} what {} would refuse; Ctrl-C ends it",
-            duration_text(time),
-            name(file)
-        ));
+        if policy.may_refuse_traffic() {
+            note(format_args!(
+                "counting for {} what {} would refuse; Ctrl-C ends it",
+                duration_text(time),
+                name(file)
+            ));
+        }
+        crate::identity::warn(&counts.warnings);
         // Both are cancel safe.
         while let Some(reply) = tokio::select! {
             reply = replies.message() => reply?,
@@ -84,14 +94,19 @@ pub(super) fn run(file: &Path, domain: String, time: Duration, json: bool, confi
         Ok::<_, Interruption>((counts, began.elapsed()))
     })?;
     let mut refusals = counts.tally.take();
-    refusals.sort_by_key(|refusal| (refusal.line, refusal.action, Reverse(refusal.count)));
+    refusals.sort_by_key(|refusal| (cause(refusal), Reverse(refusal.count)));
     let refused: u64 = refusals.iter().map(|refusal| refusal.count).sum();
+    let of_payloads = refusals.iter().filter(|refusal| !refusal.invalid.is_empty());
+    let invalid: u64 = of_payloads.map(|refusal| refusal.count).sum();
     if json {
         say(json!({
             "domain": counts.domain,
             "seconds": elapsed.as_secs(),
             "attempts": counts.attempts,
+            "payloads": counts.payloads,
             "refused": refused,
+            "refused_payloads": invalid,
+            "warnings": counts.warnings,
             "complete": !counts.has_gap,
             "refusals": Vec::from_iter(refusals.iter().map(as_json)),
         }));
@@ -99,16 +114,25 @@ pub(super) fn run(file: &Path, domain: String, time: Duration, json: bool, confi
         if !refusals.is_empty() {
             say(table("RULE ACTION CLIENT COUNT FIRST", rows(&refusals).into_iter()));
         }
-        say(format_args!(
-            "{refused} of {} would have been refused; the policy of {} is unchanged",
-            counted(counts.attempts, "attempt"),
-            counts.domain
-        ));
+        let by_rules = format!("{} of {}", refused - invalid, counted(counts.attempts, "attempt"));
+        let by_formats = format!("{invalid} of {}", counted(counts.payloads, "payload"));
+        let sums = match (policy.rules.is_empty(), counts.payloads) {
+            _ if !policy.may_refuse_traffic() => "the file has no access rule and no format that refuses".to_owned(),
+            (true, _) => format!("{by_formats} would have been refused as invalid"),
+            (false, 0) => format!("{by_rules} would have been refused"),
+            (false, _) => format!("{by_formats} would have been refused as invalid, and {by_rules} by the rules"),
+        };
+        say(format_args!("{sums}; the policy of {} is unchanged", counts.domain));
     }
     if counts.has_gap {
         note("some shards have not counted all the time");
     }
     Ok(())
+}
+
+/// What the refusals have in common that are listed together.
+const fn cause(refusal: &Refusal) -> (bool, u32, i32) {
+    (!refusal.invalid.is_empty(), refusal.line, refusal.action)
 }
 
 fn as_json(refusal: &Refusal) -> serde_json::Value {
@@ -118,13 +142,14 @@ fn as_json(refusal: &Refusal) -> serde_json::Value {
         "client": (!refusal.client.is_empty()).then_some(&refusal.client),
         "count": refusal.count,
         "first": refusal.example,
+        "invalid": (!refusal.invalid.is_empty()).then_some(&refusal.invalid),
     })
 }
 
 /// For each rule and action the clients with the most refusals, and one row for all others.
 fn rows(refusals: &[Refusal]) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
-    for alike in refusals.chunk_by(|one, other| (one.line, one.action) == (other.line, other.action)) {
+    for alike in refusals.chunk_by(|one, other| cause(one) == cause(other)) {
         let (mut shown, mut others) = (Vec::new(), None);
         for refusal in alike {
             if shown.len() < CLIENTS_SHOWN && !refusal.client.is_empty() {
@@ -134,18 +159,14 @@ fn rows(refusals: &[Refusal]) -> Vec<Vec<String>> {
             }
         }
         rows.extend(shown.into_iter().chain(others).map(|(refusal, client, count)| {
-            let rule = match refusal.line {
-                0 => "none allows".to_owned(),
-                line => format!("line {line} denies"),
+            let Refusal { example, invalid, .. } = refusal;
+            let (rule, first) = match refusal.line {
+                _ if !invalid.is_empty() => ("invalid payload".to_owned(), format!("{example}: {invalid}")),
+                0 => ("none allows".to_owned(), example.clone()),
+                line => (format!("line {line} denies"), example.clone()),
             };
             let action = refusal.action().name().to_owned();
-            vec![
-                rule,
-                action,
-                printable(client),
-                count.to_string(),
-                printable(&refusal.example),
-            ]
+            vec![rule, action, printable(client), count.to_string(), printable(&first)]
         }));
     }
     rows

@@ -4,7 +4,7 @@ mod dry_run;
 mod explain;
 
 use std::{
-    io::{self, Write as _},
+    io::{self, IsTerminal as _, Write as _},
     path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, UNIX_EPOCH},
@@ -23,6 +23,7 @@ use tonic::{Code, Status};
 use super::{
     Failure,
     client::{self, Client, Interruption},
+    domain::confirm,
     note,
     output::{Form, counted},
     printable, say,
@@ -40,13 +41,16 @@ pub(super) enum PolicyCommand {
         /// Only check the file, which needs no running broker
         #[arg(long)]
         check: bool,
-        /// Change nothing, but count for a while what the file's rules would refuse
+        /// Change nothing, but count for a while what the file's rules and formats would refuse
         #[arg(long, conflicts_with = "check")]
         dry_run: bool,
         /// How long a dry run counts; Ctrl-C ends it sooner
         #[arg(long = "for", value_name = "TIME", default_value = "10s", requires = "dry_run")]
         #[arg(value_parser = humantime::parse_duration)]
         time: Duration,
+        /// Do not ask on a terminal before all access rules are removed
+        #[arg(long, short = 'y')]
+        yes: bool,
         /// Print a JSON object
         #[arg(long)]
         json: bool,
@@ -91,8 +95,14 @@ pub(super) fn run(command: PolicyCommand, config: &Config) -> Result<ExitCode, F
         } => {
             dry_run::run(&file, domain.domain.unwrap_or_default(), time, json, config)?;
         }
-        PolicyCommand::Apply { file, domain, json, .. } => {
-            apply(&file, domain.domain.unwrap_or_default(), Form { json }, config)?;
+        PolicyCommand::Apply {
+            file,
+            domain,
+            yes,
+            json,
+            ..
+        } => {
+            apply(&file, domain.domain.unwrap_or_default(), yes, Form { json }, config)?;
         }
         PolicyCommand::Show { domain, json } => show(domain.domain.unwrap_or_default(), json, config)?,
         PolicyCommand::Explain(args) => return explain::run(args, config),
@@ -115,9 +125,15 @@ fn check(file: &Path, domain: Option<String>, form: Form, config: &Config) -> Re
     Ok(())
 }
 
-fn apply(file: &Path, domain: String, form: Form, config: &Config) -> Result<(), Failure> {
+fn apply(file: &Path, domain: String, is_confirmed: bool, form: Form, config: &Config) -> Result<(), Failure> {
     let text = read(file)?;
     let policy = policy_file::parse(&text, u32::MAX);
+    if let Ok(policy) = &policy
+        && !is_confirmed
+        && io::stdin().is_terminal()
+    {
+        confirm_effects(policy, domain.clone(), config)?;
+    }
     let reply = client::ask_within(config, None, async |admin| {
         let reply = admin.policy_apply(PolicyApplyRequest { domain, text }).await;
         reply.map_err(|status| refusal_of(file, status))
@@ -133,6 +149,25 @@ fn apply(file: &Path, domain: String, form: Form, config: &Config) -> Result<(),
         format_args!("policy of {} applied: {entries}", reply.domain),
     );
     Ok(())
+}
+
+/// Prints what is lost with the policy in force, and asks if that is all access rules.
+fn confirm_effects(new: &PolicyRow, domain: String, config: &Config) -> Result<(), Failure> {
+    let held = client::call(config, Client::policy_show, PolicyShowRequest { domain })?;
+    let (former, domain) = (
+        policy_file::parse(&held.text, u32::MAX).unwrap_or_default(),
+        held.domain,
+    );
+    super::identity::warn(&policy_file::effects(
+        &former,
+        new,
+        &domain,
+        config.limits.pubsub.default_items,
+    ));
+    match policy_file::opening(&former, new, &domain) {
+        Some(_) => confirm(&domain, &format!("this removes all access rules of {domain}")),
+        None => Ok(()),
+    }
 }
 
 /// Prints the warnings about a valid policy of this domain.

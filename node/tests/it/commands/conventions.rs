@@ -171,6 +171,29 @@ fn a_dry_run_foretells_an_addition_a_change_or_an_erasure_and_writes_nothing() {
 }
 
 #[test]
+fn a_dry_run_of_a_policy_foretells_its_refusal_and_a_terminal_is_asked_before_topics_open() {
+    let place = Place::new();
+    let _broker = place.start();
+    let rule = "[[rule]]\nwho = '*'\nallow = 'publish'\ntopics = 'a'\n";
+    let of_things = "[[rule]]\nwho = 'role:backend'\nallow = 'read'\nthings = '*'\n";
+    let labels = "[[label]]\nname = 'open'\n";
+    write(&place, "first.toml", &format!("{rule}{labels}"));
+    run(&place, "policy apply first.toml").ok();
+    let unknown_schema = format!("{labels}[[topics]]\nfilter = 'a'\nformat = 'json'\nschema = 'none'\n");
+    for refused in [rule, unknown_schema.as_str()] {
+        write(&place, "new.toml", refused);
+        let codes = [" --dry-run --for 0s", ""].map(|flag| run(&place, &format!("policy apply new.toml{flag}")).code);
+        assert_eq!(codes, [Some(12); 2], "{refused}");
+    }
+    write(&place, "new.toml", &format!("{of_things}{labels}"));
+    let said = run(&place, "policy apply new.toml --dry-run").ok().stderr;
+    assert!(said.contains("no access rule protects"), "{said}");
+    assert_eq!(on_terminal(&place, "policy apply new.toml", "no\n").code, Some(12));
+    assert!(run(&place, "policy show").ok().stdout.starts_with(rule));
+    on_terminal(&place, "policy apply new.toml", "localhost\n").ok();
+}
+
+#[test]
 fn a_dry_run_counts_the_accounts_that_an_import_creates() {
     let place = Place::new();
     let _broker = place.start();

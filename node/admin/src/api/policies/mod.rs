@@ -45,8 +45,9 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::new("POST /domains/{domain}/policy/dry-run", "dry_run_policy", Administrator, dry_run, "Try a policy")
             .grpc(&["PolicyDryRun"])
             .details(
-                "This counts for a while what the rules would refuse, and changes nothing. The first event comes when \
-                 counting has begun. A domain has one dry run at a time, which ends when the caller hangs up.",
+                "This counts for a while what access rules and formats would refuse, and changes nothing. The first \
+                 event comes when counting has begun. A domain has one dry run at a time, which ends when the caller \
+                 hangs up.",
             )
             .body_bytes_max(BODY_BYTES_MAX),
     ]
@@ -72,12 +73,16 @@ struct Policy {
 #[derive(Serialize, JsonSchema)]
 struct CheckedPolicy {
     domain: String,
-    /// The number of its access rules.
+    /// The number of its rules, those with `things` included.
     rules: usize,
+    /// The number of its access rules. Without any, no rule protects the domain's topics.
+    access_rules: usize,
     /// The number of its settings for topics.
     topics: usize,
     /// Doubts about rules that may miss what they mean, and after PUT about clearances that its labels lack; 100 at most.
     warnings: Vec<String>,
+    /// What is lost by replacing the policy in force: its protection, or stored values.
+    effects: Vec<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -154,7 +159,11 @@ struct Lasting {
 struct DryRunCounts {
     /// Attempts that the rules were asked about.
     attempts: u64,
+    /// Payloads that were checked by a format or schema with `invalid = "refuse"`.
+    payloads: u64,
     refusals: Vec<DryRunRefusal>,
+    /// In the first event: what applying the policy would remove or delete, and what a dry run cannot count.
+    warnings: Vec<String>,
     /// Whether all shards have counted all the time.
     complete: bool,
 }
@@ -162,7 +171,7 @@ struct DryRunCounts {
 /// Attempts of one client that are allowed now, and would be refused for one reason.
 #[derive(Serialize, JsonSchema)]
 struct DryRunRefusal {
-    /// The line of the rule that denies them; null when no rule allows them.
+    /// The line of the rule that denies them; null when no rule allows them, or their payloads are invalid.
     line: Option<u32>,
     action: String,
     /// Null for all clients that were too many to be told apart.
@@ -170,6 +179,8 @@ struct DryRunRefusal {
     count: u64,
     /// The topic, filter or recipient of the first.
     first: String,
+    /// What is wrong with the payload of the first; null when the rules refuse them.
+    invalid: Option<String>,
 }
 
 impl From<PolicyDryRunReply> for DryRunCounts {
@@ -180,17 +191,20 @@ impl From<PolicyDryRunReply> for DryRunCounts {
             client: non_empty(refusal.client),
             count: refusal.count,
             first: refusal.example,
+            invalid: non_empty(refusal.invalid),
         });
         Self {
             attempts: reply.attempts,
+            payloads: reply.payloads,
             refusals: refusals.collect(),
+            warnings: reply.warnings,
             complete: !reply.has_gap,
         }
     }
 }
 
 /// The file of a body, if the domain can have it as its policy.
-fn checked(
+async fn checked(
     admin: &AdminService,
     named: &Named,
     body: TextOr<PolicyDocument>,
@@ -207,7 +221,11 @@ fn checked(
     let policy = admin.checked_policy(&text, &domain);
     let policy = policy.map_err(|status| Status::new(status.code(), located(status.message())))?;
     let warnings = policy_file::warnings(&policy, |of| of != domain && admin.config().may_be_local_name(of));
+    let change = PolicyChange::of_text(text.clone());
+    let effects = admin.preview_policy(&domain, &change).await?.effects;
     let checked = CheckedPolicy {
+        effects,
+        access_rules: policy.rules.len(),
         warnings: warnings.iter().take(WARNINGS_MAX).map(|doubt| located(doubt)).collect(),
         rules: policy.rule_count(),
         topics: policy.topics.len(),
@@ -232,11 +250,7 @@ async fn check(
     Path(named): Path<Named>,
     body: TextOr<PolicyDocument>,
 ) -> Result<Json<CheckedPolicy>, Problem> {
-    let (text, checked) = checked(&admin, &named, body)?;
-    admin
-        .changed_policy(&checked.domain, &PolicyChange::of_text(text))
-        .await?;
-    Ok(Json(checked))
+    Ok(Json(checked(&admin, &named, body).await?.1))
 }
 
 async fn apply(
@@ -244,7 +258,7 @@ async fn apply(
     Path(named): Path<Named>,
     body: TextOr<PolicyDocument>,
 ) -> Result<Json<CheckedPolicy>, Problem> {
-    let (text, mut checked) = checked(&admin, &named, body)?;
+    let (text, mut checked) = checked(&admin, &named, body).await?;
     let domain = named.domain;
     let applied = admin.apply_policy(PolicyApplyRequest { domain, text }).await?;
     checked.warnings.splice(..0, applied.warnings);
@@ -304,9 +318,9 @@ async fn dry_run(
     body: TextOr<PolicyDocument>,
 ) -> Result<Events<DryRunCounts>, Problem> {
     let request = PolicyDryRunRequest {
-        text: checked(&admin, &named, body)?.0,
+        text: checked(&admin, &named, body).await?.0,
         domain: named.domain,
         millis: 1000 * u64::from(lasting.seconds.unwrap_or(10)),
     };
-    Ok(Events::new(admin.try_rules(request)?.map_ok(DryRunCounts::from)))
+    Ok(Events::new(admin.try_rules(request).await?.map_ok(DryRunCounts::from)))
 }
