@@ -239,6 +239,12 @@ pub struct Registrations {
     /// Nothing is written, and only the accounts that do not exist are refused.
     #[prost(bool, tag = "3")]
     pub is_check: bool,
+    /// The things are in the registry, and their tags are merged. As the next, from feature level 28 on.
+    #[prost(bool, tag = "4")]
+    pub merges: bool,
+    /// Nothing is written, and the results are those of an import that has made the missing accounts.
+    #[prost(bool, tag = "5")]
+    pub is_dry_run: bool,
 }
 
 /// A thing of an import.
@@ -270,6 +276,9 @@ pub struct Registered {
     /// Why nothing has changed.
     #[prost(string, optional, tag = "2")]
     pub refusal: Option<String>,
+    /// It had a label, which no longer claims it.
+    #[prost(bool, tag = "3")]
+    pub is_relabelled: bool,
 }
 
 /// The end of a room.

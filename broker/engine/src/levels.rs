@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 27;
+pub const HIGHEST: u32 = 28;
 
 // Level 2
 
@@ -257,3 +257,8 @@ pub const COMMAND_WILLS: u32 = 26;
 
 /// Accounts that an import writes as disabled.
 pub const DISABLED_IMPORTS: u32 = 27;
+
+// Level 28
+
+/// Imports of things that only merge tags, and the dry runs of imports.
+pub const TAG_IMPORTS: u32 = 28;

@@ -217,6 +217,15 @@ pub(super) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
     }
 }
 
+/// Says what a command is about to destroy. On a terminal the operator has to [`confirm`] it; a script goes on.
+pub(super) fn announce(name: &str, warning: &str, is_confirmed: bool) -> Result<(), Failure> {
+    if !is_confirmed && io::stdin().is_terminal() {
+        return confirm(name, warning);
+    }
+    note(format_args!("warning: {warning}"));
+    Ok(())
+}
+
 /// Refuses the `--domain` of a list if the broker tells that it has no such domain. Lists of accounts and keys ask only
 /// when they are empty, because those outlast a domain that the configuration no longer names.
 pub(super) fn check_filter(name: &str, config: &Config) -> Result<(), Failure> {

@@ -57,6 +57,10 @@ export function add(done, account = "") {
 export function importFile(changed) {
   const picked = field("CSV file", "file", { type: "file", required: true, accept: ".csv,.txt,text/csv" });
   const progress = h("div", { class: "field", role: "status", hidden: true });
+  const merge = field("Only change tags of registered things", "merge", { type: "checkbox" });
+  // The file of which the dialog has said that it replaces labels.
+  /** @type {File | undefined} */
+  let announced;
   ask({
     title: "Import things",
     about: [
@@ -64,16 +68,25 @@ export function importFile(changed) {
       code("jid,SN,KEY,owner"),
       ". A file with a mistake changes nothing.",
     ],
-    fields: [picked, progress],
+    fields: [picked, merge, progress],
     verb: "Import",
-    async run(_, signal) {
+    async run(values, signal) {
       const body = picked.querySelector("input")?.files?.[0];
       /** @type {Schema<"RefusedThing">[]} */
       const refusals = [];
       progress.hidden = false;
       show(progress, h("progress", { "aria-label": "Import" }));
       try {
-        for await (const sums of events("POST /thing-imports", { body, signal })) {
+        const params = { merge: Boolean(values.merge) };
+        if (!params.merge && body !== announced) {
+          for await (const sums of events("POST /thing-imports", { params: { check: true }, body, signal })) {
+            if (!sums.relabelled) continue;
+            announced = body;
+            const things = counted(sums.relabelled, "unclaimed thing");
+            throw new Error(`this file replaces the label and all tags of ${things}. Press Import again to do that`);
+          }
+        }
+        for await (const sums of events("POST /thing-imports", { params, body, signal })) {
           refusals.push(...sums.refusals);
           update(
             progress,
@@ -311,6 +324,7 @@ function report(sums, refusals) {
       : facts({
           Registered: count(registered),
           "Given an owner": count(sums.claimed ?? 0),
+          "Labels replaced": count(sums.relabelled ?? 0),
           "Claimed already": count(kept),
           "New accounts": count(created),
         }),

@@ -68,6 +68,9 @@ impl Inspect {
                 what: Some(Browse::Commands(request)),
             }) => request.level(),
             Self::Browse(Browsing {
+                what: Some(Browse::Register(request)),
+            }) if request.merges || request.is_dry_run => levels::TAG_IMPORTS,
+            Self::Browse(Browsing {
                 what: Some(Browse::ShareRoles(_) | Browse::Register(_) | Browse::Erase(_)),
             }) => levels::STANDING,
             Self::Browse(_) => levels::BROWSING,

@@ -1,6 +1,7 @@
 //! Thing Registry (XEP-0347): things register, and owners claim, update, remove and disown them.
 
 pub(super) mod distributed;
+pub(super) mod import;
 pub(super) mod location;
 mod record;
 pub(super) mod search;
@@ -18,8 +19,7 @@ use super::route::Request;
 use super::row::node_key;
 use super::shard::is_of_errand;
 use super::{Result, notices};
-use heronry_broker_engine::browse::Registration;
-use heronry_broker_engine::engine::{Activity, OPERATOR_RESOURCE};
+use heronry_broker_engine::engine::Activity;
 use heronry_broker_engine::rows::at_most;
 use heronry_broker_engine::rows::unreadable;
 use heronry_rows::Key;
@@ -142,52 +142,6 @@ fn hand_over(cx: &mut Evaluation<'_>, record: &mut RecordRow, owner: &str, gener
 fn tell_claimed(cx: &mut Evaluation<'_>, record: &RecordRow) -> Result<()> {
     notices::of_registry(cx, &claimed(record)?)?;
     notices::clear_cache(cx)
-}
-
-/// Registers a thing of an import, and gives it its profile and its owner. Returns whether it had an owner, and so has
-/// kept its tags.
-pub(super) fn import(cx: &mut Evaluation<'_>, thing: &Registration, generation: Generation) -> Result<bool> {
-    let is_new = cx.device()?.resource.is_empty();
-    if is_new {
-        cx.change_device(|device| {
-            (device.resource, device.registers_in) = (format!("{OPERATOR_RESOURCE}/0"), generation as u32);
-        })?;
-    }
-    let mut record = RecordRow::default();
-    let former = RecordRow::of(cx, &record.node)?.unwrap_or_default().owner;
-    if former.is_empty() {
-        let tags = thing
-            .tags
-            .iter()
-            .map(|tag| match tag.value.parse().ok().filter(|_| tag.is_number) {
-                Some(number) => (tag.name.clone(), TagValue::Number(number)),
-                None => (tag.name.clone(), TagValue::Text(tag.value.clone())),
-            });
-        let tags: Tags = tags.collect();
-        if thing.owner.is_none() || tags.get(Tags::KEY).is_some() {
-            record.claim = record::digest(&tags);
-        }
-        record.merge(&tags);
-        at_most(cx.limits.tags_max, "tags", record.tags.len())?;
-        if !is_new {
-            notices::withdraw(cx, &record.node)?;
-        }
-        match &thing.owner {
-            Some(owner) => hand_over(cx, &mut record, owner, generation)?,
-            None => record.store(cx)?,
-        }
-        // A thing that was unknown learns of its owner when it registers.
-        if thing.owner.is_some() && !is_new {
-            tell_claimed(cx, &record)?;
-        }
-        cx.count(Activity::Registry("registered"));
-    } else if thing.owner.as_ref().is_some_and(|owner| *owner != former) {
-        return Err(StanzaError::conflict().with_text(format!("{} belongs to {former} already", cx.home)));
-    }
-    if let Some(profile) = &thing.profile {
-        super::profiles::accept(cx, profile, thing.name.as_deref())?;
-    }
-    Ok(!former.is_empty())
 }
 
 /// §3.17: the thing has answered, or has not in time. Without its consent nothing changes.

@@ -2,8 +2,8 @@
 
 use super::ThingsService;
 use super::sharing::ANNOUNCED_BYTES_MAX;
-use crate::registry;
-use crate::row::stored_generation;
+use crate::evaluation::Evaluation;
+use crate::registry::import;
 use heronry_broker_engine::browse::{Browsed, Registered, Registration, Registrations};
 use heronry_broker_engine::engine::{Io, Transaction};
 use heronry_broker_engine::policy::OwnersEffect;
@@ -47,12 +47,10 @@ impl ThingsService<'_> {
                 .map_or(0, |it| ACCESS_BYTES + it.len() + thing.address.len());
             bytes += announced * usize::from(self.engine.config().map.shards());
             bytes += transaction.writes[written..].iter().map(Write::size).sum::<usize>();
-            found.registered.push(Registered {
-                is_kept: matches!(result, Ok(true)),
-                refusal: result
-                    .err()
-                    .map(|error| error.text.as_deref().map_or_else(|| error.to_string(), str::to_owned)),
-            });
+            found.registered.push(result.unwrap_or_else(|error| Registered {
+                refusal: Some(error.text.as_deref().map_or_else(|| error.to_string(), str::to_owned)),
+                ..Registered::default()
+            }));
         }
         if let Some(things) = self.things.imported.take().filter(|things| !things.is_empty()) {
             let effect = OwnersEffect {
@@ -64,7 +62,7 @@ impl ThingsService<'_> {
         if found.registered.is_empty() {
             self.engine
                 .answer_browse(transaction, ticket, Err(StanzaError::resource_constraint()), io);
-        } else if self.engine.shares_owners() && !request.is_check {
+        } else if self.engine.shares_owners() && !request.is_check && !request.is_dry_run {
             self.engine.answer_browse_when_known(transaction, ticket, found, io);
         } else {
             self.engine.answer_browse(transaction, ticket, Ok(found), io);
@@ -77,13 +75,23 @@ impl ThingsService<'_> {
         request: &Registrations,
         thing: &Registration,
         io: &mut Io<'_>,
-    ) -> crate::Result<bool> {
+    ) -> crate::Result<Registered> {
+        let is_made_first = request.is_dry_run && !request.merges;
         let home = BareJid::parse(&thing.address)
             .ok()
-            .filter(|home| self.engine.account_exists(home, io));
+            .filter(|home| is_made_first || self.engine.account_exists(home, io));
         let home = home
             .ok_or_else(|| StanzaError::item_not_found().with_text(format!("there is no account {}", thing.address)))?;
-        let generation = stored_generation(request.generation);
-        Ok(!request.is_check && self.at_home(transaction, &home, io, |cx| registry::import(cx, thing, generation))?)
+        if request.is_check {
+            return Ok(Registered::default());
+        }
+        if request.is_dry_run {
+            // What an evaluation writes and causes is dropped with it.
+            let now = self.engine.stamp(io).0;
+            let rows = self.engine.rows(io);
+            let mut cx = Evaluation::new(self.engine, &rows, home, now, &mut *io.random);
+            return import::evaluate(&mut cx, request, thing);
+        }
+        self.at_home(transaction, &home, io, |cx| import::evaluate(cx, request, thing))
     }
 }

@@ -6,7 +6,8 @@ use crate::things::*;
 declare! {
     "POST /things" add_thing(thing: Json<NewThing>) -> Created<AddedThing>,
         Operator in domain, "Register a thing"
-        .details("An unclaimed thing gets the new tags. One that has an owner keeps its own.");
+        .details("An unclaimed thing gets the new tags, unless it would lose its `KEY`. One that has an owner keeps \
+            its own.");
     "PATCH /things/{address}/tags" tag_thing(thing: Parameters<ThingAddress>, change: Json<TagChange>),
         Operator in domain, "Change the tags of a thing"
         .details("They are merged into its tags, and an empty text deletes one. Its label stays valid.");

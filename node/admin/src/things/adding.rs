@@ -1,6 +1,7 @@
 //! Adding a thing: its account is made if there is none, and is registered as if the device had done it.
 
 use heronry_broker::{
+    browse,
     identity::IdentityChange,
     shard::{Existing, Imported, ImportedAccount},
 };
@@ -10,7 +11,7 @@ use heronry_xmpp::{
     jid::BareJid,
     stanza::IqType,
     xep::iot::{
-        Generation, NS_HERONRY, NodeRef, Tags, json as forms,
+        Generation, NS_HERONRY, NodeRef, TagValue, Tags, json as forms,
         registry::{Notice, Request},
     },
     xml::Element,
@@ -103,12 +104,27 @@ impl AdminService {
     /// Registers a thing, and has its owner claim it if it names one.
     pub(crate) async fn add_thing(&self, thing: NewThing) -> Result<AddedThing, Status> {
         let mut tags = checked_tags(&thing.tags)?;
+        let known = match tags.get(Tags::KEY) {
+            None => self.labelled_thing(&thing.address).await?,
+            Some(_) => None,
+        };
+        if let Some(known) = known.as_ref().filter(|known| known.owner.is_empty()) {
+            if thing.owner.is_some() {
+                keep_tags(known, &mut tags)?;
+            } else if !thing.tags.is_empty() && !known.are_tags_secret {
+                return Err(Status::failed_precondition(format!(
+                    "these tags have no KEY, and would replace the label of {}: `heronry thing tag` changes only tags",
+                    known.name.address
+                )));
+            }
+        }
         if tags.get(Tags::KEY).is_none() && (thing.tags.is_empty() || thing.owner.is_some()) {
             let key = format!("{:016x}{:016x}", random()?, random()?);
             tags.insert(Tags::KEY, key.as_str()).map_err(refused)?;
         }
         let registration =
             self.registration(&thing.address, thing.password, tags, (thing.profile, thing.name), None)?;
+        self.require_key(&registration)?;
         let (account, tags) = (&registration.account, &registration.tags);
         let service = service_of(account.domain())?;
         let claimant = match &thing.owner {
@@ -119,8 +135,7 @@ impl AdminService {
         // New tags would void a label that may be printed.
         if thing.tags.is_empty()
             && claimant.is_none()
-            && let Ok(known) = self.thing(account.as_str(), NodeRef::default()).await
-            && known.has_label
+            && let Some(known) = known
         {
             self.choose_profile(&registration).await?;
             return Ok(AddedThing {
@@ -182,9 +197,6 @@ impl AdminService {
         if tags.iter().len() - usize::from(has_key) > tags_max {
             return Err(Status::invalid_argument(format!("a thing has {tags_max} tags at most")));
         }
-        if !has_key && owner.is_none() && self.generation() != Generation::Xep {
-            return Err(Status::invalid_argument("a registration needs the tag KEY"));
-        }
         // Only cores need the profiles.
         let (config, is_core) = (
             self.config(),
@@ -216,6 +228,22 @@ impl AdminService {
             password,
             tags,
         })
+    }
+
+    /// Refuses a registration that nothing could claim.
+    pub(super) fn require_key(&self, Registration { tags, owner, .. }: &Registration) -> Result<(), Status> {
+        match tags.get(Tags::KEY).is_none() && owner.is_none() && self.generation() != Generation::Xep {
+            true => Err(Status::invalid_argument("a registration needs the tag KEY")),
+            false => Ok(()),
+        }
+    }
+
+    /// The thing at an address, if it has a label or an owner.
+    async fn labelled_thing(&self, address: &str) -> Result<Option<browse::Thing>, Status> {
+        match self.thing(self.account(address)?.as_str(), NodeRef::default()).await {
+            Err(error) if error.code() == Code::Unavailable => Err(error),
+            found => Ok(found.ok().filter(|thing| thing.has_label)),
+        }
     }
 
     /// Registers a thing. Doing it again does no harm.
@@ -284,4 +312,15 @@ impl AdminService {
         patiently(|| self.broker().user_tokens(account.clone())).await?;
         Ok(account)
     }
+}
+
+/// Adds those tags of a registered thing that are not given anew.
+fn keep_tags(known: &browse::Thing, tags: &mut Tags) -> Result<(), Status> {
+    for tag in &known.tags {
+        if tags.get(&tag.name).is_none() {
+            let value = TagValue::parse(&tag.name, &tag.value, tag.is_number).map_err(refused)?;
+            tags.insert(&tag.name, value).map_err(refused)?;
+        }
+    }
+    Ok(())
 }

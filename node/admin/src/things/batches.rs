@@ -18,7 +18,7 @@ use heronry_xmpp::{
 use prost::Message as _;
 use tonic::{Code, Status};
 
-use super::adding::Registration;
+use super::{adding::Registration, import::ThingImport};
 use crate::{errands::unreadable, service::AdminService};
 
 /// Accounts or things of one request, and the bytes after which it takes no more things.
@@ -36,8 +36,24 @@ pub(super) struct Batch {
 }
 
 impl AdminService {
-    /// Registers different things, and makes the accounts that they lack.
-    pub(super) async fn register_batch(&self, things: &[Registration]) -> Result<Batch, Status> {
+    /// Registers different things, and makes the accounts that they lack. A check only has the shards evaluate that.
+    pub(super) async fn register_batch(&self, things: &[Registration], how: &ThingImport) -> Result<Batch, Status> {
+        let request = Registrations {
+            merges: how.merge,
+            is_dry_run: how.check,
+            ..Registrations::default()
+        };
+        if how.merge || how.check {
+            let results = self
+                .ask_registry(things.iter().map(for_shard).collect(), &request)
+                .await?;
+            let accounts = things.iter().filter(|_| !how.merge).map(|it| &it.account).collect();
+            let accounts_created = self.absent_accounts(accounts).await?.len() as u64;
+            return Ok(Batch {
+                results,
+                accounts_created,
+            });
+        }
         let named: HashSet<_> = things
             .iter()
             .flat_map(|it| it.owner.iter().chain([&it.account]))
@@ -67,7 +83,9 @@ impl AdminService {
         }
         let created = try_join_all(lanes.into_values().map(|lane| self.make_accounts(lane))).await?;
         Ok(Batch {
-            results: self.ask_registry(things.iter().map(for_shard).collect(), false).await?,
+            results: self
+                .ask_registry(things.iter().map(for_shard).collect(), &request)
+                .await?,
             accounts_created: created.into_iter().sum(),
         })
     }
@@ -81,7 +99,11 @@ impl AdminService {
             address: account.to_string(),
             ..browse::Registration::default()
         }));
-        let results = self.ask_registry(asked, true).await?;
+        let check = Registrations {
+            is_check: true,
+            ..Registrations::default()
+        };
+        let results = self.ask_registry(asked, &check).await?;
         let all = accounts.iter().zip(results);
         Ok(all
             .filter_map(|(account, result)| result.refusal.map(|_| *account))
@@ -101,7 +123,11 @@ impl AdminService {
                 Err(error) if error.code() == Code::Unavailable => return Err(error),
                 Err(error) => (false, Some(error.message().to_owned())),
             };
-            batch.results.push(browse::Registered { is_kept, refusal });
+            batch.results.push(browse::Registered {
+                is_kept,
+                refusal,
+                is_relabelled: false,
+            });
         }
         Ok(batch)
     }
@@ -121,11 +147,11 @@ impl AdminService {
         Ok(created)
     }
 
-    /// The results, in the order of the things.
+    /// The results, in the order of the things. `kind` is their request without any.
     async fn ask_registry(
         &self,
         things: Vec<browse::Registration>,
-        is_check: bool,
+        kind: &Registrations,
     ) -> Result<Vec<browse::Registered>, Status> {
         let (map, mut lanes) = (self.shard_map()?, BTreeMap::<_, Vec<_>>::new());
         let mut results = vec![browse::Registered::default(); things.len()];
@@ -133,7 +159,7 @@ impl AdminService {
             let slot = jid::slot(&thing.address);
             lanes.entry(map.shard_of(slot)).or_default().push((slot, place, thing));
         }
-        let lanes = try_join_all(lanes.into_values().map(|lane| self.ask_lane(lane, is_check))).await?;
+        let lanes = try_join_all(lanes.into_values().map(|lane| self.ask_lane(lane, kind))).await?;
         for (place, result) in lanes.into_iter().flatten() {
             results[place] = result;
         }
@@ -144,7 +170,7 @@ impl AdminService {
     async fn ask_lane(
         &self,
         mut lane: Vec<(u16, usize, browse::Registration)>,
-        is_check: bool,
+        kind: &Registrations,
     ) -> Result<Vec<(usize, browse::Registered)>, Status> {
         lane.sort_unstable_by_key(|(slot, ..)| *slot);
         let mut results = Vec::with_capacity(lane.len());
@@ -161,7 +187,7 @@ impl AdminService {
             let request = Browse::Register(Registrations {
                 things,
                 generation,
-                is_check,
+                ..*kind
             });
             let found = self.browse_patiently(Target::Slot(*slot), request).await?;
             let found = found.filter(|it| !it.registered.is_empty()).ok_or_else(unreadable)?;

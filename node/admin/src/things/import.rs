@@ -14,7 +14,7 @@ use futures::{StreamExt as _, stream};
 use heronry_xmpp::{jid::BareJid, xep::iot::Tags};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::adding::Registration;
 use crate::{
@@ -37,9 +37,12 @@ const NAMED_MAX: u64 = 1000;
 /// How a file is imported.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ThingImport {
-    /// Whether the file is only checked.
+    /// Whether this is a dry run, which changes nothing.
     #[serde(default)]
     pub check: bool,
+    /// Whether the tags are merged into those of registered things, claimed or not. Their labels stay valid.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub merge: bool,
     /// The code page of a file that is neither UTF-8 nor UTF-16, such as `windows-1250`.
     pub encoding: Option<String>,
     /// Whether blanks around a password without quotes belong to it. Without this, such a line is refused.
@@ -53,6 +56,10 @@ pub struct ThingImportProgress {
     pub(crate) done: bool,
     /// Whether the file has passed its check, and things are registered.
     pub has_begun: bool,
+    /// Whether the numbers are those that an import would have, and nothing is written. A dry run needs feature level 28
+    /// for that.
+    #[serde(default)]
+    pub is_forecast: bool,
     /// The lines of the file that can be used.
     pub things: u64,
     /// The tags that its header names.
@@ -62,6 +69,9 @@ pub struct ThingImportProgress {
     /// Those of them that have got its owner. The others wait for a claim.
     #[serde(default)]
     pub claimed: u64,
+    /// Those of them that had another label. It no longer claims them, and they have only the tags of their line.
+    #[serde(default)]
+    pub relabelled: u64,
     /// Things that have an owner, and have kept their tags.
     pub kept: u64,
     /// Accounts that were made.
@@ -113,7 +123,8 @@ impl AdminService {
         check_file_size(&file).map_err(Status::invalid_argument)?;
         let open = || Things::new(Cursor::new(file.clone()), reading).map_err(Status::invalid_argument);
         let (admin, things) = (self.clone(), open()?);
-        let checked = tokio::task::spawn_blocking(move || admin.check_things(things)).await;
+        let merges = how.merge;
+        let checked = tokio::task::spawn_blocking(move || admin.check_things(things, merges)).await;
         let (mut progress, owners) =
             checked.map_err(|error| Status::internal(format!("the file was not checked: {error}")))??;
         let absent = self.absent_accounts(owners.keys().collect()).await?;
@@ -127,6 +138,13 @@ impl AdminService {
             progress.things -= 1;
             progress.refuse(line, format!("there is no account {owner}: add the owners first"));
         }
+        if how.check && progress.refused == 0 && progress.things > 0 {
+            progress = match self.forecast_import(open()?, &how, progress.clone()).await {
+                // Below its feature level a dry run only checks the file.
+                Err(refusal) if refusal.code() == Code::FailedPrecondition && !how.merge => progress,
+                forecast => forecast?,
+            };
+        }
         if how.check || progress.refused > 0 || progress.things == 0 {
             progress.done = true;
             return Ok(stream::iter([Ok(progress)]).boxed());
@@ -134,37 +152,56 @@ impl AdminService {
         self.audit("import-things", self.caller().domain.as_deref().unwrap_or("*"));
         progress.has_begun = true;
         let steps = stream::try_unfold(
-            (self.clone(), open()?, progress),
-            |(admin, things, mut progress)| async move {
+            (self.clone(), open()?, how, progress),
+            |(admin, things, how, mut progress)| async move {
                 if progress.done {
                     return Ok(None);
                 }
-                let things = admin.import_batch(things, &mut progress).await?;
-                Ok(Some((progress.clone(), (admin, things, progress))))
+                progress.refusals.clear();
+                let things = admin.import_batch(things, &how, &mut progress).await?;
+                Ok(Some((progress.clone(), (admin, things, how, progress))))
             },
         );
         Ok(steps.boxed())
     }
 
+    /// The sums of all batches of a dry run.
+    async fn forecast_import(
+        &self,
+        mut file: Things,
+        how: &ThingImport,
+        mut progress: ThingImportProgress,
+    ) -> Result<ThingImportProgress, Status> {
+        progress.is_forecast = true;
+        while !progress.done {
+            file = self.import_batch(file, how, &mut progress).await?;
+        }
+        Ok(progress)
+    }
+
     /// Also returns the lines of each owner.
-    fn check_things(&self, mut things: Things) -> Result<(ThingImportProgress, HashMap<BareJid, Vec<u64>>), Status> {
+    fn check_things(
+        &self,
+        mut things: Things,
+        merges: bool,
+    ) -> Result<(ThingImportProgress, HashMap<BareJid, Vec<u64>>), Status> {
         let (mut progress, mut owners) = (ThingImportProgress::default(), HashMap::<_, Vec<_>>::new());
         let (hasher, mut accounts, mut labels) = (RandomState::new(), HashMap::new(), HashMap::new());
-        while let Some((line, thing)) = self.next_thing(&mut things)? {
+        while let Some((line, thing)) = self.next_thing(&mut things, merges)? {
             let checked = thing.map_err(|error| error.message().to_owned()).and_then(|thing| {
                 let account = &thing.account;
                 let first = *accounts.entry(hasher.hash_one(account)).or_insert(line);
                 if first != line {
                     return Err(format!("{account} is in line {first} already"));
                 }
-                if thing.owner.is_some() && thing.tags.get(Tags::KEY).is_none() {
+                if merges || (thing.owner.is_some() && thing.tags.get(Tags::KEY).is_none()) {
                     return Ok(thing.owner);
                 }
                 let label = hasher.hash_one((account.domain(), thing.tags.to_uri(None)));
                 match *labels.entry(label).or_insert(line) {
                     first if first == line => Ok(thing.owner),
                     first => Err(format!(
-                        "line {first} has the same tags, so one label would claim either"
+                        "line {first} has the same tags, so one label would claim either; --merge only changes tags"
                     )),
                 }
             });
@@ -182,30 +219,36 @@ impl AdminService {
         Ok((progress, owners))
     }
 
-    fn next_thing(&self, things: &mut Things) -> Result<Option<Line>, Status> {
+    fn next_thing(&self, things: &mut Things, merges: bool) -> Result<Option<Line>, Status> {
         let Some((line, thing)) = things.next().map_err(Status::invalid_argument)? else {
             return Ok(None);
         };
         let thing = thing.map_err(Status::invalid_argument);
         let registration = thing.and_then(|thing| {
-            self.registration(
-                &thing.jid,
-                thing.password,
-                thing.tags,
-                thing.profile,
-                thing.owner.as_deref(),
-            )
+            let owner = thing.owner.as_deref();
+            let it = self.registration(&thing.jid, thing.password, thing.tags, thing.profile, owner)?;
+            if !merges {
+                self.require_key(&it)?;
+            } else if it.tags.get(Tags::KEY).is_some() || it.owner.is_some() || it.password.is_some() {
+                return Err(Status::invalid_argument("a merge changes no KEY, owner or password"));
+            }
+            Ok(it)
         });
         Ok(Some((line, registration)))
     }
 
     /// Registers the next things of a file, and adds them to the sums. A cluster that does not answer ends the import.
-    async fn import_batch(&self, mut file: Things, progress: &mut ThingImportProgress) -> Result<Things, Status> {
-        let admin = self.clone();
+    async fn import_batch(
+        &self,
+        mut file: Things,
+        how: &ThingImport,
+        progress: &mut ThingImportProgress,
+    ) -> Result<Things, Status> {
+        let (admin, merges) = (self.clone(), how.merge);
         let read = tokio::task::spawn_blocking(move || {
             let (mut lines, mut things, mut weight) = (Vec::new(), Vec::new(), 0);
             while weight < BATCH
-                && let Some((line, thing)) = admin.next_thing(&mut file)?
+                && let Some((line, thing)) = admin.next_thing(&mut file, merges)?
             {
                 let thing = thing?;
                 weight += if thing.password.is_some() { PASSWORD_WEIGHT } else { 1 };
@@ -217,8 +260,7 @@ impl AdminService {
         let (file, lines, things) = read
             .await
             .map_err(|error| Status::internal(format!("the file was not read: {error}")))??;
-        let batch = self.register_batch(&things).await?;
-        progress.refusals.clear();
+        let batch = self.register_batch(&things, how).await?;
         progress.accounts_created += batch.accounts_created;
         for ((line, thing), result) in lines.into_iter().zip(things).zip(batch.results) {
             match result.refusal {
@@ -226,6 +268,7 @@ impl AdminService {
                 None if result.is_kept => progress.kept += 1,
                 None => {
                     progress.registered += 1;
+                    progress.relabelled += u64::from(result.is_relabelled);
                     progress.claimed += u64::from(thing.owner.is_some());
                 }
             }

@@ -1,6 +1,9 @@
 //! `heronry thing add`, `tag`, `import` and `claim`.
 
-use std::{io::Read as _, path::PathBuf};
+use std::{
+    io::{self, IsTerminal as _, Read as _},
+    path::PathBuf,
+};
 
 use clap::Args;
 use heronry_node_admin::{
@@ -19,6 +22,7 @@ use super::label;
 use crate::{
     Failure,
     client::{self, Connection},
+    domain::confirm,
     import::open,
     note,
     output::{Form, counted, counted_as},
@@ -66,9 +70,15 @@ pub(crate) struct TagArgs {
 pub(crate) struct ImportArgs {
     /// CSV with a header: jid, a column for each tag, and password, owner, profile and profile_name if wanted; - is standard input
     file: PathBuf,
-    /// Only have the broker check the file, and change nothing
+    /// Print what the import would do, and change nothing
     #[arg(long, alias = "check")]
     dry_run: bool,
+    /// Only add or change tags of registered things, claimed or not; their other tags and their labels stay
+    #[arg(long)]
+    merge: bool,
+    /// Do not ask on a terminal before labels are replaced
+    #[arg(long, short = 'y')]
+    yes: bool,
     /// The code page of a file that is neither UTF-8 nor UTF-16, for example windows-1250
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
@@ -171,16 +181,25 @@ pub(super) fn import(args: ImportArgs, form: Form, config: &Config) -> Result<()
     let (name, mut file) = (args.file.display(), Vec::new());
     let read = open(&args.file).and_then(|(reader, _)| reader.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut file));
     read.map_err(|error| Failure::usage(format!("{name} cannot be imported: {error}")))?;
-    let how = ThingImport {
-        check: args.dry_run,
+    let mut how = ThingImport {
+        check: true,
+        merge: args.merge,
         encoding: args.encoding,
         blanks: args.blanks,
     };
     let connection = Connection::open(config, None)?;
     check_file_size(&file).map_err(Failure::refused)?;
-    let (bar, mut sums) = (progress::bar(Some(1)), ThingImportProgress::default());
+    let (file, mut sums) = (file.into(), ThingImportProgress::default());
+    if !(args.dry_run || args.merge || args.yes) && io::stdin().is_terminal() {
+        connection.follow(calls::import_things(&how, &file), |event| sums = event)?;
+        if sums.relabelled > 0 {
+            confirm(&name.to_string(), &format!("{name} {}", relabelling(&sums)))?;
+        }
+    }
+    how.check = args.dry_run;
+    let bar = progress::bar(Some(1));
     let mut tenths = 0;
-    let imported = connection.follow(calls::import_things(&how, &file.into()), |event| {
+    let imported = connection.follow(calls::import_things(&how, &file), |event| {
         sums = event;
         bar.set_length(sums.things);
         bar.set_position(sums.registered + sums.kept);
@@ -201,17 +220,17 @@ pub(super) fn import(args: ImportArgs, form: Form, config: &Config) -> Result<()
     });
     bar.finish_and_clear();
     imported?;
-    report(&sums, args.dry_run, form)
+    report(&sums, &how, form)
 }
 
-fn report(sums: &ThingImportProgress, is_check: bool, form: Form) -> Result<(), Failure> {
-    let (registered, kept, refused) = (sums.registered, sums.kept, sums.refused);
+fn report(sums: &ThingImportProgress, how: &ThingImport, form: Form) -> Result<(), Failure> {
+    let (registered, kept, refused, is_check) = (sums.registered, sums.kept, sums.refused, how.check);
     if let Some(line) = sums.guessed_encoding_at {
         note(format!(
             "line {line} is not UTF-8 and is read as Windows-1252; --encoding names another code page"
         ));
     }
-    if refused > 0 && !sums.has_begun {
+    if refused > 0 && !sums.has_begun && !sums.is_forecast {
         let sentence = format!("{} cannot be used; nothing was imported", counted(refused, "line"));
         return Err(Failure::refused(sentence));
     }
@@ -222,32 +241,47 @@ fn report(sums: &ThingImportProgress, is_check: bool, form: Form) -> Result<(), 
         true => say(format!("{things} without tags")),
         false => say(format!("{things} with the tags {tags}")),
     }
-    if !is_check && !form.json {
-        let created = sums.accounts_created;
-        say(format!(
-            "{registered} registered, {kept} claimed already, {} created",
-            counted(created, "account")
-        ));
+    if is_check && !sums.is_forecast && sums.things > 0 {
+        note("only the file was checked: below feature level 28, a dry run cannot tell what it would change");
+    } else if !form.json {
+        let (would, created) = (if is_check { " would be" } else { "" }, sums.accounts_created);
+        say(match how.merge {
+            true => format!("{registered}{would} tagged"),
+            false => format!(
+                "{registered}{would} registered, {kept} claimed already, {}{would} created",
+                counted(created, "account")
+            ),
+        });
         let former = (registered + kept).saturating_sub(created);
-        if former > 0 {
+        if former > 0 && !how.merge {
+            let accounts = counted_as(
+                former,
+                "account exists, and keeps its password",
+                "accounts exist, and keep their passwords",
+            );
             note(format!(
-                "{}; unclaimed things now have only the file's tags",
-                counted_as(
-                    former,
-                    "account was there, and keeps its password",
-                    "accounts were there, and keep their passwords"
-                )
+                "{accounts}; claimed things keep their tags unless you add --merge"
             ));
         }
         if sums.claimed > 0 {
-            say(format!("{} given to their owners", sums.claimed));
+            say(format!("{}{would} given to their owners", sums.claimed));
         }
     }
+    if sums.relabelled > 0 {
+        note(format!("warning: the file {}", relabelling(sums)));
+    }
+    let lines = counted_as(refused, "line was", "lines were");
     match refused {
         0 => Ok(()),
-        _ => Err(Failure::refused(format!(
-            "{} refused; the others are there",
-            counted_as(refused, "line was", "lines were")
+        _ if is_check => Err(Failure::refused(format!(
+            "{lines} refused; an import would take the others"
         ))),
+        _ => Err(Failure::refused(format!("{lines} refused; the others are there"))),
     }
+}
+
+/// What a file does to labels that may be printed.
+fn relabelling(sums: &ThingImportProgress) -> String {
+    let things = counted(sums.relabelled, "unclaimed thing");
+    format!("replaces the label and all tags of {things}, so the former label stops working")
 }

@@ -219,6 +219,44 @@ fn a_dry_run_counts_the_accounts_that_an_import_creates() {
 }
 
 #[test]
+fn an_import_of_things_does_what_its_dry_run_says_and_never_drops_a_key() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "user add ann --no-password").ok();
+    for (file, flags, expected) in [
+        ("jid,SN,KEY\na,1,k1\nb,2,k2\nc,3,k3\nd,4,k4\n", "", [4, 0, 0, 0, 4]),
+        ("jid,owner\na,ann\n", "", [1, 0, 0, 0, 0]),
+        ("jid,RING\na,early\nb,pilot\n", "", [0, 1, 0, 1, 0]),
+        ("jid,RING\na,pilot\nb,pilot\nnone,pilot\n", " --merge", [2, 0, 0, 1, 0]),
+        ("jid,SN,KEY\nb,2,k2\nc,3,new\n", "", [2, 0, 1, 0, 0]),
+    ] {
+        write(&place, "things.csv", file);
+        for dry_run in [" --dry-run", ""] {
+            let before = json_of(&place, "thing list");
+            let ended = run(&place, &format!("thing import things.csv --json{flags}{dry_run}"));
+            let sums: Value = serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap();
+            let figures = ["registered", "kept", "relabelled", "refused", "accounts_created"].map(|it| &sums[it]);
+            assert_eq!(json!(figures), json!(expected), "{file}{dry_run}");
+            assert_eq!(ended.code == Some(0), expected[3] == 0, "{ended:?}");
+            assert!(dry_run.is_empty() || json_of(&place, "thing list") == before, "{file}");
+        }
+    }
+    write(&place, "things.csv", "jid,SN,KEY\nb,2,other\n");
+    assert_eq!(on_terminal(&place, "thing import things.csv", "no\n").code, Some(12));
+    assert_eq!(run(&place, "thing add b RING=late").code, Some(12));
+    run(&place, "thing claim SN=2 KEY=k2 --owner ann").ok();
+    run(&place, "thing add d --owner ann").ok();
+    assert_eq!(
+        ["a", "b", "d"].map(|name| json_of(&place, &format!("thing show {name}"))["tags"].clone()),
+        [
+            json!({"RING": "pilot", "SN": "1"}),
+            json!({"RING": "pilot", "SN": "2"}),
+            json!({"SN": "4"})
+        ]
+    );
+}
+
+#[test]
 fn a_publish_has_its_qos_and_its_bytes_and_stays_in_its_domain() {
     let place = Place::new();
     let _broker = place.start();
