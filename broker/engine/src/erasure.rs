@@ -49,6 +49,12 @@ pub struct Erasing {
     pub keys: Vec<Key>,
 }
 
+impl Erasing {
+    /// The `from` that precedes all keys, and begins a search that changes nothing. With an empty one, [`Step::Items`]
+    /// also drops the values that are only in memory.
+    pub const ONLY_SEARCH: &[u8] = &[0];
+}
+
 /// The steps of an [`Erasing`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum Step {

@@ -100,6 +100,19 @@ pub struct ErasedCounts {
     pub dead_letters: u64,
 }
 
+impl ErasedCounts {
+    /// Adds the rows that a step has found.
+    pub(crate) const fn add(&mut self, step: Step, count: u64) {
+        match step {
+            Step::Retained => self.retained_values += count,
+            Step::Items => self.history += count,
+            Step::Records | Step::Copies => self.records += count,
+            Step::DeadLetters => self.dead_letters += count,
+            _ => {}
+        }
+    }
+}
+
 impl AdminService {
     /// Erases an account. It may be repeated, and goes on when the caller hangs up.
     pub(crate) async fn erase_account(&self, new: NewErasure) -> Result<Erased, Status> {
@@ -168,13 +181,7 @@ impl AdminService {
                 let counts = self
                     .on_all_shards(|all| try_join_all(all.into_iter().map(take)))
                     .await?;
-                *match step {
-                    Step::Retained => &mut removed.retained_values,
-                    Step::Items => &mut removed.history,
-                    Step::Records | Step::Copies => &mut removed.records,
-                    Step::DeadLetters => &mut removed.dead_letters,
-                    _ => continue,
-                } += counts.into_iter().sum::<u64>();
+                removed.add(step, counts.into_iter().sum());
             }
         }
         match patiently(|| self.broker().user_tokens(account.clone())).await {
@@ -221,7 +228,7 @@ impl AdminService {
         Ok(count)
     }
 
-    async fn ask_to_erase(&self, shard: Target, request: Erasing) -> Result<Browsed, Status> {
+    pub(crate) async fn ask_to_erase(&self, shard: Target, request: Erasing) -> Result<Browsed, Status> {
         self.browse_patiently(shard, Browse::Erase(request))
             .await?
             .ok_or_else(unreadable)

@@ -23,6 +23,7 @@ mod decoding;
 pub mod demo;
 pub mod devices;
 mod domains;
+pub mod erasure_preview;
 pub mod erasures;
 mod errands;
 mod grpc;

@@ -1,9 +1,12 @@
 //! `heronry user erase` and `erasures`.
 
+use std::io::{self, IsTerminal as _};
+
 use clap::Args;
 use heronry_node_admin::{
     Time, calls,
-    erasures::{Erased, NewErasure, check_filters},
+    erasure_preview::is_broad,
+    erasures::{Erased, ErasedCounts, NewErasure, check_filters},
     things::rollouts::OfDomain,
 };
 use heronry_node_config::Config;
@@ -28,6 +31,9 @@ pub(super) struct EraseArgs {
     /// Also erase what others have published to these topics, such as 'customers/anna/#'; may be repeated
     #[arg(long, value_name = "FILTER")]
     topics: Vec<String>,
+    /// Accept a filter that may match a whole fleet, such as 'pumps/+/state' or 'pumps/#'
+    #[arg(long, requires = "topics")]
+    allow_broad: bool,
     /// Do not ask
     #[arg(long, short = 'y')]
     yes: bool,
@@ -57,29 +63,32 @@ pub(super) const OF_ITS_THINGS: &str = "the tags, rules and twins of its things"
 
 pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
     let EraseArgs { account, topics, .. } = args;
-    let others = String::from_iter(
-        topics
-            .iter()
-            .map(|filter| [", and all that anybody has published to ", filter].concat()),
-    );
+    check_filters(&topics).map_err(Failure::refused)?;
+    if let Some(filter) = topics.iter().find(|it| !args.allow_broad && is_broad(it, &account)) {
+        return Err(Failure::refused(format!(
+            "{filter:?} may match the topics of a whole fleet: name the account's own topics, or add --allow-broad, \
+             first with --dry-run"
+        )));
+    }
+    let new = NewErasure { account, topics };
     if args.preview.dry_run {
-        check_filters(&topics).map_err(Failure::refused)?;
-        let subject = match user::find(&account, config)? {
+        let subject = match user::find(&new.account, config)? {
             Some(user) => format!("the account {} with all that it has published", user.jid),
-            None => format!("all that {account}, which is no account now, has published"),
+            None => format!("all that {}, which is no account now, has published", new.account),
         };
-        Form { json: args.json }.would(format_args!("erase {subject}{others}"));
+        Form { json: args.json }.would(format_args!("erase {subject}{}", extent(&new, true, config)?));
         note(DISOWNED);
-        note("only the erasure itself finds and counts the values and records");
         return Ok(());
     }
     if !args.yes {
+        // Without a terminal the command ends here, so it need not count.
+        let (account, extent) = (&new.account, extent(&new, io::stdin().is_terminal(), config)?);
         confirm(
-            &account,
-            &format!("this erases {account} for good, with {OF_ITS_THINGS}, and all that it has published{others}"),
+            account,
+            &format!("this erases {account} for good, with {OF_ITS_THINGS}, and all that it has published{extent}"),
         )?;
     }
-    let erased = client::operate_for_long(config, calls::erase_account(&NewErasure { account, topics }))?;
+    let erased = client::operate_for_long(config, calls::erase_account(&new))?;
     if args.json {
         say(json!(erased));
         return Ok(());
@@ -93,14 +102,7 @@ pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
     } else {
         note(DISOWNED);
     }
-    say(format!(
-        "{} erased, with {}, {} of history, {} and {}",
-        erasure.account,
-        counted(removed.retained_values, "retained value"),
-        counted(removed.history, "value"),
-        counted(removed.records, "record"),
-        counted(removed.dead_letters, "dead letter")
-    ));
+    say(format!("{} erased, with {}", erasure.account, listed(removed)));
     say(format!(
         "unreadable now, and off the disks by {}\nnot reached:",
         time(erasure.off_disks_by)
@@ -109,6 +111,31 @@ pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
         say(format!("  {}", printable(place)));
     }
     Ok(())
+}
+
+/// The end of a sentence about an erasure: its filters, and with `counts` how much it would remove now.
+fn extent(new: &NewErasure, counts: bool, config: &Config) -> Result<String, Failure> {
+    let filters = new.topics.iter();
+    let mut text =
+        String::from_iter(filters.map(|filter| [", and all that anybody has published to ", filter].concat()));
+    if counts {
+        let preview = client::operate_for_long(config, calls::preview_erasure(new))?;
+        text += &format!(": {}", listed(&preview.removed));
+        if preview.of_others > 0 {
+            text += &format!(", {} of them published by others", preview.of_others);
+        }
+    }
+    Ok(text)
+}
+
+fn listed(counts: &ErasedCounts) -> String {
+    format!(
+        "{}, {} of history, {} and {}",
+        counted(counts.retained_values, "retained value"),
+        counted(counts.history, "value"),
+        counted(counts.records, "record"),
+        counted(counts.dead_letters, "dead letter")
+    )
 }
 
 pub(super) fn list(ErasuresArgs { domain, json }: ErasuresArgs, config: &Config) -> Result<(), Failure> {

@@ -15,7 +15,7 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("show_account", &["user show"]),
     ("change_account", &["user change"]),
     ("delete_account", &["user remove"]),
-    ("erase_account list_erasures", &["user erase", "user erasures"]),
+    ("erase_account preview_erasure list_erasures", &["user erase", "user erasures"]),
     ("set_password", &["user passwd"]),
     ("disable_account enable_account", &["user disable", "user enable"]),
     ("list_tokens revoke_tokens", &["user tokens", "user revoke"]),

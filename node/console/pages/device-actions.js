@@ -9,6 +9,8 @@ import { facts, notice } from "../ui/parts.js";
 /** @typedef {() => void} Done Called after a success. */
 /** @typedef {{ roles: string[], attributes: Record<string, string> }} Identity */
 
+const DISOWNED = "The things that it owns lose their owner, tags, rules and twins.";
+
 /** @param {string} to An account, or one of its sessions. */
 export function send(to) {
   ask({
@@ -141,8 +143,7 @@ export function editIdentity(account, before, done) {
 export function deleteAccount(account, done) {
   ask({
     title: `Delete ${readable(account)}?`,
-    about:
-      "Its sessions end, and the account is deleted for good. What it has published stays in topics and streams: Erase removes that too.",
+    about: `Its sessions end, and the account is deleted for good. ${DISOWNED} What it has published stays in topics and streams: Erase removes that too.`,
     verb: "Delete",
     destructive: true,
     run: () => call("DELETE /accounts/{account}", { params: { account } }).then(() => `Deleted ${readable(account)}.`),
@@ -156,10 +157,11 @@ export function deleteAccount(account, done) {
  */
 export function erase(account, done) {
   const name = readable(account).replace(/@[^@]*$/, "");
+  // The filters of which the dialog has said what they take from others.
+  let announced = "";
   ask({
     title: `Erase ${readable(account)}?`,
-    about:
-      "The account is deleted with its retained values, history, records, dead letters and twin. This cannot be undone.",
+    about: `The account is deleted with its retained values, history, records, dead letters and twin. ${DISOWNED} This cannot be undone.`,
     fields: [
       textArea("Also these topics (optional)", "topics", {
         rows: 2,
@@ -171,7 +173,15 @@ export function erase(account, done) {
     destructive: true,
     async run(values) {
       if (![name, readable(account)].includes(values.name.trim())) throw new Error(`that is not ${name}`);
-      const it = await call("POST /erasures", { body: { account, topics: lines(values.topics) } });
+      const body = { account, topics: lines(values.topics) };
+      if (body.topics.length > 0 && values.topics !== announced) {
+        const { of_others: others, broad_topics: broad } = await call("POST /erasures/preview", { body });
+        announced = values.topics;
+        const doubt = broad.length > 0 ? `, and ${broad[0]} may match a whole fleet` : "";
+        const warning = `this also erases ${counted(others, "value")} of others${doubt}`;
+        if (others > 0 || doubt) throw new Error(`${warning}. Press Erase again to do that`);
+      }
+      const it = await call("POST /erasures", { body });
       const removed = Object.entries(it.removed ?? {}).map(([what, number]) => [words(what), count(number)]);
       return () =>
         tell(
