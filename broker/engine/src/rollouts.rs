@@ -313,6 +313,9 @@ pub struct Rollout {
     /// The things that have failed or timed out, and will be queued again.
     #[prost(uint64, tag = "13")]
     pub retrying: u64,
+    /// Whether it searches all accounts, and not only things.
+    #[prost(bool, tag = "14")]
+    pub takes_accounts: bool,
 }
 
 /// A thing in a rollout.

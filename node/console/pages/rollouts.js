@@ -95,7 +95,7 @@ function rollout(lifetime, name, query) {
         facts({
           State: badgeOf(it),
           Progress: progress(it),
-          Target: it.target.length > 0 ? code(it.target.join(" ")) : "Every device",
+          Target: it.target.length > 0 ? code(it.target.join(" ")) : it.takes_accounts ? "Every account" : "Every thing",
           Rate: `${count(it.rate)} a minute`,
           "Time-out": duration(it.pace.timeout),
           "Stops at": `${it.pace.stop_at_percent} % failures among ${counted(it.pace.stop_after, "result")} or more`,
@@ -150,7 +150,7 @@ export function add(domain, conditions = "") {
         rows: 2,
         value: conditions,
         placeholder: "tag.MODEL=lamp\nreported.version<v2.1",
-        hint: "One condition in each line. Without any: every device.",
+        hint: "One condition in each line. Without any: every thing, and for a command every account.",
       }),
       jobFields(),
       textArea("Success when (optional)", "success", { rows: 1, placeholder: "reported.version>=v2.1" }),
@@ -268,7 +268,7 @@ function steering(params, rollout, done) {
 const remove = (params) =>
   ask({
     title: `Remove ${params.name}?`,
-    about: "The states of its devices are deleted, and no further device gets the job.",
+    about: "The states of its devices are deleted, and the job is withdrawn from those that have it.",
     verb: "Remove",
     destructive: true,
     run: () => call("DELETE /rollouts/{name}", { params }).then(() => `Removed ${params.name}.`),

@@ -275,6 +275,7 @@ impl RolloutRow {
                 _ if self.is_requeueing => self.count(self.swept()),
                 _ => self.retrying,
             },
+            takes_accounts: self.takes_accounts,
             name: self.name,
             created: self.created,
             state: self.state,

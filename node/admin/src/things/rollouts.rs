@@ -159,6 +159,9 @@ pub struct Rollout {
     pub created: Time,
     /// The conditions of its things.
     pub target: Vec<String>,
+    /// Whether it searches all accounts, those of people and services included, and not only things.
+    #[serde(default)]
+    pub takes_accounts: bool,
     /// Whether things are still being found.
     pub searching: bool,
     /// Its pace.
@@ -448,6 +451,7 @@ impl From<shard::Rollout> for Rollout {
             name: rollout.name,
             created: Time(rollout.created),
             target: rollout.target,
+            takes_accounts: rollout.takes_accounts,
             searching: rollout.is_searching,
             pace: Pace {
                 rate: rollout.pace.rate,

@@ -19,6 +19,7 @@ use crate::{
     Failure,
     client::{self, Connection},
     device_commands::seconds,
+    domain::announce,
     note,
     output::{Form, Preview, counted},
     printable, progress, quoted, say,
@@ -180,6 +181,9 @@ pub(crate) struct AddArgs {
     /// Only find the things, until `heronry rollout resume`
     #[arg(long)]
     paused: bool,
+    /// Do not ask on a terminal before a command goes to every account
+    #[arg(long, short = 'y')]
+    yes: bool,
 }
 
 pub(crate) fn run(command: RolloutCommand, config: &Config) -> Result<(), Failure> {
@@ -188,10 +192,17 @@ pub(crate) fn run(command: RolloutCommand, config: &Config) -> Result<(), Failur
         RolloutCommand::Wait(named) => return wait(&named, config),
         RolloutCommand::Things(args) => return things(&args, config),
         RolloutCommand::Remove { named, preview } => return remove(&named, preview, config),
-        RolloutCommand::Add(args) => (
-            calls::add_rollout(&args.rollout.output.of(), &args.new_rollout()?),
-            args.rollout,
-        ),
+        RolloutCommand::Add(args) => {
+            let new = args.new_rollout()?;
+            if args.all && new.command.is_some() && !new.paused {
+                let warning = format!(
+                    "{} sends its command to every account, people and services included; --paused lists them",
+                    new.name
+                );
+                announce(&new.name, &warning, args.yes)?;
+            }
+            (calls::add_rollout(&args.rollout.output.of(), &new), args.rollout)
+        }
         RolloutCommand::Show(named) => (calls::show_rollout(&named.which()), named),
         RolloutCommand::Pause(named) => (calls::pause_rollout(&named.which()), named),
         RolloutCommand::Resume(named) => (calls::resume_rollout(&named.which()), named),
@@ -306,12 +317,14 @@ fn cancel(named: &Named, config: &Config) -> Result<(), Failure> {
 fn remove(named: &Named, preview: Preview, config: &Config) -> Result<(), Failure> {
     let connection = Connection::open(config, None)?;
     if preview.dry_run {
+        let rollout = connection.operate(calls::show_rollout(&named.which()))?;
+        let busy = counted(jobs_in(&rollout, &["sent", "running"]), "device");
         let Rollout {
             name, state, things, ..
-        } = connection.operate(calls::show_rollout(&named.which()))?;
+        } = rollout;
         let (things, json) = (counted(things, "thing"), named.output.json);
         Form { json }.would(format_args!(
-            "remove the rollout {name} ({state}) with the states of {things}"
+            "remove the rollout {name} ({state}) with the states of {things}, and withdraw its job from {busy}"
         ));
         return Ok(());
     }
@@ -439,6 +452,7 @@ fn state(rollout: &Rollout) -> String {
 
 fn target(rollout: &Rollout) -> String {
     match rollout.target.is_empty() {
+        true if rollout.takes_accounts => "every account".to_owned(),
         true => "every thing".to_owned(),
         false => rollout.target.join(" "),
     }

@@ -304,6 +304,25 @@ fn only_a_terminal_gets_a_header_and_a_question() {
 }
 
 #[test]
+fn a_rollout_to_all_says_first_that_its_command_reaches_every_account() {
+    let place = Place::new();
+    let _broker = place.start();
+    let line = "rollout add reboot --all --topic do --payload reboot";
+    assert_eq!(on_terminal(&place, line, "no\n").code, Some(12));
+    let added = run(&place, line).ok();
+    assert!(
+        added.stderr.contains("to every account") && added.stdout.contains("target: every account"),
+        "{added:?}"
+    );
+    assert!(run(&place, "rollout list").ok().stdout.contains("every account"));
+    let added = run(&place, "rollout add update --all --document {}").ok();
+    assert!(
+        added.stderr.is_empty() && added.stdout.contains("target: every thing"),
+        "{added:?}"
+    );
+}
+
+#[test]
 fn a_list_tells_an_unknown_domain_from_an_empty_one() {
     let place = Place::new();
     let _broker = place.start();
