@@ -14,6 +14,9 @@ use super::{
     quotas, say,
 };
 
+/// What is deleted with a domain, besides its accounts.
+const CONTENTS: &str = "its things, topics, streams, sinks, rooms, schemas and policy";
+
 #[derive(Debug, Subcommand)]
 pub(super) enum DomainCommand {
     /// Serve a further domain, in the whole cluster
@@ -172,10 +175,7 @@ fn show(domain: &Domain, json: bool) {
 
 fn remove(name: String, is_confirmed: bool, json: bool, config: &Config) -> Result<(), Failure> {
     if !is_confirmed {
-        confirm(
-            &name,
-            &format!("this deletes {name} with its accounts, topics, rooms and policy"),
-        )?;
+        confirm(&name, &format!("this deletes {name} with its accounts, and {CONTENTS}"))?;
     }
     let request = DomainRemoveRequest { name };
     let removed = client::ask_for_long(config, async |admin| admin.domain_remove(request).await)?.into_inner();
@@ -198,9 +198,7 @@ fn preview_removal(name: &str, form: Form, config: &Config) -> Result<(), Failur
     };
     let count = client::ask_for_long(config, async |admin| admin.user_count(request).await)?;
     let accounts = counted(count.into_inner().users, "account");
-    form.would(format_args!(
-        "remove the domain {name} with {accounts}, and its topics, streams, rooms and policy"
-    ));
+    form.would(format_args!("remove the domain {name} with {accounts}, and {CONTENTS}"));
     Ok(())
 }
 

@@ -101,7 +101,7 @@ pub(super) fn run(args: &ImportArgs, form: Form, config: &Config) -> Result<(), 
     let accounts = NamedAccounts::new(accounts.within(args.domain.clone()), bar.clone(), form);
     if args.check || args.dry_run {
         let present = args.dry_run.then(|| present_accounts(config)).transpose()?;
-        return check(accounts, present, config, &name).map_err(unusable)?;
+        return check(accounts, present, args.existing, config, &name).map_err(unusable)?;
     }
 
     let began = Instant::now();
@@ -248,6 +248,7 @@ fn present_accounts(config: &Config) -> Result<HashSet<String>, Failure> {
 fn check(
     mut accounts: NamedAccounts,
     mut present: Option<HashSet<String>>,
+    existing: ExistingArg,
     config: &Config,
     file: &str,
 ) -> Result<Result<(), Failure>, String> {
@@ -282,10 +283,19 @@ fn check(
             "; {new} would be created, {} already",
             counted_as(good - new, "exists", "exist")
         );
+        text += match existing {
+            _ if good == new => "",
+            ExistingArg::Replace => " and would be replaced where the file differs; new credentials end sessions",
+            ExistingArg::Keep => " and would be kept",
+            ExistingArg::Refuse => " and would be refused where the file differs",
+        };
     }
     accounts.form.print(object, text);
     Ok(match bad {
         0 => Ok(()),
+        _ if present.is_some() => Err(Failure::refused(format!(
+            "{lines} cannot be used; an import would take the others"
+        ))),
         _ => Err(Failure::refused(format!("{lines} cannot be used; nothing was sent"))),
     })
 }

@@ -258,23 +258,16 @@ pub(super) fn find(jid: &str, config: &Config) -> Result<Option<ListedUser>, Fai
 }
 
 fn remove(RemoveArgs { jids, yes, preview }: RemoveArgs, form: Form, config: &Config) -> Result<(), Failure> {
+    let removed = |jid: &str| format!("the account {jid} with its sessions, its stored messages, and {OF_ITS_THINGS}");
     if preview.dry_run {
         return try_each(jids, |jid| {
             let found = client::call(config, Client::user_show, UserShowRequest { jid });
-            found.map(|user| {
-                form.would(format_args!(
-                    "remove the account {}, end its sessions, and delete {OF_ITS_THINGS}",
-                    user.jid
-                ));
-            })
+            found.map(|user| form.would(format_args!("remove {}", removed(&user.jid))))
         });
     }
     if !yes && io::stdin().is_terminal() {
         for jid in &jids {
-            confirm(
-                jid,
-                &format!("this removes {jid} with its sessions, its stored messages, and {OF_ITS_THINGS}"),
-            )?;
+            confirm(jid, &format!("this removes {}", removed(jid)))?;
         }
     }
     each(jids, "deleted", form, |jid| {

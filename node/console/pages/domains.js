@@ -162,7 +162,8 @@ function edit({ name, admins, isolated, quotas }, done) {
 function remove(domain) {
   ask({
     title: `Remove ${domain}?`,
-    about: "Its connections end, and its accounts, topics, rooms and policy are deleted. This cannot be undone.",
+    about:
+      "Its connections end, and its accounts, things, topics, streams, sinks, rooms, schemas and policy are deleted. This cannot be undone.",
     fields: field("Type its name to confirm", "name", { required: true }),
     verb: "Remove",
     destructive: true,

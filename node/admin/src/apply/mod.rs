@@ -158,6 +158,9 @@ impl AdminService {
             self.check_removal(row, &request.allow_removal).await?;
         }
         let mut streams = self.plan_streams(&declared, request).await?;
+        for StreamPlan { domain, losses, .. } in &streams {
+            effects.extend(losses.iter().map(|loss| format!("{domain}: {loss}")));
+        }
         let first_removal = plan.changes.len() - plan.removals.len();
         let mut changes = std::mem::take(&mut plan.changes);
         let of_streams = streams.iter_mut().flat_map(|plan| std::mem::take(&mut plan.changes));

@@ -21,7 +21,7 @@ use crate::{
     policy_file::{Problem, tables},
     streams::{
         ConsumerSettings, SinkSettings, Step, StreamSettings,
-        changes::{consumer_in, path, sink_in, stream_in},
+        changes::{consumer_in, loss, path, sink_in, stream_in},
     },
 };
 
@@ -45,6 +45,8 @@ pub(super) struct StreamPlan {
     pub(super) changes: Vec<Change>,
     /// The names of the streams that are removed.
     pub(super) removals: Vec<String>,
+    /// What the streams that stay would delete.
+    pub(super) losses: Vec<String>,
 }
 
 impl DeclaredStreams {
@@ -93,6 +95,7 @@ impl DeclaredStreams {
             let new = entry.onto(former.filter(|_| !prune).cloned().unwrap_or_default())?;
             let [before, after] = [former, Some(&new)].map(|it| it.map(|it| shown(&StreamSettings::from(it))));
             if plan.note(Kind::Stream, &entry.name, before, after) {
+                plan.losses.extend(former.and_then(|former| loss(former, &new)));
                 plan.steps.push(Step::put_stream(new, former.is_none()));
             }
         }

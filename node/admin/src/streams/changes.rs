@@ -1,7 +1,9 @@
 //! Changes of a domain's catalog: an edit is checked against the caller and the catalog, made, and audited.
 
 use heronry_broker::{
-    link::streams::{Catalog, Change, Changing, Consumer, LEASE, Retry, Seek, Sink, SinkControl, Stream, What},
+    link::streams::{
+        Catalog, Change, Changing, Consumer, LEASE, Retry, Seek, Sink, SinkControl, Stream, What, WhenFull,
+    },
     policy::FIRST_SHARD,
     streams::rehearse,
 };
@@ -46,6 +48,8 @@ pub struct Rehearsal {
     pub before: Value,
     /// Its settings after the edit.
     pub after: Value,
+    /// What the edit deletes, in a sentence.
+    pub loss: Option<String>,
 }
 
 /// A change of a catalog, with its entry in the audit log.
@@ -106,6 +110,7 @@ impl AdminService {
                 subject: format!("stream {}", new.name),
                 before: json!(stream_in(&held, &new.name).ok().map(StreamSettings::from)),
                 after: json!(StreamSettings::from(new)),
+                loss: stream_in(&held, &new.name).ok().and_then(|former| loss(former, new)),
             }),
             (Some(Change::PutConsumer(new)), _) => Ok(Rehearsal {
                 subject: format!("consumer {}", path(new)),
@@ -115,11 +120,13 @@ impl AdminService {
                         .map(ConsumerSettings::from)
                 ),
                 after: json!(ConsumerSettings::from(new)),
+                loss: None,
             }),
             (Some(Change::PutSink(new)), Some(consumer)) => Ok(Rehearsal {
                 subject: format!("sink {}", new.name),
                 before: json!(sink_in(&held, &new.name).ok().map(|it| SinkSettings::shown(it.0, it.1))),
                 after: json!(SinkSettings::shown(new, consumer)),
+                loss: None,
             }),
             _ => Err(Status::invalid_argument(
                 "only an edit that adds or changes can be tried",
@@ -300,4 +307,22 @@ pub(crate) fn sink_in<'c>(catalog: &'c Catalog, name: &str) -> Result<(&'c Sink,
 /// A consumer as `STREAM/NAME`.
 pub(crate) fn path(consumer: &Consumer) -> String {
     format!("{}/{}", consumer.stream, consumer.name)
+}
+
+/// The warning about a change that lets a stream keep fewer of its records.
+pub(crate) fn loss(former: &Stream, new: &Stream) -> Option<String> {
+    // 0 stands for no bound.
+    let is_lower = |former: u64, new: u64| new != 0 && (former == 0 || new < former);
+    let stops_refusing =
+        new.max_bytes != 0 && former.when_full() == WhenFull::Refuse && new.when_full() != WhenFull::Refuse;
+    let records = match (
+        is_lower(former.max_age, new.max_age),
+        is_lower(former.max_bytes, new.max_bytes) || stops_refusing,
+    ) {
+        (true, true) => "its records beyond the new age and size",
+        (true, false) => "its records beyond the new age",
+        (false, true) => "its oldest records beyond its size",
+        (false, false) => return None,
+    };
+    Some(format!("the stream {} deletes {records}", new.name))
 }

@@ -69,10 +69,19 @@ impl One {
         Ok(survey)
     }
 
+    fn rehearse(&self, edit: Edit, config: &Config) -> Result<Rehearsal, Failure> {
+        let domain = self.domain.clone();
+        call(&Call::Rehearse { domain, edit }, config)
+    }
+
     /// Prints what an edit would add or change, with the settings that would differ.
     fn preview(&self, edit: Edit, config: &Config) -> Result<(), Failure> {
-        let domain = self.domain.clone();
-        let Rehearsal { subject, before, after } = call(&Call::Rehearse { domain, edit }, config)?;
+        let Rehearsal {
+            subject,
+            before,
+            after,
+            loss,
+        } = self.rehearse(edit, config)?;
         let both = [&before, &after].into_iter().filter_map(Value::as_object);
         let names = BTreeSet::from_iter(both.flat_map(|it| it.keys()).filter(|name| name.as_str() != "name"));
         let differences = names
@@ -89,6 +98,7 @@ impl One {
             settings => format!("{verb} the {subject}: {settings}"),
         };
         Form { json: self.json }.would(act);
+        crate::identity::warn(loss.as_slice());
         Ok(())
     }
 

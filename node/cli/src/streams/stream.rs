@@ -2,7 +2,7 @@
 
 use bytesize::ByteSize;
 use clap::Subcommand;
-use heronry_node_admin::streams::{Edit, SeriesQuery, StreamSettings, StreamState};
+use heronry_node_admin::streams::{Edit, SeriesQuery, StreamSettings, StreamState, Survey};
 use heronry_node_config::Config;
 use serde_json::json;
 
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Failure,
-    domain::confirm,
+    domain::{announce, confirm},
     output::{Form, Preview, counted},
     say,
 };
@@ -39,12 +39,15 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         one: One,
     },
-    /// Change a stream's settings; the others stay, and so do its records
+    /// Change a stream's settings; the others stay, and so do the records within its bounds
     ///
     /// --topics replaces all its filters.
     Change {
         #[command(flatten)]
         settings: StreamSettings,
+        /// Do not ask on a terminal before a lower bound deletes records
+        #[arg(long, short = 'y')]
+        yes: bool,
         #[command(flatten)]
         preview: Preview,
         #[command(flatten)]
@@ -85,11 +88,16 @@ pub(crate) fn run(command: StreamCommand, config: &Config) -> Result<(), Failure
             let name = settings.name.clone();
             one.show(one.edit(Edit::AddStream(settings), config)?.stream(&name))
         }
-        StreamCommand::Change { settings, preview, one } if preview.dry_run => {
-            one.preview(Edit::ChangeStream(settings), config)
-        }
-        StreamCommand::Change { settings, one, .. } => {
+        StreamCommand::Change {
+            settings, preview, one, ..
+        } if preview.dry_run => one.preview(Edit::ChangeStream(settings), config),
+        StreamCommand::Change { settings, yes, one, .. } => {
             let name = settings.name.clone();
+            // If the rehearsal fails, so does the change, and says why.
+            let tried = one.rehearse(Edit::ChangeStream(settings.clone()), config);
+            if let Some(loss) = tried.ok().and_then(|tried| tried.loss) {
+                announce(&name, &loss, yes)?;
+            }
             one.change(
                 Edit::ChangeStream(settings),
                 |survey| survey.stream(&name),
@@ -103,16 +111,17 @@ pub(crate) fn run(command: StreamCommand, config: &Config) -> Result<(), Failure
             Ok(())
         }
         StreamCommand::Show { name, one } => show(&name, &one, config),
-        StreamCommand::Remove { name, preview, one, .. } if preview.dry_run => preview_removal(&name, &one, config),
+        StreamCommand::Remove { name, preview, one, .. } if preview.dry_run => {
+            let subject = removed(&name, one.survey(&name, config)?)?;
+            Form { json: one.json }.would(format_args!("remove {subject}"));
+            Ok(())
+        }
         StreamCommand::Remove { name, yes, one, .. } => {
             if !yes
-                && let Ok(stream) = one.survey(&name, config)?.stream(&name)
-                && (stream.records > 0 || !stream.complete)
+                && let survey = one.survey(&name, config)?
+                && survey.streams.iter().any(|it| it.records > 0 || !it.complete)
             {
-                confirm(
-                    &name,
-                    &format!("this deletes {name} with {}", counted(stream.records, "record")),
-                )?;
+                confirm(&name, &format!("this deletes {}", removed(&name, survey)?))?;
             }
             one.remove(&name, Edit::RemoveStream { name: name.clone() }, config)
         }
@@ -122,8 +131,8 @@ pub(crate) fn run(command: StreamCommand, config: &Config) -> Result<(), Failure
     }
 }
 
-fn preview_removal(name: &str, one: &One, config: &Config) -> Result<(), Failure> {
-    let survey = one.survey(name, config)?;
+/// What the removal of a stream deletes, or its refusal.
+fn removed(name: &str, survey: Survey) -> Result<String, Failure> {
     if let Some(sink) = survey.sinks.first().map(|it| &it.settings.name) {
         return Err(Failure::refused(format!(
             "the stream `{name}` has the sink `{sink}`: remove that first"
@@ -133,8 +142,7 @@ fn preview_removal(name: &str, one: &One, config: &Config) -> Result<(), Failure
     let stream = survey.stream(name).map_err(refusal)?;
     warn_unless(stream.complete);
     let records = counted(stream.records, "record");
-    Form { json: one.json }.would(format_args!("remove the stream {name} with {records} and {consumers}"));
-    Ok(())
+    Ok(format!("the stream {name} with {records} and {consumers}"))
 }
 
 fn show(name: &str, one: &One, config: &Config) -> Result<(), Failure> {

@@ -156,7 +156,7 @@ fn remove(thing: &ThingRef, preview: Preview, form: Form, config: &Config) -> Re
         let found = client::operate(config, calls::show_thing(thing))?.thing;
         let (name, owner) = (lists::thing_name(&found), found.owner.as_deref().unwrap_or("no owner"));
         form.would(format_args!(
-            "remove the thing {name}, which belongs to {owner}, from the registry"
+            "remove the thing {name}, which belongs to {owner}, from the registry, with its label, tags, rules and twin"
         ));
         return Ok(());
     }

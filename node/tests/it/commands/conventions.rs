@@ -205,7 +205,8 @@ fn a_dry_run_counts_the_accounts_that_an_import_creates() {
     );
     assert_eq!(
         run(&place, "user import all.csv --dry-run").ok().stdout,
-        "all.csv: 3 accounts, 0 lines that cannot be used; 2 would be created, 1 exists already\n"
+        "all.csv: 3 accounts, 0 lines that cannot be used; 2 would be created, 1 exists already and would be replaced \
+         where the file differs; new credentials end sessions\n"
     );
     assert_eq!(
         json_of(&place, "user import all.csv"),
@@ -320,6 +321,32 @@ fn a_rollout_to_all_says_first_that_its_command_reaches_every_account() {
         added.stderr.is_empty() && added.stdout.contains("target: every thing"),
         "{added:?}"
     );
+}
+
+#[test]
+fn a_lower_bound_of_a_stream_is_announced_by_every_way_to_it() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "stream add log --topics t/# --max-age 30d").ok();
+    let file = "[[domain]]\nname = 'localhost'\n[[domain.stream]]\nname = 'log'\ntopics = ['t/#']\nmax_age = '1d'\n";
+    write(&place, "all.toml", file);
+    assert_eq!(
+        on_terminal(&place, "stream change log --max-age 1d", "no\n").code,
+        Some(12)
+    );
+    for (line, is_announced) in [
+        ("apply all.toml --dry-run", true),
+        ("stream change log --max-age 1d --dry-run", true),
+        ("stream change log --max-age 1d", true),
+        ("stream change log --max-age 2d", false),
+    ] {
+        let said = run(&place, line).stderr;
+        assert_eq!(
+            said.contains("deletes its records beyond the new age"),
+            is_announced,
+            "{line}: {said}"
+        );
+    }
 }
 
 #[test]
