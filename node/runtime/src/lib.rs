@@ -11,7 +11,6 @@ pub mod health;
 pub mod incidents;
 pub mod links;
 pub mod quotas;
-pub mod s3;
 pub mod shard;
 pub mod stop_order;
 pub mod upload;

@@ -3,12 +3,10 @@
 use std::{pin::pin, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use heronry_s3::{BYTES_PER_TIMEOUT, Client, OpenError, Transport};
 use object_store::{
-    Attribute, Attributes, ClientOptions, Error, GetOptions, ObjectStore as _, ObjectStoreExt as _, PutMode,
-    PutOptions, PutPayload, RetryConfig,
-    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum},
-    client::{HttpClient, HttpConnector},
-    path::Path,
+    Attribute, Attributes, Error, GetOptions, ObjectStore as _, ObjectStoreExt as _, PutMode, PutOptions, PutPayload,
+    RetryConfig, client::HttpClient, path::Path,
 };
 
 use crate::{Access, Context, Problem, Settings, network, writers};
@@ -16,30 +14,15 @@ use crate::{Access, Context, Problem, Settings, network, writers};
 /// How often a request is repeated before it is the sink's problem. S3 fails a few on purpose, to slow a client down.
 const RETRIES: usize = 2;
 
-/// Bytes for which the repeat of an upload gets the sink's time-out once more. Its object cannot be made smaller.
-const BYTES_PER_TIMEOUT: usize = 128 << 10;
-
 /// The names that a search for another writer reads, and how long it may hold up the sink.
 const SEARCH_MAX: (usize, Duration) = (1000, Duration::from_secs(5));
 
 /// A bucket, with the prefix of a sink's objects.
 pub(super) struct Bucket {
     context: Context,
-    store: AmazonS3,
-    /// The same with checksums, which Object Lock demands and some other stores refuse. It is taken at the first demand.
-    with_checksums: Option<AmazonS3Builder>,
+    store: Client,
     prefix: Path,
     may_list: bool,
-}
-
-/// Gives the library the client that checks addresses.
-#[derive(Debug)]
-struct Connector(reqwest::Client);
-
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
-    }
 }
 
 /// Finds mistakes in the settings of the bucket, and returns the host of the endpoint if they name one.
@@ -70,28 +53,13 @@ impl Bucket {
     pub(super) async fn open(context: Context) -> Result<Self, Problem> {
         let settings = &context.settings;
         let (name, prefix) = location(settings).map_err(Problem)?;
-        let mut builder = credentials(&context)?
-            .with_bucket_name(name)
-            .with_http_connector(Connector(network::http_client(&context)?))
-            .with_retry(RetryConfig {
-                max_retries: RETRIES,
-                ..RetryConfig::default()
-            });
+        let store = client(name, &context)?;
         if let Some(host) = check(settings, &context.access).map_err(Problem)? {
             context.within(context.access.addresses(&host, 0)).await??;
         }
-        if let Some(endpoint) = &settings.endpoint {
-            builder = builder.with_config(Key::S3Endpoint, endpoint);
-        }
-        if let Some(region) = &settings.region {
-            builder = builder.with_region(region);
-        }
-        let with_checksums = Some(builder.clone().with_checksum_algorithm(Checksum::SHA256));
-        let store = builder.build().map_err(|error| problem(&error))?;
         let mut bucket = Self {
             context,
             store,
-            with_checksums,
             prefix,
             may_list: false,
         };
@@ -127,7 +95,7 @@ impl Bucket {
     }
 
     /// Writes an object, which appears whole or not at all. A repeat leaves one alone that is there.
-    pub(super) async fn put(&mut self, name: &str, content: Vec<u8>, is_repeat: bool) -> Result<(), Problem> {
+    pub(super) async fn put(&self, name: &str, content: Vec<u8>, is_repeat: bool) -> Result<(), Problem> {
         let (path, content, mut mode) = (self.path(name), PutPayload::from(content), PutMode::Overwrite);
         if is_repeat {
             match self.context.within(self.store.head(&path)).await? {
@@ -158,14 +126,10 @@ impl Bucket {
                 }
                 Err(error) => error,
             };
-            let said = error.to_string().to_lowercase();
-            if let Some(builder) = self.with_checksums.take_if(|_| said.contains("content-md5")) {
-                self.store = builder.build().map_err(|error| problem(&error))?;
-            } else if mode == PutMode::Create && said.contains("notimplemented") {
-                mode = PutMode::Overwrite;
-            } else {
+            if mode != PutMode::Create || !heronry_s3::refuses_conditions(&error) {
                 return Err(problem(&error));
             }
+            mode = PutMode::Overwrite;
         }
     }
 
@@ -200,29 +164,35 @@ fn is_name(text: &str, signs: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c))
 }
 
-/// The sink's own key, or else what the environment names.
-fn credentials(context: &Context) -> Result<AmazonS3Builder, Problem> {
+/// A client with the sink's own key, or else with what the environment names. It dials only permitted addresses.
+fn client(name: &str, context: &Context) -> Result<Client, Problem> {
     let Context { settings, access, .. } = context;
-    if let (Some(id), Some(secret)) = (&settings.access_key, &settings.secret_key) {
-        let id = access.secret(id)?;
-        // The library panics at an ID that cannot be in a header.
-        if !id.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Problem("`access_key` is the ID of a key, one word".to_owned()));
-        }
-        let builder = AmazonS3Builder::new().with_access_key_id(id);
-        return Ok(builder.with_secret_access_key(access.secret(secret)?));
-    }
-    let builder = AmazonS3Builder::from_env();
-    let has = |key| builder.get_config_value(&key).is_some();
-    // Without any of these the library would ask the machine's metadata service, unbidden.
-    let is_named = has(Key::AccessKeyId)
-        || (has(Key::WebIdentityTokenFile) && has(Key::RoleArn))
-        || has(Key::ContainerCredentialsRelativeUri)
-        || (has(Key::ContainerCredentialsFullUri) && has(Key::ContainerAuthorizationTokenFile))
-        || has(Key::MetadataEndpoint);
-    let sentence = "S3 needs `access_key` and `secret_key`, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY where the \
-                    sink runs";
-    is_named.then_some(builder).ok_or_else(|| Problem(sentence.to_owned()))
+    let key = match (&settings.access_key, &settings.secret_key) {
+        (Some(id), Some(secret)) => Some((access.secret(id)?, access.secret(secret)?)),
+        _ => None,
+    };
+    let bucket = heronry_s3::Bucket {
+        name,
+        endpoint: settings.endpoint.as_deref(),
+        region: settings.region.as_deref(),
+        key,
+        retry: RetryConfig {
+            max_retries: RETRIES,
+            ..RetryConfig::default()
+        },
+        transport: Transport::Custom(HttpClient::new(network::http_client(context)?)),
+    };
+    bucket.client().map_err(|error| {
+        Problem(match error {
+            OpenError::NoCredentials => {
+                format!("S3 needs `access_key` and `secret_key`, or else the process that runs the sink {error}")
+            }
+            OpenError::InvalidKeyId if settings.access_key.is_some() => {
+                "`access_key` is the ID of a key, one word".to_owned()
+            }
+            error => format!("S3 {error}"),
+        })
+    })
 }
 
 /// The code and the message of an answer, without the rest of its XML, which may have the signature.

@@ -253,7 +253,7 @@ async fn a_repeated_upload_outlasts_the_timeout_has_a_checksum_and_overwrites_no
     let json = json!({"to": "s3://bucket", "endpoint": format!("http://{}", listener.local_addr().unwrap()),
         "access_key": {"value": "key"}, "secret_key": {"value": "secret"}, "timeout": crate::Span(TIMEOUT)});
     tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
-    let mut bucket = super::Bucket::open(context(settings(json), &Arc::default()))
+    let bucket = super::Bucket::open(context(settings(json), &Arc::default()))
         .await
         .unwrap();
     bucket.put("object", vec![0; 1 << 20], true).await.unwrap();

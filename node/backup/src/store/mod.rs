@@ -17,9 +17,9 @@ use std::{os::unix::fs::DirBuilderExt as _, path::PathBuf, sync::Arc, time::Dura
 use bytes::Bytes;
 use heronry_cluster::blocking;
 use heronry_node_config::{Backup, Location};
-use heronry_node_runtime::s3::Bucket;
+use heronry_s3::{Bucket, Transport};
 use object_store::{
-    ObjectStore, ObjectStoreExt as _, PutMode, local::LocalFileSystem, path::Path, prefix::PrefixStore,
+    ObjectStore, ObjectStoreExt as _, PutMode, RetryConfig, local::LocalFileSystem, path::Path, prefix::PrefixStore,
 };
 use prost::Message as _;
 
@@ -37,8 +37,11 @@ const FOLDER_SEGMENTS: u64 = 1000;
 const LOG: &str = "log";
 const BASES: &str = "base";
 
-/// How long a request to S3 may take, and how long one that fails is retried.
-const S3_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(3));
+/// How long a transfer to or from S3 may stall.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a failed request to S3 is retried. That suits the runner, whose next round tries again.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The objects under one URL. Clones are handles.
 #[derive(Clone)]
@@ -71,9 +74,14 @@ impl Store {
                     name: bucket,
                     endpoint: config.s3_endpoint.as_deref(),
                     region: config.s3_region.as_deref(),
-                    timeout: S3_TIMEOUTS.0,
-                    stall_timeout: S3_TIMEOUTS.0,
-                    retry_timeout: S3_TIMEOUTS.1,
+                    key: None,
+                    retry: RetryConfig {
+                        retry_timeout: RETRY_TIMEOUT,
+                        ..RetryConfig::default()
+                    },
+                    transport: Transport::Standard {
+                        stall_timeout: STALL_TIMEOUT,
+                    },
                 };
                 let prefix = Path::parse(prefix).map_err(|error| unusable(&format!("cannot be used: {error}")))?;
                 Arc::new(PrefixStore::new(

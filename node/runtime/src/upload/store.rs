@@ -18,9 +18,10 @@ use futures::{StreamExt as _, TryStreamExt as _, future, stream::BoxStream};
 use heronry_broker::upload::{FileId, Ticket};
 use heronry_node_clock::SystemRandom;
 use heronry_node_config::{Config, Location, StartError};
+use heronry_s3::{Bucket, Client, Transport};
 use heronry_xmpp::random;
 use object_store::{
-    Error, GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, aws::AmazonS3, buffered::BufWriter,
+    Error, GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, RetryConfig, buffered::BufWriter,
     local::LocalFileSystem, path::Path, prefix::PrefixStore,
 };
 use prost::Message;
@@ -28,7 +29,6 @@ use sha2::{Digest as _, Sha256};
 use tokio::io::AsyncWriteExt as _;
 
 use super::metrics;
-use crate::s3::Bucket;
 
 /// What the name of a folder begins with. Nothing outside of such folders is ever deleted.
 const FOLDER: &str = "expires-";
@@ -226,15 +226,19 @@ fn expires(object: &Path) -> Option<u64> {
     object.filename()?.split_once('.')?.0.parse().ok()
 }
 
-fn s3(name: &str, config: &Config) -> Result<AmazonS3, StartError> {
+fn s3(name: &str, config: &Config) -> Result<Client, StartError> {
     let bucket = Bucket {
         name,
         endpoint: config.upload.s3_endpoint.as_deref(),
         region: config.upload.s3_region.as_deref(),
-        // A download takes as long as its client does.
-        timeout: config.limits.upload.transfer_timeout,
-        stall_timeout: config.limits.upload.stall_timeout,
-        retry_timeout: S3_RETRY_TIMEOUT,
+        key: None,
+        retry: RetryConfig {
+            retry_timeout: S3_RETRY_TIMEOUT,
+            ..RetryConfig::default()
+        },
+        transport: Transport::Standard {
+            stall_timeout: config.limits.upload.stall_timeout,
+        },
     };
     let client = bucket.client();
     client.map_err(|problem| StartError::Failed(format!("upload.store {problem}")))
