@@ -267,7 +267,7 @@ impl<'c> Shipper<'c> {
                 time: now,
                 ..self.head.clone()
             };
-            let task = tokio::spawn(base::write(self.cluster.clone(), self.store.clone(), after));
+            let task = tokio::spawn(base::write(self.cluster.clone(), self.store.patient(), after));
             self.base = Some(AbortOnDropHandle::new(task));
         }
         Ok(())

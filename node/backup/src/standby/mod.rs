@@ -96,7 +96,7 @@ impl<'c> Follower<'c> {
     /// Brings the shards to the newest mark. Nothing is written before all objects on the way have been read once.
     async fn catch_up(&mut self) -> Result<()> {
         self.find_newest().await?;
-        let (store, newest, known) = (self.store.clone(), self.newest.clone(), self.progress.mark.clone());
+        let (store, newest, known) = (self.store.patient(), self.newest.clone(), self.progress.mark.clone());
         let last = &newest.head;
         if let Some(known) = &known {
             if last.reach < known.number || (last.cluster != known.cluster && !last.fenced.contains(&known.cluster)) {
@@ -146,6 +146,7 @@ impl<'c> Follower<'c> {
     async fn can_go_on(&self, after: u64, mark: &Head) -> Result<bool> {
         match self
             .store
+            .patient()
             .replay_after(after, mark)
             .try_for_each(|_| ready(Ok(())))
             .await

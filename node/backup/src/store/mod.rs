@@ -17,11 +17,13 @@ use std::{os::unix::fs::DirBuilderExt as _, path::PathBuf, sync::Arc, time::Dura
 use bytes::Bytes;
 use heronry_cluster::blocking;
 use heronry_node_config::{Backup, Location};
-use heronry_s3::{Bucket, Transport};
+use heronry_s3::{Bucket, Client, Transport};
 use object_store::{
-    ObjectStore, ObjectStoreExt as _, PutMode, RetryConfig, local::LocalFileSystem, path::Path, prefix::PrefixStore,
+    ObjectStore, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig, local::LocalFileSystem, path::Path,
+    prefix::PrefixStore,
 };
 use prost::Message as _;
+use tokio::time::{Instant, sleep};
 
 pub(crate) use self::head::{Base, Object};
 use self::seal::{SealKey, Unsealed};
@@ -43,13 +45,19 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a failed request to S3 is retried. That suits the runner, whose next round tries again.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How long a [patient](Store::patient) store retries, and its pause in between.
+const PATIENCE: (Duration, Duration) = (Duration::from_secs(180), Duration::from_secs(1));
+
 /// The objects under one URL. Clones are handles.
 #[derive(Clone)]
 pub struct Store {
     url: Arc<str>,
     objects: Arc<dyn ObjectStore>,
     directory: Option<Arc<PathBuf>>,
+    /// The client of a bucket, and the path in it.
+    bucket: Option<(Arc<Client>, Path)>,
     key: Option<Arc<SealKey>>,
+    is_patient: bool,
 }
 
 impl Store {
@@ -59,7 +67,7 @@ impl Store {
     /// When that is neither, or the key or the credentials are missing.
     pub fn open(url: &str, config: &Backup) -> Result<Self> {
         let unusable = |problem: &dyn std::fmt::Display| Error::Unusable(format!("{url} {problem}"));
-        let mut directory = None;
+        let (mut directory, mut in_bucket) = (None, None);
         let objects: Arc<dyn ObjectStore> = match Location::parse(url) {
             Some(Location::Directory(path)) => {
                 let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
@@ -84,10 +92,9 @@ impl Store {
                     },
                 };
                 let prefix = Path::parse(prefix).map_err(|error| unusable(&format!("cannot be used: {error}")))?;
-                Arc::new(PrefixStore::new(
-                    bucket.client().map_err(|problem| unusable(&problem))?,
-                    prefix,
-                ))
+                let client = Arc::new(bucket.client().map_err(|problem| unusable(&problem))?);
+                in_bucket = Some((Arc::clone(&client), prefix.clone()));
+                Arc::new(PrefixStore::new(client, prefix))
             }
             None => {
                 return Err(unusable(
@@ -99,6 +106,7 @@ impl Store {
         Ok(Self {
             key,
             directory,
+            bucket: in_bucket,
             ..Self::of(url, objects)
         })
     }
@@ -109,7 +117,18 @@ impl Store {
             url: url.trim_end_matches('/').into(),
             objects,
             directory: None,
+            bucket: None,
             key: None,
+            is_patient: false,
+        }
+    }
+
+    /// The same store for long work, which retries a request for minutes while S3 is busy or the connection fails.
+    #[must_use]
+    pub fn patient(&self) -> Self {
+        Self {
+            is_patient: true,
+            ..self.clone()
         }
     }
 
@@ -189,7 +208,7 @@ impl Store {
 
     /// The objects and folders in a folder whose names are numbers, in their order.
     async fn numbered(&self, folder: &Path) -> Result<Vec<(u64, Path)>> {
-        let listed = self.objects.list_with_delimiter(Some(folder)).await;
+        let listed = self.retrying(|| self.objects.list_with_delimiter(Some(folder))).await;
         let listed = listed.map_err(|error| self.failed(&error))?;
         let paths = listed
             .objects
@@ -202,7 +221,8 @@ impl Store {
     }
 
     async fn has(&self, name: &str) -> Result<bool> {
-        match self.objects.head(&name.into()).await {
+        let path = Path::from(name);
+        match self.retrying(|| self.objects.head(&path)).await {
             Ok(_) => Ok(true),
             Err(object_store::Error::NotFound { .. }) => Ok(false),
             Err(error) => Err(self.failed(&error)),
@@ -212,9 +232,10 @@ impl Store {
     async fn put(&self, name: String, content: Vec<u8>, mode: PutMode) -> Result<()> {
         let (key, path) = (self.key.clone(), Path::from(&*name));
         let object = blocking(move || seal::seal(key.as_deref(), &name, &content)).await;
-        let object = object.map_err(unavailable)?;
-        let bytes = object.len();
-        match self.objects.put_opts(&path, object.into(), mode.into()).await {
+        let object = PutPayload::from(object.map_err(unavailable)?);
+        let bytes = object.content_length();
+        let put = || self.objects.put_opts(&path, object.clone(), mode.clone().into());
+        match self.retrying(put).await {
             Err(object_store::Error::AlreadyExists { .. }) => Err(Error::Overtaken),
             put => put
                 .map(|_| metrics::written(1, bytes))
@@ -224,13 +245,11 @@ impl Store {
 
     async fn get(&self, name: String) -> Result<Bytes> {
         let (key, url) = (self.key.clone(), format!("{}/{name}", self.url));
-        let object = match self.objects.get(&Path::from(&*name)).await {
+        let path = Path::from(&*name);
+        let object = match self.retrying(|| self.fetch(&path)).await {
             Err(object_store::Error::NotFound { .. }) => return Err(self.missing(&name)),
-            Ok(found) if found.meta.size > seal::BYTES_MAX => Ok(Bytes::new()),
-            Ok(found) => found.bytes().await,
-            Err(error) => Err(error),
+            fetched => fetched.map_err(|error| self.failed(&error))?,
         };
-        let object = object.map_err(|error| self.failed(&error))?;
         let content = blocking(move || seal::unseal(key.as_deref(), &name, &object)).await;
         content.map_err(unavailable)?.map(Bytes::from).map_err(|why| match why {
             Unsealed::Damaged => Error::Damaged(format!("{url} is cut or altered")),
@@ -248,6 +267,33 @@ impl Store {
     async fn get_message<M: prost::Message + Default>(&self, name: String) -> Result<M> {
         let content = self.get(name.clone()).await?;
         M::decode(content).map_err(|error| Error::Damaged(format!("{}/{name} cannot be read: {error}", self.url)))
+    }
+
+    /// The object as it is stored; nothing if it is too large to be one of ours.
+    async fn fetch(&self, path: &Path) -> object_store::Result<Bytes> {
+        let found = self.objects.get(path).await?;
+        match found.meta.size > seal::BYTES_MAX {
+            true => Ok(Bytes::new()),
+            false => found.bytes().await,
+        }
+    }
+
+    /// The library counts its retries from the start of a request, so it does not retry one that breaks off late.
+    async fn retrying<T, F>(&self, request: impl Fn() -> F) -> object_store::Result<T>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let (bucket, mut until) = (self.bucket.as_ref().filter(|_| self.is_patient), None);
+        loop {
+            let error = match request().await {
+                Err(error) if bucket.is_some_and(|(client, _)| client.is_transient(&error)) => error,
+                other => return other,
+            };
+            if Instant::now() >= *until.get_or_insert_with(|| Instant::now() + PATIENCE.0) {
+                return Err(error);
+            }
+            sleep(PATIENCE.1).await;
+        }
     }
 
     fn missing(&self, name: &str) -> Error {

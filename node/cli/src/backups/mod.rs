@@ -46,7 +46,7 @@ fn with_store<T>(
     config: &Config,
     work: impl AsyncFnOnce(&Store) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let store = Store::open(url, &config.backup)?;
+    let store = Store::open(url, &config.backup)?.patient();
     run(work(&store))
 }
 
