@@ -52,6 +52,8 @@ pub(crate) struct Shipper<'c> {
     marked: u64,
     /// `None` until the store has been tried.
     secrets: Option<Secrets>,
+    /// The empty segment with which it was last tried.
+    tried: Option<u64>,
     base: Option<AbortOnDropHandle<Result<Base>>>,
     /// One that the next mark makes usable.
     whole_base: Option<Base>,
@@ -89,6 +91,7 @@ impl<'c> Shipper<'c> {
             marked: 0,
             listed: (Instant::now(), 0),
             secrets: None,
+            tried: None,
             base: None,
             whole_base: None,
             base_failure: None,

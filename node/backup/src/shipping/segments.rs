@@ -7,7 +7,7 @@ use heronry_proto::backup::{LogCursor, LogPage};
 
 use super::{Shipper, marking::Mark};
 use crate::{
-    Error, Head, Result, bans,
+    Error, Head, Result, Store, bans,
     error::unavailable,
     questions::{Question, Reading},
     store::OBJECT_BYTES,
@@ -32,13 +32,15 @@ impl Shipper<'_> {
 
     /// Refuses a store that overwrites an object which should only be created: nothing would be fenced there.
     pub(super) async fn try_conditional_write(&mut self) -> Result<()> {
-        self.append(self.head.next(), Vec::new()).await?;
+        // A further attempt writes the same segment again, or a refused store would fill up.
+        if self.tried != Some(self.head.number) {
+            self.append(self.head.next(), Vec::new()).await?;
+            self.tried = Some(self.head.number);
+        }
         match self.store.append(&self.head, Bytes::new()).await {
             Err(Error::Overtaken) => Ok(()),
             Err(error) => Err(error),
-            Ok(()) => Err(Error::Unusable(
-                "the store ignores conditional writes (If-None-Match)".to_owned(),
-            )),
+            Ok(()) => Err(Store::lacks_conditions("ignores")),
         }
     }
 

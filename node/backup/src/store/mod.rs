@@ -48,6 +48,22 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a [patient](Store::patient) store retries, and its pause in between.
 const PATIENCE: (Duration, Duration) = (Duration::from_secs(180), Duration::from_secs(1));
 
+/// What an operator can do about an error whose text has these words.
+const ADVICE: [(&str, &str); 3] = [
+    (
+        "403 Forbidden",
+        "; check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their rights",
+    ),
+    (
+        "UnknownIssuer",
+        "; set AWS_CA_BUNDLE to a file with the certificate of its authority",
+    ),
+    (
+        "Read-only file system",
+        "; under systemd, add the directory to the service's ReadWritePaths",
+    ),
+];
+
 /// The objects under one URL. Clones are handles.
 #[derive(Clone)]
 pub struct Store {
@@ -135,6 +151,13 @@ impl Store {
     /// Whether a directory has a continuous backup.
     pub fn is_in(directory: &std::path::Path) -> bool {
         directory.join(LOG).is_dir() || directory.join(BASES).is_dir()
+    }
+
+    /// The error for a store that `ignores` or `refuses` conditional writes.
+    pub(crate) fn lacks_conditions(verb: &str) -> Error {
+        Error::Unusable(format!(
+            "the store {verb} conditional writes (If-None-Match): use another one, or make single backups"
+        ))
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -237,6 +260,9 @@ impl Store {
         let put = || self.objects.put_opts(&path, object.clone(), mode.clone().into());
         match self.retrying(put).await {
             Err(object_store::Error::AlreadyExists { .. }) => Err(Error::Overtaken),
+            Err(error) if mode == PutMode::Create && heronry_s3::refuses_conditions(&error) => {
+                Err(Self::lacks_conditions("refuses"))
+            }
             put => put
                 .map(|_| metrics::written(1, bytes))
                 .map_err(|error| self.failed(&error)),
@@ -307,10 +333,8 @@ impl Store {
         let message = text.split_once("<Message>").and_then(|(_, rest)| rest.split_once('<'));
         let cause = message.map_or(&*text, |(message, _)| message).chars();
         let cause = String::from_iter(cause.filter(|it| !it.is_control()).take(200));
-        let advice = match text.contains("403 Forbidden") {
-            true => "; check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their rights",
-            false => "",
-        };
+        let advice = ADVICE.iter().find(|(words, _)| text.contains(words));
+        let advice = advice.map_or("", |(_, advice)| advice);
         let cause = cause.trim_end_matches([' ', ':', '.']);
         unavailable(format!("{} cannot be used: {cause}{advice}", self.url))
     }

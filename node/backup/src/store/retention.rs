@@ -36,8 +36,11 @@ impl Store {
     async fn delete_below(&self, folder: &Path, end: u64) -> Result<()> {
         let mut objects = self.numbered(folder).await?;
         objects.retain(|(number, _)| *number < end);
-        let paths = stream::iter(objects).map(|(_, path)| Ok(path));
-        let mut deletions = self.objects.delete_stream(paths.boxed());
+        self.delete(objects.into_iter().map(|(_, path)| path).collect()).await
+    }
+
+    pub(super) async fn delete(&self, paths: Vec<Path>) -> Result<()> {
+        let mut deletions = self.objects.delete_stream(stream::iter(paths).map(Ok).boxed());
         while let Some(deleted) = deletions.next().await {
             match deleted {
                 Ok(_) | Err(object_store::Error::NotFound { .. }) => {}

@@ -31,6 +31,14 @@ impl Index {
     fn part_name(&self, file: &str, part: u64) -> String {
         format!("single/{}/{file}/{part:06}", hex::encode(&self.id))
     }
+
+    fn part_paths(&self) -> Vec<object_store::path::Path> {
+        let mut paths = Vec::new();
+        for (file, parts) in &self.files {
+            paths.extend((0..*parts).map(|part| object_store::path::Path::from(self.part_name(file, part))));
+        }
+        paths
+    }
 }
 
 impl Store {
@@ -59,23 +67,43 @@ impl Store {
     /// Writes the files of a directory.
     ///
     /// # Errors
-    /// When they cannot be read or written. Then there is no backup.
+    /// When they cannot be read or written. Then there is no backup, and its parts are deleted if the store still answers.
     pub async fn upload(&self, directory: &Path) -> Result<()> {
-        let (mut index, failed) = (
-            Index {
-                id: vec![0; 8],
-                ..Index::default()
-            },
-            failure_in(directory),
-        );
+        let mut index = Index {
+            id: vec![0; 8],
+            ..Index::default()
+        };
         SystemRandom.fill(&mut index.id);
+        let Err(error) = self.put_files(directory, &mut index).await else {
+            return Ok(());
+        };
+        let store = Self {
+            is_patient: false,
+            ..self.clone()
+        };
+        match store.get_message::<Index>(INDEX.to_owned()).await {
+            // Only the answer was lost.
+            Ok(found) if found.id == index.id => return Ok(()),
+            // The index may be there, and need the parts.
+            Err(Error::Unavailable(_)) => {}
+            _ => drop(store.delete(index.part_paths()).await),
+        }
+        Err(error)
+    }
+
+    /// Writes the parts, which it notes in the index beforehand, and then the index.
+    async fn put_files(&self, directory: &Path, index: &mut Index) -> Result<()> {
+        let (mut files, failed) = (Vec::new(), failure_in(directory));
         for entry in fs::read_dir(directory).map_err(&failed)? {
             let entry = entry.map_err(&failed)?;
-            let (file, name) = (
-                File::open(entry.path()).map_err(&failed)?,
-                entry.file_name().display().to_string(),
-            );
-            let parts = file.metadata().map_err(&failed)?.len().div_ceil(OBJECT_BYTES as u64);
+            files.push((entry.metadata().map_err(&failed)?.len(), entry.file_name()));
+        }
+        // The smallest is first: a store that refuses a large object may close the connection before its reason is read.
+        files.sort_unstable();
+        for (bytes, name) in files {
+            let file = File::open(directory.join(&name)).map_err(&failed)?;
+            let (name, parts) = (name.display().to_string(), bytes.div_ceil(OBJECT_BYTES as u64));
+            index.files.insert(name.clone(), parts);
             for part in 0..parts {
                 let mut content = Vec::new();
                 (&file)
@@ -85,9 +113,16 @@ impl Store {
                 self.put(index.part_name(&name, part), content, PutMode::Overwrite)
                     .await?;
             }
-            index.files.insert(name, parts);
         }
-        self.put(INDEX.to_owned(), index.encode_to_vec(), PutMode::Create).await
+        match self.put(INDEX.to_owned(), index.encode_to_vec(), PutMode::Create).await {
+            // The store has no conditional writes.
+            Err(Error::Unusable(_)) => {
+                self.require_empty().await?;
+                self.put(INDEX.to_owned(), index.encode_to_vec(), PutMode::Overwrite)
+                    .await
+            }
+            put => put,
+        }
     }
 
     /// Puts the files into a directory.

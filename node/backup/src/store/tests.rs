@@ -224,3 +224,23 @@ async fn a_token_that_went_in_a_gap_is_revoked_unless_its_account_went_too() {
     let later = crate::Later::find(&written.store, &mark).await.unwrap();
     assert_eq!(later.in_words(), ["the token t of revoked@x was revoked"]);
 }
+
+#[tokio::test]
+async fn a_single_backup_that_fails_leaves_no_parts() {
+    let (files, place) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    fs::write(files.path().join("rows"), "rows").unwrap();
+    let store = Store::open(place.path().to_str().unwrap(), &Backup::default()).unwrap();
+    store.upload(files.path()).await.unwrap();
+    assert_eq!(store.upload(files.path()).await, Err(Error::Overtaken));
+    // The index, and the parts of the first.
+    assert_eq!(fs::read_dir(place.path().join("single")).unwrap().count(), 2);
+    store.download(files.path()).await.unwrap();
+}
+
+#[test]
+fn a_directory_that_systemd_protects_gets_advice() {
+    let store = Store::open("/backups", &Backup::default()).unwrap();
+    // EROFS
+    let sentence = store.failed(&std::io::Error::from_raw_os_error(30)).to_string();
+    assert!(sentence.ends_with("ReadWritePaths"), "{sentence}");
+}
