@@ -38,6 +38,9 @@ const LIST_EVERY: Duration = Duration::from_secs(15);
 /// The pause after a base has failed.
 const BASE_PAUSE: Duration = Duration::from_secs(5);
 
+const KEEPS_DELETED: &str = "the bucket is versioned, so it grows for ever and keeps erased data: give it a lifecycle rule \
+    with NoncurrentVersionExpiration, and the cores the right s3:GetLifecycleConfiguration";
+
 /// The state of a runner that ships. All that its successor needs is in the newest head.
 pub(crate) struct Shipper<'c> {
     cluster: &'c Cluster,
@@ -60,6 +63,8 @@ pub(crate) struct Shipper<'c> {
     base_failure: Option<(Instant, Error)>,
     retention: Option<(Instant, AbortOnDropHandle<Result<u64>>)>,
     retention_failure: Option<Error>,
+    /// Whether the store keeps what retention deletes.
+    keeps_deleted: bool,
     is_fenced: bool,
     is_awaiting: bool,
 }
@@ -97,6 +102,7 @@ impl<'c> Shipper<'c> {
             base_failure: None,
             retention: None,
             retention_failure: None,
+            keeps_deleted: false,
             is_fenced: first.state() == State::Fenced,
             is_awaiting: first.awaits_restore,
         }
@@ -305,6 +311,7 @@ impl<'c> Shipper<'c> {
             }
         }
         if self.retention.is_none() {
+            self.keeps_deleted = self.store.keeps_deleted().await;
             let (store, head) = (self.store.clone(), self.head.clone());
             let oldest = backups.now().saturating_sub(micros(keep));
             let task = tokio::spawn(async move { store.retain(&head, oldest).await });
@@ -328,6 +335,9 @@ impl<'c> Shipper<'c> {
                     .iter()
                     .map(|it| format!("old objects are not deleted: {it}")),
             );
+            status
+                .warnings
+                .extend(self.keeps_deleted.then(|| KEEPS_DELETED.to_owned()));
             if is_own {
                 status.reaches = head.reach_time.max(if head.base.is_some() { self.marked } else { 0 });
                 (status.gap_from, status.gap_until) = (head.gap_from, head.gap_until);

@@ -23,6 +23,14 @@ impl Store {
         Ok(needed.min(last.last_base).max(last.floor))
     }
 
+    /// Whether a deletion leaves the data in the store for ever, as in a versioned bucket without a lifecycle rule.
+    pub(crate) async fn keeps_deleted(&self) -> bool {
+        match &self.bucket {
+            Some((client, path)) => client.keeps_deleted(path).await,
+            None => false,
+        }
+    }
+
     /// Deletes the bases that follow these segments.
     pub(crate) async fn delete_bases(&self, after: Range<u64>) -> Result<()> {
         for (number, folder) in self.numbered(&BASES.into()).await? {
