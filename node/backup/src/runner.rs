@@ -71,7 +71,7 @@ impl Backups {
             orders.send((what, answer)).await.map_err(|_| gone())?;
             answered.await.map_err(|_| gone())??;
         }
-        Ok(self.status.borrow().clone())
+        Ok(self.judged_status())
     }
 
     /// Is the runner in each term in which this node leads the first shard. Returns when the node ends.

@@ -6,7 +6,7 @@ use heronry_node_clock::micros;
 use heronry_proto::backup::{Order, Role, Status};
 use tokio::time::{sleep, timeout};
 
-use crate::{Backups, Error, metrics};
+use crate::{Backups, Error, metrics, standby::SILENCE_MAX};
 
 /// How often a node asks the runner, and how often before its first answer.
 const ASK_EVERY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(100));
@@ -20,6 +20,9 @@ const KNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a stopping node waits for its last mark.
 const SHIPPED_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The problem of a runner that gets no further although nothing has failed, as when a share hangs.
+pub(crate) const SLOW: &str = "the store or a core is slow";
+
 /// A time in microseconds since 1970, as operators read and write it.
 pub fn written(time: u64) -> String {
     // The formatter ends with the year 9999.
@@ -30,8 +33,8 @@ pub fn written(time: u64) -> String {
 impl Backups {
     /// What is wrong: whether it keeps clients out, and a sentence.
     pub fn problems(&self) -> Vec<(bool, String)> {
-        let status = self.status.borrow();
-        let Status { url, problem, .. } = &*status;
+        let status = self.judged_status();
+        let Status { url, problem, .. } = &status;
         let mut problems = Vec::from_iter(match status.role() {
             Role::Fenced => Some((
                 true,
@@ -44,13 +47,10 @@ impl Backups {
             _ => None,
         });
         let has_lasted = !problem.is_empty() && self.now() >= status.problem_since + micros(TOLERATED);
-        let due = self
-            .now()
-            .saturating_sub(micros(TOLERATED + self.config.backup.mark_interval));
-        let is_late = status.role() == Role::Shipping && (1..due).contains(&status.reaches);
-        if status.is_stuck || has_lasted || is_late {
+        let is_loading = status.role() == Role::Standby && status.reaches == 0;
+        if status.is_stuck || has_lasted || is_loading || self.is_late(&status) {
             let problem = if problem.is_empty() {
-                "the store or a core is slow"
+                "it is reading a base"
             } else {
                 problem
             };
@@ -64,6 +64,24 @@ impl Backups {
             });
         }
         problems
+    }
+
+    /// The status, which has a problem if it has fallen behind.
+    pub(crate) fn judged_status(&self) -> Status {
+        let mut status = self.status.borrow().clone();
+        if status.problem.is_empty() && self.is_late(&status) {
+            (status.problem, status.problem_since) = (SLOW.to_owned(), status.reaches);
+        }
+        status
+    }
+
+    fn is_late(&self, status: &Status) -> bool {
+        let between_marks = match status.role() {
+            Role::Shipping => micros(self.config.backup.mark_interval),
+            Role::Standby => SILENCE_MAX,
+            _ => return false,
+        };
+        (1..self.now().saturating_sub(between_marks + micros(TOLERATED))).contains(&status.reaches)
     }
 
     /// Tells the metrics how far the backup reaches.

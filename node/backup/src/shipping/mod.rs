@@ -5,7 +5,7 @@ mod base;
 mod marking;
 mod segments;
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use bytes::Bytes;
 use heronry_broker::{
@@ -14,11 +14,14 @@ use heronry_broker::{
 };
 use heronry_node_clock::micros;
 use heronry_proto::backup::Role;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::marking::Marker;
-use crate::{Cluster, Error, Head, Result, Store, error::unavailable, metrics, secrets::Secrets, store::Base, written};
+use crate::{
+    Cluster, Error, Head, Result, Store, error::unavailable, metrics, secrets::Secrets, status::SLOW, store::Base,
+    written,
+};
 
 /// The longest time between two rounds.
 const ROUND: Duration = Duration::from_secs(1);
@@ -34,6 +37,9 @@ const RETAIN_EVERY: Duration = Duration::from_secs(600);
 
 /// How often it looks whether the store still has what it was given.
 const LIST_EVERY: Duration = Duration::from_secs(15);
+
+/// A first round that takes longer is reported as a problem.
+const SLOW_AFTER: Duration = Duration::from_secs(5);
 
 /// The pause after a base has failed.
 const BASE_PAUSE: Duration = Duration::from_secs(5);
@@ -112,16 +118,33 @@ impl<'c> Shipper<'c> {
     pub(crate) async fn run(mut self) -> Result<()> {
         let mut rounds = interval(self.cluster.backups.config.backup.mark_interval.min(ROUND));
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        rounds.tick().await;
+        let mut result = self.first_round().await;
         loop {
-            rounds.tick().await;
-            let mut result = self.round().await;
             if result == Err(Error::Overtaken) {
                 self.checked = None;
                 result = self.round().await;
             }
             self.checked.take_if(|_| result.is_err());
             self.publish(result.err());
+            rounds.tick().await;
+            result = self.round().await;
         }
+    }
+
+    /// A share that hangs gives no error, and before the first round there is no status that could fall behind.
+    async fn first_round(&mut self) -> Result<()> {
+        let (cluster, role, url) = (self.cluster, self.role(), self.store.url().to_owned());
+        let mut round = pin!(self.round());
+        if let Ok(result) = timeout(SLOW_AFTER, &mut round).await {
+            return result;
+        }
+        cluster.backups.status.send_modify(|status| {
+            status.set_role(role);
+            status.url = url;
+        });
+        cluster.backups.report(Some(&unavailable(SLOW)));
+        round.await
     }
 
     async fn round(&mut self) -> Result<()> {
@@ -320,15 +343,19 @@ impl<'c> Shipper<'c> {
         Ok(())
     }
 
+    const fn role(&self) -> Role {
+        match (self.is_fenced, self.is_awaiting) {
+            (true, _) => Role::Fenced,
+            (false, true) => Role::Awaiting,
+            (false, false) => Role::Shipping,
+        }
+    }
+
     fn publish(&self, failure: Option<Error>) {
         let (backups, head) = (&self.cluster.backups, &self.head);
         let is_own = self.cluster.id().is_ok_and(|id| id == head.cluster);
         backups.status.send_modify(|status| {
-            status.set_role(match (self.is_fenced, self.is_awaiting) {
-                (true, _) => Role::Fenced,
-                (false, true) => Role::Awaiting,
-                (false, false) => Role::Shipping,
-            });
+            status.set_role(self.role());
             self.store.url().clone_into(&mut status.url);
             status.warnings = Vec::from_iter(
                 self.retention_failure

@@ -22,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LIST_AFTER: Duration = Duration::from_secs(10);
 
 /// An original writes a mark every minute. After so many microseconds without one it counts as gone.
-const SILENCE_MAX: u64 = 90_000_000;
+pub(crate) const SILENCE_MAX: u64 = 90_000_000;
 
 /// The state of a runner that follows.
 pub(crate) struct Follower<'c> {

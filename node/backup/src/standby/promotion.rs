@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use heronry_proto::backup::{Promote, Promoted};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Follower, Mirror};
 use crate::{Error, Head, Result};
@@ -48,6 +48,10 @@ impl Follower<'_> {
     }
 
     async fn take_over(&mut self, order: Promote) -> Result<()> {
+        // A share that hangs gives no error.
+        if timeout(PATIENCE, self.store.last_number()).await.is_err() {
+            return Err(Error::Unavailable(format!("{} does not answer", self.store.url())));
+        }
         // The original serves for as long as possible, and is not stopped for a standby that could not serve.
         let caught_up = self.catch_up().await;
         let is_original = self

@@ -12,7 +12,12 @@ mod single;
 #[cfg(test)]
 mod tests;
 
-use std::{os::unix::fs::DirBuilderExt as _, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    os::unix::fs::DirBuilderExt as _,
+    path::{Component, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use heronry_cluster::blocking;
@@ -86,7 +91,10 @@ impl Store {
         let (mut directory, mut in_bucket) = (None, None);
         let objects: Arc<dyn ObjectStore> = match Location::parse(url) {
             Some(Location::Directory(path)) => {
-                let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+                // A share that is down would block the thread, so only a path that the library cannot take is resolved.
+                let has_parent = path.components().any(|it| it == Component::ParentDir);
+                let resolved = has_parent.then(|| path.canonicalize().ok()).flatten();
+                let path = resolved.unwrap_or_else(|| path.to_owned());
                 let prefix =
                     Path::from_absolute_path(&path).map_err(|error| unusable(&format!("cannot be used: {error}")))?;
                 directory = Some(Arc::new(path));

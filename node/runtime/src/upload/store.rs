@@ -10,7 +10,14 @@
 //! The second is written last and only if it is absent, so a file is complete or not there, and never changes. `HASH`
 //! is of the file's ID: object names appear in logs, and the ID permits the download.
 
-use std::{io, ops::Range, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    io,
+    ops::Range,
+    path::PathBuf,
+    sync::{Arc, mpsc},
+    thread,
+    time::Duration,
+};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
@@ -48,6 +55,9 @@ const S3_PART_BYTES: usize = 5 << 20;
 /// How long a request to S3 is retried: a client waits for it.
 const S3_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long a start waits for the directory.
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Where files are kept.
 pub struct FileStore {
     objects: Arc<dyn ObjectStore>,
@@ -82,11 +92,18 @@ impl FileStore {
         let location = config.upload.store.as_deref().and_then(Location::parse);
         let (objects, directory): (Arc<dyn ObjectStore>, _) = match location.unwrap_or(Location::Directory(&own)) {
             Location::Directory(path) => {
-                let opened = std::fs::create_dir_all(path).and_then(|()| Ok(LocalFileSystem::new_with_prefix(path)?));
-                let files = opened.map_err(|error| {
-                    StartError::Failed(format!("upload.store: {} cannot be used: {error}", path.display()))
+                let prefix = make_directory(path).map_err(|error| {
+                    let advice = match error.kind() {
+                        io::ErrorKind::ReadOnlyFilesystem => "; under systemd, add it to the service's ReadWritePaths",
+                        _ => "",
+                    };
+                    StartError::Failed(format!(
+                        "upload.store: {} cannot be used: {error}{advice}",
+                        path.display()
+                    ))
                 })?;
-                (Arc::new(files.with_fsync(true)), Some(path.to_owned()))
+                let files = LocalFileSystem::new().with_fsync(true);
+                (Arc::new(PrefixStore::new(files, prefix)), Some(path.to_owned()))
             }
             Location::S3 { bucket, prefix } => (Arc::new(PrefixStore::new(s3(bucket, config)?, prefix)), None),
         };
@@ -214,6 +231,20 @@ impl Draft {
     pub(super) async fn abort(mut self) -> io::Result<()> {
         Ok(self.writer.abort().await?)
     }
+}
+
+/// Creates a directory, and returns its absolute path. A share that is down must not keep the node from starting.
+fn make_directory(path: &std::path::Path) -> io::Result<Path> {
+    let ((sender, made), own) = (mpsc::channel(), path.to_owned());
+    thread::Builder::new().spawn(move || {
+        // The start may have gone on.
+        let _ = sender.send(std::fs::create_dir_all(&own).and_then(|()| own.canonicalize()));
+    })?;
+    let absolute = made.recv_timeout(DIRECTORY_TIMEOUT).unwrap_or_else(|_| {
+        tracing::warn!(path = %path.display(), "upload.store does not answer: uploads wait for it");
+        std::path::absolute(path)
+    })?;
+    Path::from_absolute_path(absolute).map_err(io::Error::other)
 }
 
 fn path(id: FileId, extension: &str) -> Path {
