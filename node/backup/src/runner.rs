@@ -153,6 +153,8 @@ impl Cluster {
             (What::Promote(wanted), _) => wanted,
         };
         let takes_over = wanted.is_forced && !wanted.is_rehearsal;
+        // An earlier promotion is no reason to ignore one that the status asks for.
+        let is_stuck = self.backups.status.borrow().is_stuck;
         let refusal = match (progress.order, progress.promoted) {
             (Some(known), _) if known.is_rehearsal != wanted.is_rehearsal => "another kind of promotion is under way",
             (Some(known), _) => return Ok(wanted.is_forced && !known.is_forced),
@@ -164,7 +166,9 @@ impl Cluster {
             (_, Some(done)) if done.is_rehearsal && !wanted.is_rehearsal => {
                 "this cluster is a rehearsal, and lacks what acts on other systems: promote another standby"
             }
-            (_, Some(done)) if done.is_rehearsal == wanted.is_rehearsal && (done.is_fenced || !takes_over) => {
+            (_, Some(done))
+                if done.is_rehearsal == wanted.is_rehearsal && ((done.is_fenced && !is_stuck) || !takes_over) =>
+            {
                 return Ok(false);
             }
             _ if takes_over && first.awaits_restore => "this cluster has nothing yet: restore a backup first",
@@ -184,7 +188,7 @@ impl Cluster {
                     take_over(self, &self.backups.store(url)?).await?;
                 }
                 self.enter(State::Serving).await?;
-                progress.promoted = None;
+                (progress.promoted, progress.shipped) = (None, None);
             }
         }
         self.backups.report(None);
@@ -212,7 +216,9 @@ impl Cluster {
             self.enter(State::Fenced).await?;
         }
         if let Some(url) = &self.backups.config.backup.to {
-            return Shipper::new(self, self.backups.store(url)?, &first).run().await;
+            return Shipper::new(self, self.backups.store(url)?, &first, progress)
+                .run()
+                .await;
         }
         let role = match first.state() {
             State::Awaiting => return self.enter(State::Serving).await,

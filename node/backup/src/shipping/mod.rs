@@ -1,7 +1,8 @@
 //! Shipping: the runner's rounds. Each looks whose the path is, takes a mark (`marking`) and writes its `segments`. A `base` and
-//! retention run beside them.
+//! retention run beside them. `continuity` notices a store that lacks what it was given.
 
 mod base;
+mod continuity;
 mod marking;
 mod segments;
 
@@ -19,24 +20,18 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::marking::Marker;
 use crate::{
-    Cluster, Error, Head, Result, Store, error::unavailable, metrics, secrets::Secrets, status::SLOW, store::Base,
-    written,
+    Cluster, Error, Head, Result, Store, error::unavailable, secrets::Secrets, standby::Progress, status::SLOW,
+    store::Base,
 };
 
 /// The longest time between two rounds.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// A cluster that writes nothing looks for a standby's request after this time.
-const LOOK_AFTER: Duration = Duration::from_millis(1500);
-
-/// It writes a mark after this time, which tells readers that nothing is missing.
+/// A cluster that writes nothing writes a mark after this time, which tells readers that nothing is missing.
 const HEARTBEAT: Duration = Duration::from_secs(60);
 
 /// The longest time between two runs of retention.
 const RETAIN_EVERY: Duration = Duration::from_secs(600);
-
-/// How often it looks whether the store still has what it was given.
-const LIST_EVERY: Duration = Duration::from_secs(15);
 
 /// A first round that takes longer is reported as a problem.
 const SLOW_AFTER: Duration = Duration::from_secs(5);
@@ -51,6 +46,8 @@ const KEEPS_DELETED: &str = "the bucket is versioned, so it grows for ever and k
 pub(crate) struct Shipper<'c> {
     cluster: &'c Cluster,
     store: Store,
+    /// The first shard's note.
+    progress: Progress,
     head: Head,
     /// When that was last known to be the newest; `None`: it has to be read.
     checked: Option<Instant>,
@@ -92,10 +89,11 @@ pub(crate) async fn take_over(cluster: &Cluster, store: &Store) -> Result<()> {
 
 impl<'c> Shipper<'c> {
     /// `first` is the state of the first shard.
-    pub(crate) fn new(cluster: &'c Cluster, store: Store, first: &Answer) -> Self {
+    pub(crate) fn new(cluster: &'c Cluster, store: Store, first: &Answer, progress: Progress) -> Self {
         Self {
             cluster,
             store,
+            progress,
             head: Head::default(),
             checked: None,
             marker: Marker::default(),
@@ -160,6 +158,7 @@ impl<'c> Shipper<'c> {
             self.secrets = Some(self.cluster.backups.secrets(&self.head.cluster).await?);
         }
         self.notice_deletions().await?;
+        self.note_series().await;
         self.tend_base().await?;
         self.tend_retention().await?;
         let backups = &self.cluster.backups;
@@ -178,25 +177,6 @@ impl<'c> Shipper<'c> {
         }
         self.marked = mark.time;
         Ok(())
-    }
-
-    async fn notice_deletions(&mut self) -> Result<()> {
-        let Some(base) = self.head.base.filter(|_| self.listed.0.elapsed() >= LIST_EVERY) else {
-            return Ok(());
-        };
-        self.listed = (Instant::now(), self.listed.1 + 1);
-        let Some(name) = self.store.lacking(&self.head, self.listed.1).await? else {
-            return Ok(());
-        };
-        self.head.reach_time = base.time;
-        self.begin_after_gap(&format!("the store has lost {name}")).await
-    }
-
-    async fn begin_after_gap(&mut self, cause: &str) -> Result<()> {
-        let since = written(self.head.reach_time);
-        tracing::warn!(since, cause, "the backup has a gap: a new base is written");
-        metrics::gaps(1);
-        self.begin_series().await
     }
 
     /// Whether there is anything to write. The cluster stops if a standby has asked for that, or has taken over.
@@ -238,28 +218,6 @@ impl<'c> Shipper<'c> {
         Err(Error::Unusable(format!(
             "the path has the backup of another cluster ({other}): {advice}"
         )))
-    }
-
-    async fn read_head(&mut self, id: &str) -> Result<()> {
-        match self.checked {
-            Some(checked) if checked.elapsed() < LOOK_AFTER => return Ok(()),
-            Some(_) if !self.store.has_segment(self.head.number + 1).await? => {}
-            _ => {
-                let head = match self.store.last_number().await? {
-                    0 => self.store.require_empty().await.map(|()| Head {
-                        cluster: id.to_owned(),
-                        ..Head::default()
-                    })?,
-                    last => self.store.segment(last).await?.head,
-                };
-                if !head.is_of_series(&self.head) {
-                    (self.base, self.whole_base, self.retention) = (None, None, None);
-                }
-                self.head = head;
-            }
-        }
-        self.checked = Some(Instant::now());
-        Ok(())
     }
 
     /// A cluster without accounts that has been given the path of another one is about to be restored from it.

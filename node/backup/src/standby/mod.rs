@@ -12,7 +12,7 @@ use heronry_broker::standby::State;
 use tokio::time::{Instant, sleep};
 
 pub use self::mirror::Mirror;
-pub(crate) use self::progress::Progress;
+pub(crate) use self::progress::{Progress, Shipped};
 use crate::{Cluster, Error, Head, Result, Store, error::unavailable, store::Object};
 
 /// How often the store is asked for the next segment.

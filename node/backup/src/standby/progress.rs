@@ -1,4 +1,4 @@
-//! The progress of a standby, which its first shard keeps as a note.
+//! The progress of a standby, or of shipping, which the first shard keeps as a note.
 
 use heronry_broker::{
     policy::FIRST_SHARD,
@@ -38,6 +38,21 @@ pub(crate) struct Progress {
     /// Why the last order was.
     #[prost(string, optional, tag = "9")]
     pub(crate) given_up: Option<String>,
+    /// Older versions ignore it.
+    #[prost(message, optional, tag = "10")]
+    pub(crate) shipped: Option<Shipped>,
+}
+
+/// A segment of the newest series that this cluster has written.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Shipped {
+    /// `backup.to` and `backup.s3_endpoint` at that time.
+    #[prost(string, tag = "1")]
+    pub(crate) url: String,
+    #[prost(string, optional, tag = "2")]
+    pub(crate) endpoint: Option<String>,
+    #[prost(uint64, tag = "3")]
+    pub(crate) number: u64,
 }
 
 impl Progress {

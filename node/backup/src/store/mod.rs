@@ -172,6 +172,18 @@ impl Store {
         &self.url
     }
 
+    pub(crate) const fn is_directory(&self) -> bool {
+        self.directory.is_some()
+    }
+
+    /// Whether it is a directory that exists, as a mount point does without its share.
+    pub(crate) async fn has_directory(&self) -> Result<bool> {
+        let Some(directory) = self.directory.clone() else {
+            return Ok(false);
+        };
+        blocking(move || directory.is_dir()).await.map_err(unavailable)
+    }
+
     /// Writes the next segment; [`Error::Overtaken`] if it exists.
     pub(crate) async fn append(&self, head: &Head, writes: Bytes) -> Result<()> {
         if let Some(directory) = self.directory.clone() {
