@@ -146,6 +146,7 @@ async fn bring_back(
         tar::unpack(archive, &folder.path).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => Problem::invalid(format!("the body is no backup: {error}")),
             io::ErrorKind::UnexpectedEof => Problem::invalid("the body is no whole tar archive"),
+            io::ErrorKind::AlreadyExists => Problem::invalid("the archive has more than one backup"),
             _ => backup::unwritable(&folder.path, &error).into(),
         })?;
         let manifest = restore::read_manifest(&folder.path)?;

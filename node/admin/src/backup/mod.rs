@@ -11,7 +11,7 @@ mod options;
 mod removals;
 pub mod restore;
 pub mod scratch;
-pub(crate) mod tar;
+pub mod tar;
 mod writing;
 
 use std::{io, path::Path};

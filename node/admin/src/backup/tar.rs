@@ -37,11 +37,12 @@ pub(crate) fn pack(directory: &Path, out: &mut impl Write) -> io::Result<()> {
     out.flush()
 }
 
-/// Puts the files of a backup into a directory, from whichever folder of the archive. Other entries are passed over.
+/// Puts the files of a backup into an empty directory, from whichever folder of the archive. Other entries are passed over.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] for what is no whole archive.
-pub(crate) fn unpack(mut archive: impl Read, directory: &Path) -> io::Result<()> {
+/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] for what is no whole archive, and
+/// [`io::ErrorKind::AlreadyExists`] for one with several backups.
+pub fn unpack(mut archive: impl Read, directory: &Path) -> io::Result<()> {
     for _ in 0..ENTRIES_MAX {
         let mut header = [0; BLOCK];
         archive.read_exact(&mut header)?;
@@ -54,7 +55,7 @@ pub(crate) fn unpack(mut archive: impl Read, directory: &Path) -> io::Result<()>
         let mut content = archive.by_ref().take(size);
         if matches!(header[KIND], b'0' | 0) && (name == MANIFEST || file::is_ours(name)) {
             let mut options = OpenOptions::new();
-            options.create(true).truncate(true).write(true).mode(0o600);
+            options.create_new(true).write(true).mode(0o600);
             io::copy(&mut content, &mut options.open(directory.join(name))?)?;
         }
         io::copy(&mut content, &mut io::sink())?;
@@ -130,6 +131,9 @@ mod tests {
         assert_eq!(fs::read(directory.join(MANIFEST)).unwrap(), b"x");
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
         assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 1);
-        assert!(unpack(&archive[..BLOCK + 1], &directory).is_err());
+        let failure = |archive: &[u8]| unpack(archive, tempfile::tempdir().unwrap().path()).unwrap_err().kind();
+        assert_eq!(failure(&archive[..BLOCK + 1]), io::ErrorKind::UnexpectedEof);
+        let two = [entry("monday/manifest.json"), entry("tuesday/manifest.json")].concat();
+        assert_eq!(failure(&two), io::ErrorKind::AlreadyExists);
     }
 }

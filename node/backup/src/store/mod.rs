@@ -156,9 +156,9 @@ impl Store {
         }
     }
 
-    /// Whether a directory has a continuous backup.
+    /// Whether a directory has a continuous backup, or a copy of a single one from S3.
     pub fn is_in(directory: &std::path::Path) -> bool {
-        directory.join(LOG).is_dir() || directory.join(BASES).is_dir()
+        directory.join(LOG).is_dir() || directory.join(BASES).is_dir() || directory.join(single::INDEX).is_file()
     }
 
     /// The error for a store that `ignores` or `refuses` conditional writes.

@@ -15,7 +15,7 @@ use prost::Message as _;
 use super::{OBJECT_BYTES, Store};
 use crate::{Error, Result};
 
-const INDEX: &str = "single/index";
+pub(super) const INDEX: &str = "single/index";
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Index {

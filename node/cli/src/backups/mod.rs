@@ -1,12 +1,13 @@
 //! `heronry backup`, `heronry restore` and `heronry cluster promote`.
 //!
 //! Only a standby takes a continuous backup as it is. Every other source becomes the directory of a single backup first
-//! (`converting`), in a `work` folder.
+//! (`converting`, or for an archive `source`), in a `work` folder.
 
 pub(crate) mod backup;
 mod converting;
 pub(crate) mod restore;
 mod settings;
+mod source;
 pub(crate) mod standby;
 mod work;
 
@@ -29,7 +30,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// The URL of a place that is given as one, or has a continuous backup. `None`: it is the directory of a single backup.
+/// The URL of a place that is given as one, or has the objects of a store. `None`: it is the directory of a single backup.
 fn url_of(place: &Path) -> Option<String> {
     match place.canonicalize() {
         Ok(directory) => Store::is_in(&directory).then(|| directory.display().to_string()),

@@ -22,7 +22,9 @@ use serde_json::json;
 use super::{
     backup::note_left_out,
     converting::{Converted, Wanted},
-    settings, standby, url_of, with_store,
+    settings,
+    source::{self, Source},
+    standby, with_store,
     work::{Work, unusable},
 };
 use crate::{
@@ -39,7 +41,7 @@ const LISTED_MAX: usize = 100;
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// What `heronry backup` has written, or the `backup.to` of a cluster: a directory, or s3://BUCKET/PATH
+    /// What `heronry backup` has written, or the `backup.to` of a cluster: a directory, a tar or tar.gz archive, or s3://BUCKET/PATH
     #[arg(value_name = "BACKUP")]
     directory: PathBuf,
     #[command(flatten)]
@@ -53,7 +55,7 @@ pub(crate) struct RestoreArgs {
     /// Make this new cluster a standby, which follows a continuous backup until `heronry cluster promote`
     #[arg(long, conflicts_with_all = ["at", "check", "rehearsal", "domain", "work"])]
     follow: bool,
-    /// Where copies are kept meanwhile, for S3 and a continuous backup [default: the data directory, or the present one]
+    /// Where copies are kept meanwhile, for S3, an archive and a continuous backup [default: the data directory, or the present one]
     #[arg(long, value_name = "DIR")]
     work: Option<PathBuf>,
     /// Say what was restored as JSON
@@ -68,11 +70,19 @@ pub(crate) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
             "{place} has no continuous backup, which --at and --follow need"
         ))
     };
-    let Some(url) = url_of(&args.directory) else {
-        return match args.at.is_some() || args.follow {
-            true => Err(is_single()),
-            false => from_directory(args, config, &args.directory, None, began),
-        };
+    let url = match Source::of(&args.directory) {
+        Source::Store(url) => url,
+        _ if args.at.is_some() || args.follow => return Err(is_single()),
+        Source::Directory(directory) => {
+            source::refuse_lookalike(&directory)?;
+            return from_directory(args, config, &directory, None, began);
+        }
+        Source::Archive(archive) => {
+            let work = Work::take(args.work.as_deref(), config, ("unpack", &archive))?;
+            let directory = work.empty("backup")?;
+            source::unpack(&archive, &directory)?;
+            return from_directory(args, config, &directory, None, began);
+        }
     };
     if args.follow {
         return standby::follow(url, args.json, config);
