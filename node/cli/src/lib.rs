@@ -198,7 +198,7 @@ enum Command {
     Federation(federation::FederationCommand),
     /// The nodes, shards and settings of a cluster
     Cluster(Verbs<cluster::ClusterCommand>),
-    /// Write everything that a cluster keeps to a directory or to S3
+    /// Write everything that a cluster keeps to a directory or to S3, or list backups
     Backup(backups::backup::BackupArgs),
     /// Bring back a cluster or one domain from a backup, or make a standby
     Restore(backups::restore::RestoreArgs),

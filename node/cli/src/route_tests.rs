@@ -91,6 +91,7 @@ const ROUTES: &[(&str, &[&str])] = &[
     ("list_federation", &["federation status"]),
     ("test_federation", &["federation test"]),
     ("make_backup", &["backup"]),
+    ("show_continuous_backup", &["backup list", "backup status"]),
     ("restore_backup follow_backup", &["restore"]),
     ("promote_cluster show_continuous_backup", &["cluster promote"]),
     ("resume_commands", &["command resume"]),
@@ -138,7 +139,7 @@ fn every_command_has_a_route() {
     let program = tree::command();
     let leaves = tree::below(&program)
         .into_iter()
-        .filter(|(_, it)| !it.has_subcommands());
+        .filter(|(_, it)| tree::is_runnable(it));
     let mut existing = Vec::from_iter(leaves.map(|(words, _)| words));
     existing.retain(|command| !command.starts_with("party "));
     assert_same(existing, listed);

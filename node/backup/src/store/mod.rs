@@ -1,10 +1,11 @@
 //! The store of a backup: a path in a bucket, or a directory.
 //!
 //! `seal` is the form of an object and `head` its content. `reading` finds marks and replays them, `checking` finds damage,
-//! `retention` deletes, and `single` keeps the files of a single backup.
+//! `listing` tells what is there, `retention` deletes, and `single` keeps the files of a single backup.
 
 mod checking;
 mod head;
+mod listing;
 mod reading;
 mod retention;
 mod seal;
@@ -168,7 +169,8 @@ impl Store {
         ))
     }
 
-    pub(crate) fn url(&self) -> &str {
+    /// Its URL, without a slash at the end.
+    pub fn url(&self) -> &str {
         &self.url
     }
 

@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use bytes::Bytes;
 use heronry_node_clock::SystemRandom;
 use heronry_xmpp::{hex, random::Random as _};
 use object_store::PutMode;
@@ -123,6 +124,15 @@ impl Store {
             }
             put => put,
         }
+    }
+
+    /// The content of a file that fits into one part.
+    ///
+    /// # Errors
+    /// When it is missing or damaged.
+    pub async fn small_file(&self, name: &str) -> Result<Bytes> {
+        let index: Index = self.get_message(INDEX.to_owned()).await?;
+        self.get(index.part_name(name, 0)).await
     }
 
     /// Puts the files into a directory.

@@ -94,6 +94,11 @@ impl Written {
 
     async fn times(&self) -> Result<Vec<(u64, u64)>> {
         let times = self.store.check(|| ()).await?.times;
+        assert_eq!(
+            self.store.outline().await?.unwrap().1,
+            times,
+            "a list has the same times"
+        );
         Ok(times
             .iter()
             .map(|it| (it.start() / SECOND, it.end() / SECOND))

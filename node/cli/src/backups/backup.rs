@@ -1,4 +1,4 @@
-//! `heronry backup DIR`: of a running cluster, or of the disks of a stopped one.
+//! `heronry backup DIR`: of a running cluster, or of the disks of a stopped one. Also the verbs of `heronry backup`.
 
 use std::{
     io,
@@ -6,25 +6,33 @@ use std::{
     time::{Duration, Instant},
 };
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use futures::{StreamExt as _, stream};
 use heronry_node_admin::backup::{self, BackupError, Making, left_out, manifest::Manifest};
 use heronry_node_backup::{Disks, written};
 use heronry_node_config::Config;
 
-use super::{converting::through_scratch, url_of, with_store, work::Work};
+use super::{converting::through_scratch, list, standby, url_of, with_store, work::Work};
 use crate::{
     Failure,
     client::{self, Interruption},
     failure, note,
-    output::counted,
+    output::{Form, counted},
     progress, say,
 };
 
+/// Words that are more likely a guess at a verb than the name of a new directory.
+const VERB_LIKE: &str = "add cancel check create delete describe download get help info inspect list ls make prune remove \
+    restore rm run show start state status stop validate verify";
+
 #[derive(Debug, Args)]
+#[command(subcommand_negates_reqs = true)]
 pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    verb: Option<Verb>,
     /// The directory to write, for its owner alone (mode 0700): a new one, or an empty one. Or s3://BUCKET/PATH
-    directory: PathBuf,
+    #[arg(required = true)]
+    directory: Option<PathBuf>,
     #[command(flatten)]
     how: Making,
     /// Read the data directories of stopped cores, when the cluster has lost its majority
@@ -36,9 +44,20 @@ pub(crate) struct BackupArgs {
     /// Where copies are kept meanwhile, for S3 and --from-data [default: the data directory, or the present one]
     #[arg(long, value_name = "DIR")]
     work: Option<PathBuf>,
-    /// Say what was written as JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    form: Form,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// List the backups at a place, with the times that they cover
+    List {
+        /// A backup, or a folder of backups: a directory, or s3://BUCKET/PATH [default: `backup.to`]
+        place: Option<PathBuf>,
+    },
+    /// Print how far the continuous backup reaches: exit code 0 if it is current, 1 if it is behind or off
+    #[command(alias = "show")]
+    Status,
 }
 
 /// The shards of which a rescue may lack something.
@@ -49,15 +68,37 @@ struct Lacking {
 }
 
 pub(crate) fn run(args: &BackupArgs, config: &Config) -> Result<(), Failure> {
-    let (began, url) = (Instant::now(), url_of(&args.directory));
+    match (&args.verb, &args.directory) {
+        (Some(Verb::List { place }), None) => list::run(place.as_deref(), args.form, config),
+        (Some(Verb::Status), None) => standby::show(args.form, config),
+        (None, Some(word)) if is_verb_like(word) && !word.is_dir() => Err(Failure::usage(format!(
+            "`{0}` is not a backup command: see `heronry backup --help`, or write ./{0} for a directory of that name",
+            word.display()
+        ))),
+        (None, Some(target)) => write(args, target, config),
+        _ => Err(Failure::usage("give either a directory, or `list` or `status`")),
+    }
+}
+
+/// Whether it is a common verb, or a misspelling of `list` or `status`.
+fn is_verb_like(word: &Path) -> bool {
+    let word = word.to_string_lossy().to_lowercase();
+    let is_misspelt = ["list", "status"]
+        .iter()
+        .any(|verb| strsim::osa_distance(verb, &word) == 1);
+    VERB_LIKE.split(' ').any(|verb| verb == word) || (is_misspelt && word != "last" && !word.contains('/'))
+}
+
+fn write(args: &BackupArgs, target: &Path, config: &Config) -> Result<(), Failure> {
+    let (began, url) = (Instant::now(), url_of(target));
     if let Some(url) = &url {
         with_store(url, config, async |store| Ok(store.require_empty().await?))?;
     }
-    let take = || Work::take(args.work.as_deref(), config, ("backup", &args.directory));
+    let take = || Work::take(args.work.as_deref(), config, ("backup", target));
     let work = (url.is_some() || !args.from_data.is_empty()).then(take).transpose()?;
     let directory = match work.as_ref().filter(|_| url.is_some()) {
         Some(work) => work.empty("backup")?,
-        None => args.directory.clone(),
+        None => target.to_owned(),
     };
     let (manifest, lacking) = match work.as_ref().filter(|_| !args.from_data.is_empty()) {
         Some(work) => rescue(args, config, work, &directory).map(|(manifest, lacking)| (manifest, Some(lacking)))?,
@@ -68,7 +109,7 @@ pub(crate) fn run(args: &BackupArgs, config: &Config) -> Result<(), Failure> {
     } else if config.backup.key_file.is_some() {
         note("a single backup in a directory is not encrypted");
     }
-    report(args, &manifest, lacking, began.elapsed());
+    report(args.form, target, &manifest, lacking, began.elapsed());
     Ok(())
 }
 
@@ -152,12 +193,12 @@ impl From<BackupError> for Failure {
     }
 }
 
-fn report(args: &BackupArgs, manifest: &Manifest, lacking: Option<Lacking>, took: Duration) {
+fn report(form: Form, target: &Path, manifest: &Manifest, lacking: Option<Lacking>, took: Duration) {
     let (bytes, rows, accounts) = manifest.sums();
-    if args.json {
+    if form.json {
         let mut all = serde_json::json!({
             "backup": manifest.backup,
-            "directory": args.directory,
+            "directory": target,
             "cluster": manifest.cluster,
             "shards": manifest.shards.len(),
             "accounts": accounts,
@@ -178,7 +219,7 @@ fn report(args: &BackupArgs, manifest: &Manifest, lacking: Option<Lacking>, took
         counted(rows, "row"),
         counted(manifest.shards.len(), "shard"),
         bytes >> 10,
-        args.directory.display()
+        target.display()
     ));
     note_left_out();
 }
@@ -192,4 +233,28 @@ pub(super) fn note_left_out() {
         io::stderr(),
         "persistent MQTT sessions are kept, with their subscriptions and queues"
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_guessed_verb_is_not_taken_for_a_directory() {
+        for word in ["help", "ls", "restore", "verify", "LIST", "lsit", "stats", "stauts"] {
+            assert!(is_verb_like(Path::new(word)), "{word}");
+        }
+        for word in [
+            "monday",
+            "backup",
+            "last",
+            "latest",
+            "./list",
+            "list/",
+            "/list",
+            "s3://list",
+        ] {
+            assert!(!is_verb_like(Path::new(word)), "{word}");
+        }
+    }
 }

@@ -5,6 +5,7 @@
 
 pub(crate) mod backup;
 mod converting;
+mod list;
 pub(crate) mod restore;
 mod settings;
 mod source;

@@ -1,4 +1,4 @@
-//! `heronry restore URL --follow`, `heronry cluster promote`, and the line of `heronry status` about backups.
+//! `heronry restore URL --follow`, `heronry cluster promote`, `heronry backup status`, and the line of `heronry status` about backups.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use heronry_node_config::Config;
 use serde_json::json;
 
 use super::url_of;
-use crate::{Failure, client, failure, note, printable, progress, say};
+use crate::{Failure, client, failure, note, output::Form, printable, progress, say};
 
 /// How often the cluster is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -90,6 +90,33 @@ pub(super) fn until_shipped(url: &str, config: &Config) -> Result<(), Failure> {
         status = wait(status, config, |it| reach(it) > known, advice)?;
     }
     Ok(())
+}
+
+/// `heronry backup status`.
+pub(super) fn show(form: Form, config: &Config) -> Result<(), Failure> {
+    let status = client::operate(config, calls::show_continuous_backup())?;
+    let text = match status.role {
+        BackupRole::Off => "there is no continuous backup".to_owned(),
+        BackupRole::Unknown => "the state of the backup is not known yet".to_owned(),
+        _ => described(&status),
+    };
+    form.print(json!(status), text);
+    status.warnings.iter().for_each(|warning| note(printable(warning)));
+    let sentence = match &status.problem {
+        _ if is_current(&status) => return Ok(()),
+        Some(problem) => printable(problem),
+        None if status.role == BackupRole::Off => "set `backup.to` at all nodes".to_owned(),
+        None => "the backup is not current".to_owned(),
+    };
+    Err(Failure::new(failure::DEGRADED, sentence))
+}
+
+/// Whether the backup, or the standby, keeps up with the cluster.
+pub(crate) fn is_current(status: &ContinuousBackup) -> bool {
+    matches!(status.role, BackupRole::Shipping | BackupRole::Standby)
+        && status.problem.is_none()
+        && status.reaches.is_some()
+        && status.gap.as_ref().is_none_or(|gap| gap.until.is_some())
 }
 
 /// The status, unless the broker has none to give.

@@ -70,6 +70,12 @@ fn help_template(program: &Command) -> String {
     text + &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}")
 }
 
+/// Whether a command does something without a further verb.
+#[cfg(test)]
+pub(crate) fn is_runnable(command: &Command) -> bool {
+    !command.has_subcommands() || command.is_subcommand_negates_reqs_set()
+}
+
 /// The commands that the help shows below one, each with the words that lead to it. A noun comes before its verbs.
 #[cfg(test)]
 pub(crate) fn below(parent: &Command) -> Vec<(String, &Command)> {

@@ -2,7 +2,7 @@
 
 use clap::{Arg, Command};
 
-use super::{below, command, heading_before};
+use super::{below, command, heading_before, is_runnable};
 
 const HEAD: &str = "\
 <!-- Written by the program: `make docs` updates it, a test compares. -->
@@ -30,7 +30,7 @@ fn markdown() -> String {
         page += &format!("\n{level} heronry {words}\n\n{}\n", escaped(&about.to_string()));
         let aliases = Vec::from_iter(command.get_all_aliases()).join("`, `");
         page.extend((!aliases.is_empty()).then(|| format!("\nAlso spelled `{aliases}`.\n")));
-        if !command.has_subcommands() {
+        if is_runnable(command) {
             page += &details(command, &common);
         }
     }

@@ -32,7 +32,7 @@ fn assert_of_all(holds: impl Fn(&Command) -> bool, exceptions: &[Exception]) {
     let program = built();
     let odd = below(&program)
         .into_iter()
-        .filter(|(_, it)| !it.has_subcommands() && !holds(it));
+        .filter(|(_, it)| is_runnable(it) && !holds(it));
     let mut odd = Vec::from_iter(odd.map(|(words, _)| words));
     for (reason, commands) in exceptions {
         for excepted in *commands {

@@ -396,8 +396,7 @@ fn backup(facts: &Facts) -> Answer<Finding> {
     if let Some(problem) = &backup.problem {
         return fail(problem, advice);
     }
-    let is_current = backup.reaches.is_some() && backup.gap.as_ref().is_none_or(|gap| gap.until.is_some());
-    if !is_current || !matches!(backup.role, BackupRole::Shipping | BackupRole::Standby) {
+    if !standby::is_current(backup) {
         return fail(state, advice);
     }
     if !backup.warnings.is_empty() {
