@@ -234,6 +234,9 @@ fn passwords(facts: &Facts) -> Answer<Finding> {
 }
 
 fn rules(facts: &Facts) -> Answer<Finding> {
+    if facts.is_standby() {
+        return ask_the_original();
+    }
     if let Some(domains) = domains_where(facts, |domain| domain.policy.rules.is_empty())? {
         return fail(
             format!("no access rule protects the topics of {domains}"),
@@ -334,6 +337,9 @@ fn federation(facts: &Facts) -> Answer<Finding> {
 }
 
 fn history(facts: &Facts) -> Answer<Finding> {
+    if facts.is_standby() {
+        return ask_the_original();
+    }
     let is_bounded = |domain: &Domain| {
         let topics = &domain.policy.topics;
         let mut expiries = topics.iter().filter_map(|topic| topic.expire_after_seconds);
@@ -349,6 +355,9 @@ fn history(facts: &Facts) -> Answer<Finding> {
 }
 
 fn streams(facts: &Facts) -> Answer<Finding> {
+    if facts.is_standby() {
+        return ask_the_original();
+    }
     let streams = facts.streams.as_ref()?.iter();
     let unbounded = streams.filter(|stream| stream.max_age == "forever" && stream.max_bytes == "unlimited");
     match listed(unbounded.map(|stream| format!("{}/{}", stream.domain, stream.name))) {
@@ -476,6 +485,10 @@ fn is_edge(facts: &Facts) -> bool {
 
 fn ask_an_edge() -> Answer<Finding> {
     unchecked("this node is no edge", "run this at an edge")
+}
+
+fn ask_the_original() -> Answer<Finding> {
+    unchecked("a standby has the settings of its original", "run this there")
 }
 
 fn is_loopback(address: SocketAddr) -> bool {

@@ -3,11 +3,15 @@
 use std::collections::BTreeMap;
 
 use heronry_broker::policy::PolicyRow;
-use heronry_node_admin::{backup::continuous::ContinuousBackup, calls, policy_file, streams::Call};
+use heronry_node_admin::{
+    backup::continuous::{BackupRole, ContinuousBackup},
+    calls, policy_file,
+    streams::Call,
+};
 use heronry_node_config::{Config, keys, without_secrets};
 use heronry_proto::admin::{
-    ApiKeyListRequest, ClusterNode, ClusterNodeState, ConfigurationRequest, DomainListRequest, PolicyShowRequest,
-    StatusReply, StatusRequest, StreamJson,
+    ApiKeyListRequest, ClusterNode, ClusterNodeState, ConfigurationRequest, DomainListRequest, PolicyShowReply,
+    PolicyShowRequest, StatusReply, StatusRequest, StreamJson,
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -74,6 +78,8 @@ impl Facts {
                 .map(drop)
                 .map_err(|error| error.to_string())
         };
+        let backup = client::operate(local, calls::show_continuous_backup()).map_err(sentence);
+        let has_policies = !is_standby(&backup);
         Ok(Self {
             files: is_own.then(read_files),
             status,
@@ -82,14 +88,19 @@ impl Facts {
             keys,
             metrics: probe::get("/metrics", local).map_err(sentence),
             members: client::ask(local, members).map_err(sentence),
-            domains: client::ask(local, domains).map_err(sentence),
+            domains: client::ask(local, async |admin| domains(admin, has_policies).await).map_err(sentence),
             streams: client::ask(local, streams).map_err(sentence),
             api_keys: match client::ask(local, api_keys) {
                 Err(refusal) if refusal.code == failure::TOKEN => Ok(None),
                 answer => answer.map(Some).map_err(sentence),
             },
-            backup: client::operate(local, calls::show_continuous_backup()).map_err(sentence),
+            backup,
         })
+    }
+
+    /// Whether the cluster is a standby, which shows neither policies nor streams.
+    pub(super) fn is_standby(&self) -> bool {
+        is_standby(&self.backup)
     }
 
     /// Whether the node has a value other than the default for a key, even a hidden one.
@@ -114,6 +125,12 @@ pub(super) fn configuration(changed: &BTreeMap<String, String>) -> Result<Config
     crate::config::from_keys(known).map_err(|sentence| Failure::new(1, sentence))
 }
 
+fn is_standby(backup: &Answer<ContinuousBackup>) -> bool {
+    backup
+        .as_ref()
+        .is_ok_and(|it| matches!(it.role, BackupRole::Standby | BackupRole::Promoting))
+}
+
 async fn members(admin: &mut Client) -> Result<Vec<ClusterNode>, Status> {
     let mut nodes = cluster::ask(admin).await?.nodes;
     nodes.retain(|node| {
@@ -125,14 +142,20 @@ async fn members(admin: &mut Client) -> Result<Vec<ClusterNode>, Status> {
     Ok(nodes)
 }
 
-async fn domains(admin: &mut Client) -> Result<Vec<Domain>, Status> {
+async fn domains(admin: &mut Client, has_policies: bool) -> Result<Vec<Domain>, Status> {
     let listed = admin.domain_list(DomainListRequest {}).await?.into_inner().domains;
     let mut domains = Vec::new();
     for domain in listed.into_iter().filter(|domain| !domain.removing) {
-        let shown = admin
-            .policy_show(PolicyShowRequest { domain: domain.name })
-            .await?
-            .into_inner();
+        let shown = match has_policies {
+            true => admin
+                .policy_show(PolicyShowRequest { domain: domain.name })
+                .await?
+                .into_inner(),
+            false => PolicyShowReply {
+                domain: domain.name,
+                ..PolicyShowReply::default()
+            },
+        };
         domains.push(Domain {
             name: shown.domain,
             has_certificate: domain.has_certificate,

@@ -277,6 +277,16 @@ fn a_backup_that_would_not_help_is_found() {
 }
 
 #[test]
+fn a_standby_leaves_policies_and_streams_to_its_original() {
+    let follow = |facts: &mut Facts| {
+        backup(facts).role = BackupRole::Standby;
+        domain(facts).policy = Default::default();
+        facts.streams = Err("this cluster is a standby".into());
+    };
+    check("", follow, "unchecked rules, unchecked history, unchecked streams");
+}
+
+#[test]
 fn a_point_without_its_facts_does_not_pass() {
     check(
         "",
