@@ -139,7 +139,7 @@ fn factor(text: &str) -> Result<f64, &'static str> {
 /// The time since 1970.
 fn time(text: &str) -> Result<Duration, &'static str> {
     let seconds = text.parse::<f64>().ok().or_else(|| {
-        let time = humantime::parse_rfc3339_weak(text).ok()?;
+        let time = humantime::parse_rfc3339(&text.replacen(' ', "T", 1)).ok()?;
         Some(time.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs_f64())
     });
     let seconds = seconds.filter(|seconds| (0.0..TIME_SECONDS_MAX).contains(seconds));

@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 
 use super::{
     Failure,
-    audit::{moment_ahead, written},
+    audit::written,
     client::{self, Client},
     domain::check_filter,
+    moment::moment_ahead,
     note,
     output::{Form, Preview},
     say,

@@ -3,12 +3,11 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
-use heronry_node_clock::{micros, unix_micros};
 use heronry_node_config::Config;
 use heronry_proto::admin::{AuditEntry, AuditListRequest};
 use serde_json::{Value, json};
 
-use super::{Failure, client, printable, say};
+use super::{Failure, client, moment::moment_back, printable, say};
 
 /// The last second that RFC 3339 can write, of the year 9999.
 const SECONDS_MAX: u64 = 253_402_300_799;
@@ -95,41 +94,4 @@ fn as_json(entry: &AuditEntry) -> Value {
 pub(super) fn written(at: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_micros(at).min(Duration::from_secs(SECONDS_MAX));
     humantime::format_rfc3339_seconds(time).to_string()
-}
-
-/// A moment that is written out, or a time from now.
-pub(super) fn moment_ahead(text: &str) -> Result<u64, String> {
-    moment(text, u64::saturating_add)
-}
-
-pub(crate) fn moment_back(text: &str) -> Result<u64, String> {
-    moment(text, u64::saturating_sub)
-}
-
-fn moment(text: &str, from_now: fn(u64, u64) -> u64) -> Result<u64, String> {
-    if let Ok(time) = humantime::parse_duration(text) {
-        return Ok(from_now(unix_micros(), micros(time)));
-    }
-    let moment = humantime::parse_rfc3339_weak(text);
-    let moment = moment.or_else(|_| humantime::parse_rfc3339(&format!("{text}T00:00:00Z")));
-    let since_epoch = moment.ok().and_then(|moment| moment.duration_since(UNIX_EPOCH).ok());
-    let advice = "write a time such as 30d, a date such as 2030-01-31, or 2030-01-31T12:00:00Z";
-    since_epoch.map(micros).ok_or_else(|| advice.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_moment_is_a_date_or_a_time_from_now() {
-        for text in ["2030-01-31", "2030-01-31T00:00:00Z", "2030-01-31 00:00:00"] {
-            assert_eq!(moment_ahead(text).map(written).unwrap(), "2030-01-31T00:00:00Z");
-        }
-        assert!(moment_back("1h").unwrap() < unix_micros() && unix_micros() < moment_ahead("1h").unwrap());
-        assert_eq!(written(moment_ahead("99999y").unwrap()), "9999-12-31T23:59:59Z");
-        for text in ["", "30", "soon", "2030-02-31"] {
-            assert!(moment_ahead(text).is_err(), "{text}");
-        }
-    }
 }

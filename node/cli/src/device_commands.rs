@@ -12,13 +12,13 @@ use heronry_node_admin::{
     commands::{Command, CommandName, CommandQuery, Encoding, NewCommand, PausedCommands, WAIT_SECONDS_MAX, Waiting},
 };
 use heronry_node_config::Config;
-use heronry_xmpp::xep::date_time::{date_time_micros, parse_date_time};
+use heronry_xmpp::xep::date_time::date_time_micros;
 use serde_json::json;
 
 use crate::{
     Failure,
-    audit::moment_ahead,
     client::{self, Connection},
+    moment::moment_ahead,
     note,
     output::{Form, counted},
     printable, quoted, say,
@@ -97,7 +97,7 @@ pub(super) struct SendArgs {
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     wait: Option<u32>,
     /// Not before then: a time from now such as 2h, or 2030-01-31T12:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = moment_ahead)]
     at: Option<u64>,
     /// How long it waits for the device from then on [default: 1d]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
@@ -186,10 +186,6 @@ pub(super) fn run(verb: Verb, form: Form, config: &Config) -> Result<(), Failure
 pub(super) fn seconds(text: &str) -> Result<u32, humantime::DurationError> {
     let time = humantime::parse_duration(text)?;
     Ok(u32::try_from(time.as_millis().div_ceil(1000)).unwrap_or(u32::MAX))
-}
-
-fn moment(text: &str) -> Result<u64, String> {
-    parse_date_time(text).map_or_else(|| moment_ahead(text), Ok)
 }
 
 impl SendArgs {

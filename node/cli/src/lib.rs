@@ -29,6 +29,7 @@ mod kernel;
 mod key;
 pub mod metrics;
 mod migrate;
+mod moment;
 mod networks;
 mod operate;
 mod output;

@@ -16,7 +16,6 @@ use heronry_node_admin::backup::{
 use heronry_node_backup::{Checked, Store, written};
 use heronry_node_config::Config;
 use heronry_proto::admin::StatusRequest;
-use heronry_xmpp::xep::date_time::parse_date_time;
 use serde_json::json;
 
 use super::{
@@ -29,9 +28,10 @@ use super::{
 };
 use crate::{
     Failure,
-    audit::moment_back,
     client::{self, Client},
-    failure, note,
+    failure,
+    moment::exact_moment_back,
+    note,
     output::counted,
     printable, progress, say,
 };
@@ -47,7 +47,7 @@ pub(crate) struct RestoreArgs {
     #[command(flatten)]
     how: Restoring,
     /// A continuous backup as it was then, such as 2030-01-31T12:00:00Z or 15m (ago). Commands and rollouts return paused
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = exact_moment_back)]
     at: Option<u64>,
     /// Do not repeat the revocations and erasures that are later than --at
     #[arg(long, requires = "at")]
@@ -159,10 +159,6 @@ async fn list_times(store: &Store, is_json: bool) -> Result<(), Failure> {
         times.for_each(|(from, until)| say(format_args!("{from} to {until}")));
     }
     Ok(())
-}
-
-fn moment(text: &str) -> Result<u64, String> {
-    parse_date_time(text).map_or_else(|| moment_back(text), Ok)
 }
 
 fn from_directory(

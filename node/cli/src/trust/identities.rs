@@ -7,7 +7,7 @@ use heronry_xmpp::xep::trust::{
 };
 
 use super::{Failure, Provider, all, status, table, time};
-use crate::{audit::moment_ahead, party::identities::describe};
+use crate::{moment::moment_ahead, party::identities::describe};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum IdentityCommand {

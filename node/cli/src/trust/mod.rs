@@ -14,12 +14,7 @@ use heronry_xmpp::xep::trust::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
-use super::{
-    Failure,
-    audit::{moment_back, written},
-    client, say,
-    thing::table,
-};
+use super::{Failure, audit::written, client, moment::moment_back, say, thing::table};
 
 #[derive(Debug, Args)]
 pub(super) struct TrustArgs {
