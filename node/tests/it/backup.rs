@@ -610,3 +610,8 @@ fn times_domains_and_disks_are_restored_for_a_strangers_clients() {
 fn standbys_take_over_a_strangers_clients() {
     crate::web::checks("../backups/standbys.py", 3);
 }
+
+#[test]
+fn shares_buckets_and_archives_are_taken_as_they_are() {
+    crate::web::checks("../backups/stores.py", 5);
+}

@@ -1,10 +1,16 @@
 """Standbys that follow a backup in S3, and their promotion."""
 
+import json
+
 from nodes import PASSWORD, run, until
 from sites import TRY_LATER, Device, Site, encrypted_s3, has_all, populate, web_server
 from streams import WebSocket
 
 URL = "s3://bucket/site"
+
+
+def failures(site):
+    return {point["name"] for point in json.loads(site.attempt("doctor", "--json").stdout)["points"] if point["result"] == "fail"}
 
 
 def check_a_rehearsal_changes_nothing_and_a_planned_switch_loses_nothing(bench):
@@ -21,6 +27,7 @@ def check_a_rehearsal_changes_nothing_and_a_planned_switch_loses_nothing(bench):
     until(lambda: original.json("sink", "list")[0]["lag"] == 0 and posted == list("abcd"))
     original.reached()
     assert standby.login("meter") == TRY_LATER and f"standby of {URL}, up to" in standby.command("status")
+    assert failures(standby) <= failures(original)
     standby.refuses(12, "is a standby", "user", "add", "early", "--password", PASSWORD)
 
     assert not drill.json("cluster", "promote", "--rehearsal")["fenced"]
