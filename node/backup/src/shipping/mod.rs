@@ -42,7 +42,7 @@ const BASE_PAUSE: Duration = Duration::from_secs(5);
 const KEEPS_DELETED: &str = "the bucket is versioned, so it grows for ever and keeps erased data: give it a lifecycle rule \
     with NoncurrentVersionExpiration, and the cores the right s3:GetLifecycleConfiguration";
 
-/// The state of a runner that ships. All that its successor needs is in the newest head.
+/// The state of a runner that ships. All that its successor needs is in the newest head and the first shard's note.
 pub(crate) struct Shipper<'c> {
     cluster: &'c Cluster,
     store: Store,
