@@ -19,7 +19,7 @@ mod standby;
 mod status;
 mod store;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, atomic::AtomicBool};
 
 use heronry_cluster::{
     map::ClusterMap,
@@ -59,6 +59,8 @@ pub struct Backups {
     status: watch::Sender<Status>,
     /// The way to the runner, while that is here.
     orders: watch::Sender<Option<mpsc::Sender<runner::Ordered>>>,
+    /// Then even a mark without changes is written, so that the store has the time that the status has named.
+    is_stopping: AtomicBool,
 }
 
 impl Backups {
@@ -73,6 +75,7 @@ impl Backups {
             member: OnceLock::new(),
             status: watch::Sender::default(),
             orders: watch::Sender::new(None),
+            is_stopping: AtomicBool::new(false),
         }
     }
 

@@ -1,6 +1,9 @@
 //! The runner's status: how other nodes learn it, and what it means for their health.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::{
+    sync::atomic::Ordering,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use heronry_node_clock::micros;
 use heronry_proto::backup::{Order, Role, Status};
@@ -109,6 +112,7 @@ impl Backups {
 
     /// Waits a moment until the store has all that is committed, if this node ships: it may be the last one to stop.
     pub async fn until_shipped(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
         let (now, mut status) = (self.now(), self.status.subscribe());
         if self.orders.borrow().is_some() {
             let is_over = |it: &Status| it.role() != Role::Shipping || it.reaches > now || !it.problem.is_empty();

@@ -6,7 +6,7 @@ mod continuity;
 mod marking;
 mod segments;
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
 use heronry_broker::{
@@ -171,7 +171,8 @@ impl<'c> Shipper<'c> {
         let is_idle = mark.is_shipped(&self.head)
             && (self.head.base.is_none() || self.head.reach == self.head.number)
             && backups.map()?.bans <= self.head.bans
-            && mark.time < self.head.time + micros(HEARTBEAT);
+            && mark.time < self.head.time + micros(HEARTBEAT)
+            && !backups.is_stopping.load(Ordering::Relaxed);
         if (is_urgent || !is_idle) && !self.ship(&mark).await? {
             return self.begin_after_gap("entries were gone before they were shipped").await;
         }

@@ -120,6 +120,12 @@ def check_a_share_that_is_missing_or_older_is_never_healthy_in_silence(bench):
     site.command("cluster", "promote", "--force")
     restores(2)
 
+    # An idle cluster writes no mark for the time that it names, until it stops.
+    promised = site.reached()
+    site.process.terminate()
+    site.process.wait()
+    assert site.json("backup", "list")[0]["times"][-1]["until"] >= promised
+
 
 def check_a_share_that_hangs_is_reported(bench):
     segments = bench.directory / "mount/log/000000000"
