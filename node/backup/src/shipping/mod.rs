@@ -153,7 +153,10 @@ impl<'c> Shipper<'c> {
             self.begin_series().await?;
         }
         if self.secrets.is_none() {
-            self.publish(None);
+            // A problem stays until the attempt has shown that it is gone.
+            if self.cluster.backups.status.borrow().problem.is_empty() {
+                self.publish(None);
+            }
             self.try_conditional_write().await?;
             self.secrets = Some(self.cluster.backups.secrets(&self.head.cluster).await?);
         }
