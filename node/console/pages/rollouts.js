@@ -95,7 +95,8 @@ function rollout(lifetime, name, query) {
         facts({
           State: badgeOf(it),
           Progress: progress(it),
-          Target: it.target.length > 0 ? code(it.target.join(" ")) : it.takes_accounts ? "Every account" : "Every thing",
+          Target:
+            it.target.length > 0 ? code(it.target.join(" ")) : it.takes_accounts ? "Every account" : "Every thing",
           Rate: `${count(it.rate)} a minute`,
           "Time-out": duration(it.pace.timeout),
           "Stops at": `${it.pace.stop_at_percent} % failures among ${counted(it.pace.stop_after, "result")} or more`,
