@@ -16,7 +16,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 CARGO = tools/cargo.sh
 # RUSTFLAGS, even if empty, replaces the flag in .cargo/config.toml that only tests need.
 BUILD = export RUSTFLAGS="$${RUSTFLAGS:-}"; $(CARGO) build -p heronry-node -p heronry-loadtest
-# An incremental build takes a fifth longer from an empty cache. These targets share one build, so that none compiles it again.
+# An incremental build takes longer from an empty cache. These targets share one build, so that none compiles it again.
 WHOLE = test-build test-doc test-upgrade test-fleet control-plane docs instructions clippy rustdoc
 $(WHOLE): export CARGO_INCREMENTAL ?= 0
 # Many tests wait for a process or a timer, so one more runs than there are processors.
