@@ -34,8 +34,6 @@ echo 'fn main() {}' >"$dir/build/src/main.rs"
 
 # tools/rocksdb-c++ compiles 6 units instead of 343 files.
 export CXX=$PWD/tools/rocksdb-c++
-# Huge pages save the compiler time.
-export GLIBC_TUNABLES=glibc.malloc.hugetlb=1
 unset ROCKSDB_LIB_DIR ROCKSDB_STATIC CARGO_BUILD_TARGET RUSTFLAGS RUSTC_WRAPPER
 
 started=$(date +%s)
