@@ -115,7 +115,7 @@ impl Backups {
         self.is_stopping.store(true, Ordering::Relaxed);
         let (now, mut status) = (self.now(), self.status.subscribe());
         if self.orders.borrow().is_some() {
-            let is_over = |it: &Status| it.role() != Role::Shipping || it.reaches > now || !it.problem.is_empty();
+            let is_over = |it: &Status| it.role() != Role::Shipping || it.reaches > now || it.is_stuck;
             let _ = timeout(SHIPPED_TIMEOUT, status.wait_for(is_over)).await;
         }
     }

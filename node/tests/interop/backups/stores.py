@@ -124,7 +124,8 @@ def check_a_share_that_is_missing_or_older_is_never_healthy_in_silence(bench):
     promised = site.reached()
     site.process.terminate()
     site.process.wait()
-    assert site.json("backup", "list")[0]["times"][-1]["until"] >= promised
+    last = site.json("backup", "list")[0]["times"][-1]["until"]
+    assert datetime.fromisoformat(last) >= datetime.fromisoformat(promised), (last, promised, site.process.returncode)
 
 
 def check_a_share_that_hangs_is_reported(bench):
