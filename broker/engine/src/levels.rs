@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 28;
+pub const HIGHEST: u32 = 29;
 
 // Level 2
 
@@ -262,3 +262,8 @@ pub const DISABLED_IMPORTS: u32 = 27;
 
 /// Imports of things that only merge tags, and the dry runs of imports.
 pub const TAG_IMPORTS: u32 = 28;
+
+// Level 29
+
+/// The rows in which a standby stages writes before it applies them.
+pub const STAGING: u32 = 29;

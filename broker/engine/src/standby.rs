@@ -3,7 +3,8 @@
 
 use bytes::Bytes;
 
-use crate::tables::Table;
+use crate::link::ShardId;
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
 
 /// Whether a shard serves its rows. The numbers are on disk.
@@ -78,7 +79,7 @@ pub struct Reading {
     /// The number of a table. Without one, the page has the first row of each slot.
     #[prost(uint32, optional, tag = "1")]
     pub table: Option<u32>,
-    /// [`Answer::next`] of the page before, or nothing.
+    /// [`Answer::next`] of the page before, or nothing. From a [`staged_key`] on, only the shard's staged rows are read.
     #[prost(bytes = "bytes", tag = "2")]
     pub from: Key,
 }
@@ -184,4 +185,14 @@ impl Rows for Dormant<'_> {
             false => Ok(Vec::new()),
         }
     }
+}
+
+/// The key of a row with writes that a following shard keeps to be applied later.
+pub fn staged_key(shard: ShardId, number: u64) -> Key {
+    shard_key(Table::Standby, OwnSlot::lasting(shard), &number.to_be_bytes())
+}
+
+/// Whether a key is a [`staged_key`], or lies between two of them.
+pub fn is_staged(key: &[u8]) -> bool {
+    Table::of_key(key) == Some(Table::Standby) && key.len() > 3
 }

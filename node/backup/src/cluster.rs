@@ -33,7 +33,7 @@ pub struct Cluster {
     turns: Arc<AtomicU64>,
     /// The number of the last mark.
     pub(crate) marks: Arc<AtomicU64>,
-    /// Held while a standby goes from one mark to the next. An order waits for it.
+    /// Held while a standby goes from one mark to the next without staging. An order waits for it.
     pub(crate) advancing: Arc<tokio::sync::Mutex<()>>,
 }
 

@@ -210,7 +210,7 @@ impl Cluster {
         let progress = Progress::in_answer(&first)?;
         progress.publish(&self.backups);
         if progress.url.is_some() {
-            return Follower::new(self, progress)?.run().await;
+            return Follower::new(self, progress).run().await;
         }
         if first.state() == State::Fenced {
             self.enter(State::Fenced).await?;

@@ -13,7 +13,7 @@ use crate::domains::DomainStep;
 use crate::levels;
 use crate::link::ShardId;
 use crate::rows::damaged_row;
-use crate::standby::{Answer, Dormant, Reading, Request, State, Step};
+use crate::standby::{Answer, Dormant, Reading, Request, State, Step, is_staged};
 use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, Rows, RowsError, Write};
 
@@ -146,6 +146,7 @@ impl Engine {
                 *known = split::terms_before_in(row).max(*known);
                 return false;
             }
+            _ if is_staged(write.key()) => return true,
             (Some(Table::Standby), Write::Put(..)) => return false,
             _ => {}
         }
@@ -158,7 +159,13 @@ impl Engine {
     fn read_page(&self, reading: &Reading, rows: &dyn Rows) -> Result<Answer, RowsError> {
         let (mut answer, mut scans, mut bytes) = (Answer::default(), 0, 0);
         let first = reading.from.first_chunk().copied().map_or(0, u16::from_be_bytes);
-        for slot in self.config.map.all_slots_of(self.id).filter(|slot| *slot >= first) {
+        let wanted = first..=if is_staged(&reading.from) { first } else { u16::MAX };
+        for slot in self
+            .config
+            .map
+            .all_slots_of(self.id)
+            .filter(|slot| wanted.contains(slot))
+        {
             let table = reading.table.map(|table| table as u8);
             let prefix = Key::from_iter(slot.to_be_bytes().into_iter().chain(table));
             let mut next = Some(prefix.clone().max(reading.from.clone()));

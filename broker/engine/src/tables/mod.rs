@@ -416,7 +416,7 @@ pub enum Table {
     /// (kind, number): when the shard's ancestors were cut, and which shards have announced their routes since the last
     /// cut. Written by the shard.
     MqttSplit = 246,
-    /// Whether the shard is dormant, and how far a standby is. Written by the shard.
+    /// Whether the shard is dormant, and how far a standby is; (number): writes that it has staged. Written by the shard.
     Standby = 247,
     /// (index term, key): an index entry for a row of the things service. Written with that row.
     ThingIndex = 195,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures::{Stream, StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::try_join_all, stream, stream::Fuse};
 use heronry_broker::{
     link::streams::{Change, Changing},
     standby::{Promotion, Reading, State, Step, Writes},
@@ -19,8 +19,8 @@ use tokio::time::sleep;
 use super::flags::Flags;
 use crate::{Cluster, Error, Head, Result, bans, error::unavailable, store::OBJECT_BYTES};
 
-/// Shards that are written at a time.
-const SHARDS_AT_ONCE: usize = 16;
+/// Shards that are written or read at a time.
+pub(super) const SHARDS_AT_ONCE: usize = 16;
 
 /// How often it is looked whether a split has ended.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -35,7 +35,7 @@ const OUTWARD: [Table; 4] = [
 
 /// Writes to the shards of a cluster that follows. After an error it is of no further use.
 pub struct Mirror<'c> {
-    cluster: &'c Cluster,
+    pub(super) cluster: &'c Cluster,
     /// Whether the cluster is only a step on the way to a single backup.
     is_scratch: bool,
 }
@@ -102,19 +102,14 @@ impl<'c> Mirror<'c> {
     pub(super) async fn apply(
         &self,
         mark: &Head,
-        mut objects: impl Stream<Item = Result<Vec<Write>>> + Unpin,
+        objects: impl Stream<Item = Result<Vec<Write>>> + Unpin,
     ) -> Result<()> {
         self.grow(mark.shards).await?;
-        let (mut pending, mut bytes) = (Vec::new(), 0);
-        while let Some(writes) = objects.try_next().await? {
-            bytes += writes.iter().map(Write::size).sum::<usize>();
-            pending.extend(writes);
-            if bytes >= OBJECT_BYTES {
-                self.commit(std::mem::take(&mut pending)).await?;
-                bytes = 0;
-            }
+        let mut objects = objects.fuse();
+        while let Some(writes) = gather(&mut objects).await? {
+            self.commit(writes).await?;
         }
-        self.commit(pending).await
+        Ok(())
     }
 
     /// Has the shards serve their rows, which are those of a mark. `at` is the same in each attempt, and later than all stamps.
@@ -202,16 +197,9 @@ impl<'c> Mirror<'c> {
         let has_domains = writes
             .iter()
             .any(|write| Table::of_key(write.key()) == Some(Table::Domain));
-        let (map, mut by_shard) = (self.cluster.broker.shard_map()?, BTreeMap::<_, Vec<_>>::new());
         let flags = Flags::of(&self.cluster.id()?);
-        for write in writes.into_iter().filter_map(|write| self.adapted(write, &flags)) {
-            by_shard
-                .entry(ShardOfMap::new(map.shard_of_key(write.key()), &map))
-                .or_default()
-                .push(write);
-        }
-        let commits = stream::iter(by_shard).map(|(shard, writes)| self.write(shard, writes));
-        commits.buffer_unordered(SHARDS_AT_ONCE).try_collect::<()>().await?;
+        let writes = Vec::from_iter(writes.into_iter().filter_map(|write| self.adapted(write, &flags)));
+        self.distribute(writes).await?;
         if has_domains {
             // An edge tells a device to try later only if it knows its domain.
             self.cluster.broker.announce_revocations().await?;
@@ -225,6 +213,7 @@ impl<'c> Mirror<'c> {
             return Some(write);
         };
         match Table::of_key(&key) {
+            Some(Table::Standby) => return None,
             Some(table) if table.on_restore() == OnRestore::LeftOut(LeftOut::Tokens) => return None,
             Some(Table::MqttSession) if self.is_scratch => {
                 let without_will = |row| SessionRow { will: None, ..row }.encode_to_vec().into();
@@ -236,20 +225,35 @@ impl<'c> Mirror<'c> {
         Some(Write::Put(key, value))
     }
 
+    /// Commits writes as they are, each in the shard of its key.
+    pub(super) async fn distribute(&self, writes: Vec<Write>) -> Result<()> {
+        let map = self.cluster.broker.shard_map()?;
+        let by_shard = grouped(writes, |key| ShardOfMap::new(map.shard_of_key(key), &map));
+        let commits = stream::iter(by_shard).map(|(shard, writes)| self.write(shard, writes));
+        commits.buffer_unordered(SHARDS_AT_ONCE).try_collect::<()>().await
+    }
+
     async fn write(&self, shard: ShardOfMap, writes: Vec<Write>) -> Result<()> {
-        let (mut writes, bytes_max) = (
-            writes.into_iter().peekable(),
-            self.cluster.backups.config.limits.import_batch_bytes,
-        );
-        while let Some(first) = writes.next() {
-            let (mut bytes, mut all) = (first.size(), vec![first.into()]);
-            while let Some(write) = writes.next_if(|write| bytes + write.size() <= bytes_max) {
-                bytes += write.size();
-                all.push(write.into());
-            }
+        for batch in self.batches(writes) {
+            let all = batch.into_iter().map(Into::into).collect();
             self.cluster.step(shard, Some(Step::Write(Writes { all }))).await?;
         }
         Ok(())
+    }
+
+    /// The writes in parts that each fit into an entry.
+    pub(super) fn batches(&self, writes: Vec<Write>) -> Vec<Vec<Write>> {
+        let bytes_max = self.cluster.backups.config.limits.import_batch_bytes;
+        let (mut writes, mut batches) = (writes.into_iter().peekable(), Vec::new());
+        while let Some(first) = writes.next() {
+            let (mut bytes, mut batch) = (first.size(), vec![first]);
+            while let Some(write) = writes.next_if(|write| bytes + write.size() <= bytes_max) {
+                bytes += write.size();
+                batch.push(write);
+            }
+            batches.push(batch);
+        }
+        batches
     }
 
     /// Commits what `change` makes of each row of a table or, without one, of the first row in each slot.
@@ -275,6 +279,30 @@ impl<'c> Mirror<'c> {
         }
         Ok(())
     }
+}
+
+/// The next writes, about as many as an object has; `None` at the end.
+pub(super) async fn gather(
+    objects: &mut Fuse<impl Stream<Item = Result<Vec<Write>>> + Unpin>,
+) -> Result<Option<Vec<Write>>> {
+    let (mut pending, mut bytes) = (Vec::new(), 0);
+    while let Some(writes) = objects.try_next().await? {
+        bytes += writes.iter().map(Write::size).sum::<usize>();
+        pending.extend(writes);
+        if bytes >= OBJECT_BYTES {
+            break;
+        }
+    }
+    Ok((!pending.is_empty()).then_some(pending))
+}
+
+/// The writes by the group of their key, each group in its order.
+pub(super) fn grouped<G: Ord>(writes: Vec<Write>, group_of: impl Fn(&[u8]) -> G) -> BTreeMap<G, Vec<Write>> {
+    let mut groups = BTreeMap::<G, Vec<Write>>::new();
+    for write in writes {
+        groups.entry(group_of(write.key())).or_default().push(write);
+    }
+    groups
 }
 
 /// The deletions of some tables in the slot of a key.

@@ -1,17 +1,21 @@
-//! A standby: the runner follows a store from mark to mark through a `mirror`, keeps its `progress`, and ends with a `promotion`.
+//! A standby: the runner follows a store from mark to mark through `staging` and a `mirror`, keeps its `progress`, and ends
+//! with a `promotion`.
 
 mod flags;
 mod mirror;
 mod progress;
 mod promotion;
+mod staging;
 
 use std::time::Duration;
 
-use futures::{TryStreamExt as _, future::ready, stream};
-use heronry_broker::standby::State;
+use futures::{StreamExt as _, TryStreamExt as _, future::ready, stream, stream::BoxStream};
+use heronry_broker::{levels, standby::State};
+use heronry_cluster::Write;
 use tokio::time::{Instant, sleep};
 
 pub use self::mirror::Mirror;
+use self::progress::Advance;
 pub(crate) use self::progress::{Progress, Shipped};
 use crate::{Cluster, Error, Head, Result, Store, error::unavailable, store::Object};
 
@@ -27,7 +31,8 @@ pub(crate) const SILENCE_MAX: u64 = 90_000_000;
 /// The state of a runner that follows.
 pub(crate) struct Follower<'c> {
     cluster: &'c Cluster,
-    store: Store,
+    /// A forced promotion does without one that cannot be opened.
+    store: Result<Store>,
     progress: Progress,
     /// The last segment, and when that was certain.
     newest: Object,
@@ -46,15 +51,14 @@ impl<'c> Follower<'c> {
         mark.secrets.check(&cluster.backups.secrets(&mark.cluster).await?)
     }
 
-    pub(crate) fn new(cluster: &'c Cluster, progress: Progress) -> Result<Self> {
-        let store = cluster.backups.store(progress.url.as_deref().unwrap_or_default())?;
-        Ok(Self {
+    pub(crate) fn new(cluster: &'c Cluster, progress: Progress) -> Self {
+        Self {
             cluster,
-            store,
+            store: cluster.backups.store(progress.url.as_deref().unwrap_or_default()),
             progress,
             newest: Object::default(),
             found: None,
-        })
+        }
     }
 
     /// Returns when the cluster is promoted.
@@ -93,10 +97,25 @@ impl<'c> Follower<'c> {
         }
     }
 
-    /// Brings the shards to the newest mark. Nothing is written before all objects on the way have been read once.
+    /// The store. A promotion does not wait long for it.
+    fn store(&self) -> Result<Store> {
+        let store = self.store.clone()?;
+        Ok(match self.progress.order {
+            Some(_) => store.impatient(),
+            None => store,
+        })
+    }
+
+    /// Whether the shards can stage writes.
+    fn can_stage(&self) -> Result<bool> {
+        Ok(self.cluster.backups.map()?.feature_level >= levels::STAGING)
+    }
+
+    /// Brings the shards to the newest mark. No row changes before all objects on the way have been read.
     async fn catch_up(&mut self) -> Result<()> {
+        self.apply_staged().await?;
         self.find_newest().await?;
-        let (store, newest, known) = (self.store.patient(), self.newest.clone(), self.progress.mark.clone());
+        let (store, newest, known) = (self.store()?.patient(), self.newest.clone(), self.progress.mark.clone());
         let last = &newest.head;
         if let Some(known) = &known {
             if last.reach < known.number || (last.cluster != known.cluster && !last.fenced.contains(&known.cluster)) {
@@ -114,55 +133,79 @@ impl<'c> Follower<'c> {
             store.segment(last.reach).await?.head
         };
         fits(self.cluster, &mark)?;
-        let (mirror, mut _advancing) = (Mirror::of_standby(self.cluster), None);
-        match known
-            .filter(|known| known.is_of_series(&mark))
-            .map(|known| known.number)
-        {
-            Some(after) if after + 1 == last.number => {
-                _advancing = Some(self.cluster.advancing.lock().await);
-                self.tear().await?;
-                mirror.apply(&mark, stream::iter([newest.into_writes()])).await?;
-            }
-            Some(after) if self.can_go_on(after, &mark).await? => {
-                self.tear().await?;
-                mirror.apply(&mark, store.replay_after(after, &mark)).await?;
-            }
-            _ => {
-                store.replay(&mark).try_for_each(|_| ready(Ok(()))).await?;
-
-                self.progress.mark = None;
-                self.tear().await?;
-                mirror.clear(&self.progress.own_keys).await?;
-                mirror.apply(&mark, store.replay(&mark)).await?;
-            }
-        }
         (mark.cursors, mark.fenced) = Default::default();
-        (self.progress.mark, self.progress.is_torn) = (Some(mark), false);
-        self.progress.save(self.cluster).await
+        // Before its first mark a standby has nothing to lose.
+        let stages = known.is_some() && self.can_stage()?;
+        let mut after = known.filter(|it| it.is_of_series(&mark)).map(|it| it.number);
+        let is_next = after == Some(last.number - 1);
+        let writes = |after: Option<u64>| match after {
+            Some(_) if is_next => stream::iter([newest.clone().into_writes()]).boxed(),
+            Some(after) => store.replay_after(after, &mark),
+            None => store.replay(&mark),
+        };
+        let mut read = self.read_ahead(writes(after), stages).await;
+        if matches!(read, Err(Error::Damaged(_))) && after.is_some_and(|after| mark.last_base > after) {
+            after = None;
+            read = self.read_ahead(writes(after), stages).await;
+        }
+        read?;
+        let advance = Advance {
+            mark: mark.clone(),
+            has_base: after.is_none(),
+        };
+        if stages {
+            self.progress.staged = Some(advance);
+            return self.apply_staged().await;
+        }
+        let _advancing = match is_next && !advance.has_base {
+            true => Some(self.cluster.advancing.lock().await),
+            false => None,
+        };
+        self.advance(advance, writes(after)).await
     }
 
-    /// Whether all segments up to a mark are whole. If not, that is an error unless the mark has a later base.
-    async fn can_go_on(&self, after: u64, mark: &Head) -> Result<bool> {
-        match self
-            .store
-            .patient()
-            .replay_after(after, mark)
-            .try_for_each(|_| ready(Ok(())))
-            .await
-        {
-            Err(Error::Damaged(_)) if mark.last_base > after => Ok(false),
-            read => read.map(|()| true),
+    /// Stages writes, or only makes sure that they can be read.
+    async fn read_ahead(&self, writes: BoxStream<'_, Result<Vec<Write>>>, stages: bool) -> Result<()> {
+        match stages {
+            true => Mirror::of_standby(self.cluster).stage(writes).await,
+            false => writes.try_for_each(|_| ready(Ok(()))).await,
         }
     }
 
-    async fn tear(&mut self) -> Result<()> {
+    /// Finishes the advance whose writes are staged, if there is one. It needs no store.
+    async fn apply_staged(&mut self) -> Result<()> {
+        let Some(advance) = self.progress.staged.clone() else {
+            return Ok(());
+        };
+        let mirror = Mirror::of_standby(self.cluster);
+        self.advance(advance, mirror.staged()?).await?;
+        mirror.unstage().await
+    }
+
+    /// Applies writes. Each attempt begins anew, which is right because they do not depend on what they replace.
+    async fn advance(&mut self, advance: Advance, writes: BoxStream<'_, Result<Vec<Write>>>) -> Result<()> {
+        let mirror = Mirror::of_standby(self.cluster);
+        self.progress.mark.take_if(|_| advance.has_base);
         self.progress.is_torn = true;
-        self.progress.save(self.cluster).await
+        self.progress.save(self.cluster).await?;
+        if advance.has_base {
+            mirror.clear(&self.progress.own_keys).await?;
+        }
+        mirror.apply(&advance.mark, writes).await?;
+        let whole = Progress {
+            mark: Some(advance.mark),
+            is_torn: false,
+            staged: None,
+            ..self.progress.clone()
+        };
+        // Only a saved note frees the staged rows for the next advance.
+        whole.save(self.cluster).await?;
+        self.progress = whole;
+        Ok(())
     }
 
     async fn find_newest(&mut self) -> Result<()> {
-        let (store, known) = (&self.store, self.newest.head.number);
+        let (store, known) = (self.store()?, self.newest.head.number);
         let is_recent = self.found.is_some_and(|found| found.elapsed() < LIST_AFTER);
         let last = match is_recent {
             true if !store.has_segment(known + 1).await? => return Ok(()),

@@ -16,7 +16,7 @@ pub(crate) struct Progress {
     /// What it follows, until its promotion has ended.
     #[prost(string, optional, tag = "1")]
     pub(crate) url: Option<String>,
-    /// The last mark that it has had whole, without cursors; `None` while it reads a base.
+    /// The last mark that it has had whole, without cursors; `None` while it applies a base.
     #[prost(message, optional, tag = "2")]
     pub(super) mark: Option<Head>,
     /// Some shards may have later writes.
@@ -41,6 +41,20 @@ pub(crate) struct Progress {
     /// Older versions ignore it.
     #[prost(message, optional, tag = "10")]
     pub(crate) shipped: Option<Shipped>,
+    /// The shards have staged all writes of this advance, so it can be finished without the store.
+    #[prost(message, optional, tag = "11")]
+    pub(super) staged: Option<Advance>,
+}
+
+/// A standby's way to its next mark.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Advance {
+    /// That mark, without cursors.
+    #[prost(message, required, tag = "1")]
+    pub(super) mark: Head,
+    /// Whether the writes begin with a base, and so replace all rows.
+    #[prost(bool, tag = "2")]
+    pub(super) has_base: bool,
 }
 
 /// A segment of the newest series that this cluster has written.

@@ -48,9 +48,11 @@ impl Follower<'_> {
     }
 
     async fn take_over(&mut self, order: Promote) -> Result<()> {
+        self.apply_staged().await?;
         // A share that hangs gives no error.
-        if timeout(PATIENCE, self.store.last_number()).await.is_err() {
-            return Err(Error::Unavailable(format!("{} does not answer", self.store.url())));
+        let store = self.store()?;
+        if timeout(PATIENCE, store.last_number()).await.is_err() {
+            return Err(Error::Unavailable(format!("{} does not answer", store.url())));
         }
         // The original serves for as long as possible, and is not stopped for a standby that could not serve.
         let caught_up = self.catch_up().await;
@@ -66,7 +68,11 @@ impl Follower<'_> {
 
     pub(super) async fn serve(mut self, promoted: Promoted) -> Result<()> {
         let mark = self.progress.mark.take().unwrap_or_default();
-        Mirror::of_standby(self.cluster)
+        let mirror = Mirror::of_standby(self.cluster);
+        if self.can_stage()? {
+            mirror.unstage().await?;
+        }
+        mirror
             .promote(&mark, self.progress.promoted_at, promoted.is_rehearsal)
             .await?;
         (self.progress.url, self.progress.order) = (None, None);
@@ -118,7 +124,8 @@ impl Follower<'_> {
             if !std::mem::replace(&mut self.progress.has_asked, true) {
                 self.progress.save(self.cluster).await?;
             }
-            match self.store.append(&next, Bytes::new()).await {
+            let store = self.store()?;
+            match store.append(&next, Bytes::new()).await {
                 Ok(()) => (heard, until) = (Some(next.number), Instant::now() + SILENCE.0),
                 Err(Error::Overtaken) => {}
                 Err(error) => return Err(error),

@@ -29,7 +29,7 @@ use object_store::{
     prefix::PrefixStore,
 };
 use prost::Message as _;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::head::{Base, Object};
 use self::seal::{SealKey, Unsealed};
@@ -79,7 +79,17 @@ pub struct Store {
     /// The client of a bucket, and the path in it.
     bucket: Option<(Arc<Client>, Path)>,
     key: Option<Arc<SealKey>>,
-    is_patient: bool,
+    patience: Patience,
+}
+
+/// How long a [`Store`] waits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Patience {
+    /// A request to a directory is given up too, like one to S3 that stalls.
+    Short,
+    Usual,
+    /// A request to S3 is retried for minutes.
+    Long,
 }
 
 impl Store {
@@ -144,16 +154,29 @@ impl Store {
             directory: None,
             bucket: None,
             key: None,
-            is_patient: false,
+            patience: Patience::Usual,
         }
     }
 
     /// The same store for long work, which retries a request for minutes while S3 is busy or the connection fails.
     #[must_use]
     pub fn patient(&self) -> Self {
+        let patience = match self.patience {
+            Patience::Short => Patience::Short,
+            Patience::Usual | Patience::Long => Patience::Long,
+        };
         Self {
-            is_patient: true,
+            patience,
             ..self.clone()
+        }
+    }
+
+    /// The same store for work that must end, also long work. Each request to a share that hangs leaves a thread behind, so
+    /// this is not for work that is repeated without end.
+    pub(crate) fn impatient(self) -> Self {
+        Self {
+            patience: Patience::Short,
+            ..self
         }
     }
 
@@ -198,7 +221,8 @@ impl Store {
                         .create(directory.join(name))
                 })
             };
-            let made = blocking(make).await.map_err(unavailable)?;
+            let made = self.in_time(blocking(make)).await;
+            let made = made.map_err(|error| self.failed(&error))?.map_err(unavailable)?;
             made.into_iter()
                 .try_for_each(|made| made.map_err(|error| self.failed(&error)))?;
         }
@@ -331,9 +355,9 @@ impl Store {
     where
         F: Future<Output = object_store::Result<T>>,
     {
-        let (bucket, mut until) = (self.bucket.as_ref().filter(|_| self.is_patient), None);
+        let (bucket, mut until) = (self.bucket.as_ref().filter(|_| self.patience == Patience::Long), None);
         loop {
-            let error = match request().await {
+            let error = match self.in_time(request()).await? {
                 Err(error) if bucket.is_some_and(|(client, _)| client.is_transient(&error)) => error,
                 other => return other,
             };
@@ -342,6 +366,18 @@ impl Store {
             }
             sleep(PATIENCE.1).await;
         }
+    }
+
+    /// The outcome of a request, unless an [impatient](Self::impatient) store gives it up.
+    async fn in_time<F: Future>(&self, request: F) -> object_store::Result<F::Output> {
+        if self.patience != Patience::Short || self.bucket.is_some() {
+            return Ok(request.await);
+        }
+        let silent = |_| object_store::Error::Generic {
+            store: "directory",
+            source: "it does not answer".into(),
+        };
+        timeout(STALL_TIMEOUT, request).await.map_err(silent)
     }
 
     fn missing(&self, name: &str) -> Error {

@@ -79,7 +79,7 @@ impl Store {
             return Ok(());
         };
         let store = Self {
-            is_patient: false,
+            patience: super::Patience::Usual,
             ..self.clone()
         };
         match store.get_message::<Index>(INDEX.to_owned()).await {

@@ -72,6 +72,13 @@ impl Backup {
             .config_mut(|config| config.wait_put_per_call = Duration::from_millis(millis));
     }
 
+    /// From its next start on, a machine can list the objects, but waits for ever for each of them.
+    pub(super) fn hang_for(&self, host: &mut Host) {
+        let store = ThrottledStore::new(Arc::clone(&self.objects), Default::default());
+        store.config_mut(|config| config.wait_get_per_call = Duration::from_hours(24));
+        host.objects = Some(Arc::new(store));
+    }
+
     /// The weather of the store.
     pub(super) fn step(&mut self, world: &mut World) {
         self.had_wrong_clock |= world.hosts.values().any(|host| host.skew != 0);

@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, sync::atomic::Ordering, time::Duration};
 
-use heronry_broker::{link::ShardId, tables::Table};
+use heronry_broker::{link::ShardId, standby::is_staged, tables::Table};
 use heronry_node_config::Config;
 use heronry_node_control::{Broker as _, BrokerError, patiently};
 use heronry_proto::backup::{Order, Promote, Promoted, Role, Status, order::What};
@@ -111,6 +111,40 @@ impl Site {
         });
     }
 
+    /// The standby is down for a time, at whose end the original is lost. It is killed again when its rows begin to change,
+    /// and then has to serve the newest mark without the store.
+    fn is_forced_while_catching_up(&mut self, down_millis: u64) {
+        let queued = |host: &Host| {
+            let keys = rows_of(host).into_keys();
+            keys.filter(|key| Table::of_key(key) == Some(Table::MqttQueue)).count()
+        };
+        self.standby(1);
+        self.world.host(OTHER).crash(false);
+        self.pass(500);
+        let before = queued(self.world.host(1));
+        self.pass(down_millis);
+        self.world.hosts.values_mut().for_each(|host| host.crash(true));
+        self.world.devices.calm.store(true, Ordering::Release);
+        self.world.host(OTHER).start();
+        self.world
+            .until("its rows change", |world| queued(&world.others[&OTHER]) > before);
+        assert!(has_staged(&self.world));
+        self.world.host(OTHER).crash(true);
+        self.backup.hang_for(self.world.host(OTHER));
+        self.world.host(OTHER).start();
+        self.world.until("it is back", |world| world.others[&OTHER].is_open());
+        let forced = What::Promote(Promote {
+            is_rehearsal: false,
+            is_forced: true,
+        });
+        self.order(OTHER, Some(forced)).expect("a promotion");
+        let promoted = self.until(OTHER, |status| status.promoted.is_some()).promoted.unwrap();
+        assert_eq!(promoted.reaches, self.backup.mark(None).time);
+        assert!(!promoted.is_fenced && !has_staged(&self.world));
+        self.ledger
+            .judge(&mut self.world, OTHER, |at| BEGUN + 1000 * at < promoted.reaches);
+    }
+
     /// The meters get some more readings acknowledged, and stop.
     fn goes_on(&mut self) {
         let (ledger, before) = (&self.ledger, self.ledger.len());
@@ -119,6 +153,24 @@ impl Site {
         self.world.devices.calm.store(true, Ordering::Release);
         self.pass(1000);
     }
+}
+
+fn has_staged(world: &World) -> bool {
+    rows_of(&world.others[&OTHER]).keys().any(|key| is_staged(key))
+}
+
+#[test]
+fn a_standby_that_is_killed_amid_segments_is_promoted_without_its_store() {
+    play(|_| (), |site| site.is_forced_while_catching_up(3000));
+}
+
+#[test]
+fn a_standby_that_is_killed_amid_a_new_base_is_promoted_without_its_store() {
+    play(
+        // The segments that the standby has missed are deleted.
+        |config| config.backup.keep = Duration::from_secs(6),
+        |site| site.is_forced_while_catching_up(25_000),
+    );
 }
 
 #[test]
