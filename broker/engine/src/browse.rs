@@ -298,7 +298,7 @@ pub struct Browsed {
     /// Topics and branches.
     #[prost(message, repeated, tag = "1")]
     pub topics: Vec<Topic>,
-    /// Items, or the publishes of a live view.
+    /// Items, the publishes of a live view, or the topics and publishers of what an erasure takes from others.
     #[prost(message, repeated, tag = "2")]
     pub publications: Vec<Publication>,
     /// The addresses of XMPP subscribers.

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use crate::browse::{Browsed, Publication};
 use crate::devices::events::{account_in, is_event_topic};
 use crate::link::ShardId;
 use crate::link::mqtt::Message;
@@ -13,6 +14,9 @@ use heronry_rows::Key;
 
 /// The user property with which a published dead letter names the publisher of its record.
 pub const PROPERTY_ORIGINAL_PUBLISHER: &str = "heronry-original-publisher";
+
+/// The [sources](Erasure::note_source) after which a search may end its slice.
+pub const SOURCES_MAX: usize = 64;
 
 /// An erasure, and the row that it leaves in the first shard. Times are microseconds since 1970.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -114,6 +118,19 @@ impl Erasure {
     pub fn takes_topic(&self, name: &str) -> bool {
         let is_own = || account_in(name, self.domain()).is_some_and(|it| it.as_str() == self.account);
         self.topics.iter().any(|filter| topic::matches(filter, name)) || (is_event_topic(name) && is_own())
+    }
+
+    /// Adds the topic and the account of a value that it takes to an answer, once, unless that is its own account.
+    pub fn note_source(&self, publisher: &str, topic: &str, found: &mut Browsed) {
+        let account = Subject::at(publisher, None).account;
+        let is_known = |it: &Publication| it.publisher == account && it.topic == topic;
+        if account != self.account && !found.publications.iter().any(is_known) {
+            found.publications.push(Publication {
+                topic: topic.to_owned(),
+                publisher: account.to_owned(),
+                ..Publication::default()
+            });
+        }
     }
 
     /// Whether it takes what a full or bare JID has published. `message` is asked for only if that is the broker.

@@ -9,7 +9,7 @@ use heronry_broker_engine::engine::streams::births::BirthRows;
 use heronry_broker_engine::engine::streams::rows::{self, part_in, part_key, time_in};
 use heronry_broker_engine::engine::streams::{Part, Stored};
 use heronry_broker_engine::engine::{Event, Io, Output, Transaction};
-use heronry_broker_engine::erasure::{Erasing, Erasure, Step, mark_key};
+use heronry_broker_engine::erasure::{Erasing, Erasure, SOURCES_MAX, Step, mark_key};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::policy::FIRST_SHARD;
 use heronry_broker_engine::rows::unreadable;
@@ -121,7 +121,7 @@ impl StreamsService<'_> {
             .browse_in_slices(ticket, Browsed::default(), io, move |rows, found| {
                 let last = match search.step {
                     Step::Births => search.births(rows, &mut found.replies),
-                    _ => search.records(rows, &mut found.replies),
+                    _ => search.records(rows, found),
                 };
                 found.next = last.map_err(unreadable)?.or_else(|| next_part.clone());
                 Ok(true)
@@ -159,7 +159,7 @@ impl StreamsService<'_> {
 
 impl Search {
     /// Adds the keys of the records to erase. Returns the last key that was looked at, unless that ends the part.
-    fn records(&self, rows: &dyn Rows, keys: &mut Vec<Bytes>) -> Result<Option<Key>, RowsError> {
+    fn records(&self, rows: &dyn Rows, answer: &mut Browsed) -> Result<Option<Key>, RowsError> {
         let Self { erasure, part, .. } = self;
         let key = |at: u64| part_key(Table::StreamRecord, self.shard, part.id, &at.to_be_bytes());
         let (mut after, mut size) = (time_in(&self.after).unwrap_or_default(), (0, 0));
@@ -167,10 +167,11 @@ impl Search {
             let message = &record.message;
             let is_of_step = !record.is_erased() && record.dead_letter.is_some() == (self.step == Step::DeadLetters);
             if is_of_step && erasure.takes(&record.publisher, &message.topic, || message.clone()) {
-                keys.push(key(record.at));
+                answer.replies.push(key(record.at));
+                erasure.note_source(&record.publisher, &message.topic, answer);
             }
             size = (size.0 + 1, size.1 + message.payload.len());
-            size.0 < SLICE.0 && size.1 < SLICE.1
+            size.0 < SLICE.0 && size.1 < SLICE.1 && answer.publications.len() < SOURCES_MAX
         };
         after = match self.step {
             Step::Records if erasure.topics.is_empty() => {

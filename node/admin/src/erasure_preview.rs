@@ -1,18 +1,28 @@
 //! Preview of an erasure: the shards search as they do for the erasure itself, and nothing is erased.
 
+use std::sync::{Mutex, PoisonError};
+
 use bytes::Bytes;
 use futures::future::try_join_all;
-use heronry_broker::erasure::{Erasing, Erasure, Step};
+use heronry_broker::{
+    browse::Publication,
+    erasure::{Erasing, Erasure, Step},
+};
 use heronry_node_clock::unix_micros;
 use heronry_node_control::{ShardOfMap, Target};
+use heronry_xmpp::jid::BareJid;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
 use crate::{
+    erasure_guard::Guard,
     erasures::{ErasedCounts, NewErasure, check_filters},
     service::AdminService,
 };
+
+/// Takes the topic and the publisher of a value that only a filter erases.
+type Note<'a> = dyn Fn(&Publication) + Sync + 'a;
 
 /// What an erasure would remove now.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -21,42 +31,75 @@ pub struct ErasurePreview {
     pub removed: ErasedCounts,
     /// How many of these values and records others have published, so that only `topics` takes them.
     pub of_others: u64,
-    /// The filters that may match the topics of a whole fleet.
+    /// The filters that would erase the data of other accounts, and so need `allow_broad`.
     pub broad_topics: Vec<String>,
 }
 
 impl AdminService {
-    /// Counts what [`Self::erase_account`] would remove.
+    /// Counts what [`Self::erase_account`] would remove, or refuses as that would.
     pub(crate) async fn preview_erasure(&self, new: NewErasure) -> Result<ErasurePreview, Status> {
-        let account = self.known_account(&new.account).await?;
-        self.require_right_to_enter(&account)?;
-        check_filters(&new.topics).map_err(Status::invalid_argument)?;
-        let mut erasure = Erasure {
-            account: account.to_string(),
-            at: unix_micros(),
-            ..Erasure::default()
+        let (account, guard) = self.check_erasure(&new).await?;
+        let (removed, broad_topics) = self.judge_erasure(&account, &new, guard).await?;
+        let own = match new.topics.is_empty() {
+            true => removed.total(),
+            false => self.count_erasure(&account, &[], &|_| ()).await?.total(),
         };
-        let mut removed = self.count_erasure(&erasure).await?;
-        let own = removed.total();
-        if !new.topics.is_empty() {
-            erasure.topics = new.topics;
-            removed = self.count_erasure(&erasure).await?;
-        }
-        erasure.topics.retain(|filter| is_broad(filter, &new.account));
         Ok(ErasurePreview {
             of_others: removed.total().saturating_sub(own),
             removed,
-            broad_topics: erasure.topics,
+            broad_topics,
         })
     }
 
-    async fn count_erasure(&self, erasure: &Erasure) -> Result<ErasedCounts, Status> {
+    /// The account of an erasure, unless that is refused. It searches only if a filter may be refused.
+    pub(crate) async fn admit_erasure(&self, new: &NewErasure) -> Result<BareJid, Status> {
+        let (account, guard) = self.check_erasure(new).await?;
+        if guard.has_doubts() && !new.allow_broad {
+            self.judge_erasure(&account, new, guard).await?;
+        }
+        Ok(account)
+    }
+
+    async fn check_erasure(&self, new: &NewErasure) -> Result<(BareJid, Guard), Status> {
+        let account = self.known_account(&new.account).await?;
+        self.require_right_to_enter(&account)?;
+        check_filters(&new.topics).map_err(Status::invalid_argument)?;
+        let guard = self.erasure_guard(&account, &new.topics).await?;
+        Ok((account, guard))
+    }
+
+    /// What an erasure would remove, and its broad filters if it allows them.
+    async fn judge_erasure(
+        &self,
+        account: &BareJid,
+        new: &NewErasure,
+        guard: Guard,
+    ) -> Result<(ErasedCounts, Vec<String>), Status> {
+        let guard = Mutex::new(guard);
+        let note = |value: &Publication| guard.lock().unwrap_or_else(PoisonError::into_inner).note(value);
+        let removed = self.count_erasure(account, &new.topics, &note).await?;
+        let guard = guard.into_inner().unwrap_or_else(PoisonError::into_inner);
+        Ok((removed, self.broad_filters(guard, new.allow_broad).await?))
+    }
+
+    async fn count_erasure(
+        &self,
+        account: &BareJid,
+        topics: &[String],
+        note: &Note<'_>,
+    ) -> Result<ErasedCounts, Status> {
+        let erasure = &Erasure {
+            account: account.to_string(),
+            topics: topics.to_vec(),
+            at: unix_micros(),
+            ..Erasure::default()
+        };
         // With filters, the search for records reads all of them, and so finds the copies too.
         let copies = erasure.topics.is_empty().then_some(Step::Copies);
         let steps = [Step::Records, Step::DeadLetters, Step::Items, Step::Retained];
         let mut counts = ErasedCounts::default();
         for step in steps.into_iter().chain(copies) {
-            let count = |shard: ShardOfMap| self.count_step(shard.into(), erasure, step);
+            let count = |shard: ShardOfMap| self.count_step(shard.into(), erasure, step, note);
             let found = self
                 .on_all_shards(|all| try_join_all(all.into_iter().map(count)))
                 .await?;
@@ -65,7 +108,7 @@ impl AdminService {
         Ok(counts)
     }
 
-    async fn count_step(&self, shard: Target, erasure: &Erasure, step: Step) -> Result<u64, Status> {
+    async fn count_step(&self, shard: Target, erasure: &Erasure, step: Step, note: &Note<'_>) -> Result<u64, Status> {
         let (mut next, mut count) = (Some(Bytes::from_static(Erasing::ONLY_SEARCH)), 0);
         while let Some(from) = next {
             let request = Erasing {
@@ -75,6 +118,7 @@ impl AdminService {
                 ..Erasing::default()
             };
             let found = self.ask_to_erase(shard, request).await?;
+            found.publications.iter().for_each(note);
             (next, count) = (found.next, count + found.replies.len() as u64);
         }
         Ok(count)
@@ -84,37 +128,5 @@ impl AdminService {
 impl ErasedCounts {
     fn total(&self) -> u64 {
         self.retained_values + self.history + self.records + self.dead_letters
-    }
-}
-
-/// Whether a filter may match the topics of a whole fleet: no level is the name of the erased account, and it has a `+`,
-/// or only one level before its `#`.
-pub fn is_broad(filter: &str, account: &str) -> bool {
-    let account = account.to_lowercase();
-    let name = account.rsplit_once('@').map_or(account.as_str(), |(name, _)| name);
-    let levels = Vec::from_iter(filter.split('/').filter(|it| !it.is_empty()).map(str::to_lowercase));
-    let has = |level: &str| levels.iter().any(|it| it == level);
-    !has(name) && !has(&account) && (has("+") || (has("#") && levels.len() <= 2))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_broad;
-
-    #[test]
-    fn a_filter_is_broad_unless_it_names_the_account_or_one_place() {
-        for filter in [
-            "pumps/+/state",
-            "pumps/#",
-            "/pumps/#",
-            "+/state",
-            "v1/pumps/+/#",
-            "annas/#",
-        ] {
-            assert!(is_broad(filter, "anna@example.org"), "{filter}");
-        }
-        for filter in ["Anna/#", "+/anna/+", "anna@example.org/#", "pumps/hp-1/#", "news"] {
-            assert!(!is_broad(filter, "anna@example.org"), "{filter}");
-        }
     }
 }

@@ -56,6 +56,9 @@ pub struct NewErasure {
     /// Filters of topics that also lose what others have published, such as `customers/anna/#`.
     #[serde(default)]
     pub topics: Vec<String>,
+    /// Accept filters that would erase the data of other accounts, as `pumps/#` would that of a fleet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_broad: bool,
 }
 
 /// What is kept of an erasure.
@@ -116,9 +119,7 @@ impl ErasedCounts {
 impl AdminService {
     /// Erases an account. It may be repeated, and goes on when the caller hangs up.
     pub(crate) async fn erase_account(&self, new: NewErasure) -> Result<Erased, Status> {
-        let account = self.known_account(&new.account).await?;
-        self.require_right_to_enter(&account)?;
-        check_filters(&new.topics).map_err(Status::invalid_argument)?;
+        let account = self.admit_erasure(&new).await?;
         let row = erasure::Erasure {
             account: account.to_string(),
             topics: new.topics,

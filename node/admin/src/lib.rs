@@ -23,6 +23,7 @@ mod decoding;
 pub mod demo;
 pub mod devices;
 mod domains;
+mod erasure_guard;
 pub mod erasure_preview;
 pub mod erasures;
 mod errands;

@@ -5,7 +5,6 @@ use std::io::{self, IsTerminal as _};
 use clap::Args;
 use heronry_node_admin::{
     Time, calls,
-    erasure_preview::is_broad,
     erasures::{Erased, ErasedCounts, NewErasure, check_filters},
     things::rollouts::OfDomain,
 };
@@ -31,7 +30,7 @@ pub(super) struct EraseArgs {
     /// Also erase what others have published to these topics, such as 'customers/anna/#'; may be repeated
     #[arg(long, value_name = "FILTER")]
     topics: Vec<String>,
-    /// Accept a filter that may match a whole fleet, such as 'pumps/+/state' or 'pumps/#'
+    /// Accept a filter that would erase the data of other accounts, such as 'pumps/#'
     #[arg(long, requires = "topics")]
     allow_broad: bool,
     /// Do not ask
@@ -64,13 +63,11 @@ pub(super) const OF_ITS_THINGS: &str = "the tags, rules and twins of its things"
 pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
     let EraseArgs { account, topics, .. } = args;
     check_filters(&topics).map_err(Failure::refused)?;
-    if let Some(filter) = topics.iter().find(|it| !args.allow_broad && is_broad(it, &account)) {
-        return Err(Failure::refused(format!(
-            "{filter:?} may match the topics of a whole fleet: name the account's own topics, or add --allow-broad, \
-             first with --dry-run"
-        )));
-    }
-    let new = NewErasure { account, topics };
+    let new = NewErasure {
+        account,
+        topics,
+        allow_broad: args.allow_broad,
+    };
     if args.preview.dry_run {
         let subject = match user::find(&new.account, config)? {
             Some(user) => format!("the account {} with all that it has published", user.jid),

@@ -173,7 +173,8 @@ export function erase(account, done) {
     destructive: true,
     async run(values) {
       if (![name, readable(account)].includes(values.name.trim())) throw new Error(`that is not ${name}`);
-      const body = { account, topics: lines(values.topics) };
+      // The operator confirms what the preview finds.
+      const body = { account, topics: lines(values.topics), allow_broad: true };
       if (body.topics.length > 0 && values.topics !== announced) {
         const { of_others: others, broad_topics: broad } = await call("POST /erasures/preview", { body });
         announced = values.topics;

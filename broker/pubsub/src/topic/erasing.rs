@@ -104,7 +104,8 @@ impl PubsubService<'_> {
                     reads += 1;
                     for (key, row) in page {
                         bytes += row.len();
-                        if takes_row(&erasure, &key, row)? {
+                        if let Some(publisher) = publisher_if_taken(&erasure, &key, row)? {
+                            erasure.note_source(&publisher, unqualified(entity_in(&key)?), found);
                             found.replies.push(key);
                         }
                     }
@@ -116,7 +117,10 @@ impl PubsubService<'_> {
     /// Erases a row that a search has found, unless another value has replaced it since.
     fn erase_row(&mut self, erasure: &Erasure, key: &Key, io: &mut Io<'_>) -> Result<()> {
         let row = self.engine.rows(io).row(key).map_err(unreadable)?;
-        if !row.map_or(Ok(false), |row| takes_row(erasure, key, row))? {
+        if row
+            .map_or(Ok(None), |row| publisher_if_taken(erasure, key, row))?
+            .is_none()
+        {
             return Ok(());
         }
         let address = NodeAddress::of_entity(entity_in(key)?).ok_or_else(StanzaError::bad_request)?;
@@ -178,18 +182,20 @@ impl Evaluation<'_> {
     }
 }
 
-/// Whether an erasure concerns the row of an item, a retained value or a node.
-fn takes_row(erasure: &Erasure, key: &Key, row: Value) -> Result<bool> {
+/// The publisher of an item or a retained value, or the creator of a node, if an erasure concerns that row.
+fn publisher_if_taken(erasure: &Erasure, key: &Key, row: Value) -> Result<Option<String>> {
     let topic = unqualified(entity_in(key)?);
     let (item, message) = match Table::of_key(key) {
         Some(Table::PubsubNode) => {
-            return Ok(erasure.takes_topic(topic) || decode::<NodeRow>(row)?.creator == erasure.account);
+            let creator = decode::<NodeRow>(row)?.creator;
+            return Ok((erasure.takes_topic(topic) || creator == erasure.account).then_some(creator));
         }
         Some(Table::MqttRetained) => decode::<RetainedRow>(row).map(|row| (row.item, row.message))?,
         _ => (decode::<ItemRow>(row)?, None),
     };
     let of_item = || Message::of_payload(topic, Payload::from_xml(&item.payload));
-    Ok(erasure.takes(&item.publisher, topic, || message.unwrap_or_else(of_item)))
+    let is_taken = erasure.takes(&item.publisher, topic, || message.unwrap_or_else(of_item));
+    Ok(is_taken.then_some(item.publisher))
 }
 
 /// The qualified topic in the key of such a row.

@@ -96,6 +96,7 @@ impl Scratch {
                 .erase_account(NewErasure {
                     account: erasure.account,
                     topics: erasure.topics,
+                    allow_broad: true,
                 })
                 .await?;
         }

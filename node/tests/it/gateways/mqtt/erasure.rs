@@ -72,22 +72,23 @@ fn an_erasure_is_confirmed_follows_a_deletion_and_says_what_it_does_not_reach() 
         ),
     )
     .ok();
+    mosquitto(&place, "mosquitto_pub", "romeo", "-q 1 -t t/romeo -m y").ok();
     for (flags, advice) in [
         ("--json", "--yes"),
         ("--yes --topics #", "name a level"),
         ("--yes --topics t#", "is no filter"),
-        ("--yes --topics t/+", "whole fleet"),
-        ("--dry-run --topics t/+", "whole fleet"),
+        ("--yes --topics t/+", "in the topics of romeo@localhost"),
+        ("--dry-run --topics t/+", "in the topics of romeo@localhost"),
     ] {
         let ended = run(&place, &format!("user erase juliet {flags}"));
         assert!(ended.code != Some(0) && ended.stderr.contains(advice), "{ended:?}");
     }
-    mosquitto(&place, "mosquitto_pub", "romeo", "-q 1 -t t/2 -m y").ok();
     for (flags, counts) in [
         (
             "",
             "1 retained value, 1 value of history, 1 record and 0 dead letters\n",
         ),
+        (" --topics t/romeo/#", "2 of them published by others\n"),
         (
             " --topics t/+ --allow-broad",
             "2 records and 0 dead letters, 2 of them published by others\n",
