@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::config::Config;
 use super::payload::NewItem;
 use super::{Answer, Evaluation, ItemRow, Node, Waiver, attachments};
-use heronry_broker_engine::engine::rights::{Denial, Facts, ReadCheck, Target, check_read, may_write};
+use heronry_broker_engine::engine::rights::{Denial, Facts, Passage, ReadCheck, Target, check_read, may_write};
 use heronry_broker_engine::identity::SessionIdentity;
 use heronry_broker_engine::policy::{Bounds, Catalogue, Label, Level, Subject};
 use heronry_xmpp::spec::Spec;
@@ -38,6 +38,8 @@ pub(crate) struct AsLabelled {
     pub(crate) identity: SessionIdentity,
     /// The highest label in the request.
     given: Option<Level>,
+    /// All its labels, if there is a dry run.
+    on_trial: Option<Vec<SecurityLabel>>,
     /// Why a publish was refused, for the records.
     pub(crate) denial: Option<Denial>,
     /// The labels of the removed items that had one, by id.
@@ -77,6 +79,22 @@ impl<'a> Evaluation<'a> {
     pub(super) fn note_label(&mut self, stanza: &Stanza) {
         if let Some(catalogue) = self.catalogue() {
             self.labels.given = catalogue.highest(&SecurityLabel::all_in(stanza));
+        }
+        if self.topic.engine.is_some_and(|engine| engine.has_dry_runs()) {
+            self.labels.on_trial = Some(SecurityLabel::all_in(stanza));
+        }
+    }
+
+    /// Has a dry run decide whether a topic takes the label of the stanza that is published.
+    pub(crate) fn count_label_in_dry_runs(&self) {
+        if let Some((engine, labels)) = self.topic.engine.zip(self.labels.on_trial.as_ref())
+            && !self.address.is_of_account()
+        {
+            let (domains, passage) = (
+                [self.address.service.domain()],
+                Passage::Keeping(self.address.node.as_str()),
+            );
+            engine.count_label_in_dry_runs(&self.requester(), (&domains, passage), &|it| it.highest(labels));
         }
     }
 

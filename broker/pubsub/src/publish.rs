@@ -87,6 +87,7 @@ impl Evaluation<'_> {
     ) -> Result<Vec<(String, ItemRow)>, StanzaError> {
         self.protect_states()?;
         let label = self.label_for(node, items)?;
+        self.count_label_in_dry_runs();
         self.keeps_up(node)?;
         self.check_rules(node)?;
         let may_store = self.tracker().may_store()?;

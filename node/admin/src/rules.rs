@@ -9,7 +9,9 @@ use futures::{
 use heronry_broker::{
     identity::{self, Identity},
     mqtt::{is_private, is_topic, link::ANONYMOUS},
-    policy::{Action, Explanation, PolicyRequest, Question, RuleRow, RulesAnswer, RulesQuery, RulesRequest, Trial},
+    policy::{
+        Action, Explanation, PolicyRequest, PolicyRow, Question, RuleRow, RulesAnswer, RulesQuery, RulesRequest, Trial,
+    },
     shard::{Administer, Administered},
 };
 use heronry_mqtt::topic;
@@ -43,6 +45,9 @@ struct DryRun {
     rules: Vec<RuleRow>,
     /// `None` unless a format refuses.
     payloads: Option<Definitions>,
+    /// As [`Trial::rights`], and the roles that those rules name.
+    rights: Option<PolicyRow>,
+    thing_roles: Vec<String>,
 }
 
 impl AdminService {
@@ -150,24 +155,30 @@ impl AdminService {
             effects: mut warnings,
         } = self.preview_policy(&domain, &change).await?;
         let labels = labels_of(&new);
-        if !labels.is_empty() && new.catalogue != former.catalogue {
-            warnings.push("a dry run does not count what security labels would refuse".to_owned());
+        let changes_things = new.standing != former.standing;
+        if changes_things && former.standing.iter().any(|rule| rule.reads) {
+            warnings
+                .push("a dry run counts requests to things, but not the updates that their subscribers get".to_owned());
         }
-        if !new.standing.is_empty() && new.standing != former.standing {
-            warnings.push("a dry run does not count what rules with `things` would refuse".to_owned());
-        }
+        let changes_labels = !labels.is_empty() && new.catalogue != former.catalogue;
+        let rights = (changes_things || changes_labels).then(|| PolicyRow {
+            catalogue: new.catalogue.clone(),
+            standing: new.standing.clone(),
+            ..PolicyRow::default()
+        });
         warnings.extend(self.warn_of_labels(&domain, &labels_of(&former), labels).await);
         self.audit("dry-run-policy", &domain);
-        if !new.may_refuse_traffic() {
+        if !new.may_refuse_traffic() && rights.is_none() {
             let reply = PolicyDryRunReply {
                 domain,
                 warnings,
+                refuses_nothing: true,
                 ..PolicyDryRunReply::default()
             };
             return Ok(futures::stream::iter([Ok(reply)]).boxed());
         }
         let payloads = new.payloads.filter(|it| it.topics.iter().any(|entry| entry.refuses));
-        let rules = new.rules;
+        let (rules, thing_roles) = (new.rules, new.thing_roles);
         let (id, time) = (random()?, Duration::from_millis(request.millis));
         let (service, (replies, receiver)) = (self.clone(), mpsc::channel(4));
         tokio::spawn(async move {
@@ -176,6 +187,8 @@ impl AdminService {
                 domain,
                 rules,
                 payloads,
+                rights,
+                thing_roles,
             };
             let last = service.count_refusals(&run, time, warnings, &replies).await;
             let ended = service.step_everywhere(&run, true).await;
@@ -218,6 +231,7 @@ impl AdminService {
         replies: &mpsc::Sender<Result<PolicyDryRunReply, Status>>,
     ) -> Result<(), Status> {
         self.share_owners(&run.domain, &run.rules).await?;
+        self.share_roles(&run.domain, &run.thing_roles).await?;
         // No shard knows the dry run at first, which leaves no gap.
         let mut reply = PolicyDryRunReply {
             has_gap: false,
@@ -252,15 +266,18 @@ impl AdminService {
             reply.attempts += counted.attempts;
             reply.payloads += counted.payloads.unwrap_or_default();
             reply.has_gap |= run.payloads.is_some() && counted.payloads.is_none();
+            reply.checks += counted.checks.unwrap_or_default();
+            reply.has_gap |= run.rights.is_some() && counted.checks.is_none();
             reply
                 .refusals
                 .extend(counted.refusals.into_iter().map(|refusal| Refusal {
                     line: refusal.line,
-                    action: refusal.action().name().to_owned(),
+                    action: refusal.action_name().to_owned(),
                     client: refusal.client,
                     count: refusal.count,
                     example: refusal.example,
                     invalid: refusal.invalid,
+                    label_denial: refusal.label_denial,
                 }));
         }
         Ok(reply)
@@ -268,7 +285,7 @@ impl AdminService {
 
     /// The new counts of one shard; `None` if it has not been counting. A shard that needs the rules gets them.
     async fn step(&self, shard: ShardOfMap, run: &DryRun, ends: bool) -> Result<Option<RulesAnswer>, Status> {
-        let with_rules = |rules, payloads| {
+        let with_rules = |rules, payloads, rights| {
             let id = run.id;
             request(
                 &run.domain,
@@ -277,14 +294,18 @@ impl AdminService {
                     rules,
                     ends,
                     payloads,
+                    rights,
                 }),
             )
         };
-        let mut answer = self.ask_shard(shard, with_rules(Vec::new(), None)).await;
+        let mut answer = self.ask_shard(shard, with_rules(Vec::new(), None, None)).await;
         let is_new = matches!(answer, Ok(Administered::Unknown));
         if is_new && !ends {
             answer = self
-                .ask_shard(shard, with_rules(run.rules.clone(), run.payloads.clone()))
+                .ask_shard(
+                    shard,
+                    with_rules(run.rules.clone(), run.payloads.clone(), run.rights.clone()),
+                )
                 .await;
         }
         match answer {

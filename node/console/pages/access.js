@@ -168,7 +168,7 @@ function editor(lifetime, { domain, text: stored, applied, shards_behind: behind
 }
 
 /**
- * Shows what the rules and formats of a text would refuse of the present traffic, while that is counted.
+ * Shows what the rules, labels and formats of a text would refuse of the present traffic, while that is counted.
  * @param {AbortSignal} lifetime
  * @param {HTMLElement} place
  * @param {string} domain
@@ -223,12 +223,12 @@ async function dryRun(lifetime, place, domain, body) {
       body,
       signal,
     })) {
-      attempts += counts.attempts;
+      attempts += counts.attempts + counts.checks;
       payloads += counts.payloads;
       warnings.push(...counts.warnings);
       isComplete &&= counts.complete;
       for (const refusal of counts.refusals) {
-        const key = JSON.stringify([refusal.client, refusal.action, refusal.line, !refusal.invalid]);
+        const key = JSON.stringify([refusal.client, refusal.action, refusal.line, !refusal.invalid, !refusal.label_denial]);
         const known = refusals.get(key);
         refused += refusal.count;
         if (refusal.invalid) invalid += refusal.count;
@@ -244,7 +244,8 @@ async function dryRun(lifetime, place, domain, body) {
 }
 
 /** @param {Schema<"DryRunRefusal">} refusal */
-function because({ line, invalid }) {
+function because({ line, invalid, label_denial: label }) {
+  if (label) return sentence(label);
   if (invalid) return `Invalid payload: ${invalid}`;
   return line ? `Line ${line} denies it` : "No rule allows it";
 }

@@ -7,7 +7,10 @@ use std::time::Duration;
 use heronry_payload::Readers;
 
 use super::{Administered, Engine, Hooks, Io, Output, Router};
-use crate::policy::{Action, Attempt, Refusal, RulesAnswer, RulesQuery, RulesRequest, Subject, Tally, Trial, Verdict};
+use crate::policy::{
+    Action, Attempt, Catalogue, Refusal, RulesAnswer, RulesQuery, RulesRequest, StandingRule, Subject, Tally, Trial,
+    Verdict,
+};
 
 /// A dry run ends when its command has not been heard for so long.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,12 +23,19 @@ const EXAMPLE_CHARS_MAX: usize = 128;
 #[derive(Debug)]
 pub(super) struct DryRun {
     id: u64,
-    domain: String,
+    pub(super) domain: String,
     heard: Duration,
     attempts: Cell<u64>,
     /// The formats of its policy, and the number of payloads that they have checked.
     readers: Option<Arc<Readers>>,
     payloads: Cell<u64>,
+    /// Its labels and its rules with `things`, and the number of attempts that they have decided. Without
+    /// [`Trial::rights`] there are neither.
+    pub(super) catalogue: Option<Arc<Catalogue>>,
+    standing: Option<Vec<StandingRule>>,
+    checks: Cell<u64>,
+    /// Whether those rules stand in for the ones in force, during one decision.
+    is_deciding: Cell<bool>,
     tally: RefCell<Tally>,
 }
 
@@ -56,20 +66,69 @@ impl Engine {
             }
         }
     }
+
+    /// The rules with `things` that decide in a domain: those in force, except within [`Self::count_standing_in_dry_run`].
+    pub fn standing_in(&self, domain: &str) -> &[StandingRule] {
+        let deciding = self
+            .trials
+            .iter()
+            .find(|it| it.is_deciding.get() && it.domain == domain);
+        let on_trial = deciding.and_then(|trial| trial.standing.as_deref());
+        on_trial.unwrap_or_else(|| self.config.policies.standing_in(domain))
+    }
+
+    /// Counts a request to read or to control a thing that is allowed now. `is_allowed` decides it again, while the rules of a
+    /// dry run [stand in](Self::standing_in).
+    pub fn count_standing_in_dry_run(
+        &self,
+        caller: &str,
+        thing: &str,
+        controls: bool,
+        is_allowed: impl FnOnce() -> bool,
+    ) {
+        let is_about = |trial: &&DryRun| trial.standing.is_some() && trial.domain == Subject::at(thing, None).domain();
+        let Some(trial) = self.trials.iter().find(is_about) else {
+            return;
+        };
+        trial.is_deciding.set(true);
+        let is_allowed = is_allowed();
+        trial.is_deciding.set(false);
+        trial.checks.set(trial.checks.get() + 1);
+        if !is_allowed {
+            let action = if controls { Action::Publish } else { Action::Subscribe };
+            let refusal = Refusal {
+                is_of_thing: true,
+                ..refusal(caller.to_owned(), action, thing)
+            };
+            trial.tally.borrow_mut().add(refusal, COUNTS_MAX);
+        }
+    }
 }
 
 impl DryRun {
+    /// Counts an attempt with a security label, and the clause of its denial.
+    pub(super) fn count_label(&self, subject: &Subject<'_>, action: Action, target: &str, denial: Option<String>) {
+        self.checks.set(self.checks.get() + 1);
+        if let Some(label_denial) = denial {
+            let refusal = Refusal {
+                label_denial,
+                ..refusal(subject.address(), action, target)
+            };
+            self.tally.borrow_mut().add(refusal, COUNTS_MAX);
+        }
+    }
+
     fn count(&self, subject: &Subject<'_>, attempt: Attempt<'_>, verdict: Verdict) {
         self.attempts
             .set(self.attempts.get() + u64::from(verdict != Verdict::Ungoverned));
         if !verdict.permits() {
             let refusal = Refusal {
                 line: verdict.line(),
-                action: verdict.action_for(attempt.action()).into(),
-                client: subject.address(),
-                count: 1,
-                example: attempt.target().chars().take(EXAMPLE_CHARS_MAX).collect(),
-                invalid: String::new(),
+                ..refusal(
+                    subject.address(),
+                    verdict.action_for(attempt.action()),
+                    attempt.target(),
+                )
             };
             self.tally.borrow_mut().add(refusal, COUNTS_MAX);
         }
@@ -82,12 +141,8 @@ impl DryRun {
         self.payloads.set(self.payloads.get() + 1);
         if let Some(invalid) = reader.fault_of_publish(payload, is_retained) {
             let refusal = Refusal {
-                line: 0,
-                action: Action::Publish.into(),
-                client: publisher.to_owned(),
-                count: 1,
-                example: topic.chars().take(EXAMPLE_CHARS_MAX).collect(),
                 invalid: invalid.to_string().chars().take(EXAMPLE_CHARS_MAX).collect(),
+                ..refusal(publisher.to_owned(), Action::Publish, topic)
             };
             self.tally.borrow_mut().add(refusal, COUNTS_MAX);
         }
@@ -119,12 +174,14 @@ impl<H: Hooks> Router<'_, H> {
     /// Answers `Unknown` if it needs the rules, and `Full` if the domain has another dry run.
     fn go_on_with_trial(&mut self, domain: String, step: &Trial, io: &Io<'_>) -> Administered {
         let Some(at) = self.engine.trials.iter().position(|trial| trial.domain == domain) else {
-            if step.rules.is_empty() && step.payloads.is_none() {
+            if step.rules.is_empty() && step.payloads.is_none() && step.rights.is_none() {
                 return Administered::Unknown;
             }
             let policies = &mut Arc::make_mut(&mut self.engine.config).policies;
             policies.put_on_trial(&domain, &step.rules);
             let readers = step.payloads.as_ref().and_then(|it| policies.readers_for(it));
+            let rights = step.rights.as_ref();
+            let catalogue = rights.and_then(|it| Catalogue::new(&domain, it.catalogue.as_ref()?));
             self.engine.trials.push(DryRun {
                 id: step.id,
                 domain,
@@ -132,6 +189,10 @@ impl<H: Hooks> Router<'_, H> {
                 attempts: Cell::default(),
                 readers,
                 payloads: Cell::default(),
+                catalogue,
+                standing: rights.map(|it| it.standing.iter().cloned().map(StandingRule::new).collect()),
+                checks: Cell::default(),
+                is_deciding: Cell::default(),
                 tally: RefCell::default(),
             });
             return Administered::Rules(Box::default());
@@ -146,6 +207,7 @@ impl<H: Hooks> Router<'_, H> {
             refusals: trial.tally.get_mut().take(),
             attempts: trial.attempts.take(),
             payloads: trial.readers.is_some().then(|| trial.payloads.take()),
+            checks: trial.standing.is_some().then(|| trial.checks.take()),
         };
         if step.ends {
             self.end_trial(at);
@@ -157,5 +219,16 @@ impl<H: Hooks> Router<'_, H> {
         let trial = self.engine.trials.remove(at);
         let policies = &mut Arc::make_mut(&mut self.engine.config).policies;
         policies.put_on_trial(&trial.domain, &[]);
+    }
+}
+
+/// One refused attempt, without its reason.
+fn refusal(client: String, action: Action, target: &str) -> Refusal {
+    Refusal {
+        action: action.into(),
+        client,
+        count: 1,
+        example: target.chars().take(EXAMPLE_CHARS_MAX).collect(),
+        ..Refusal::default()
     }
 }

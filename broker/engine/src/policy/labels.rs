@@ -104,7 +104,7 @@ impl Level {
 
 impl Catalogue {
     /// `None` if the row has no label.
-    pub(super) fn new(domain: &str, row: &CatalogueRow) -> Option<Arc<Self>> {
+    pub(crate) fn new(domain: &str, row: &CatalogueRow) -> Option<Arc<Self>> {
         let mut catalogue = Self {
             domain: domain.into(),
             labels: row.labels.clone(),

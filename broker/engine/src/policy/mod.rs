@@ -53,7 +53,7 @@ pub use self::standing::{HeldRoles, RoleSharing, SharedRoles, StandingRow, Stand
 pub use self::subject::{Action, Subject};
 pub use self::template::{InvalidTemplate, Part, Placeholder, literal, parts};
 pub use self::things::names_one_thing;
-pub use self::trial::{Explanation, Question, Refusal, RulesAnswer, RulesQuery, RulesRequest, Tally, Trial};
+pub use self::trial::{Explanation, Question, Refusal, RefusedBy, RulesAnswer, RulesQuery, RulesRequest, Tally, Trial};
 use crate::config::Config;
 use crate::link::ShardId;
 use crate::topic_index::Index;

@@ -129,7 +129,7 @@ impl StandingRow {
 }
 
 impl StandingRule {
-    pub(super) fn new(row: StandingRow) -> Self {
+    pub(crate) fn new(row: StandingRow) -> Self {
         let effect = StandingRow {
             things: row.things.clone(),
             despite_owner: row.despite_owner,

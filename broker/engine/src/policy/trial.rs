@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use heronry_payload::Definitions;
 
-use super::{Action, RuleRow, Verdict};
+use super::{Action, PolicyRow, RuleRow, Verdict};
 use crate::identity::Identity;
 
 /// An operator's request about the access rules of a domain, in one shard.
@@ -106,6 +106,10 @@ pub struct Trial {
     /// The formats and schemas, if any of them refuses. They are sent when `rules` is.
     #[prost(message, optional, tag = "4")]
     pub payloads: Option<Definitions>,
+    /// The labels and the rules with `things`, if they are not those in force; its other fields are empty. It is sent when
+    /// `rules` is.
+    #[prost(message, optional, tag = "5")]
+    pub rights: Option<PolicyRow>,
 }
 
 /// The answer to a [`RulesRequest`].
@@ -124,6 +128,10 @@ pub struct RulesAnswer {
     /// ignore them.
     #[prost(uint64, optional, tag = "4")]
     pub payloads: Option<u64>,
+    /// How many attempts its labels and its rules with `things` have decided in that time. `None` without
+    /// [`Trial::rights`], and from older programs.
+    #[prost(uint64, optional, tag = "5")]
+    pub checks: Option<u64>,
 }
 
 /// Attempts of one client that are allowed now, and that a dry run would refuse for one reason.
@@ -144,14 +152,34 @@ pub struct Refusal {
     /// The topic, filter or recipient of the first.
     #[prost(string, tag = "5")]
     pub example: String,
-    /// What is wrong with the payload of the first, if a format refuses them; empty if the rules do.
+    /// What is wrong with the payload of the first, if a format refuses them.
     #[prost(string, tag = "6")]
     pub invalid: String,
+    /// Why a security label refuses the first, as a clause, if one does.
+    #[prost(string, tag = "7")]
+    pub label_denial: String,
+    /// Whether they have lost a right to a thing, which `example` is. `subscribe` stands for reading it, and `publish` for
+    /// controlling it.
+    #[prost(bool, tag = "8")]
+    pub is_of_thing: bool,
 }
 
-/// Counts of refusals: those of rules and then those of formats, by rule, action and client.
+/// The part of a policy that refuses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RefusedBy {
+    /// Its access rules.
+    Rules,
+    /// Its security labels.
+    Labels,
+    /// Its rules with `things`.
+    Things,
+    /// Its formats and schemas.
+    Formats,
+}
+
+/// Counts of refusals, by [cause](Refusal::cause) and client.
 #[derive(Debug, Default)]
-pub struct Tally(BTreeMap<(bool, u32, i32, String), Refusal>);
+pub struct Tally(BTreeMap<((RefusedBy, u32, i32), String), Refusal>);
 
 impl Verdict {
     /// The action that it is about, when this one was asked about.
@@ -171,13 +199,53 @@ impl Verdict {
     }
 }
 
+impl Refusal {
+    /// The part of the policy that refuses them.
+    pub const fn by(&self) -> RefusedBy {
+        match () {
+            () if !self.invalid.is_empty() => RefusedBy::Formats,
+            () if !self.label_denial.is_empty() => RefusedBy::Labels,
+            () if self.is_of_thing => RefusedBy::Things,
+            () => RefusedBy::Rules,
+        }
+    }
+
+    /// What the refusals have in common that are listed together.
+    pub const fn cause(&self) -> (RefusedBy, u32, i32) {
+        (self.by(), self.line, self.action)
+    }
+
+    /// What was tried, as a rule names it.
+    pub fn action_name(&self) -> &'static str {
+        match (self.is_of_thing, self.action()) {
+            (true, Action::Subscribe) => "read",
+            (true, _) => "control",
+            (false, action) => action.name(),
+        }
+    }
+
+    /// The reverse of [`Self::action_name`], without further fields.
+    pub fn of_action(name: &str) -> Self {
+        let (action, is_of_thing) = match name {
+            "read" => (Some(Action::Subscribe), true),
+            "control" => (Some(Action::Publish), true),
+            _ => (Action::ALL.into_iter().find(|action| action.name() == name), false),
+        };
+        Self {
+            action: action.unwrap_or_default().into(),
+            is_of_thing,
+            ..Self::default()
+        }
+    }
+}
+
 impl Tally {
     /// Adds refusals. Beyond `max` counts, further clients share one for each rule and action.
     pub fn add(&mut self, mut refusal: Refusal, max: usize) {
         let (client, count) = (std::mem::take(&mut refusal.client), std::mem::take(&mut refusal.count));
-        let mut key = (!refusal.invalid.is_empty(), refusal.line, refusal.action, client);
+        let mut key = (refusal.cause(), client);
         if self.0.len() >= max && !self.0.contains_key(&key) {
-            key.3.clear();
+            key.1.clear();
         }
         self.0.entry(key).or_insert(refusal).count += count;
     }
@@ -185,8 +253,6 @@ impl Tally {
     /// Hands out all counts, in the order of rules, actions and clients.
     pub fn take(&mut self) -> Vec<Refusal> {
         let counts = std::mem::take(&mut self.0).into_iter();
-        counts
-            .map(|((.., client), first)| Refusal { client, ..first })
-            .collect()
+        counts.map(|((_, client), first)| Refusal { client, ..first }).collect()
     }
 }

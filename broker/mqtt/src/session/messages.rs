@@ -5,12 +5,12 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 
 use super::delivering::{Recipient, merged};
-use super::rights::reason_for;
+use super::rights::{count_label, reason_for};
 use super::{FrameRef, things};
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::ServiceCollector;
 use heronry_broker_engine::engine::hooks::ClientIndex;
-use heronry_broker_engine::engine::rights::{Party, Target};
+use heronry_broker_engine::engine::rights::{Party, Passage, Target};
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{Collector, Effect, Engine, Gathering, Io, Transaction};
 use heronry_broker_engine::link::mqtt::peer::{account_of, session_id};
@@ -103,6 +103,9 @@ impl MqttService<'_> {
         let leaving = (to.bare_str(), &Target::Leaving(Some(&to), label.as_slice()));
         let permit = self.engine.may_write(&sender, message, leaving, io);
         let message = permit.map_err(|denial| reason_for(&denial))?.into_object();
+        if self.engine.has_dry_runs() {
+            count_label(self.engine, &sender, Passage::Sending(Some(&to)), message);
+        }
         if message.topic.starts_with(THINGS) {
             if self.engine.checks_payloads()
                 && let Some(topic) = super::qualified(self.engine.config(), client, &message.topic)

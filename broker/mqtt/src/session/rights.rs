@@ -10,7 +10,7 @@ use crate::MqttService;
 use crate::rows::{Position, slot_of_client};
 use heronry_broker_engine::engine::rights;
 use heronry_broker_engine::engine::rights::{
-    Accounts, Age, Asking, Audience, Content, Denial, Facts, Party, ReadCheck, ReadPermit, WritePermit,
+    Accounts, Age, Asking, Audience, Content, Denial, Facts, Party, Passage, ReadCheck, ReadPermit, WritePermit,
 };
 use heronry_broker_engine::engine::{Config, Engine, Io, Transaction};
 use heronry_broker_engine::identity::{Identity, SessionIdentity};
@@ -182,7 +182,16 @@ impl Client {
                 .or_else(|| former_commander(engine, name, offer.commands, io).map(Some)),
         );
         let may_block = offer.sender.is_some() && has_block_list(engine, name, io);
-        engine.may_read(&self.party(name).blocking(may_block), object, &content, asking, io)
+        let reader = self.party(name).blocking(may_block);
+        let permit = engine.may_read(&reader, object, &content, asking, io)?;
+        // A 1:1 message was counted when it arrived.
+        if engine.has_dry_runs()
+            && asking == Asking::First
+            && let Some(message) = offer.message.filter(|it| !is_private(&it.topic))
+        {
+            count_label(engine, &reader, Passage::Reading(&message.topic), message);
+        }
+        Ok(permit)
     }
 }
 
@@ -269,7 +278,7 @@ fn may_publish<'n, 'm>(
         Action::Publish
     };
     let label = Label::of_message(message, name, config);
-    let permit = engine.may_write(
+    let mut permit = engine.may_write(
         &writer,
         message,
         (topic, &rights::Target::Topic(action, topic, label.as_ref())),
@@ -278,14 +287,24 @@ fn may_publish<'n, 'm>(
     if config.policies.have_labels() && ShadowTopic::of(engine, &message.topic).is_some() {
         // A shadow keeps no labels.
         let label = label_by_policy(config, name, message);
-        return engine.may_write(
+        permit = engine.may_write(
             &writer,
             message,
             (topic, &rights::Target::Copy(label.as_ref(), &Level::LOWEST)),
             io,
-        );
+        )?;
+    }
+    if engine.has_dry_runs() {
+        let is_shadow = ShadowTopic::of(engine, &message.topic).is_some();
+        count_label(engine, &writer, Passage::Publishing(&message.topic, is_shadow), message);
     }
     Ok(permit)
+}
+
+/// Has a dry run in a client's domain decide about the label of a message.
+#[cold]
+pub(super) fn count_label(engine: &Engine, client: &Party<'_, '_>, passage: Passage<'_>, message: &Message) {
+    engine.count_label_in_dry_runs(client, (&[client.domain()], passage), &|it| it.level_of(message));
 }
 
 /// The label of a client's message: its own, or the policy's default for its topic.

@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use super::super::checks::{self, no_stream, quoted};
-use heronry_broker_engine::engine::rights::{Asking, Audience, Content, Party, ReadCheck, ReadPermit};
+use heronry_broker_engine::engine::rights::{Asking, Audience, Content, Party, Passage, ReadCheck, ReadPermit};
 use heronry_broker_engine::engine::{Engine, Io};
 use heronry_broker_engine::link::mqtt::queue::PREFIX;
 use heronry_broker_engine::link::streams::{
@@ -114,7 +114,14 @@ pub(crate) fn may_read<'a>(
         false => Audience::All,
     };
     let content = Content::record(&topic, audience, record.at, label.as_ref());
-    engine.may_read(reader, record.id(), &content, Asking::First, io).ok()
+    let permit = engine.may_read(reader, record.id(), &content, Asking::First, io).ok()?;
+    if engine.has_dry_runs() {
+        let (message, domains) = (&record.message, [reader.domain()]);
+        engine.count_label_in_dry_runs(reader, (&domains, Passage::Reading(&message.topic)), &|it| {
+            it.level_of(message)
+        });
+    }
+    Some(permit)
 }
 
 /// Whether a record is of this account, and not of a removed one with its address. Only the account's shard can tell.

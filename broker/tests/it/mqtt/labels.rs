@@ -2,7 +2,7 @@
 //! restore. Ann and Bob are cleared for `secret`, Cy for `internal`, and the others for nothing.
 
 use super::faults::take_steps;
-use super::rules::{answer, apply_row, ask, insist};
+use super::rules::{answer, apply_row, ask, insist, try_rights};
 use super::rules_in_xmpp::{assert_lacks, creation, element, form, iq};
 use super::xmpp::assert_has;
 use super::*;
@@ -151,6 +151,40 @@ fn got_labels(world: &mut World, client: usize) -> Vec<String> {
 fn audited(world: &mut World) -> Vec<String> {
     let lines = world.audited.drain(..);
     Vec::from_iter(lines.map(|line| format!("{} {} {}", line.actor, line.act.name(), line.subject)))
+}
+
+#[test]
+fn a_dry_run_counts_what_its_labels_refuse_once_they_are_applied() {
+    let mut world = world();
+    for user in ["ann", "bob"] {
+        clear(&mut world, user, "secret");
+    }
+    world.stanza("dan", "<presence/>");
+    let [cleared, other] = ["bob/c", "dan/c"].map(|name| world.subscriber(name, "#", 1));
+    let [ann, cy] = ["ann/c", "cy/c"].map(|name| world.client(name));
+    let delivered = |world: &mut World| {
+        world.publish(ann, message("vault/a", "by default", 1));
+        world.publish(ann, message("plain", "for all", 1));
+        world.publish(ann, labelled(message("lobby/a", "above the topic", 1), "secret"));
+        world.publish(cy, labelled(message("plain", "above the sender", 1), "internal"));
+        world.stanza("ann", &chat("chat", "dan@example.org/desk", "secret"));
+        world.pubsub("ann", "set", &item("lobby/a", "secret"));
+        [cleared, other].map(|client| world.got(client).len())
+    };
+    try_rights(&mut world, &policy(&LEVELS));
+    assert_eq!(delivered(&mut world), [5, 5]);
+    assert_eq!(
+        try_rights(&mut world, &policy(&LEVELS)),
+        [
+            "ann@example.org/c publish lobby/a 1",
+            "ann@example.org/desk publish lobby/a 1",
+            "cy@example.org/c publish plain 1",
+            "dan@example.org/c subscribe vault/a 3",
+            "dan@example.org/desk message ann@example.org 1",
+        ]
+    );
+    apply_row(&mut world, policy(&LEVELS));
+    assert_eq!(delivered(&mut world), [2, 1]);
 }
 
 #[test]

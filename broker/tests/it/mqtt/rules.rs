@@ -88,6 +88,20 @@ pub(crate) fn ask(world: &mut World, shard: usize, query: RulesQuery) -> Result<
     }
 }
 
+/// Takes a step of the dry run of a policy's labels and rules with `things`. Returns a line for each count of refusals.
+pub(super) fn try_rights(world: &mut World, policy: &PolicyRow) -> Vec<String> {
+    let trial = Trial {
+        rights: Some(policy.clone()),
+        ..Trial::default()
+    };
+    let answers = (0..world.disks().count()).map(|shard| ask(world, shard, RulesQuery::Trial(trial.clone())));
+    let refusals = answers.flat_map(|answer| answer.unwrap().refusals);
+    let mut lines =
+        Vec::from_iter(refusals.map(|it| format!("{} {} {} {}", it.client, it.action_name(), it.example, it.count)));
+    lines.sort();
+    lines
+}
+
 /// The reason in the first answer to a publish.
 pub(super) fn answer(world: &mut World, client: usize, publish: Publish) -> Option<Reason> {
     world.clients[client].answers.clear();
@@ -387,7 +401,7 @@ fn a_dry_run_counts_refuses_nothing_and_ends_by_itself() {
             id,
             rules,
             ends,
-            payloads: None,
+            ..Trial::default()
         })
     };
     let (device, shard) = (world.subscriber("bob/c", "#", 1), world.shard_of(&desk("bob").bare()));

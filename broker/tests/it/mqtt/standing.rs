@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::rules::{apply, apply_row, give_role, insist};
+use super::rules::{apply, apply_row, give_role, insist, try_rights};
 use super::things::{REGISTER, has};
 use super::*;
 use crate::xmpp::rooms::fault;
@@ -120,6 +120,27 @@ fn only_a_rule_with_things_gives_a_thing_claimed_or_not() {
         assert_eq!([backend, stranger].map(|client| world.got(client).len()), [3, 0]);
         world.claim_bob("ann");
     }
+}
+
+#[test]
+fn a_dry_run_counts_the_requests_that_its_rules_refuse_once_they_are_applied() {
+    let (mut world, _) = with_backend();
+    let narrower = PolicyRow {
+        standing: vec![StandingRow {
+            things: vec!["role=pump".into()],
+            ..for_backends()
+        }],
+        ..PolicyRow::default()
+    };
+    let allowed = |world: &mut World| ["ann", "fay", "cy"].map(|user| controls(world, user));
+    try_rights(&mut world, &narrower);
+    assert_eq!(allowed(&mut world), [true, true, false]);
+    assert_eq!(
+        try_rights(&mut world, &narrower),
+        ["fay@example.org control bob@example.org 1"]
+    );
+    apply_row(&mut world, narrower);
+    assert_eq!(allowed(&mut world), [true, false, false]);
 }
 
 #[test]

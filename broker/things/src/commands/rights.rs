@@ -39,6 +39,12 @@ pub(super) fn check_device(cx: &Evaluation<'_>, order: &Order) -> Result<()> {
 /// Checks the topics of a new order that is filled, and has this shard follow the roles of its sender.
 pub(super) fn check_new_topics(cx: &mut Evaluation<'_>, order: &Order) -> Result<()> {
     check_topics(cx, (order, order.identity.as_deref()), &order.answer_topic)?;
+    if !order.account.is_empty() {
+        let again = || check_topics(cx, (order, order.identity.as_deref()), &order.answer_topic).is_ok();
+        standing::count_in_dry_run(cx, (&order.account, Action::Control), || {
+            check_device(cx, order).is_ok() && again()
+        });
+    }
     let config = cx.engine.config();
     let may_matter = config.policies.have_rules() || order.identity.as_ref().is_some_and(|it| !it.is_plain());
     let is_account = Jid::parse(&order.account).is_ok_and(|account| config.is_account(&account));

@@ -128,6 +128,10 @@ pub(super) fn challenges(cx: &mut Evaluation<'_>, request: &Request, query: &Que
 pub(super) fn decide(cx: &mut Evaluation<'_>, query: &Query) -> Result<Option<Selection>> {
     let (mut open, mut chosen) = (Vec::new(), None);
     let allowed = reduce(cx, query, &mut open, Some(&mut chosen))?;
+    if allowed.is_some() {
+        let again = || !matches!(reduce(cx, query, &mut Vec::new(), Some(&mut None)), Ok(None));
+        standing::count_in_dry_run(cx, (query.caller.as_str(), query.action), again);
+    }
     cx.proofs.contract = chosen;
     for (node, record) in open.iter().take(QUESTIONS_AT_ONCE) {
         questions::ask(cx, query, node, record)?;
@@ -159,8 +163,14 @@ pub(super) fn allows_whole(cx: &mut Evaluation<'_>, request: &DeviceRequest) -> 
             ..Selection::default()
         },
     };
-    Ok(allowed(cx, &query)?
-        .is_some_and(|part| part.names == request.names && part.types.or_all() == query.selection.types.or_all()))
+    let is_whole =
+        |part: Selection| part.names == request.names && part.types.or_all() == query.selection.types.or_all();
+    let is_allowed = allowed(cx, &query)?.is_some_and(is_whole);
+    if is_allowed {
+        let again = || allowed(cx, &query).is_ok_and(|part| part.is_some_and(is_whole));
+        standing::count_in_dry_run(cx, (query.caller.as_str(), query.action), again);
+    }
+    Ok(is_allowed)
 }
 
 /// The part of a command that is allowed at this moment.

@@ -85,6 +85,18 @@ pub(crate) fn of(cx: &Evaluation<'_>, query: &Query) -> Result<Standing> {
     Ok(standing)
 }
 
+/// Has a dry run count a request that is allowed now. `is_allowed` decides it again, by the rules that are on trial.
+pub(crate) fn count_in_dry_run(
+    cx: &Evaluation<'_>,
+    (caller, action): (&str, Action),
+    is_allowed: impl FnOnce() -> bool,
+) {
+    if action != Action::Befriend {
+        let (thing, controls) = (cx.home.as_str(), action == Action::Control);
+        cx.engine.count_standing_in_dry_run(caller, thing, controls, is_allowed);
+    }
+}
+
 /// The [marks](heronry_broker_engine::policy::Policies::reading_marks) for a message that an account gets of a node: those
 /// of its standing there, and of the roles that the owner's rules name. The thing and its owner need none.
 pub(crate) fn reading_marks(cx: &Evaluation<'_>, node: &NodeRef, reader: &BareJid) -> Result<Vec<u32>> {
@@ -186,7 +198,7 @@ fn about<'a>(cx: &Evaluation<'a>, action: Action) -> impl Iterator<Item = &'a St
         Action::Control => row.controls,
         Action::Befriend => false,
     };
-    let rules = cx.engine.config().policies.standing_in(cx.home.domain());
+    let rules = cx.engine.standing_in(cx.home.domain());
     rules.iter().filter(move |rule| names(&rule.row))
 }
 

@@ -186,7 +186,7 @@ fn a_dry_run_of_a_policy_foretells_its_refusal_and_a_terminal_is_asked_before_to
         assert_eq!(codes, [Some(12); 2], "{refused}");
     }
     write(&place, "new.toml", &format!("{of_things}{labels}"));
-    let said = run(&place, "policy apply new.toml --dry-run").ok().stderr;
+    let said = run(&place, "policy apply new.toml --dry-run --for 0s").ok().stderr;
     assert!(said.contains("no access rule protects"), "{said}");
     assert_eq!(on_terminal(&place, "policy apply new.toml", "no\n").code, Some(12));
     assert!(run(&place, "policy show").ok().stdout.starts_with(rule));

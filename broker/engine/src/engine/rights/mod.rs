@@ -18,8 +18,8 @@
 //! each reader is. What leaves a queue is asked about again, with the [`exclusions`] that its node has sent since.
 //!
 //! The two functions change nothing. [`recording`] has their forms for a step of the shard, which count, report and
-//! trace a denial; [`stanzas`] states the facts of XMPP; [`explaining`] asks them for an operator, and
-//! [`device_requests`] for a gateway.
+//! trace a denial; [`stanzas`] states the facts of XMPP; [`explaining`] asks them for an operator,
+//! [`device_requests`] for a gateway, and [`trying`] with the labels of a dry run.
 
 mod accounts;
 mod content;
@@ -36,6 +36,7 @@ mod permit;
 mod reading;
 mod recording;
 mod stanzas;
+mod trying;
 mod verdict_cache;
 mod writing;
 
@@ -56,5 +57,6 @@ pub use reading::{ReadCheck, check_read, may_read};
 pub use recording::Asking;
 pub(super) use recording::Audited;
 pub use stanzas::{Revealed, SessionPermit};
+pub use trying::Passage;
 pub(super) use verdict_cache::VerdictCache;
 pub use writing::{Target, may_write, reserved_for_broker};

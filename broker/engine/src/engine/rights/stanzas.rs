@@ -150,6 +150,9 @@ impl Engine {
             true => self.may_read(&reader, revealed.stanza, &only_labelled(content), asking, io),
             false => self.may_read(&reader, revealed.stanza, content, asking, io),
         });
+        if self.has_dry_runs() && permit.is_ok() && asking == Asking::First {
+            self.count_delivery_in_dry_runs(&reader, revealed.stanza, revealed.source);
+        }
         Ok(permit?.at(index))
     }
 
@@ -220,6 +223,9 @@ impl Engine {
         let place = to.or(stanza.from.as_ref()).map_or("", Jid::bare_str);
         let decision = self.may_write(sender, stanza, (place, &Target::Leaving(to, &labels)), io);
         let _permit = decision.map_err(|denial| denial.error())?;
+        if self.has_dry_runs() {
+            self.count_sending_in_dry_runs(sender, stanza);
+        }
         let marks = |label: &Label| stanza.kind.is_message() && label.catalogue.domain() == sender.domain();
         Ok(labels.into_iter().find(marks))
     }
@@ -262,6 +268,9 @@ impl Engine {
             (to.bare_str(), &target),
             io,
         );
+        if self.has_dry_runs() && permit.is_ok() && is_delivered() {
+            self.count_arrival_in_dry_runs(to, stanza, io);
+        }
         Ok(permit?.at(from.as_str()))
     }
 

@@ -45,7 +45,7 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::new("POST /domains/{domain}/policy/dry-run", "dry_run_policy", Administrator, dry_run, "Try a policy")
             .grpc(&["PolicyDryRun"])
             .details(
-                "This counts for a while what access rules and formats would refuse, and changes nothing. The first \
+                "This counts for a while what rules, labels and formats would refuse, and changes nothing. The first \
                  event comes when counting has begun. A domain has one dry run at a time, which ends when the caller \
                  hangs up.",
             )
@@ -161,6 +161,8 @@ struct DryRunCounts {
     attempts: u64,
     /// Payloads that were checked by a format or schema with `invalid = "refuse"`.
     payloads: u64,
+    /// Attempts that changed security labels, or changed rules with `things`, were asked about.
+    checks: u64,
     refusals: Vec<DryRunRefusal>,
     /// In the first event: what applying the policy would remove or delete, and what a dry run cannot count.
     warnings: Vec<String>,
@@ -171,16 +173,19 @@ struct DryRunCounts {
 /// Attempts of one client that are allowed now, and would be refused for one reason.
 #[derive(Serialize, JsonSchema)]
 struct DryRunRefusal {
-    /// The line of the rule that denies them; null when no rule allows them, or their payloads are invalid.
+    /// The line of the rule that denies them; null when no rule allows them, or something else refuses them.
     line: Option<u32>,
+    /// `read` and `control` are about a thing, to which the rules with `things` would give no right.
     action: String,
     /// Null for all clients that were too many to be told apart.
     client: Option<String>,
     count: u64,
     /// The topic, filter or recipient of the first.
     first: String,
-    /// What is wrong with the payload of the first; null when the rules refuse them.
+    /// What is wrong with the payload of the first; null unless a format refuses them.
     invalid: Option<String>,
+    /// Why a security label refuses the first; null unless one does.
+    label_denial: Option<String>,
 }
 
 impl From<PolicyDryRunReply> for DryRunCounts {
@@ -192,10 +197,12 @@ impl From<PolicyDryRunReply> for DryRunCounts {
             count: refusal.count,
             first: refusal.example,
             invalid: non_empty(refusal.invalid),
+            label_denial: non_empty(refusal.label_denial),
         });
         Self {
             attempts: reply.attempts,
             payloads: reply.payloads,
+            checks: reply.checks,
             refusals: refusals.collect(),
             warnings: reply.warnings,
             complete: !reply.has_gap,
