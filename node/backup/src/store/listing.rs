@@ -13,14 +13,18 @@ impl Store {
     /// # Errors
     /// When it cannot be asked.
     pub async fn folders(&self) -> Result<Vec<Self>> {
-        let listed = self.retrying(|| self.objects.list_with_delimiter(None)).await;
+        let listed = self.retrying(|objects| objects.list_with_delimiter(None)).await;
         let mut folders = listed.map_err(|error| self.failed(&error))?.common_prefixes;
         folders.sort_unstable();
-        let below = folders.into_iter().map(|folder| Self {
-            url: format!("{}/{folder}", self.url).into(),
-            objects: Arc::new(PrefixStore::new(Arc::clone(&self.objects), folder)),
-            directory: None,
-            ..self.clone()
+        let objects = self.objects().await.map_err(|error| self.failed(&error))?;
+        let below = folders.into_iter().map(|folder| {
+            let url = format!("{}/{folder}", self.url);
+            Self {
+                bucket: self.bucket.clone(),
+                key: self.key.clone(),
+                patience: self.patience,
+                ..Self::of(&url, Arc::new(PrefixStore::new(Arc::clone(objects), folder)))
+            }
         });
         Ok(below.collect())
     }

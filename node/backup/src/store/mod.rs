@@ -29,7 +29,10 @@ use object_store::{
     prefix::PrefixStore,
 };
 use prost::Message as _;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, sleep, timeout},
+};
 
 pub(crate) use self::head::{Base, Object};
 use self::seal::{SealKey, Unsealed};
@@ -74,7 +77,8 @@ const ADVICE: [(&str, &str); 3] = [
 #[derive(Clone)]
 pub struct Store {
     url: Arc<str>,
-    objects: Arc<dyn ObjectStore>,
+    /// A directory's are opened at the first request.
+    objects: Arc<OnceCell<Arc<dyn ObjectStore>>>,
     directory: Option<Arc<PathBuf>>,
     /// The client of a bucket, and the path in it.
     bucket: Option<(Arc<Client>, Path)>,
@@ -100,17 +104,12 @@ impl Store {
     pub fn open(url: &str, config: &Backup) -> Result<Self> {
         let unusable = |problem: &dyn std::fmt::Display| Error::Unusable(format!("{url} {problem}"));
         let (mut directory, mut in_bucket) = (None, None);
-        let objects: Arc<dyn ObjectStore> = match Location::parse(url) {
+        let objects: Option<Arc<dyn ObjectStore>> = match Location::parse(url) {
             Some(Location::Directory(path)) => {
-                // A share that is down would block the thread, so only a path that the library cannot take is resolved.
-                let has_parent = path.components().any(|it| it == Component::ParentDir);
-                let resolved = has_parent.then(|| path.canonicalize().ok()).flatten();
-                let path = resolved.unwrap_or_else(|| path.to_owned());
-                let prefix =
-                    Path::from_absolute_path(&path).map_err(|error| unusable(&format!("cannot be used: {error}")))?;
-                directory = Some(Arc::new(path));
-                let files = LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true);
-                Arc::new(PrefixStore::new(files, prefix))
+                let names = PathBuf::from_iter(path.components().filter(|it| *it != Component::ParentDir));
+                Path::from_absolute_path(names).map_err(|error| unusable(&format!("cannot be used: {error}")))?;
+                directory = Some(Arc::new(path.to_owned()));
+                None
             }
             Some(Location::S3 { bucket, prefix }) => {
                 let bucket = Bucket {
@@ -129,7 +128,7 @@ impl Store {
                 let prefix = Path::parse(prefix).map_err(|error| unusable(&format!("cannot be used: {error}")))?;
                 let client = Arc::new(bucket.client().map_err(|problem| unusable(&problem))?);
                 in_bucket = Some((Arc::clone(&client), prefix.clone()));
-                Arc::new(PrefixStore::new(client, prefix))
+                Some(Arc::new(PrefixStore::new(client, prefix)))
             }
             None => {
                 return Err(unusable(
@@ -142,15 +141,19 @@ impl Store {
             key,
             directory,
             bucket: in_bucket,
-            ..Self::of(url, objects)
+            ..Self::new(url, objects)
         })
     }
 
     /// These objects as a store without a key. Its URL is only for sentences.
     pub fn of(url: &str, objects: Arc<dyn ObjectStore>) -> Self {
+        Self::new(url, Some(objects))
+    }
+
+    fn new(url: &str, objects: Option<Arc<dyn ObjectStore>>) -> Self {
         Self {
             url: url.trim_end_matches('/').into(),
-            objects,
+            objects: Arc::new(OnceCell::new_with(objects)),
             directory: None,
             bucket: None,
             key: None,
@@ -277,7 +280,7 @@ impl Store {
 
     /// The objects and folders in a folder whose names are numbers, in their order.
     async fn numbered(&self, folder: &Path) -> Result<Vec<(u64, Path)>> {
-        let listed = self.retrying(|| self.objects.list_with_delimiter(Some(folder))).await;
+        let listed = self.retrying(|objects| objects.list_with_delimiter(Some(folder))).await;
         let listed = listed.map_err(|error| self.failed(&error))?;
         let paths = listed
             .objects
@@ -291,7 +294,7 @@ impl Store {
 
     async fn has(&self, name: &str) -> Result<bool> {
         let path = Path::from(name);
-        match self.retrying(|| self.objects.head(&path)).await {
+        match self.retrying(|objects| objects.head(&path)).await {
             Ok(_) => Ok(true),
             Err(object_store::Error::NotFound { .. }) => Ok(false),
             Err(error) => Err(self.failed(&error)),
@@ -303,8 +306,8 @@ impl Store {
         let object = blocking(move || seal::seal(key.as_deref(), &name, &content)).await;
         let object = PutPayload::from(object.map_err(unavailable)?);
         let bytes = object.content_length();
-        let put = || self.objects.put_opts(&path, object.clone(), mode.clone().into());
-        match self.retrying(put).await {
+        let put = self.retrying(|objects| objects.put_opts(&path, object.clone(), mode.clone().into()));
+        match put.await {
             Err(object_store::Error::AlreadyExists { .. }) => Err(Error::Overtaken),
             Err(error) if mode == PutMode::Create && heronry_s3::refuses_conditions(&error) => {
                 Err(Self::lacks_conditions("refuses"))
@@ -318,7 +321,7 @@ impl Store {
     async fn get(&self, name: String) -> Result<Bytes> {
         let (key, url) = (self.key.clone(), format!("{}/{name}", self.url));
         let path = Path::from(&*name);
-        let object = match self.retrying(|| self.fetch(&path)).await {
+        let object = match self.retrying(|objects| Self::fetch(objects, &path)).await {
             Err(object_store::Error::NotFound { .. }) => return Err(self.missing(&name)),
             fetched => fetched.map_err(|error| self.failed(&error))?,
         };
@@ -342,8 +345,8 @@ impl Store {
     }
 
     /// The object as it is stored; nothing if it is too large to be one of ours.
-    async fn fetch(&self, path: &Path) -> object_store::Result<Bytes> {
-        let found = self.objects.get(path).await?;
+    async fn fetch(objects: &Arc<dyn ObjectStore>, path: &Path) -> object_store::Result<Bytes> {
+        let found = objects.get(path).await?;
         match found.meta.size > seal::BYTES_MAX {
             true => Ok(Bytes::new()),
             false => found.bytes().await,
@@ -351,13 +354,14 @@ impl Store {
     }
 
     /// The library counts its retries from the start of a request, so it does not retry one that breaks off late.
-    async fn retrying<T, F>(&self, request: impl Fn() -> F) -> object_store::Result<T>
+    async fn retrying<'s, T, F>(&'s self, request: impl Fn(&'s Arc<dyn ObjectStore>) -> F) -> object_store::Result<T>
     where
         F: Future<Output = object_store::Result<T>>,
     {
         let (bucket, mut until) = (self.bucket.as_ref().filter(|_| self.patience == Patience::Long), None);
+        let objects = self.objects().await?;
         loop {
-            let error = match self.in_time(request()).await? {
+            let error = match self.in_time(request(objects)).await? {
                 Err(error) if bucket.is_some_and(|(client, _)| client.is_transient(&error)) => error,
                 other => return other,
             };
@@ -368,16 +372,23 @@ impl Store {
         }
     }
 
+    /// Resolving the path of a share that is down blocks a thread, so that is left to the first request.
+    async fn objects(&self) -> object_store::Result<&Arc<dyn ObjectStore>> {
+        let open = || {
+            let directory = self.directory.clone().unwrap_or_default();
+            async move { blocking(move || objects_in(&directory)).await.map_err(of_directory)? }
+        };
+        self.in_time(self.objects.get_or_try_init(open)).await?
+    }
+
     /// The outcome of a request, unless an [impatient](Self::impatient) store gives it up.
     async fn in_time<F: Future>(&self, request: F) -> object_store::Result<F::Output> {
         if self.patience != Patience::Short || self.bucket.is_some() {
             return Ok(request.await);
         }
-        let silent = |_| object_store::Error::Generic {
-            store: "directory",
-            source: "it does not answer".into(),
-        };
-        timeout(STALL_TIMEOUT, request).await.map_err(silent)
+        timeout(STALL_TIMEOUT, request)
+            .await
+            .map_err(|_| of_directory("it does not answer"))
     }
 
     fn missing(&self, name: &str) -> Error {
@@ -395,6 +406,27 @@ impl Store {
         let advice = advice.map_or("", |(_, advice)| advice);
         let cause = cause.trim_end_matches([' ', ':', '.']);
         unavailable(format!("{} cannot be used: {cause}{advice}", self.url))
+    }
+}
+
+/// The objects in a directory, which need not exist. The library takes no `..`, so the path is resolved up to the last one.
+fn objects_in(directory: &std::path::Path) -> object_store::Result<Arc<dyn ObjectStore>> {
+    let is_parent = |path: &&std::path::Path| path.ends_with(Component::ParentDir);
+    let path = match directory.ancestors().find(is_parent) {
+        Some(parent) => {
+            let rest = directory.strip_prefix(parent).map_err(of_directory)?;
+            parent.canonicalize().map_err(of_directory)?.join(rest)
+        }
+        None => directory.to_owned(),
+    };
+    let files = LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true);
+    Ok(Arc::new(PrefixStore::new(files, Path::from_absolute_path(path)?)))
+}
+
+fn of_directory(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> object_store::Error {
+    object_store::Error::Generic {
+        store: "directory",
+        source: error.into(),
     }
 }
 

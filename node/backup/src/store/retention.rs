@@ -48,7 +48,8 @@ impl Store {
     }
 
     pub(super) async fn delete(&self, paths: Vec<Path>) -> Result<()> {
-        let mut deletions = self.objects.delete_stream(stream::iter(paths).map(Ok).boxed());
+        let objects = self.objects().await.map_err(|error| self.failed(&error))?;
+        let mut deletions = objects.delete_stream(stream::iter(paths).map(Ok).boxed());
         while let Some(deleted) = deletions.next().await {
             match deleted {
                 Ok(_) | Err(object_store::Error::NotFound { .. }) => {}

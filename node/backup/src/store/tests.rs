@@ -249,3 +249,16 @@ fn a_directory_that_systemd_protects_gets_advice() {
     let sentence = store.failed(&std::io::Error::from_raw_os_error(30)).to_string();
     assert!(sentence.ends_with("ReadWritePaths"), "{sentence}");
 }
+
+#[tokio::test]
+async fn a_path_with_two_dots_is_resolved_at_its_first_use() {
+    let place = tempfile::tempdir().unwrap();
+    let url = format!("{}/link/../backup", place.path().display());
+    let store = Store::open(&url, &Backup::default()).unwrap();
+    assert!(matches!(store.last_number().await, Err(Error::Unavailable(_))));
+    fs::create_dir_all(place.path().join("share/site")).unwrap();
+    std::os::unix::fs::symlink("share/site", place.path().join("link")).unwrap();
+    store.append(&Head::default().next(), Bytes::new()).await.unwrap();
+    assert_eq!(store.last_number().await, Ok(1));
+    assert!(place.path().join("share/backup").join(segment_name(1)).is_file());
+}
