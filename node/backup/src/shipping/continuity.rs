@@ -14,7 +14,7 @@ use crate::{Error, Head, Result, metrics, standby::Shipped, written};
 /// A cluster that writes nothing looks for a standby's request after this time.
 const LOOK_AFTER: Duration = Duration::from_millis(1500);
 
-/// How often the objects that a restore needs are listed.
+/// How often the objects that a restore needs are listed, unless marks are rarer: S3 charges for a list as for a write.
 const LIST_EVERY: Duration = Duration::from_secs(15);
 
 impl Shipper<'_> {
@@ -35,7 +35,8 @@ impl Shipper<'_> {
         if self.store.is_directory() && !self.store.has_segment(self.head.number).await? {
             return Err(Error::Overtaken);
         }
-        let Some(base) = self.head.base.filter(|_| self.listed.0.elapsed() >= LIST_EVERY) else {
+        let pause = LIST_EVERY.max(self.cluster.backups.config.backup.mark_interval);
+        let Some(base) = self.head.base.filter(|_| self.listed.0.elapsed() >= pause) else {
             return Ok(());
         };
         self.listed = (Instant::now(), self.listed.1 + 1);
