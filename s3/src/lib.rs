@@ -105,6 +105,7 @@ impl Bucket<'_> {
         if let Some(region) = self.region {
             builder = builder.with_region(region);
         }
+        check_settings(&builder)?;
         Client::new(builder, connector).map_err(|error| OpenError::Invalid(error.to_string()))
     }
 }
@@ -120,4 +121,30 @@ fn check_credentials(builder: &AmazonS3Builder) -> Result<(), OpenError> {
         true => Ok(()),
         false => Err(OpenError::InvalidKeyId),
     }
+}
+
+/// The library panics at the first request if one of these cannot be in a header or a URL.
+fn check_settings(builder: &AmazonS3Builder) -> Result<(), OpenError> {
+    let value = |key: Key| builder.get_config_value(&key);
+    let endpoint = value(Key::S3Endpoint).or_else(|| value(Key::Endpoint));
+    let has_scheme = |url: &str| {
+        ["http://", "https://"]
+            .iter()
+            .any(|it| url.to_lowercase().starts_with(it))
+    };
+    if !endpoint.as_deref().is_none_or(has_scheme) {
+        let problem = "the endpoint, as in AWS_ENDPOINT_URL, must begin with https:// or http://";
+        return Err(OpenError::Invalid(problem.to_owned()));
+    }
+    for (name, text) in [
+        ("endpoint", endpoint),
+        ("region", value(Key::Region)),
+        ("session token", value(Key::Token)),
+    ] {
+        if !text.unwrap_or_default().bytes().all(|byte| byte.is_ascii_graphic()) {
+            let problem = format!("the {name} contains a space, a line break or another invalid character");
+            return Err(OpenError::Invalid(problem));
+        }
+    }
+    Ok(())
 }

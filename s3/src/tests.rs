@@ -64,6 +64,19 @@ fn credentials_must_be_named_and_fit_a_header() {
     assert_eq!(with(Key::MetadataEndpoint, "http://127.0.0.1:1"), Ok(()));
 }
 
+#[test]
+fn settings_at_which_the_library_would_panic_are_refused() {
+    for (key, good, bad) in [
+        (Key::Token, "token", "token\n"),
+        (Key::Region, "eu-central-1", "eu-central-1\n"),
+        (Key::Endpoint, "https://s3.example.org", "s3.example.org"),
+        (Key::S3Endpoint, "http://s3.example.org", "http://s3.example.org "),
+    ] {
+        let is_taken = |value: &str| check_settings(&AmazonS3Builder::new().with_config(key, value)).is_ok();
+        assert_eq!([good, bad].map(is_taken), [true, false], "{key:?}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_upload_outlasts_the_timeout_on_a_slow_link_but_not_on_a_dead_one() {
     for (bytes_per_second, expected) in [(8_000, Ok(())), (1, Err(HttpErrorKind::Timeout))] {
