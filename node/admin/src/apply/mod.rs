@@ -30,6 +30,7 @@ use self::{
 };
 use super::{
     Role,
+    clearances::labels_of,
     domains::{prepared, to_the_end},
     service::AdminService,
 };
@@ -125,7 +126,15 @@ pub fn check(text: &str, config: &Config) -> Result<Outcome, String> {
 impl AdminService {
     /// What [`apply_file`](Self::apply_file) would change, or its refusal.
     pub(super) async fn diff_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
-        let (.., mut outcome, effects) = self.plan(request).await?;
+        let (plan, _, mut outcome, mut effects) = self.plan(request).await?;
+        for PolicyStep { domain, change } in &plan.policies {
+            // A domain that the file adds has no accounts yet.
+            if self.serves(domain)? {
+                let outlook = self.preview_policy(domain, change).await?;
+                let (former, new) = (labels_of(&outlook.former), labels_of(&outlook.new));
+                effects.extend(self.warn_of_labels(domain, &former, new).await);
+            }
+        }
         outcome.warnings.splice(..0, effects);
         Ok(outcome)
     }

@@ -194,6 +194,19 @@ fn a_dry_run_of_a_policy_foretells_its_refusal_and_a_terminal_is_asked_before_to
 }
 
 #[test]
+fn a_dry_run_of_apply_warns_of_the_clearances_that_its_labels_lack() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "user add ann --no-password --attribute clearance=secret").ok();
+    let file = "[[domain]]\nname = 'localhost'\npolicy = \"label = [{ name = 'open' }]\"\n";
+    write(&place, "cluster.toml", file);
+    for flag in [" --dry-run", ""] {
+        let said = run(&place, &format!("apply cluster.toml{flag}")).stderr;
+        assert!(said.contains("counts as the lowest"), "{flag}: {said}");
+    }
+}
+
+#[test]
 fn a_dry_run_counts_the_accounts_that_an_import_creates() {
     let place = Place::new();
     let _broker = place.start();
