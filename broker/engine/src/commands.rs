@@ -73,7 +73,7 @@ pub struct Order {
     /// Where such a publish has the id (RFC 6901); may be empty.
     #[prost(string, tag = "5")]
     pub answer_pointer: String,
-    /// It ends when it is sent.
+    /// It ends when it is sent, and acknowledged if it could be resent.
     #[prost(bool, tag = "6")]
     pub needs_no_answer: bool,
     /// It is sent again until it is answered or expires.
@@ -101,6 +101,9 @@ pub struct Order {
     /// Those of them that its login has given.
     #[prost(message, optional, boxed, tag = "14")]
     pub given: Option<Box<crate::identity::Identity>>,
+    /// It is not resent to a session that has not acknowledged it. Below feature level 29 no command is.
+    #[prost(bool, tag = "15")]
+    pub is_at_most_once: bool,
 }
 
 /// A command, and what has become of it.
@@ -121,7 +124,7 @@ pub struct Command {
     /// How far it has come.
     #[prost(enumeration = "State", tag = "5")]
     pub state: i32,
-    /// Why it waits, was refused or has failed, as a clause; may be empty.
+    /// What it waits for, or why it has no answer, as a clause; may be empty.
     #[prost(string, tag = "6")]
     pub detail: String,
     /// When it was made; 0 if an older program did that.
@@ -133,7 +136,7 @@ pub struct Command {
     /// When it was first sent; 0 if never, or by an older program.
     #[prost(uint64, tag = "9")]
     pub sent: u64,
-    /// How often it was sent.
+    /// How often it was sent. Redelivery within a session does not count.
     #[prost(uint32, tag = "10")]
     pub attempts: u32,
     /// When its state became final; 0 while it is open.
@@ -148,6 +151,12 @@ pub struct Command {
     /// The name of the rollout that has made it; may be empty.
     #[prost(string, tag = "14")]
     pub rollout: String,
+    /// The full JIDs of the sessions that keep it until they acknowledge it. As the next, not below feature level 29.
+    #[prost(string, repeated, tag = "15")]
+    pub unacknowledged: Vec<String>,
+    /// When the last persistent MQTT session acknowledged it; 0 if none has.
+    #[prost(uint64, tag = "16")]
+    pub acknowledged: u64,
 }
 
 /// What a [`Command`] has for its device.

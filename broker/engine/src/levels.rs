@@ -233,6 +233,8 @@ pub const ROLLOUT_TASKS: u32 = 23;
 pub const PUBLISHER_INDEX: u32 = 23;
 /// Commands for any device, and the outcomes of control that has waited.
 pub const DEVICE_COMMANDS: u32 = 23;
+/// Commands that stay in a device's session until it acknowledges them, and the receipts for them.
+pub const REDELIVERED_COMMANDS: u32 = 29;
 /// Rules with `things`, owners' rules for roles, the copies of such roles, and the registration of things in batches.
 pub const STANDING: u32 = 23;
 /// Erasures, and the blank records that they leave.

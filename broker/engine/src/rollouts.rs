@@ -29,6 +29,9 @@ impl Request {
     /// The feature level from which all nodes understand it.
     pub const fn level(&self) -> u32 {
         match &self.what {
+            Some(What::Create(plan)) if matches!(&plan.task, Some(Task { command: Some(order), .. }) if order.is_at_most_once) => {
+                levels::REDELIVERED_COMMANDS
+            }
             Some(What::Create(plan)) if plan.search.is_empty() || plan.task.is_some() || plan.persistence.is_some() => {
                 levels::ROLLOUT_TASKS
             }

@@ -112,7 +112,9 @@ impl MqttService<'_> {
             (Table::MqttQueue, true) => {
                 self.load_queue_row(name, key)?;
                 // The outboxes of this cluster count anew.
-                let (row, origin) = (QueueRow::decode(value.clone()).ok()?, None);
+                let (mut row, origin) = (QueueRow::decode(value.clone()).ok()?, None);
+                // The thing may have carried out its control since, and only open commands are paused.
+                row.commands.iter_mut().for_each(|command| command.until = 0);
                 transaction.put(key.clone(), &QueueRow { origin, ..row });
             }
             (_, true) => transaction.put_bytes(key.clone(), value.clone()),

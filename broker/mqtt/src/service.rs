@@ -137,7 +137,7 @@ impl Service for MqttService<'_> {
             EffectBody::Fleet(effect) => self.fleet_news_arrives(transaction, effect, io),
             EffectBody::Told(told) => self.tell_clients(transaction, told, io),
             EffectBody::Screened(screened) => self.topics().screen(transaction, screened, io),
-            subscribed @ EffectBody::Subscribed(_) => return Some(subscribed.into()),
+            for_things @ (EffectBody::Subscribed(_) | EffectBody::Receipt(_)) => return Some(for_things.into()),
             EffectBody::State(state) => self.topics().state_arrives(transaction, state, io),
             EffectBody::Route(route) => self.route_arrives(transaction, route, io),
             EffectBody::Announced(()) => self.topics().routes_announced(transaction, source.0),

@@ -90,4 +90,5 @@ pub(crate) static FUNCTIONS: ServiceFunctions = ServiceFunctions {
     ask_archive: archive::answer_account,
     search_devices: things::search_devices,
     command_denial: things::command_denial,
+    is_withdrawn: things::is_withdrawn,
 };

@@ -37,7 +37,7 @@ pub use profiles::Profile;
 pub use rollouts::requests::check_rollout;
 pub use row::is_row;
 
-pub use shard::commands::answer_filters;
+pub use shard::commands::{answer_filters, attempts_awaited, is_withdrawn, why_withheld};
 pub use shard::profiles::{ProfilePublish, command_denial, has_profile, may_still_command, thing_hears};
 pub use shard::{Task, Things, ThingsService};
 

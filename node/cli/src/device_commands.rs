@@ -102,7 +102,7 @@ pub(super) struct SendArgs {
     /// How long it waits for the device from then on [default: 1d]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     expires: Option<u32>,
-    /// How long its answer may take once it is sent [default: `limits.things.answer_timeout`]
+    /// How long its answer may take once it is delivered [default: `limits.things.answer_timeout`]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     timeout: Option<u32>,
     /// An idempotency key: sending the same again makes no second command
@@ -114,12 +114,15 @@ pub(super) struct SendArgs {
     /// Where such an answer has the command's id, such as /id
     #[arg(long, value_name = "POINTER", requires = "answer_topic")]
     answer_pointer: Option<String>,
-    /// The device does not answer: the command ends when it is sent
+    /// The device does not answer: the command ends when it is delivered
     #[arg(long, conflicts_with_all = ["answer_topic", "repeatable"])]
     no_answer: bool,
     /// Send it again until it is answered or expires
     #[arg(long)]
     repeatable: bool,
+    /// Do not resend it to a session that has not acknowledged it
+    #[arg(long, conflicts_with = "repeatable")]
+    at_most_once: bool,
     /// Send it with the rights of this account
     #[arg(long = "as", value_name = "JID")]
     account: Option<String>,
@@ -213,6 +216,7 @@ impl SendArgs {
             answer_pointer: self.answer_pointer,
             no_answer: self.no_answer,
             repeatable: self.repeatable,
+            at_most_once: self.at_most_once,
             account: self.account,
         })
     }
@@ -294,6 +298,7 @@ fn described(command: &Command) -> String {
         ("not before", &command.at),
         ("expires", &command.expires),
         ("sent", &command.sent),
+        ("acknowledged", &command.acknowledged),
         ("attempts", &Some(command.attempts.to_string())),
         ("ended", &command.ended),
         (if command.answer_cut { "answer begins" } else { "answer" }, &answer),

@@ -115,6 +115,7 @@ export function commandForm() {
     ),
     field("It needs no answer", "no_answer", { type: "checkbox" }),
     field("It may be sent again while unanswered", "repeatable", { type: "checkbox" }),
+    field("Send it at most once, even if the connection breaks", "at_most_once", { type: "checkbox" }),
   ];
   /** @type {(device: string, values: Values) => Promise<Command>} */
   const send = async (device, values) => {
@@ -133,6 +134,7 @@ export function commandForm() {
         expires: Number(values.expires),
         no_answer: Boolean(values.no_answer),
         repeatable: Boolean(values.repeatable),
+        at_most_once: Boolean(values.at_most_once),
       },
     });
     unconfirmed.delete(order);
@@ -179,6 +181,7 @@ function showCommand(it) {
       From: it.rollout ? `The rollout ${it.rollout}` : it.by,
       Given: it.created && date(it.created),
       Sent: it.sent ? [date(it.sent), it.attempts > 1 && `, ${it.attempts} times`] : "Never",
+      Acknowledged: it.acknowledged && date(it.acknowledged),
       Ended: it.ended && date(it.ended),
     }),
     block("Payload", it.payload, it.encoding),

@@ -201,6 +201,7 @@ function jobFields() {
       field("Topic", "topic", { required: true, placeholder: "pumps/${name}/update" }),
       textArea("Payload", "payload", { rows: 2 }),
       field("Answer topic (optional)", "answer"),
+      field("Send it at most once, even if the connection breaks", "once", { type: "checkbox" }),
     ],
     "Desired state": [textArea("State", "desired", { required: true, rows: 2, placeholder: '{"version": "2.1.0"}' })],
     "Tasmota firmware": [
@@ -221,8 +222,11 @@ function jobFields() {
  * @param {import("../ui/form.js").Values} values
  * @throws {Error} When a job is neither a URL nor JSON.
  */
-function jobOf({ topic, payload, answer, desired, url, version, job }) {
-  if (topic) return { command: { topic: topic.trim(), payload, answer_topic: answer.trim() || undefined } };
+function jobOf({ topic, payload, answer, once, desired, url, version, job }) {
+  if (topic) {
+    const answerTopic = answer.trim() || undefined;
+    return { command: { topic: topic.trim(), payload, answer_topic: answerTopic, at_most_once: Boolean(once) } };
+  }
   if (desired) return { desired: JSON.parse(desired) };
   if (url) return { tasmota: { url, version: version.trim() } };
   const text = job.trim();

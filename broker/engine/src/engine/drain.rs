@@ -203,7 +203,8 @@ impl Engine {
         };
         let has_expired = stage != Stage::UnderWay
             && (message_has_expired(&stanza, io.now.0.saturating_sub(item.at.0))
-                || self.is_expired_by_rule(transaction, &stanza, io));
+                || self.is_expired_by_rule(transaction, &stanza, io)
+                || (self.services.is_withdrawn)(self, &stanza, io));
         if has_expired {
             return self.remove_keys(transaction, &account, &[key], io);
         }

@@ -47,6 +47,8 @@ pub struct ServiceFunctions {
     pub search_devices: crate::devices::Searcher,
     /// See [`Engine::refuses_command`]: the denial for a thing, a publisher and a topic as clients write it.
     pub command_denial: fn(&Engine, BareJid, &BareJid, &str, &Io<'_>) -> Option<super::rights::Denial>,
+    /// Whether a stanza that has waited for a session is a command that must no longer be sent.
+    pub is_withdrawn: fn(&Engine, &Stanza, &Io<'_>) -> bool,
 }
 
 /// The state of all services.

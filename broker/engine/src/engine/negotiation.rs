@@ -471,6 +471,9 @@ impl<H: Hooks> Router<'_, H> {
             }
             let Some(item) = row.item() else { continue };
             let stanza = Arc::clone(&item.stanza);
+            if (self.engine.services.is_withdrawn)(self.engine, &stanza, io) {
+                continue;
+            }
             let revealed = Revealed::after_waiting(&stanza, item.at.0, &self.engine.facts(io));
             let Ok(permit) = self.engine.may_deliver(index, &revealed, Asking::Again, io) else {
                 continue;

@@ -183,6 +183,7 @@ mod tests {
         node_payload: |_, _, _| None,
         search_devices: |_, _| Ok(crate::devices::Found::default()),
         command_denial: |_, _, _, _, _| None,
+        is_withdrawn: |_, _, _| false,
         ask_archive: |_, _| Ok(None),
     };
 

@@ -103,6 +103,9 @@ pub struct Report {
     /// What the thing has said about it.
     #[prost(string, tag = "3")]
     pub detail: String,
+    /// The job is sent, and waits in a session for the thing's acknowledgement. Not below feature level 29.
+    #[prost(bool, tag = "29")]
+    pub is_unacknowledged: bool,
 }
 
 /// How far a thing is. Operators see the first four as `queued`. The numbers are on disk.

@@ -1,15 +1,25 @@
 //! Clients of devices that get commands (`docs/decisions/0060-commands.md`): the things service asks which of them would get
-//! one, and hears when that may have changed, and what may be an answer.
+//! one, and hears when that may have changed, and what may be an answer. It gets a receipt when a command leaves the queue of
+//! a persistent session, in the batch that takes it out.
 
 use super::profiles::may_copy;
+use super::queue::read_queue;
+use super::things::is_momentary;
 use super::{Sessions, State};
 use heronry_broker_engine::engine::rights::{Denial, Facts, ReadCheck, check_read};
-use heronry_broker_engine::engine::{Engine, Io};
-use heronry_broker_engine::link::mqtt::peer::{Member, Publish, account_of};
+use heronry_broker_engine::engine::{Engine, Io, Transaction};
+use heronry_broker_engine::link::mqtt::peer::{EffectBody, Member, Publish, account_of};
+use heronry_broker_engine::link::mqtt::things::{Attempt, CommandReceipt, Commanded, Outcome};
+use heronry_broker_engine::tables::mqtt::QueueRow;
+use heronry_broker_engine::topic_index::{is_private, unqualified};
 use heronry_broker_pubsub::topic::things::Receivers;
-use heronry_broker_things::{Task, answer_filters};
+use heronry_broker_things::{Task, answer_filters, attempts_awaited, why_withheld};
 use heronry_mqtt::topic;
+use heronry_rows::Key;
 use heronry_xmpp::jid::BareJid;
+
+/// The rows of a restored queue among which a command is looked for, from when it was sent.
+const LOOKED_AT_MAX: usize = 256;
 
 impl Sessions {
     /// See [`Listeners::receivers`](heronry_broker_pubsub::topic::things::Listeners::receivers). Of a client's matching
@@ -25,11 +35,16 @@ impl Sessions {
             let Some(client) = self.client(name).filter(|client| client.state == State::Connected) else {
                 continue;
             };
-            if let Err(refusal) = check_read(facts, &client.party(name), ReadCheck::Topic(topic)) {
+            if !is_private(unqualified(topic))
+                && let Err(refusal) = check_read(facts, &client.party(name), ReadCheck::Topic(topic))
+            {
                 denial = Some(refusal);
                 continue;
             }
             receivers.newest = receivers.newest.max(client.connection);
+            if client.is_persistent && options.qos > 0 {
+                receivers.persistent.push(name.to_owned());
+            }
             let (client, share) = (name.to_owned(), None);
             receivers.members.push(Member { client, options, share });
         }
@@ -71,4 +86,80 @@ impl Sessions {
         }
         is_awaited
     }
+
+    /// A session is over, and with it the commands in its queue or on their way there.
+    pub(super) fn abandon_commands(
+        &self,
+        engine: &mut Engine,
+        transaction: &mut Transaction,
+        name: &str,
+        io: &mut Io<'_>,
+    ) {
+        if self.has_commands.get() {
+            for attempt in attempts_awaited(engine, name, io) {
+                send_receipt(
+                    engine,
+                    transaction,
+                    (name, &[attempt.into()]),
+                    Outcome::SessionEnded,
+                    io,
+                );
+            }
+        }
+    }
+}
+
+/// A client returns to a restored session. A backup leaves out effects that are under way, so the queue may lack a command
+/// that would otherwise hold the line until it expires.
+pub(super) fn report_unrestored(engine: &mut Engine, transaction: &mut Transaction, name: &str, io: &mut Io<'_>) {
+    for attempt in attempts_awaited(engine, name, io) {
+        let rows = read_queue(engine, name, attempt.sent.unwrap_or_default(), LOOKED_AT_MAX, io);
+        let is_other = |row: &QueueRow| Attempt::of(&row.commands) != Some(&attempt);
+        if rows.is_some_and(|rows| rows.len() < LOOKED_AT_MAX && rows.iter().all(|(_, row)| is_other(row))) {
+            send_receipt(engine, transaction, (name, &[attempt.into()]), Outcome::NotRestored, io);
+        }
+    }
+}
+
+/// Whether a row is a message of the things service that its client must no longer be sent. `is_old`: it was queued before
+/// the client's connection began.
+#[inline]
+pub(super) fn is_outdated(engine: &Engine, name: &str, row: &QueueRow, is_old: bool, io: &Io<'_>) -> bool {
+    match Attempt::of(&row.commands) {
+        Some(attempt) if attempt.sent.is_some() => why_withheld(engine, name, attempt, io).is_some(),
+        _ => is_old && is_momentary(row) && row.commands.iter().all(|command| command.until <= io.now.0),
+    }
+}
+
+/// Tells the things service what has become of a message for a client, if that is an [`Attempt`].
+#[cold]
+pub(super) fn send_receipt(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    (name, commands): (&str, &[Commanded]),
+    outcome: Outcome,
+    io: &mut Io<'_>,
+) {
+    if let Some(attempt) = Attempt::of(commands).filter(|_| outcome != Outcome::Outdated) {
+        let receipt = EffectBody::Receipt(CommandReceipt {
+            client: name.to_owned(),
+            attempt: attempt.clone(),
+            outcome: outcome.into(),
+        });
+        let home = engine.config().shard_of(account_of(name));
+        engine.enqueue_effect(transaction, home, receipt.into(), io);
+    }
+}
+
+/// As [`send_receipt`], for the row of a queue that has this key.
+#[cold]
+pub(super) fn send_receipt_for_row(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    (name, key): (&str, &Key),
+    outcome: Outcome,
+    io: &mut Io<'_>,
+) {
+    let row: QueueRow = engine.row_or_log(key, io).unwrap_or_default();
+    send_receipt(engine, transaction, (name, &row.commands), outcome, io);
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
+use super::commands::send_receipt;
 use super::lines::Work;
 use super::payloads::{Batch, is_worth_sharing};
 use super::rights::Grounds;
@@ -14,6 +15,7 @@ use heronry_broker_engine::actors::audience::{Member, Slice};
 use heronry_broker_engine::engine::rights::Asking;
 use heronry_broker_engine::engine::{Effect, Engine, Io, Loss, RefusalReason, Transaction};
 use heronry_broker_engine::link::mqtt::peer::{Deliver, Publication, Share};
+use heronry_broker_engine::link::mqtt::things::{Attempt, Outcome};
 use heronry_broker_engine::link::mqtt::{Delivery, Fanout, Message, Notice, Options, Origin};
 use heronry_broker_engine::link::{Conn, EdgeId, ShardId, ToEdge};
 use heronry_broker_engine::tables::mqtt::QueueRow;
@@ -179,8 +181,11 @@ impl MqttService<'_> {
         if deliver.readers.are_of_shadow {
             // A client that is away may have lost its right when it returns.
             // A command is for the connections of its time: a former leader may have sent it to one that is gone.
-            let is_there =
-                |it: &Client| it.has_connection() && !(deliver.is_command() && it.connection > publication.at);
+            // Only an attempt is for sessions: it has rows, and is asked about whenever it leaves a queue.
+            let is_for_sessions = Attempt::of(&publication.commands).is_some();
+            let is_there = |it: &Client| {
+                is_for_sessions || (it.has_connection() && !(deliver.is_command() && it.connection > publication.at))
+            };
             recipients.retain(|(client, _)| sessions.is(client, is_there));
         }
         Some(recipients)
@@ -386,9 +391,16 @@ impl MqttService<'_> {
                 match &decision {
                     Some(Ok(permit)) => {
                         let for_many = origin.is_some() && is_worth_sharing(message, count);
-                        self.queue_for_client(&mut batch, permit, row, for_many, io);
+                        if !self.queue_for_client(&mut batch, permit, row, for_many, io) {
+                            let message = (client, &publication.commands[..]);
+                            send_receipt(self.engine, &mut batch.transaction, message, Outcome::QueueFull, io);
+                        }
                     }
-                    Some(Err(_)) => self.decline(&mut batch.transaction, client, row, io),
+                    Some(Err(_)) => {
+                        let message = (client, &publication.commands[..]);
+                        send_receipt(self.engine, &mut batch.transaction, message, Outcome::Denied, io);
+                        self.decline(&mut batch.transaction, client, row, io);
+                    }
                     None if row.share.is_some() => self.hand_on(&mut batch.transaction, client, row, io),
                     // Only the route of a shared subscription names a session that may be over.
                     None => self.engine.count_loss(Loss::MqttSharedMember, client, 1, io),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::commands::report_unrestored;
 use super::resources::is_client_barred;
 use super::{FrameRef, State, notice_to, relayed, transaction_of};
 use crate::rows::{client_key, end_of, sequenced_key, session_key};
@@ -59,7 +60,7 @@ impl MqttService<'_> {
         if !is_repeat && self.yield_connect((edge, conn), name, &connect, io) {
             return;
         }
-        let mut known = None;
+        let (mut known, mut is_restored) = (None, false);
         let row = match is_repeat {
             true => self
                 .engine
@@ -78,7 +79,8 @@ impl MqttService<'_> {
                         return self.refer((edge, conn), name, (connect.version, identity), host, io);
                     }
                     let mut row = self.open_session(edge, conn, former.as_ref(), connect, io);
-                    if former.is_some_and(|former| former.is_restored) {
+                    is_restored = former.is_some_and(|former| former.is_restored);
+                    if is_restored {
                         // It may wait for the PUBREL of a delivery that came after the backup, and would take a new message
                         // with that identifier for a repeat (§4.3.3), unless CONNACK makes it forget (§3.2.2.1.1).
                         row.was_present = self
@@ -127,6 +129,9 @@ impl MqttService<'_> {
         self.update_shared_routes(name, true, io);
         self.announce_client(&mut transaction, name, None, io);
         self.report_member(&mut transaction, name, &row, io);
+        if is_restored {
+            report_unrestored(self.engine, &mut transaction, name, io);
+        }
         let arrival = if row.was_present {
             self.thing_returns(&mut transaction, name, io);
             self.mqtt
@@ -389,6 +394,7 @@ impl MqttService<'_> {
         row.hands_on = row.is_ending && self.mqtt.sessions.is(name, |client| client.shares);
         if is_over {
             self.abandon_queue(transaction, name, row.expiry, io);
+            self.mqtt.sessions.abandon_commands(self.engine, transaction, name, io);
         }
         if row.will_at() <= now {
             self.publish_will(transaction, name, &mut row, io);

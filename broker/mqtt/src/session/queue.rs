@@ -7,6 +7,7 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::backlog::Reading;
+use super::commands::{is_outdated, send_receipt_for_row};
 use super::payloads::{Batch, load_payload};
 use super::rights::Withheld;
 use super::rowless::Rowless;
@@ -15,6 +16,7 @@ use crate::rows::{Position, client_key};
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::rights::{Asking, ReadPermit};
 use heronry_broker_engine::engine::{BatchNo, Engine, Io, Loss, RefusalReason, Transaction};
+use heronry_broker_engine::link::mqtt::things::{Attempt, Outcome};
 use heronry_broker_engine::link::mqtt::{Acknowledged, Delivery, Notice};
 use heronry_broker_engine::rows::unreadable;
 use heronry_broker_engine::tables::Table;
@@ -56,6 +58,8 @@ pub(super) struct Open {
     pub(super) bytes: usize,
     /// `None` if it has a row.
     pub(super) rowless: Option<Arc<Rowless>>,
+    /// Its row is an [`Attempt`].
+    pub(super) needs_receipt: bool,
 }
 
 /// A row that has been added to a queue.
@@ -363,7 +367,7 @@ impl MqttService<'_> {
             let dup = position.seq <= queue.sent_before;
             // A row without a message stands for a PUBREL.
             let has_message = row.message.is_some();
-            let is_outdated = position.seq < client.connection && super::things::is_momentary(&row);
+            let is_outdated = is_outdated(self.engine, name, &row, position.seq < client.connection, io);
             let ask = || {
                 client
                     .may_get_row(self.engine, (name, position), (&row, Some(position)), Asking::Again, io)
@@ -401,6 +405,7 @@ impl MqttService<'_> {
                 position,
                 bytes: row.encoded_len(),
                 rowless: None,
+                needs_receipt: Attempt::of(&row.commands).is_some(),
             });
             let delivery = Delivery {
                 seq: position.seq,
@@ -434,7 +439,12 @@ impl MqttService<'_> {
             return;
         };
         let mut in_flight = client.queue.iter().flat_map(|queue| &queue.in_flight);
-        let Some(&Open { position, .. }) = in_flight.find(|open| open.position.seq == seq) else {
+        let Some(&Open {
+            position,
+            needs_receipt,
+            ..
+        }) = in_flight.find(|open| open.position.seq == seq)
+        else {
             return;
         };
         let release = Delivery {
@@ -442,8 +452,11 @@ impl MqttService<'_> {
             id: position.id.into(),
             ..Delivery::default()
         };
-        let mut transaction = transaction_of(name);
-        transaction.put(position.key(self.engine, name), &QueueRow::default());
+        let (mut transaction, key) = (transaction_of(name), position.key(self.engine, name));
+        if needs_receipt {
+            send_receipt_for_row(self.engine, &mut transaction, (name, &key), Outcome::Acknowledged, io);
+        }
+        transaction.put(key, &QueueRow::default());
         transaction.cause(client.notice(Notice::Deliver(release)));
         self.engine.finish(transaction, io);
     }
@@ -465,7 +478,20 @@ impl MqttService<'_> {
                 queue.in_flight_bytes -= open.bytes;
                 match open.rowless {
                     Some(rowless) => self.engine.defer(rowless.confirmation()),
-                    None => transaction.delete(open.position.key(self.engine, name)),
+                    None => {
+                        let key = open.position.key(self.engine, name);
+                        if open.needs_receipt {
+                            // An edge reports one that it has skipped at once, so that is the last.
+                            let is_skipped = complete.too_large > 0 && complete.seqs.last() == Some(seq);
+                            let outcome = if is_skipped {
+                                Outcome::TooLarge
+                            } else {
+                                Outcome::Acknowledged
+                            };
+                            send_receipt_for_row(self.engine, &mut transaction, (name, &key), outcome, io);
+                        }
+                        transaction.delete(key);
+                    }
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! Rights of MQTT clients: the facts with which a client's own shard asks `engine::rights`. It does so with the identity that
 //! the client has in that moment: when it publishes or subscribes, and again for each message that it is sent.
 
+use super::commands::send_receipt;
 use super::messages::sender_in;
 use super::payloads::Batch;
 use super::profiles::{former_commander, stored_publisher, unwanted_command};
@@ -17,7 +18,7 @@ use heronry_broker_engine::identity::{Identity, SessionIdentity};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::fleet::FleetRow;
 use heronry_broker_engine::link::mqtt::peer::{Deliver, HandOn, PeerBody, Publication, Reply, Share, account_of};
-use heronry_broker_engine::link::mqtt::things::Commanded;
+use heronry_broker_engine::link::mqtt::things::{Attempt, Commanded, Outcome};
 use heronry_broker_engine::link::mqtt::{Connect, LABEL_DENIED, Message};
 use heronry_broker_engine::policy::{Action, Label, Level, Owners, Policy, Subject};
 use heronry_broker_engine::tables::mqtt::QueueRow;
@@ -25,6 +26,7 @@ use heronry_broker_engine::topic_index::{is_bridge_state, is_private};
 use heronry_broker_pubsub::topic::rows::fleet_key;
 use heronry_broker_pubsub::topic::screening::thing_named_by;
 use heronry_broker_pubsub::topic::things::ShadowTopic;
+use heronry_broker_things::why_withheld;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::{self, BareJid, Jid};
 
@@ -451,6 +453,10 @@ impl MqttService<'_> {
     pub(super) fn withhold(&mut self, name: &str, rows: Vec<Withheld>, io: &mut Io<'_>) {
         let mut batch = Batch::new();
         for Withheld { position, row, is_open } in rows {
+            if let Some(attempt) = Attempt::of(&row.commands) {
+                let outcome = why_withheld(self.engine, name, attempt, io).unwrap_or(Outcome::Denied);
+                send_receipt(self.engine, &mut batch.transaction, (name, &row.commands), outcome, io);
+            }
             let key = position.key(self.engine, name);
             match row.share {
                 _ if is_open => batch.transaction.put(key, &QueueRow::default()),

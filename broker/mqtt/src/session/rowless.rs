@@ -15,6 +15,7 @@ use heronry_broker_engine::engine::rights::{Asking, ReadPermit};
 use heronry_broker_engine::engine::{Effect, Io};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::{Deliver, Publication};
+use heronry_broker_engine::link::mqtt::things::Attempt;
 use heronry_broker_engine::tables::mqtt::QueueRow;
 
 /// Bytes that may wait behind a client's window. Beyond: deliveries get rows.
@@ -46,7 +47,7 @@ impl Client {
 
 impl MqttService<'_> {
     /// Queues the message of a durable effect in memory. It needs rows instead if it has QoS 2, or some client gets it
-    /// twice, is away, has a backlog, or has to hand it on.
+    /// twice, is away, has a backlog, or has to hand it on. So does a command that gets a receipt.
     pub(super) fn deliver_without_rows(
         &mut self,
         source: (ShardId, u64),
@@ -60,7 +61,9 @@ impl MqttService<'_> {
         let (origin @ Some(_), [message]) = (origin_of(self.engine, source), &deliver.publication.messages[..]) else {
             return AtOnce::No;
         };
-        if recipients.windows(2).any(|pair| pair[0].0 == pair[1].0) {
+        if recipients.windows(2).any(|pair| pair[0].0 == pair[1].0)
+            || Attempt::of(&deliver.publication.commands).is_some()
+        {
             return AtOnce::No;
         }
         let max = self.engine.config().limits.mqtt.queue_bytes_max;
@@ -138,6 +141,7 @@ impl MqttService<'_> {
             position,
             bytes,
             rowless: Some(rowless),
+            needs_receipt: false,
         });
         let is_unwatched = is_shared && !queue.is_watched;
         // One that has to wait is asked about again.

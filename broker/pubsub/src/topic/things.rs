@@ -70,6 +70,8 @@ pub trait Listeners {
 pub struct Receivers {
     /// Each once.
     pub members: Vec<Member>,
+    /// The names of those with a persistent session and QoS 1 or 2, whose queue outlives a connection.
+    pub persistent: Vec<String>,
     /// When the newest of their connections began, which identifies it.
     pub newest: u64,
 }

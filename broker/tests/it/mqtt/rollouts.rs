@@ -128,6 +128,71 @@ fn a_plain_account_waits_for_its_turn_and_is_judged_by_its_answer() {
     }
 }
 
+/// Bob is a thing whose link is dead, and is sent a command or a document.
+fn sent_into_dead_link(is_document: bool, is_at_most_once: bool) -> (World, usize) {
+    let mut world = world();
+    let bob = thing(&mut world, "bob", "1.0");
+    world.subscribe(bob, "$things/events", options(1));
+    world.clients[bob].is_stalled = true;
+    let mut plan = command("name=bob", "", &[UPDATED]);
+    let task = plan.task.as_mut().unwrap();
+    task.command.as_mut().unwrap().is_at_most_once = is_at_most_once;
+    if is_document {
+        (task.command, plan.document) = (None, "{}".to_owned());
+    }
+    create(&mut world, plan);
+    assert_eq!(after(&mut world, 2), "running: 1 sent");
+    (world, bob)
+}
+
+/// How many jobs he gets when he connects again.
+fn jobs_on_return(world: &mut World, bob: usize) -> usize {
+    world.got(bob);
+    world.clients[bob].is_stalled = false;
+    world.reconnect(bob);
+    let is_job = |got: &&String| *got == JOB[0] || got.contains(r#""job""#);
+    world.got(bob).iter().filter(is_job).count()
+}
+
+#[test]
+fn an_unacknowledged_job_waits_for_the_device_and_its_time_out_begins_when_that_has_it() {
+    for (is_document, away, meanwhile) in [
+        (false, 20, "running: 1 sent"),
+        (false, 40, "running: 1 queued"),
+        (true, 20, "running: 1 sent"),
+        (true, 40, "running: 1 queued"),
+    ] {
+        let (mut world, bob) = sent_into_dead_link(is_document, false);
+        assert_eq!(after(&mut world, away), meanwhile);
+        assert_eq!(devices(&mut world, None)[0].1, "the device has not acknowledged it");
+        assert_eq!(jobs_on_return(&mut world, bob), 1);
+        assert_eq!(after(&mut world, 25), "running: 1 sent");
+        assert_eq!(devices(&mut world, None)[0].1, "");
+        assert_eq!(after(&mut world, 10), "failed: 1 timed_out");
+    }
+}
+
+#[test]
+fn an_unacknowledged_job_is_not_resent_once_its_rollout_is_cancelled() {
+    for (is_document, away) in [(false, 0), (false, 40), (true, 0)] {
+        let (mut world, bob) = sent_into_dead_link(is_document, false);
+        after(&mut world, away);
+        change(&mut world, State::Cancelled);
+        assert_eq!(after(&mut world, 2), "cancelled: 1 cancelled");
+        assert_eq!(jobs_on_return(&mut world, bob), 0);
+    }
+}
+
+#[test]
+fn a_job_times_out_if_it_is_sent_at_most_once_or_its_session_ends() {
+    for is_at_most_once in [true, false] {
+        let (mut world, bob) = sent_into_dead_link(false, is_at_most_once);
+        world.clients[bob].connect.clean_start = !is_at_most_once;
+        assert_eq!(jobs_on_return(&mut world, bob), 0);
+        assert_eq!(after(&mut world, 35), "failed: 1 timed_out");
+    }
+}
+
 #[test]
 fn the_account_of_the_gateways_is_no_device() {
     let users = USERS.map(|user| format!("{user}/desk connects\n")).concat();
@@ -346,6 +411,10 @@ fn wrong_tasks_are_refused_and_all_need_their_level() {
     ] {
         has(&refusal(&mut world, plan), reason);
     }
+    let mut once = command("name=bob", "", &[]);
+    once.task.as_mut().unwrap().command.as_mut().unwrap().is_at_most_once = true;
+    world.set_level(28);
+    has(&refusal(&mut world, once), "feature level 29");
     world.set_level(22);
     has(&refusal(&mut world, command("name=bob", "", &[])), "feature level 23");
     assert_eq!(world.rows_in(Table::Rollout), 0);

@@ -314,6 +314,24 @@ fn control_fails_or_waits_while_the_device_is_away_and_times_out_when_it_is_sile
 }
 
 #[test]
+fn control_that_may_wait_and_needs_no_confirmation_outlives_a_dead_link_until_its_time_is_over() {
+    for (away, count) in [(40, 1), (601, 0)] {
+        let (mut world, site) = claimed("profile='valves'", "site/+/+/set");
+        world.publish(site, message("site/ann/valve-1", r#"{"Flow": 1}"#, 0));
+        world.clients[site].is_stalled = true;
+        let wait = "<wait xmlns='urn:heronry:things:0' seconds='600'/>";
+        set(
+            &mut world,
+            &format!("<node nodeId='1'/><string name='Label' value='a'/>{wait}"),
+        );
+        assert_eq!(world.got(site).len(), 1);
+        world.sleep(away);
+        world.reconnect(site);
+        assert_eq!(world.got(site).len(), count);
+    }
+}
+
+#[test]
 fn a_device_that_returns_to_its_session_gets_what_is_desired() {
     let (mut world, lamp) = tasmota();
     world.leave_silently(lamp);

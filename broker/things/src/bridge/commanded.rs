@@ -63,6 +63,7 @@ fn lasting<'c>(
             caller: caller.to_owned(),
             node: node.clone(),
             names,
+            ..Commanded::default()
         };
         if command.caller != command.thing && is_allowed(cx, &command)? {
             commands.push(command);
@@ -76,6 +77,24 @@ impl Evaluation<'_> {
     pub(crate) fn note_commands(&mut self, commands: Vec<Commanded>) {
         if let Some((_, told)) = self.caused.told.last_mut() {
             told.publication.commands = commands;
+        }
+    }
+
+    /// Has persistent sessions keep the last message for later connections, if its caller's right can be asked about again.
+    pub(crate) fn keep_commands_until(&mut self, until: u64) {
+        let seconds = u32::try_from(until.saturating_sub(self.now).div_ceil(1_000_000)).ok();
+        if let Some((_, told)) = self.caused.told.last_mut()
+            && !told.publication.commands.is_empty()
+        {
+            let publication = &mut told.publication;
+            publication
+                .commands
+                .iter_mut()
+                .for_each(|command| command.until = until);
+            publication
+                .messages
+                .iter_mut()
+                .for_each(|message| message.expiry = seconds);
         }
     }
 }

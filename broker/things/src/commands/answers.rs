@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 
 use super::line::LineRow;
-use super::{CommandRow, rights};
+use super::{CommandRow, redelivery, rights};
 use crate::Result;
 use crate::evaluation::Evaluation;
 use crate::rollouts::jobs;
@@ -87,7 +87,8 @@ pub(crate) fn in_json(cx: &mut Evaluation<'_>, document: &Map<String, Json>) -> 
 
 /// The message with this id, if it waits for an answer.
 fn awaiting(cx: &Evaluation<'_>, id: &str) -> Result<Option<CommandRow>> {
-    Ok(CommandRow::find(cx, id)?.filter(|row| row.is_open() && row.command.attempts > 0 && cx.now < row.deadline))
+    let asks = |row: &CommandRow| row.command.attempts > 0 && !row.command.order.needs_no_answer;
+    Ok(CommandRow::find(cx, id)?.filter(|row| row.is_open() && asks(row) && cx.now < row.deadline))
 }
 
 /// Whether a publish has no Correlation Data of another command, and has the id at the command's pointer, if there is one:
@@ -114,7 +115,14 @@ fn accept(cx: &mut Evaluation<'_>, row: CommandRow, topic: &str, answer: &[u8]) 
         return Ok(());
     };
     if !row.command.rollout.is_empty() && jobs::is_interim(cx, &row.command, answer)? {
-        return Ok(());
+        return match row.command.unacknowledged.is_empty() {
+            true => Ok(()),
+            false => redelivery::acknowledge(cx, row, Vec::new()),
+        };
+    }
+    if row.attempted.is_some() && !row.command.unacknowledged.is_empty() {
+        // The answer has overtaken the receipt.
+        row.command.acknowledged = cx.now;
     }
     let mut kept = &answer[..answer.len().min(ANSWER_BYTES_MAX)];
     row.command.is_answer_cut = kept.len() < answer.len();

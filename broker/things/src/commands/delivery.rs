@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value as Json, json};
 
 use super::line::{self, LineRow};
-use super::{CommandRow, later, orders, rights, stir};
+use super::{CommandRow, later, orders, redelivery, rights, stir};
 use crate::Result;
 use crate::bridge::gateway;
 use crate::evaluation::Evaluation;
@@ -17,7 +17,8 @@ use heronry_broker_engine::devices::Cause;
 use heronry_broker_engine::engine::rights::{Accounts, Facts};
 use heronry_broker_engine::engine::session::Session;
 use heronry_broker_engine::link::mqtt::Message;
-use heronry_broker_engine::link::mqtt::peer::Deliver;
+use heronry_broker_engine::link::mqtt::peer::{Deliver, Member};
+use heronry_broker_engine::link::mqtt::things::{Attempt, Commanded};
 use heronry_broker_pubsub::topic::things::Receivers;
 use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
 use heronry_xmpp::xep::iot::NS_HERONRY;
@@ -94,18 +95,37 @@ pub(super) fn offer(cx: &mut Evaluation<'_>, id: &str) -> Result<()> {
         Way::Denied(error) => return row.refuse(cx, Cause::DeniedDelivery, error),
         Way::Closed(_) => return Ok(()),
     };
-    let Some(row) = admit(cx, row, receiver)? else {
+    let Some(mut row) = admit(cx, row, receiver)? else {
         return Ok(());
     };
+    let mut keepers = Vec::new();
     match way {
-        Way::Mqtt(topic, receivers) => publish(cx, &row.command, topic, receivers),
+        Way::Mqtt(
+            topic,
+            Receivers {
+                members, persistent, ..
+            },
+        ) => {
+            if row.is_redelivered {
+                keepers = persistent;
+            }
+            let (keeping, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|it| keepers.contains(&it.client));
+            (row.attempted, row.is_passed) = (None, false);
+            if !keeping.is_empty() {
+                (row.attempted, row.is_passed) = (Some(cx.now), !others.is_empty());
+                publish(cx, &row.command, &topic, keeping, row.attempted);
+            }
+            if !others.is_empty() {
+                publish(cx, &row.command, &topic, others, None);
+            }
+        }
         Way::Xmpp(session) => cx.send(&session.full, iq(&row.command)?),
         _ => {
             gateway::nudge(cx);
             return Ok(());
         }
     }
-    note_sent(cx, row)
+    note_sent(cx, row, keepers)
 }
 
 /// The event with the next message for a thing that asks a gateway. It is sent by being fetched.
@@ -120,7 +140,7 @@ pub(crate) fn fetch(cx: &mut Evaluation<'_>) -> Result<Option<Json>> {
             && let Some(row) = admit(cx, row, Vec::new())?
         {
             let event = event(&row.command);
-            note_sent(cx, row)?;
+            note_sent(cx, row, Vec::new())?;
             stir(cx)?;
             return Ok(Some(event));
         }
@@ -134,7 +154,8 @@ fn admit(cx: &mut Evaluation<'_>, row: CommandRow, receiver: Vec<u8>) -> Result<
     let is_repeat = row
         .repeats_at
         .is_some_and(|at| at <= cx.now || row.receiver != receiver);
-    if !(is_first || is_repeat) || row.command.expires <= cx.now {
+    let is_due = row.asked.is_none() || (is_repeat && !row.holds_line());
+    if !is_due || row.command.expires <= cx.now {
         return Ok(None);
     }
     if is_first && !row.command.rollout.is_empty() && !jobs::may_send(cx, &row.command)? {
@@ -143,16 +164,24 @@ fn admit(cx: &mut Evaluation<'_>, row: CommandRow, receiver: Vec<u8>) -> Result<
     Ok(Some(CommandRow { receiver, ..row }))
 }
 
-/// The pause before a repeat is twice the time-out, so that a later message has its turn first, and then doubles.
-fn note_sent(cx: &mut Evaluation<'_>, mut row: CommandRow) -> Result<()> {
+/// The `keepers` are the sessions that keep it until they acknowledge it.
+fn note_sent(cx: &mut Evaluation<'_>, mut row: CommandRow, keepers: Vec<String>) -> Result<()> {
     row.enter(cx, State::Sent);
-    let command = &mut row.command;
-    let (is_first, timeout) = (command.attempts == 0, command.order.timeout_millis);
-    command.attempts = command.attempts.saturating_add(1);
-    if is_first {
-        command.sent = cx.now;
+    if row.command.attempts == 0 {
+        row.command.sent = cx.now;
     }
-    if command.order.needs_no_answer {
+    row.command.attempts = row.command.attempts.saturating_add(1);
+    redelivery::await_sessions(cx, &mut row, keepers)?;
+    start_timeout(cx, row)
+}
+
+/// Begins the time for the answer. A message that is not acknowledged also stays open until it expires.
+///
+/// The pause before a repeat is twice the time-out, so that a later message has its turn first, and then doubles.
+pub(super) fn start_timeout(cx: &mut Evaluation<'_>, mut row: CommandRow) -> Result<()> {
+    let command = &row.command;
+    let (timeout, is_delivered) = (command.order.timeout_millis, command.unacknowledged.is_empty());
+    if command.order.needs_no_answer && is_delivered {
         return row.end(cx, State::Sent, "");
     }
     row.deadline = later(cx.now, timeout);
@@ -162,32 +191,55 @@ fn note_sent(cx: &mut Evaluation<'_>, mut row: CommandRow) -> Result<()> {
         .or(Some(cx.now));
     if command.order.is_repeatable {
         let pause = timeout.saturating_mul(2u64.saturating_pow(command.attempts));
-        (row.repeats_at, row.deadline) = (Some(later(cx.now, pause)), row.deadline.max(command.expires));
+        row.repeats_at = Some(later(cx.now, pause));
+    }
+    if command.order.is_repeatable || !is_delivered {
+        row.deadline = row.deadline.max(command.expires);
     }
     row.store(cx)?;
-    if is_first { row.tell_rollout(cx) } else { Ok(()) }
+    if command.attempts == 1 {
+        row.tell_rollout(cx)
+    } else {
+        Ok(())
+    }
 }
 
-/// It passes no topic: many devices may subscribe to one, and each gets only its own commands.
-fn publish(cx: &mut Evaluation<'_>, Command { id, order, .. }: &Command, topic: String, receivers: Receivers) {
+/// It passes no topic: many devices may subscribe to one, and each gets only its own commands. If it is
+/// `attempted`, sessions keep it until it expires, and with QoS 2 if they have subscribed so.
+fn publish(cx: &mut Evaluation<'_>, command: &Command, topic: &str, members: Vec<Member>, attempted: Option<u64>) {
+    let Command { id, order, expires, .. } = command;
+    let (qos, seconds) = match attempted {
+        Some(sent) => (2, expires.saturating_sub(sent).div_ceil(1_000_000)),
+        None => (1, order.timeout_millis.div_ceil(1000)),
+    };
     let asks = !order.needs_no_answer;
     let payload = Payload {
         // MQTT 5 §4.10.1.
         response_topic: asks.then(|| format!("{ANSWERS}{id}")),
         correlation: asks.then(|| id.clone().into()),
-        expiry: u32::try_from(order.timeout_millis.div_ceil(1000)).ok(),
+        expiry: u32::try_from(seconds).ok(),
         ..Payload::new(order.payload.clone(), None)
     };
     let message = Message {
-        qos: 1,
+        qos,
         ..Message::of_payload(&order.topic, payload)
     };
     let deliver = Deliver {
-        members: receivers.members,
+        members,
         is_for_members: true,
-        ..Deliver::of_things(topic, message, Accounts::of_shadow(true, [cx.home.as_str()]), cx.now)
+        ..Deliver::of_things(
+            topic.to_owned(),
+            message,
+            Accounts::of_shadow(true, [cx.home.as_str()]),
+            cx.now,
+        )
     };
     cx.caused.told.push((cx.engine.id(), deliver));
+    let attempt = attempted.map(|_| Attempt {
+        id: id.clone(),
+        sent: attempted,
+    });
+    cx.note_commands(Vec::from_iter(attempt.map(Commanded::from)));
 }
 
 fn iq(Command { id, order, .. }: &Command) -> Result<Stanza> {

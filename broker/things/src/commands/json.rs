@@ -44,12 +44,15 @@ pub struct NewCommand {
     pub answer_topic: Option<String>,
     /// Where such a publish has the command's id, as a JSON pointer.
     pub answer_pointer: Option<String>,
-    /// It ends when it is sent.
+    /// It ends when it is sent; in a persistent MQTT session, when it is acknowledged.
     #[serde(default)]
     pub no_answer: bool,
     /// It is sent again until it is answered or expires.
     #[serde(default)]
     pub repeatable: bool,
+    /// It is not resent when a session that has not acknowledged it is resumed, and its time-out begins when it is sent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub at_most_once: bool,
     /// The account whose rights it needs at delivery. Without it: those of an operator.
     #[serde(rename = "as")]
     pub account: Option<String>,
@@ -67,7 +70,7 @@ pub struct Command {
     pub kind: String,
     /// `waiting` or `expired` (never sent), `sent` or `unanswered`, `answered`, `failed`, `cancelled` or `refused`.
     pub state: String,
-    /// Why it waits, was refused or has failed; may be empty.
+    /// What it waits for, or why it has no answer; may be empty.
     pub detail: String,
     /// Where the device gets it.
     pub topic: Option<String>,
@@ -92,7 +95,9 @@ pub struct Command {
     pub expires: Option<String>,
     /// When it was first sent.
     pub sent: Option<String>,
-    /// How often it was sent.
+    /// When a persistent MQTT session acknowledged it.
+    pub acknowledged: Option<String>,
+    /// How often it was sent. Redelivery within a session does not count.
     pub attempts: u32,
     /// When its state became final; null while it is open.
     pub ended: Option<String>,
@@ -155,6 +160,7 @@ impl NewCommand {
             answer_pointer: self.answer_pointer.clone().unwrap_or_default(),
             needs_no_answer: self.no_answer,
             is_repeatable: self.repeatable,
+            is_at_most_once: self.at_most_once,
             not_before: not_before.ok_or_else(|| malformed("`at` is no time such as 2030-01-31T12:00:00Z"))?,
             lifetime_millis: millis(self.expires),
             timeout_millis: millis(self.timeout),
@@ -186,6 +192,7 @@ impl From<commands::Command> for Command {
             at: time(command.order.not_before),
             expires: time(command.expires),
             sent: time(command.sent),
+            acknowledged: time(command.acknowledged),
             attempts: command.attempts,
             ended: time(command.ended),
             answer,

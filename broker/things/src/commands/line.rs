@@ -1,7 +1,7 @@
 //! The line of a device: its open commands in their order, and which of them holds which.
 //!
 //! A message waits for all that is before it, and holds all that is behind it: until it is sent, and then until its answer
-//! or its time-out. Sets and jobs have ids in their answers, so they do not wait for each other.
+//! or its time-out, which begins when it is acknowledged. Sets and jobs have ids in their answers, so they do not wait for each other.
 //!
 //! No account can close the line for others: its command holds theirs only once it is sent, and for `answer_timeout` at most.
 
@@ -15,6 +15,7 @@ use crate::rollouts::jobs;
 use crate::row::Row;
 use crate::{Limits, Result, calls};
 use heronry_broker_engine::commands::{Kind, State};
+use heronry_broker_engine::link::mqtt::things::Attempt;
 use heronry_broker_engine::tables::Table;
 use heronry_broker_pubsub::topic::things::THINGS;
 use heronry_rows::Key;
@@ -73,6 +74,13 @@ pub(crate) struct Place {
     /// It holds all, itself too. [`of`] sets it, and no row has it.
     #[prost(bool, tag = "11")]
     pub(super) is_paused: bool,
+    /// This and the next two are as in [`CommandRow`]. Not below feature level 29.
+    #[prost(string, repeated, tag = "12")]
+    unacknowledged: Vec<String>,
+    #[prost(uint64, optional, tag = "13")]
+    attempted: Option<u64>,
+    #[prost(bool, tag = "14")]
+    pub(super) holds_line: bool,
 }
 
 impl Row for LineRow {
@@ -101,6 +109,13 @@ impl LineRow {
     /// The filters at which an answer is awaited.
     pub(crate) fn into_filters(self) -> Vec<String> {
         self.places.into_iter().filter_map(|place| place.answers).collect()
+    }
+
+    /// The messages that a client has yet to acknowledge.
+    pub(crate) fn into_attempts(self, client: &str) -> Vec<Attempt> {
+        let awaits = |place: &Place| place.unacknowledged.iter().any(|it| it == client);
+        let attempt = |Place { id, attempted, .. }| Attempt { id, sent: attempted };
+        self.places.into_iter().filter(awaits).map(attempt).collect()
     }
 }
 
@@ -180,6 +195,11 @@ pub(crate) fn pause(cx: &mut Evaluation<'_>, is_paused: bool) -> Result<bool> {
     Ok(changes)
 }
 
+/// Whether a restore holds all commands of the home.
+pub(super) fn is_paused(cx: &Evaluation<'_>) -> Result<bool> {
+    Ok(LineRow::of(cx)?.is_some_and(|line| !line.paused.is_empty()) && of(cx)?.iter().any(|place| place.is_paused))
+}
+
 /// The command for which the one with this id waits. An id that is not in the line is that of a new job.
 pub(super) fn holder<'l>(line: &'l [Place], id: &str, now: u64) -> Option<&'l Place> {
     if let Some(paused) = line.iter().find(|place| place.is_paused) {
@@ -241,7 +261,7 @@ pub(crate) fn rest(cx: &mut Evaluation<'_>, since: u64) -> Result<()> {
     let Some(row) = LineRow::of(cx)? else {
         return Ok(());
     };
-    if row.places.is_empty() && (row.paused.is_empty() || !of(cx)?.iter().any(|place| place.is_paused)) {
+    if row.places.is_empty() && !is_paused(cx)? {
         return cx.delete::<LineRow>(&cx.key::<LineRow>(""));
     }
     let times = |place: Place| {
@@ -260,7 +280,9 @@ pub(crate) fn rest(cx: &mut Evaluation<'_>, since: u64) -> Result<()> {
 pub(super) fn follow(cx: &mut Evaluation<'_>, row: &CommandRow) -> Result<()> {
     let (command, order) = (&row.command, &row.command.order);
     let (mut line, is_sent) = (LineRow::of(cx)?.unwrap_or_default(), command.attempts > 0);
-    let until = |millis| row.asked.map_or(0, |asked| later(asked, millis));
+    // Its session keeps the order of one that needs no answer.
+    let asked = row.asked.filter(|_| !order.needs_no_answer);
+    let until = |millis| asked.map_or(0, |asked| later(asked, millis));
     let place = Place {
         id: command.id.clone(),
         kind: command.kind,
@@ -269,10 +291,17 @@ pub(super) fn follow(cx: &mut Evaluation<'_>, row: &CommandRow) -> Result<()> {
         repeats_at: row.repeats_at,
         stands_aside: !is_sent && !command.rollout.is_empty(),
         account: order.account.clone(),
-        holds_until: until(order.timeout_millis),
+        holds_until: if row.holds_line() {
+            row.deadline
+        } else {
+            until(order.timeout_millis)
+        },
         holds_others_until: until(order.timeout_millis.min(cx.limits.answer_timeout.as_millis() as u64)),
         answers: (is_sent && !order.answer_topic.is_empty()).then(|| order.answer_topic.clone()),
         is_paused: false,
+        unacknowledged: command.unacknowledged.clone(),
+        attempted: row.attempted,
+        holds_line: row.holds_line(),
     };
     match (line.places.iter().position(|known| known.id == place.id), row.is_open()) {
         (Some(position), true) => line.places[position] = place,

@@ -2,8 +2,8 @@
 //!
 //! Any account is a device here, also one that is no registered thing. Its `line` has three kinds of commands: messages,
 //! whose rows are in this file, the waiting `sets` of its twin, and the jobs of rollouts. A message begins as one of the
-//! `orders`, leaves by `delivery`, and ends with one of the `answers` or at its deadline. `requests` are those of senders,
-//! who need `rights`.
+//! `orders`, leaves by `delivery`, is open to `redelivery` until it is acknowledged, and ends with one of the `answers` or
+//! at its deadline. `requests` are those of senders, who need `rights`.
 
 pub(super) mod accounts;
 pub(super) mod answers;
@@ -11,6 +11,7 @@ pub(super) mod delivery;
 pub mod json;
 pub(super) mod line;
 mod orders;
+pub(super) mod redelivery;
 mod requests;
 mod rights;
 pub(super) mod sets;
@@ -59,6 +60,15 @@ pub(super) struct CommandRow {
     /// When its last time-out began, once it is sent. A repeat within one begins none.
     #[prost(uint64, optional, tag = "6")]
     asked: Option<u64>,
+    /// A session keeps it until it acknowledges it. As the following, not below feature level 29.
+    #[prost(bool, tag = "7")]
+    is_redelivered: bool,
+    /// When it was last sent to such MQTT sessions, which names that attempt.
+    #[prost(uint64, optional, tag = "8")]
+    attempted: Option<u64>,
+    /// Another client than those has it or listens, so the line does not wait for their acknowledgements.
+    #[prost(bool, tag = "9")]
+    is_passed: bool,
 }
 
 impl Row for CommandRow {
@@ -87,7 +97,7 @@ impl Row for CommandRow {
             return cx.delete::<Self>(key);
         }
         if self.command.attempts > 0 {
-            return self.end(cx, State::Unanswered, "the device has not answered in time");
+            return redelivery::time_out(cx, self);
         }
         let obstacle = requests::obstacle(cx, &line::of(cx)?, &self.command)?;
         self.report(cx, (IncidentKind::Loss, Cause::Expired), &obstacle);
@@ -111,6 +121,11 @@ impl CommandRow {
 
     const fn is_open(&self) -> bool {
         self.command.ended == 0
+    }
+
+    /// Whether later commands, and its own repeats, wait until it is acknowledged.
+    const fn holds_line(&self) -> bool {
+        !(self.command.unacknowledged.is_empty() || self.is_passed || self.command.order.needs_no_answer)
     }
 
     /// Writes the row, and its place in the line.
@@ -147,6 +162,7 @@ impl CommandRow {
             delete_oldest(cx)?;
         }
         self.enter(cx, state);
+        self.command.unacknowledged.clear();
         (self.command.ended, self.command.detail) = (cx.now, crate::profiles::clipped(detail));
         self.deadline = cx.after(cx.limits.lifetime_max);
         self.store(cx)?;

@@ -74,6 +74,10 @@ pub fn check_order(order: &Order, limits: &Limits) -> Result<()> {
         "a command that needs no answer has no answer topic, and is not repeatable",
     )?;
     unless(
+        !(order.is_at_most_once && order.is_repeatable),
+        "a command that is sent at most once is not repeatable",
+    )?;
+    unless(
         order.lifetime_millis.max(order.timeout_millis) <= MILLIS_MAX,
         "a command expires and times out within 366 days",
     )
@@ -98,6 +102,7 @@ pub(crate) fn send(cx: &mut Evaluation<'_>, order: &Order, rollout: &str) -> Res
     let expires = later(cx.now.max(order.not_before), order.lifetime_millis);
     let row = CommandRow {
         number,
+        is_redelivered: !order.is_at_most_once && cx.engine.feature_level() >= levels::REDELIVERED_COMMANDS,
         command: Command {
             device: cx.home.to_string(),
             id: number.to_string(),

@@ -1,4 +1,4 @@
-//! Rights of an account that commands a device. They are asked about when it sends, at each turn, and for the answer.
+//! Rights of an account that commands a device. They are asked about when it sends, at each turn and redelivery, and for the answer.
 
 use super::CommandRow;
 use crate::Result;
@@ -97,12 +97,16 @@ fn check_topics(cx: &Evaluation<'_>, (order, identity): (&Order, Option<&Identit
     Ok(())
 }
 
-/// The row, if its sender still has all rights, also to the topic of an `answer`. Otherwise it ends as refused.
-pub(super) fn confirm(cx: &mut Evaluation<'_>, row: CommandRow, answer: &str) -> Result<Option<CommandRow>> {
-    let order = &row.command.order;
+/// `forbidden` unless the sender of an order still has all rights, also to the topic of an `answer`.
+pub(super) fn check_again(cx: &Evaluation<'_>, order: &Order, answer: &str) -> Result<()> {
     let present = present_identity(cx, order)?;
     let identity = present.as_ref().or(order.identity.as_deref());
-    match check_device(cx, order).and_then(|()| check_topics(cx, (order, identity), answer)) {
+    check_device(cx, order).and_then(|()| check_topics(cx, (order, identity), answer))
+}
+
+/// The row, if its sender still has all rights, as [`check_again`] finds. Otherwise it ends as refused.
+pub(super) fn confirm(cx: &mut Evaluation<'_>, row: CommandRow, answer: &str) -> Result<Option<CommandRow>> {
+    match check_again(cx, &row.command.order, answer) {
         Err(error) if error.condition == Condition::Forbidden => {
             row.refuse(cx, Cause::DeniedCommand, &error).map(|()| None)
         }

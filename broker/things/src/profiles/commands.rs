@@ -1,6 +1,6 @@
 //! Commands: control of a thing with a profile becomes messages for its own clients, and its twin confirms it.
 
-use super::{BRIDGE, descriptions, nodes, of_thing, sparkplug};
+use super::{BRIDGE, descriptions, is_fleet, nodes, of_thing, sparkplug};
 use crate::Result;
 use crate::bridge::{asleep, commanded, control, twin};
 use crate::calls;
@@ -40,9 +40,17 @@ pub(crate) fn actuate(
         };
     }
     call.store_sent(cx, BRIDGE.as_bytes())?;
+    // Control that may wait and needs no confirmation ends now, and is not offered to the thing when it returns.
+    let ends_now = call.replied && orders.iter().all(|(.., command)| command.awaited.is_none());
+    let until = Some(call.deadline).filter(|_| ends_now);
     for (node, name, command) in &orders {
         send(cx, command)?;
         cx.note_commands(commanded::by_request(cx, request, node, std::slice::from_ref(name))?);
+        if let Some(until) = until
+            && !is_fleet(cx)?
+        {
+            cx.keep_commands_until(until);
+        }
     }
     end_if_set(cx, &call, request, &orders)
 }

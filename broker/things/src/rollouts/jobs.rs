@@ -6,7 +6,7 @@
 use serde_json::{Map, Value as Json, json};
 
 pub(crate) use super::tasks::{command_changed, follow, is_interim, may_send};
-use super::{send, tasks};
+use super::{acknowledgements, send, tasks};
 use crate::bridge::json::announce;
 use crate::bridge::{gateway, job_state};
 use crate::commands::line::LineRow;
@@ -50,6 +50,9 @@ pub(crate) struct JobRow {
     /// The XMPP session that was given it last.
     #[prost(bytes = "vec", tag = "4")]
     session: Vec<u8>,
+    /// Its document was sent to persistent MQTT sessions, and none has acknowledged it. Not below feature level 29.
+    #[prost(bool, tag = "29")]
+    pub(super) is_unacknowledged: bool,
     /// The thing has said that it works on it.
     #[prost(bool, tag = "5")]
     is_running: bool,
@@ -194,6 +197,7 @@ impl JobRow {
         }
         (self.document, self.is_held) = (Some(document.to_owned()), commands::is_held(cx, &self.id())?);
         if !self.is_held {
+            self.is_unacknowledged = true;
             self.give(cx)?;
         }
         Ok(true)
@@ -209,7 +213,11 @@ impl JobRow {
         let document = self.document.as_deref().unwrap_or_default();
         if cx.speaks_json()? {
             announce(cx, &self.event(document)?);
-        } else if let Some(thing) = cx.awake()?.filter(|thing| self.session != thing.id.to_bytes()) {
+            self.is_unacknowledged = self.is_unacknowledged && acknowledgements::ask_for_receipt(cx, self.id());
+            return Ok(());
+        }
+        self.is_unacknowledged = false;
+        if let Some(thing) = cx.awake()?.filter(|thing| self.session != thing.id.to_bytes()) {
             self.session = thing.id.to_bytes().to_vec();
             let job = Element::new("job", NS_HERONRY).with_attr("id", &self.rollout);
             cx.send(
@@ -228,7 +236,14 @@ impl JobRow {
     /// Tells the rollout, and keeps the row as long as the rollout waits for more.
     pub(super) fn report(&self, cx: &mut Evaluation<'_>, phase: Phase, detail: &str) -> Result<()> {
         let service = service_of(&cx.home).ok_or_else(StanzaError::internal_server_error)?;
+        let is_unacknowledged = phase == Phase::Sent && self.awaits_acknowledgement(cx)?;
+        let detail = if is_unacknowledged {
+            commands::redelivery::UNACKNOWLEDGED
+        } else {
+            detail
+        };
         let report = Report {
+            is_unacknowledged,
             thing: cx.home.as_str().to_owned(),
             phase: phase.into(),
             detail: detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)].to_owned(),
@@ -323,6 +338,11 @@ pub(crate) fn commands(cx: &Evaluation<'_>) -> Result<Vec<Command>> {
             created: job.began,
             sent: if job.is_held { 0 } else { job.began.max(job.released) },
             attempts: (!job.is_held).into(),
+            detail: String::from(if job.is_unacknowledged {
+                commands::redelivery::UNACKNOWLEDGED
+            } else {
+                ""
+            }),
             rollout: job.rollout,
             ..Command::default()
         })
@@ -336,11 +356,15 @@ pub(crate) fn offer(cx: &mut Evaluation<'_>, rollout: &str, has_returned: bool) 
     let (Some(mut job), true) = (job, is_awake(cx)?) else {
         return Ok(());
     };
+    let was_unacknowledged = job.is_unacknowledged;
     if job.is_held {
-        (job.is_held, job.released) = (false, cx.now);
+        (job.is_held, job.released, job.is_unacknowledged) = (false, cx.now, true);
     }
     job.give(cx)?;
-    cx.store(rollout, &job)
+    match job.is_unacknowledged == was_unacknowledged {
+        true => cx.store(rollout, &job),
+        false => job.report(cx, Phase::Sent, ""),
+    }
 }
 
 /// The thing has returned, and asks for the turns that it has slept through. A command does so when it [could be
@@ -415,6 +439,7 @@ fn tell(cx: &mut Evaluation<'_>, rollout: &str, state: &str, detail: &str) -> Re
     };
     JobRow {
         is_running: true,
+        is_unacknowledged: false,
         ..job
     }
     .report(cx, phase, detail)

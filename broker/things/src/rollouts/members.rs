@@ -10,7 +10,7 @@ use crate::evaluation::Evaluation;
 use crate::index::{By, IndexTerm};
 use crate::row::Row;
 use heronry_broker_engine::engine::Activity;
-use heronry_broker_engine::link::rollouts::{Phase, Step};
+use heronry_broker_engine::link::rollouts::{Phase, Report, Step};
 use heronry_broker_engine::rollouts::{Device, DeviceState, State};
 use heronry_broker_engine::tables::Table;
 use heronry_rows::Key;
@@ -37,6 +37,9 @@ pub(crate) struct MemberRow {
     deadline: Option<u64>,
     #[prost(string, tag = "6")]
     detail: String,
+    /// As in its last [`Report`], while it is in the phase `Sent`.
+    #[prost(bool, tag = "29")]
+    is_unacknowledged: bool,
     /// How often it was queued again. Not below feature level 23.
     #[prost(uint32, tag = "7")]
     pub(super) retries: u32,
@@ -58,6 +61,7 @@ impl Row for MemberRow {
     fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
         let place = phase_term(home, &self.rollout, self.phase()).bytes(&self.since.to_be_bytes());
         let terms = [place, IndexTerm::mention(&self.thing)].into_iter();
+        let terms = terms.chain(self.is_unacknowledged.then(|| unacknowledged_term(home, &self.rollout)));
         terms.chain(self.deadline.map(IndexTerm::deadline)).collect()
     }
 
@@ -71,6 +75,9 @@ impl Row for MemberRow {
         } else if self.awaits_retry() || self.phase() < Phase::Sent {
             // The second was restored.
             rollout.shift(cx, self, Phase::Found, "")?;
+        } else if self.is_unacknowledged {
+            let detail = self.detail.clone();
+            rollout.shift(cx, self, Phase::Asleep, &detail)?;
         } else {
             rollout.send(cx, &self.thing, Step::Withdraw(()));
             let detail = self.detail.clone();
@@ -108,6 +115,14 @@ impl MemberRow {
             rollout: self.rollout,
             retries: self.retries,
         }
+    }
+
+    /// Takes from a report whether its job is acknowledged. Its time-out then begins anew.
+    pub(super) fn following(mut self, report: &Report) -> Self {
+        let is_acknowledged_now = self.is_unacknowledged && !report.is_unacknowledged;
+        self.deadline.take_if(|_| is_acknowledged_now);
+        self.is_unacknowledged = report.is_unacknowledged;
+        self
     }
 
     fn awaits_retry(&self) -> bool {
@@ -160,11 +175,21 @@ impl RolloutRow {
         let member = MemberRow {
             phase: phase.into(),
             deadline,
+            is_unacknowledged: old.is_unacknowledged && phase == Phase::Sent,
             retries: old.retries.saturating_add((!old.phase().is_open()).into()),
             detail: detail.to_owned(),
             ..old
         };
         self.enqueue(cx, member)
+    }
+
+    /// Up to `count` members whose job is taken out of their session again, since the rollout is cancelled.
+    pub(super) fn recalled(&self, cx: &Evaluation<'_>, count: usize) -> Result<Vec<MemberRow>> {
+        if self.state() != State::Cancelled {
+            return Ok(Vec::new());
+        }
+        let entries = cx.find(&unacknowledged_term(&cx.home, &self.name), &[], count)?;
+        entries.iter().map(|(_, key)| cx.existing(key)).collect()
     }
 
     /// Deletes a member.
@@ -227,6 +252,11 @@ impl RolloutRow {
 /// The term of all members of a rollout.
 pub(super) fn members_term(service: &BareJid, rollout: &str) -> IndexTerm {
     IndexTerm::new(By::Member).text(service.as_str()).text(rollout)
+}
+
+/// No rollout has a slash in its name.
+fn unacknowledged_term(service: &BareJid, rollout: &str) -> IndexTerm {
+    members_term(service, &format!("{rollout}/unacknowledged"))
 }
 
 fn phase_term(service: &BareJid, rollout: &str, phase: Phase) -> IndexTerm {

@@ -5,6 +5,7 @@
 //! `search` and the `jobs` of things are in other shards, and speak with it in durable effects. `tasks` are the jobs
 //! of devices that cannot be changed, and `requests` are those of operators.
 
+pub(super) mod acknowledgements;
 pub(super) mod jobs;
 pub(super) mod members;
 pub(super) mod requests;
@@ -234,7 +235,8 @@ impl RolloutRow {
 
     /// Cancels, deletes or queues again a slice of its members.
     fn sweep(&mut self, cx: &mut Evaluation<'_>) -> Result<()> {
-        for member in self.take(cx, self.swept(), SLICE_MAX, 0)? {
+        let recalled = self.recalled(cx, SLICE_MAX / 4)?;
+        for member in self.take(cx, self.swept(), SLICE_MAX, 0)?.into_iter().chain(recalled) {
             if member.phase().is_open() && member.phase() != Phase::Found {
                 self.send(cx, &member.thing, Step::Withdraw(()));
             }
@@ -266,7 +268,7 @@ impl RolloutRow {
             _ => return Ok(()),
         }
         let (was_offered, window) = (member.phase() == Phase::Offered, window(cx, member.since));
-        self.shift(cx, member, report.phase(), &report.detail)?;
+        self.shift(cx, member.following(report), report.phase(), &report.detail)?;
         // The answer to an offer brings the next one, so the offers under way grow with each turn until they carry the rate.
         // Sleeping things use none of it, and would let them grow without end.
         let is_due = report.phase() != Phase::Asleep || self.count(&[Phase::Offered]) < window;
@@ -330,7 +332,8 @@ impl RolloutRow {
             self.enter(cx, if has_failed { State::Failed } else { State::Finished });
         }
         let may_offer = self.may_offer() && self.room() > 0;
-        let next = match (self.search.is_some() && !self.is_asked) || self.count(self.swept()) > 0 {
+        let has_to_sweep = self.count(self.swept()) > 0 || !self.recalled(cx, 1)?.is_empty();
+        let next = match (self.search.is_some() && !self.is_asked) || has_to_sweep {
             true => Some(0),
             false => (may_offer && self.count(&[Phase::Woken, Phase::Found]) > 0).then_some(self.due),
         };

@@ -5,21 +5,24 @@ use std::time::Duration;
 
 use super::errands::WAIT;
 use super::housekeeping::log_unsent;
+use super::profiles::look_at_home;
 use crate::commands::line::{self, LineRow};
-use crate::commands::{self, CommandRow, answers};
+use crate::commands::{self, CommandRow, answers, delivery, redelivery};
 use crate::evaluation::Evaluation;
 use crate::index::{By, IndexTerm};
+use crate::route::service_of;
 use crate::row::home_of;
 use crate::{Result, ThingsService};
 use heronry_broker_engine::browse::{Browsed, Search};
 use heronry_broker_engine::commands::{Request, What};
 use heronry_broker_engine::engine::{Engine, Io, Transaction};
 use heronry_broker_engine::link::mqtt::peer::{Publish, account_of};
+use heronry_broker_engine::link::mqtt::things::{Attempt, CommandReceipt, Outcome};
 use heronry_broker_engine::rows::{decode, unreadable};
 use heronry_broker_engine::tables::{Table, account_key, key};
 use heronry_rows::Rows as _;
 use heronry_xmpp::jid::BareJid;
-use heronry_xmpp::stanza::StanzaError;
+use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 /// The requests of the admin port that wait for the end of a command, by device and ticket: its id, and since when. None
 /// stays longer than [`WAIT`].
@@ -39,7 +42,10 @@ impl ThingsService<'_> {
         }
         let (since, mut offered) = (self.engine.stamp(io).0, BTreeSet::new());
         for moves in 0.. {
-            let turns = self.transact_at_home(device, io, |cx| line::turns(cx, returned.is_some()));
+            let turns = self.transact_at_home(device, io, |cx| {
+                redelivery::release_line(cx)?;
+                line::turns(cx, returned.is_some())
+            });
             let mut turns = turns.unwrap_or_default();
             turns.retain(|place| offered.insert(place.id.clone()));
             if turns.is_empty() || moves == MOVES_MAX {
@@ -74,6 +80,15 @@ impl ThingsService<'_> {
                 self.transact_at_home(&device, io, |cx| answers::at_answer_topic(cx, publish, is_labelled))
         {
             tracing::error!(%error, "the answer to a command cannot be stored");
+        }
+    }
+
+    pub(super) fn take_receipt(&mut self, transaction: &mut Transaction, receipt: &CommandReceipt, io: &mut Io<'_>) {
+        if let Ok(device) = BareJid::parse(account_of(&receipt.client))
+            && !self.engine.is_departing(device.as_str())
+            && let Err(error) = self.at_home(transaction, &device, io, |cx| redelivery::take_receipt(cx, receipt))
+        {
+            tracing::error!(%error, "the receipt for a command cannot be stored");
         }
     }
 
@@ -171,4 +186,31 @@ impl ThingsService<'_> {
 pub fn answer_filters(engine: &Engine, account: &str, io: &Io<'_>) -> Option<Vec<String>> {
     let line = engine.row_or_log(&account_key(Table::CommandLine, account, &[]), io);
     line.map(LineRow::into_filters)
+}
+
+/// The messages that a client of this shard has yet to acknowledge.
+pub fn attempts_awaited(engine: &Engine, client: &str, io: &Io<'_>) -> Vec<Attempt> {
+    let line = engine.row_or_log::<LineRow>(&account_key(Table::CommandLine, account_of(client), &[]), io);
+    line.map_or_else(Vec::new, |line| line.into_attempts(client))
+}
+
+/// Why a message in the queue of a client of this shard must not be sent now, if there is a reason.
+pub fn why_withheld(engine: &Engine, client: &str, attempt: &Attempt, io: &Io<'_>) -> Option<Outcome> {
+    let Ok(device) = BareJid::parse(account_of(client)) else {
+        return Some(Outcome::Outdated);
+    };
+    look_at_home(engine, device, io, |cx| redelivery::why_withheld(cx, client, attempt))
+        .unwrap_or(Some(Outcome::Denied))
+}
+
+/// Whether a stanza that has waited for an XMPP session is the iq of a message that must no longer be sent.
+pub fn is_withdrawn(engine: &Engine, stanza: &Stanza, io: &Io<'_>) -> bool {
+    let id = stanza.id.as_deref().and_then(|id| id.strip_prefix(delivery::IQ_ID));
+    let (Some(id), Some(from), Some(to)) = (id, &stanza.from, &stanza.to) else {
+        return false;
+    };
+    let device = to.to_bare();
+    stanza.kind.is_request()
+        && service_of(&device).is_some_and(|service| service.as_str() == from.as_str())
+        && look_at_home(engine, device, io, |cx| redelivery::is_withdrawn(cx, id)).unwrap_or(true)
 }

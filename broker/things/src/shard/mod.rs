@@ -467,6 +467,12 @@ impl Service for ThingsService<'_> {
             self.thing_subscribes(subscribed, io);
             return None;
         }
+        if let Durable::Mqtt(of_mqtt) = &effect
+            && let Some(EffectBody::Receipt(receipt)) = &of_mqtt.body
+        {
+            self.take_receipt(transaction, receipt, io);
+            return None;
+        }
         if matches!(&effect, Durable::Trust(effect) if self.contract_proceeds(transaction, effect, io)) {
             return None;
         }

@@ -107,7 +107,12 @@ pub fn may_still_command(engine: &Engine, command: &Commanded, io: &Io<'_>) -> b
 }
 
 /// Reads the rows of a home. That needs no randomness.
-fn look_at_home<T>(engine: &Engine, home: BareJid, io: &Io<'_>, look: impl FnOnce(&mut Evaluation<'_>) -> T) -> T {
+pub(super) fn look_at_home<T>(
+    engine: &Engine,
+    home: BareJid,
+    io: &Io<'_>,
+    look: impl FnOnce(&mut Evaluation<'_>) -> T,
+) -> T {
     let (rows, mut random) = (engine.rows(io), |bytes: &mut [u8]| bytes.fill(0));
     look(&mut Evaluation::new(engine, &rows, home, io.now.0, &mut random))
 }

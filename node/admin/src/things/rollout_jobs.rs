@@ -24,6 +24,9 @@ pub struct RolloutCommand {
     /// Where such a publish has the command's id, as a JSON pointer.
     #[serde(default)]
     pub answer_pointer: String,
+    /// It is not resent when a session that has not acknowledged it is resumed, and the time-out begins when it is sent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub at_most_once: bool,
 }
 
 /// Firmware for things with the profile `tasmota`.
@@ -54,6 +57,7 @@ impl NewRollout {
                 payload: command.payload.into(),
                 answer_topic: command.answer_topic,
                 answer_pointer: command.answer_pointer,
+                is_at_most_once: command.at_most_once,
                 timeout_millis: u64::from(self.pace.timeout) * 1000,
                 by: by.to_owned(),
                 ..Order::default()
@@ -117,6 +121,7 @@ impl From<Order> for RolloutCommand {
             payload: String::from_utf8_lossy(&order.payload).into_owned(),
             answer_topic: order.answer_topic,
             answer_pointer: order.answer_pointer,
+            at_most_once: order.is_at_most_once,
         }
     }
 }

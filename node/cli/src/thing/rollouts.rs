@@ -136,6 +136,9 @@ pub(crate) struct AddArgs {
     /// Where such an answer has the command's id, such as /id
     #[arg(long, value_name = "POINTER", requires = "answer_topic")]
     answer_pointer: Option<String>,
+    /// Do not resend that command to a session that has not acknowledged it
+    #[arg(long, requires = "payload")]
+    at_most_once: bool,
     /// The job is this desired state of a twin or shadow
     #[arg(long, value_name = "JSON", group = "job")]
     desired: Option<String>,
@@ -250,6 +253,7 @@ impl AddArgs {
             payload,
             answer_topic: self.answer_topic.clone().unwrap_or_default(),
             answer_pointer: self.answer_pointer.clone().unwrap_or_default(),
+            at_most_once: self.at_most_once,
         });
         Ok(NewRollout {
             name: self.rollout.name.clone(),

@@ -33,6 +33,8 @@ fn a_command_is_sent_once_for_its_key_and_is_listed_and_cancelled() {
         wrong[name] = value;
         assert_eq!(api.send("POST /commands", wrong).status, status, "{name}");
     }
+    let both = json!({"device": "pump", "topic": "do", "payload": "log", "at_most_once": true, "repeatable": true});
+    assert_eq!(api.send("POST /commands", both).status, 422);
     assert_eq!(said(&place, "command cancel pump 1")["state"], "cancelled");
     refused(&place, &format!("{send} --expires 1s --wait 1m"), "has expired");
     assert_eq!(
@@ -64,7 +66,7 @@ fn a_rollout_that_has_reached_nobody_is_no_success() {
     run(&place, "user add pump --no-password").ok();
     run(
         &place,
-        "rollout add v2 --where name=pump --topic do --payload up --open",
+        "rollout add v2 --where name=pump --topic do --payload up --open --at-most-once",
     )
     .ok();
     until("it has slept through its turn", || {
@@ -74,6 +76,7 @@ fn a_rollout_that_has_reached_nobody_is_no_success() {
         Api::of(&place).get("/devices/jobs?device=pump")["items"][0]["rollout"],
         "v2"
     );
+    assert_eq!(said(&place, "rollout show v2")["command"]["at_most_once"], true);
     run(&place, "command cancel pump 1").ok();
     refused(&place, "rollout wait v2", "no device has succeeded");
     assert_eq!(said(&place, "rollout close v2")["state"], "failed");

@@ -19,7 +19,7 @@ use crate::feature::Audience;
 use crate::identity::SessionIdentity;
 use crate::link::address::NodeAddress;
 use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, FrameId, Origin, SessionFlags, SessionId};
-use heronry_rows::Key;
+use heronry_rows::{Key, Rows, Value};
 use heronry_xmpp::jid::{FullJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 
@@ -32,6 +32,9 @@ pub use row::{QueueRow, SessionRow, WAITING, queue_key, session_key};
 
 /// The most origins of recent deliveries that go into a session's row, and with it from one edge to the next.
 pub const GIVEN_MAX: usize = 2048;
+
+/// The rows of a queue among which [`Session::would_resend`] looks.
+const LOOKED_AT_MAX: usize = 256;
 
 /// One bound resource.
 #[derive(Debug)]
@@ -233,6 +236,19 @@ impl Session {
     /// Whether a socket holds this session.
     pub fn is_attached(&self) -> bool {
         self.detached_until().is_none()
+    }
+
+    /// Whether it can be resumed, and has the row of a stanza with this id that its device has not acknowledged.
+    pub fn would_resend(&self, id: &str, rows: &dyn Rows) -> bool {
+        let prefix = queue_prefix(&self.full, self.id);
+        let has_id = |(_, value): (Key, Value)| {
+            let stanza = <QueueRow as prost::Message>::decode(value)
+                .ok()
+                .and_then(|row| row.stanza());
+            stanza.is_some_and(|stanza| stanza.id.as_deref() == Some(id))
+        };
+        self.managed.as_ref().is_some_and(|managed| managed.resumable)
+            && (rows.scan(&prefix, &prefix, LOOKED_AT_MAX)).is_ok_and(|queue| queue.into_iter().any(has_id))
     }
 
     /// Queues further stanzas in rows if `credit` bytes are in flight: the device reads or acknowledges (XEP-0198) more

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use bytes::Bytes;
 
 use super::lease::{Lease, Recall, Renewal};
-use super::things::{Screened, Subscribed};
+use super::things::{CommandReceipt, Screened, Subscribed};
 use crate::engine::rights::Accounts;
 use crate::engine::streams::Inheritance;
 use crate::engine::{Effect, Transaction};
@@ -446,7 +446,7 @@ pub struct Route {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MqttEffect {
     /// `None` if it is of a kind that this version does not know.
-    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 4, 5, 30, 96, 97, 98, 270, 370")]
+    #[prost(oneof = "EffectBody", tags = "1, 2, 3, 4, 5, 30, 96, 97, 98, 99, 270, 370")]
     pub body: Option<EffectBody>,
 }
 
@@ -482,6 +482,9 @@ pub enum EffectBody {
     /// For the things service.
     #[prost(message, tag = "98")]
     Subscribed(Subscribed),
+    /// For the things service of the same shard. Not below feature level 29.
+    #[prost(message, tag = "99")]
+    Receipt(CommandReceipt),
     /// Not below feature level 14.
     #[prost(message, tag = "270")]
     State(DeviceState),
@@ -517,7 +520,9 @@ impl MqttEffect {
             Some(EffectBody::Deliver(deliver)) => deliver.transaction(),
             Some(EffectBody::Publish(publish)) => transaction_of_topic(&publish.topic),
             Some(EffectBody::State(state)) => transaction_of_topic(&state.topic),
-            Some(EffectBody::Fleet(fleet)) => BareJid::parse(account_of(&fleet.name))
+            Some(
+                EffectBody::Fleet(FleetEffect { name, .. }) | EffectBody::Receipt(CommandReceipt { client: name, .. }),
+            ) => BareJid::parse(account_of(name))
                 .map_or_else(|_| Transaction::of_shard(), |account| Transaction::of(&account)),
             _ => Transaction::of_shard(),
         }

@@ -7,8 +7,8 @@ use crate::engine::rights::Accounts;
 /// The topic of the events for a thing.
 pub const EVENTS: &str = "$things/events";
 
-/// Parameters that a message sets at a thing for one caller. The caller's right is asked about again when the message
-/// leaves a queue.
+/// Parameters that a message sets at a thing for one caller, or else the command that it is. The caller's right is asked
+/// about again when the message leaves a queue.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Commanded {
     /// This and `caller` are bare JIDs.
@@ -23,6 +23,75 @@ pub struct Commanded {
     /// Their names.
     #[prost(string, repeated, tag = "4")]
     pub names: Vec<String>,
+    /// Until this time a later connection gets the message too; 0 if none does. Older programs neither set nor read it.
+    #[prost(uint64, tag = "5")]
+    pub until: u64,
+    /// In place of all the above. Not below feature level 29.
+    #[prost(message, optional, tag = "6")]
+    pub attempt: Option<Attempt>,
+}
+
+/// One sending of a command, of which the things service wants a [`CommandReceipt`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Attempt {
+    /// The id of the command.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// When it was sent. `None` for the document of a rollout, which each connection is sent anew.
+    #[prost(uint64, optional, tag = "2")]
+    pub sent: Option<u64>,
+}
+
+impl Attempt {
+    /// The attempt that a message with these facts is, if any.
+    #[inline]
+    pub fn of(commands: &[Commanded]) -> Option<&Self> {
+        commands.first()?.attempt.as_ref()
+    }
+}
+
+impl From<Attempt> for Commanded {
+    fn from(attempt: Attempt) -> Self {
+        Self {
+            attempt: Some(attempt),
+            ..Self::default()
+        }
+    }
+}
+
+/// A command has left the queue of a client, or has not got into it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct CommandReceipt {
+    /// A full JID.
+    #[prost(string, tag = "1")]
+    pub client: String,
+    /// The command.
+    #[prost(message, required, tag = "2")]
+    pub attempt: Attempt,
+    /// Why it has.
+    #[prost(enumeration = "Outcome", tag = "3")]
+    pub outcome: i32,
+}
+
+/// What has become of an [`Attempt`] in a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub enum Outcome {
+    /// The command has ended or expired, or was sent anew.
+    Outdated = 0,
+    /// PUBACK or PUBREC has come.
+    Acknowledged = 1,
+    /// The session has ended.
+    SessionEnded = 2,
+    /// The sender or the device has lost a right.
+    Denied = 3,
+    /// A restore has paused the commands of the device.
+    Paused = 4,
+    /// The queue had no room.
+    QueueFull = 5,
+    /// It exceeds the client's Maximum Packet Size.
+    TooLarge = 6,
+    /// A backup has the command, but neither its row in the queue nor its receipt.
+    NotRestored = 7,
 }
 
 /// A client of an account has subscribed to what waits for a thing, or has returned with such a subscription.

@@ -156,12 +156,18 @@ fn an_xmpp_device_gets_an_iq_when_it_is_available() {
 #[test]
 fn a_claimed_thing_with_a_profile_takes_commands_by_its_name_and_its_sets_wait_behind_them() {
     let (mut world, lamp) = crate::things::profiles::tasmota();
+    world.clients[lamp].is_stalled = true;
     let status = order_with("2", |it| {
         (it.topic, it.answer_topic) = ("cmnd/${name}/Status".into(), "stat/${name}/+".into());
     });
     ask(&mut world, "ann", What::Send(Box::new(status))).unwrap();
     let set = "<boolean name='On' value='true'/><wait xmlns='urn:heronry:things:0' seconds='600'/>";
     has(&crate::things::profiles::set(&mut world, set), "<queued ");
+    assert_eq!(world.got(lamp), ["cmnd/Lamp/Status 2"]);
+    // It has not acknowledged that.
+    world.sleep(40);
+    world.clients[lamp].is_stalled = false;
+    world.reconnect(lamp);
     assert_eq!(world.got(lamp), ["cmnd/Lamp/Status 2"]);
     world.publish(lamp, message("stat/Lamp/STATUS2", "{}", 0));
     assert_eq!(world.got(lamp), ["cmnd/Lamp/POWER ON"]);

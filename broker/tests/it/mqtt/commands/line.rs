@@ -55,11 +55,14 @@ fn commands_wait_in_order_for_the_subscriptions_of_a_clean_session() {
 }
 
 #[test]
-fn an_unanswered_command_is_not_sent_anew_and_holds_the_next_until_its_time_out() {
+fn a_command_that_is_sent_at_most_once_is_not_resent_and_holds_the_next_until_its_time_out() {
     let mut world = world();
     let bob = world.subscriber("bob/c", "do/#", 1);
     world.clients[bob].is_stalled = true;
-    send(&mut world, order_with("a", |it| it.timeout_millis = 10_000));
+    send(
+        &mut world,
+        order_with("a", |it| (it.timeout_millis, it.is_at_most_once) = (10_000, true)),
+    );
     send(&mut world, order("b"));
     world.leave_silently(bob);
     assert!(world.reconnect(bob));

@@ -1,9 +1,11 @@
-//! Commands for bob, a plain account unless a test makes it a thing: their `answers`, their `line`, their `rights`, and
-//! what they outlast (`faults`). A comment such as `thingsboard#7123` names the report of that fault in another broker.
+//! Commands for bob, a plain account unless a test makes it a thing: their `answers`, their `line`, their `redelivery`, their
+//! `rights`, and what they outlast (`faults`). A comment such as `thingsboard#7123` names the report of that fault in
+//! another broker.
 
 mod answers;
 mod faults;
 mod line;
+mod redelivery;
 mod rights;
 
 use super::rules::insist;
@@ -157,6 +159,10 @@ fn a_bad_order_gets_a_sentence_and_leaves_no_row() {
     refused(
         |it| (it.needs_no_answer, it.is_repeatable) = (true, true),
         "not repeatable",
+    );
+    refused(
+        |it| (it.is_at_most_once, it.is_repeatable) = (true, true),
+        "at most once",
     );
     refused(|it| it.lifetime_millis = u64::MAX, "366 days");
     refused(|it| it.not_before = u64::MAX, "366 days");

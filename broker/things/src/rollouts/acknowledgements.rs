@@ -1,0 +1,52 @@
+//! Acknowledgements of jobs: a rollout's time-out begins when the thing has acknowledged its command or document.
+//!
+//! Each report says whether a session still keeps the job. A member whose time-out ends before that has not failed: it is
+//! asleep, and gives up its place among those that have the job at once.
+
+use super::jobs::JobRow;
+use crate::Result;
+use crate::commands::redelivery::is_unacknowledged;
+use crate::evaluation::Evaluation;
+use heronry_broker_engine::commands::Command;
+use heronry_broker_engine::engine::rights::Facts;
+use heronry_broker_engine::levels;
+use heronry_broker_engine::link::mqtt::things::{Attempt, EVENTS};
+use heronry_broker_engine::link::rollouts::Phase;
+
+impl JobRow {
+    /// Whether a session keeps its document or its command.
+    pub(super) fn awaits_acknowledgement(&self, cx: &Evaluation<'_>) -> Result<bool> {
+        Ok(self.is_unacknowledged || is_unacknowledged(cx, &self.command)?)
+    }
+}
+
+/// Asks for a receipt for the event that was just announced, which is the document with this id. Returns whether a
+/// persistent session will send one.
+pub(super) fn ask_for_receipt(cx: &mut Evaluation<'_>, id: String) -> bool {
+    let facts = Facts::new(cx.engine.config(), cx.rows.before, cx.engine.own_slot());
+    let topic = format!("{}/{EVENTS}", cx.home);
+    let receivers = cx
+        .listeners
+        .and_then(|clients| clients.receivers(&facts, &cx.home, &topic).ok());
+    let is_kept = receivers.is_some_and(|receivers| !receivers.persistent.is_empty())
+        && cx.engine.feature_level() >= levels::REDELIVERED_COMMANDS;
+    if is_kept {
+        cx.note_commands(vec![Attempt { id, sent: None }.into()]);
+    }
+    is_kept
+}
+
+/// Sessions have begun or ceased to keep a rollout's command.
+pub(crate) fn of_command(cx: &mut Evaluation<'_>, command: &Command) -> Result<()> {
+    let job = JobRow::named(cx, &command.rollout)?.filter(|job| job.command == command.id);
+    job.map_or(Ok(()), |job| job.report(cx, Phase::Sent, ""))
+}
+
+/// A session no longer keeps a rollout's document.
+pub(crate) fn of_document(cx: &mut Evaluation<'_>, rollout: &str) -> Result<()> {
+    let Some(mut job) = JobRow::named(cx, rollout)?.filter(|job| job.is_unacknowledged) else {
+        return Ok(());
+    };
+    job.is_unacknowledged = false;
+    job.report(cx, Phase::Sent, "")
+}
