@@ -206,7 +206,7 @@ impl AdminService {
         found.commands.pop().map(Command::from).ok_or_else(unreadable)
     }
 
-    async fn ask_about_commands(&self, device: &BareJid, what: What) -> Result<Browsed, Status> {
+    pub(crate) async fn ask_about_commands(&self, device: &BareJid, what: What) -> Result<Browsed, Status> {
         let unknown = match &what {
             What::Show(id) | What::Await(id) | What::Cancel(id) => format!("{device} has no command {id:?}"),
             _ => format!("there is no account {device}"),

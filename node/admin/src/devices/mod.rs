@@ -3,6 +3,7 @@
 //! Each function checks the caller's domain itself.
 
 mod certificates;
+mod commands;
 mod counts;
 mod details;
 mod explanation;

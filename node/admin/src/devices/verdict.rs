@@ -8,7 +8,7 @@ use heronry_proto::admin::{
 };
 
 /// The microseconds for which an incident of a connected device is held against it: a quarter of an hour.
-const LATELY: u64 = 15 * 60 * 1_000_000;
+pub(super) const LATELY: u64 = 15 * 60 * 1_000_000;
 
 /// The verdict at a time, in microseconds since the Unix epoch.
 pub(super) fn verdict(found: &WhyNotReply, now: u64) -> (Outcome, String) {

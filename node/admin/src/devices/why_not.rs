@@ -77,6 +77,7 @@ impl AdminService {
         let (outcome, sentence) = verdict(&reply, u64::try_from(now.as_micros()).unwrap_or(u64::MAX));
         reply.set_outcome(outcome);
         reply.verdict = sentence;
+        self.note_commands(&mut reply, &address.to_bare(), now).await;
         Ok(reply)
     }
 
