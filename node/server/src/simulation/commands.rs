@@ -1,7 +1,9 @@
-//! A valve with a clean session, and an operator that commands it at any node, and repeats what is not confirmed. Each
-//! key makes one command, which comes once at most and in order, and whose state is true.
+//! A valve, and an operator that commands it at any node, and repeats what is not confirmed. Each key makes one command,
+//! which comes in order, and whose state is true. It comes once at most to a clean session. A persistent one loses none,
+//! although each of its links dies unnoticed, and with QoS 2 gets none twice.
 
 use std::{
+    collections::BTreeSet,
     io,
     sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
     time::Duration,
@@ -12,10 +14,10 @@ use heronry_broker::{
     commands::{ANSWERS, Command, Order, Request, State, What},
     shard::{Administer, Administered, Inspect},
 };
-use heronry_mqtt::{Ack, Connect, Packet, Publish, QoS, Subscribe, SubscriptionOptions};
+use heronry_mqtt::{Ack, Connect, Packet, Property, Publish, QoS, Subscribe, SubscriptionOptions};
 use heronry_node_control::Broker as _;
 use heronry_xmpp::jid::{BareJid, slot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     device::PASSWORD,
@@ -35,12 +37,19 @@ const COMMANDS_MAX: u32 = 100;
 /// How long the valve stays connected.
 const AWAKE: Duration = Duration::from_secs(6);
 
+/// How long the link of a persistent session then stays dead, which is longer than the time for an answer.
+const DEAD: Duration = Duration::from_secs(4);
+
 /// Both, as the world looks at them. Clones are handles.
 #[derive(Clone, Default)]
 pub(super) struct Commands(Arc<Mutex<Seen>>);
 
 #[derive(Default)]
 struct Seen {
+    /// The QoS of the valve's subscription, if its session is persistent.
+    persistent: Option<QoS>,
+    /// The identifiers of its messages with QoS 2 that wait for PUBREL.
+    unreleased: BTreeSet<u16>,
     /// The commands up to this number, which is their key and their payload, are confirmed.
     confirmed: u32,
     /// The numbers that the valve has got.
@@ -54,6 +63,10 @@ impl Commands {
     pub(super) fn start(world: &mut World) -> Self {
         world.add_accounts(vec![BareJid::parse(VALVE).expect("an address")]);
         let commands = Self::default();
+        commands.seen().persistent = match world.has("commands with QoS 2", 3) {
+            true => Some(QoS::ExactlyOnce),
+            false => world.has("commands for a sleeper", 2).then_some(QoS::AtLeastOnce),
+        };
         world.spawn(|plug| commands.clone().run(plug, world.edges()));
         world.until("the valve has a command", |world| {
             commands.step(world);
@@ -92,8 +105,10 @@ impl Commands {
                 && seen.listed.iter().all(|it| it.ended != 0 || !is_timely)
         });
         let seen = self.seen();
+        let may_repeat = seen.persistent == Some(QoS::AtLeastOnce);
         assert!(
-            seen.got.is_sorted_by(|one, next| one < next),
+            seen.got
+                .is_sorted_by(|one, next| one < next || (may_repeat && one == next)),
             "the valve got {:?}",
             seen.got
         );
@@ -101,6 +116,9 @@ impl Commands {
             let is_true = match command.state() {
                 State::Answered => {
                     seen.got.contains(&number) && command.answer.as_ref() == Some(&command.order.payload)
+                }
+                State::Unanswered if seen.persistent.is_some() && is_timely => {
+                    command.attempts == 1 && command.acknowledged != 0 && seen.got.contains(&number)
                 }
                 State::Unanswered => command.attempts == 1,
                 State::Expired => !is_timely && !seen.got.contains(&number),
@@ -145,18 +163,29 @@ impl Commands {
 
     async fn run(self, plug: Plug, edges: Vec<HostId>) {
         for edge in edges.into_iter().cycle() {
-            let _ = timeout(AWAKE, self.live(&plug, edge)).await;
+            let ends = Instant::now() + AWAKE;
+            if let Ok(Ok(mut link)) = timeout_at(ends, Link::dial(&plug, edge)).await {
+                let _ = timeout_at(ends, self.live(&mut link)).await;
+                let is_persistent = self.seen().persistent.is_some();
+                if is_persistent {
+                    sleep(DEAD).await;
+                }
+            }
             sleep(Duration::from_secs(1)).await;
         }
     }
 
     /// It answers at its answer topic and at the Response Topic in turn.
-    async fn live(&self, plug: &Plug, edge: HostId) -> io::Result<()> {
-        let (mut link, qos) = (Link::dial(plug, edge).await?, QoS::AtLeastOnce);
+    async fn live(&self, link: &mut Link) -> io::Result<()> {
+        let (persistent, qos) = (self.seen().persistent, QoS::AtLeastOnce);
         let mut packets = vec![Packet::Connect(Box::new(Connect {
             client_id: "valve".into(),
             username: Some("valve".into()),
             password: Some(PASSWORD.into()),
+            properties: persistent
+                .map(|_| Property::SessionExpiry(u32::MAX))
+                .into_iter()
+                .collect(),
             ..Connect::default()
         }))];
         loop {
@@ -168,13 +197,33 @@ impl Commands {
                         filters: vec![(
                             "valve/do/+".into(),
                             SubscriptionOptions {
-                                qos,
+                                qos: persistent.unwrap_or(qos),
                                 ..SubscriptionOptions::default()
                             },
                         )],
                         ..Subscribe::default()
                     })),
-                    Packet::Publish(Publish { id, topic, payload, .. }) => {
+                    Packet::PubRel(Ack { id, .. }) => {
+                        self.seen().unreleased.remove(&id);
+                        packets.push(Packet::PubComp(Ack::new(id)));
+                    }
+                    Packet::Publish(Publish {
+                        id,
+                        topic,
+                        payload,
+                        qos: delivered,
+                        ..
+                    }) => {
+                        let is_once = delivered == QoS::ExactlyOnce;
+                        let ack = if is_once {
+                            Packet::PubRec(Ack::new(id))
+                        } else {
+                            Packet::PubAck(Ack::new(id))
+                        };
+                        if is_once && !self.seen().unreleased.insert(id) {
+                            packets.push(ack);
+                            continue;
+                        }
                         let number: u16 = String::from_utf8_lossy(&payload).parse().expect("a number");
                         self.seen().got.push(number.into());
                         let answers = [ANSWERS, "valve/done/"][usize::from(number % 2)];
@@ -186,7 +235,7 @@ impl Commands {
                             payload,
                             ..Publish::default()
                         }));
-                        packets.push(Packet::PubAck(Ack::new(id)));
+                        packets.push(ack);
                     }
                     _ => {}
                 }
