@@ -103,6 +103,7 @@ impl Connection {
     fn counted<T>(&self, result: Result<T, Error>) -> Result<T, Box<definitions::Error>> {
         self.gateway
             .count(Protocol::Amqp, result.as_ref().map(drop).map_err(|error| error.kind));
+        let result = result.inspect_err(|error| self.account.report_refusal("AMQP", error));
         result.map_err(translated)
     }
 }

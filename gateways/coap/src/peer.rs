@@ -174,7 +174,13 @@ impl Peer {
         if packet.uint(CoapOption::Observe).is_some() {
             self.observations.cancel(&token);
         }
-        let result = self.answer(packet).await;
+        let mut logged_in = None;
+        let result = self.answer(packet, &mut logged_in).await;
+        if let (Err(failure), Some((session, path))) = (&result, logged_in) {
+            // The location of a registration is a secret.
+            let path = if path.starts_with("rd/") { "rd" } else { path.as_str() };
+            session.report_refusal(&format!("CoAP /{path}"), &failure.error);
+        }
         let outcome = result.as_ref().map(drop).map_err(|failure| failure.error.kind);
         self.server.gateway.count(Protocol::Coap, outcome);
         let response = result.unwrap_or_else(Failure::into_response).with_token(&token);
@@ -188,9 +194,11 @@ impl Peer {
         }
     }
 
-    async fn answer(&mut self, packet: Packet) -> Result<Packet, Failure> {
+    /// `logged_in` gets the session and the path of a request that has logged in.
+    async fn answer(&mut self, packet: Packet, logged_in: &mut Option<(Session, String)>) -> Result<Packet, Failure> {
         let mut request = Request::parse(packet)?;
         let session = self.authenticate(&request).await?;
+        *logged_in = session.clone().map(|session| (session, request.path.clone()));
         if let Some(block) = lock(&self.downloads).resume(&request) {
             return block;
         }

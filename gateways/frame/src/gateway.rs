@@ -32,6 +32,8 @@ pub(crate) struct Shared {
     pub(crate) stopped: CancellationToken,
     /// Bytes for the bodies of HTTP requests.
     pub(crate) bodies: Semaphore,
+    /// Room for reports of refusals.
+    pub(crate) reports: Arc<Semaphore>,
     trust: Trust,
     http: HttpClient,
 }
@@ -52,6 +54,7 @@ impl Gateway {
             listeners: Listeners::default(),
             stopped: CancellationToken::new(),
             bodies: Semaphore::new(config.limits.bodies_bytes_max.min(Semaphore::MAX_PERMITS)),
+            reports: Arc::new(Semaphore::new(crate::losses::REPORTS_MAX)),
             trust: trust(config.broker_ca.as_deref())?,
             http: HttpClient::new(&config.callbacks, config.limits.body_bytes_max)?,
             config,

@@ -33,6 +33,8 @@ pub(crate) struct Link {
     pub(crate) tokens: Mutex<HashMap<String, CancellationToken>>,
     pub(crate) inboxes: Inboxes,
     pub(crate) followers: Followers,
+    /// Room for reports of refusals.
+    pub(crate) reports: Arc<Semaphore>,
     readers: Mutex<Vec<Reader>>,
 }
 
@@ -66,6 +68,7 @@ impl Link {
             tokens: Mutex::default(),
             inboxes: Inboxes::default(),
             followers: Followers::default(),
+            reports: Arc::new(Semaphore::new(crate::losses::REPORTS_OF_ACCOUNT_MAX)),
             readers: Mutex::default(),
         }))
     }

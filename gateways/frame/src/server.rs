@@ -9,7 +9,7 @@ use axum::{
     Router,
     body::Body,
     extract::DefaultBodyLimit,
-    http::{HeaderMap, HeaderValue, Request, StatusCode, Uri, header},
+    http::{HeaderMap, HeaderValue, Request, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse as _, Response},
 };
 use http_body_util::BodyExt as _;
@@ -30,7 +30,7 @@ use tokio::{
 };
 use tokio_util::{either::Either, io::InspectReader, sync::CancellationToken};
 
-use crate::{Gateway, StartError, metrics};
+use crate::{Credentials, Error, ErrorKind, Gateway, StartError, metrics};
 
 /// Request line and headers. More: status 431.
 const HEAD_BYTES_MAX: usize = 32 << 10;
@@ -137,16 +137,20 @@ impl Gateway {
 
     async fn handle(self, request: Request<Incoming>, peer: IpAddr, router: Router) -> Result<Response, Infallible> {
         let (mut head, body) = request.into_parts();
+        let (client, announced) = (self.client_address(peer, &head.headers), body.size_hint().exact());
         let late = |_| Err((StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time\n"));
         let read = timeout(self.limits().request_timeout, self.read_body(body)).await;
         let (body, _room) = match read.unwrap_or_else(late) {
             Ok(read) => read,
             Err((status, text)) => {
                 metrics::limited("body");
+                if status == StatusCode::PAYLOAD_TOO_LARGE {
+                    Box::pin(self.report_large_body(&head, client, announced)).await;
+                }
                 return Ok((status, [(header::CONNECTION, "close")], text).into_response());
             }
         };
-        head.extensions.insert(self.client_address(peer, &head.headers));
+        head.extensions.insert(client);
         let mut response = TowerToHyperService::new(router)
             .call(Request::from_parts(head, body))
             .await?;
@@ -157,6 +161,20 @@ impl Gateway {
             .entry(header::CONTENT_SECURITY_POLICY)
             .or_insert_with(|| HeaderValue::from_static("sandbox; default-src 'none'"));
         Ok(response)
+    }
+
+    /// Reports a body that is too large for the account that has sent it, if the header proves one.
+    async fn report_large_body(&self, head: &Parts, Peer(client): Peer, bytes: Option<u64>) {
+        let Ok(credentials) = Credentials::from_headers(&head.headers) else {
+            return;
+        };
+        if let Ok(session) = self.login(&credentials, Some(client)).await {
+            let size = bytes.map(|bytes| format!("{bytes} bytes, but ")).unwrap_or_default();
+            let max = self.limits().body_bytes_max;
+            let text = format!("{size}a body has at most {max} bytes (limits.gateway.body_bytes_max)");
+            let request = format!("HTTP {} {}", head.method, head.uri.path());
+            session.report_refusal(&request, &Error::new(ErrorKind::TooLarge, text));
+        }
     }
 
     /// Only bytes that have arrived count against `bodies_bytes_max`: announcing a large body takes nothing from

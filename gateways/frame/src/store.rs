@@ -126,7 +126,7 @@ impl Store {
         }
     }
 
-    async fn write(&self, key: &str, version: Option<u64>, value: Vec<u8>) -> Result<u64, Error> {
+    pub(crate) async fn write(&self, key: &str, version: Option<u64>, value: Vec<u8>) -> Result<u64, Error> {
         let page = self
             .ask(Operation::Put {
                 key: self.key(key)?,

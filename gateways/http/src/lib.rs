@@ -32,10 +32,10 @@ use axum::{
     routing::{delete, get, post},
 };
 use futures::future::BoxFuture;
-use heronry_gateway::{ErrorKind, Gateway, Jobs, Protocol, StartError};
+use heronry_gateway::{Error, ErrorKind, Gateway, Jobs, Protocol, StartError};
 
 pub use self::config::Config;
-use self::{pages::Hosts, problem::Problem, webhooks::Webhook};
+use self::{pages::Hosts, problem::Problem, request::LoggedIn, webhooks::Webhook};
 
 const OPENAPI: &str = include_str!("../openapi.json");
 
@@ -114,9 +114,16 @@ fn router(api: Api) -> Router {
         .with_state(api)
 }
 
-async fn count(State(api): State<Api>, request: Request, next: Next) -> Response {
+/// Counts a request, and reports its refusal if its client has logged in.
+async fn count(State(api): State<Api>, mut request: Request, next: Next) -> Response {
+    let (method, uri, logged_in) = (request.method().clone(), request.uri().clone(), LoggedIn::default());
+    request.extensions_mut().insert(logged_in.clone());
     let response = next.run(request).await;
-    let failure = response.extensions().get::<ErrorKind>().copied();
+    let error = response.extensions().get::<Error>();
+    if let Some((error, session)) = error.zip(logged_in.0.get()) {
+        session.report_refusal(&format!("HTTP {method} {}", uri.path()), error);
+    }
+    let failure = error.map(|error| error.kind);
     let failure = failure.or_else(|| response.status().is_client_error().then_some(ErrorKind::BadRequest));
     api.gateway.count(Protocol::Http, failure.map_or(Ok(()), Err));
     response

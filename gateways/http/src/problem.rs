@@ -50,6 +50,6 @@ impl IntoResponse for Problem {
         };
         let body = Json(json!({"title": status.canonical_reason(), "status": status.as_u16(), "detail": self.0.text}));
         let content_type = [(CONTENT_TYPE, "application/problem+json")];
-        (status, content_type, AppendHeaders(hint), Extension(self.0.kind), body).into_response()
+        (status, content_type, AppendHeaders(hint), Extension(self.0), body).into_response()
     }
 }

@@ -1,6 +1,9 @@
 //! The parts of a request: who asks, the query, the body.
 
-use std::str::FromStr;
+use std::{
+    str::FromStr,
+    sync::{Arc, OnceLock},
+};
 
 use axum::{
     extract::FromRequestParts,
@@ -26,6 +29,10 @@ pub(crate) struct Caller(pub(crate) Session);
 /// The same for a route whose body becomes a [`payload`], which keeps the label.
 pub(crate) struct PayloadCaller(pub(crate) Session);
 
+/// An extension of each request, which gets its session when it has logged in.
+#[derive(Clone, Default)]
+pub(crate) struct LoggedIn(pub(crate) Arc<OnceLock<Session>>);
+
 impl FromRequestParts<Api> for Caller {
     type Rejection = Problem;
 
@@ -49,7 +56,11 @@ impl FromRequestParts<Api> for PayloadCaller {
             None => Credentials::from_headers(&parts.headers)?,
         };
         let peer = parts.extensions.get::<Peer>().map(|peer| peer.0);
-        Ok(Self(api.gateway.login(&credentials, peer).await?))
+        let session = api.gateway.login(&credentials, peer).await?;
+        if let Some(LoggedIn(slot)) = parts.extensions.get::<LoggedIn>() {
+            slot.get_or_init(|| session.clone());
+        }
+        Ok(Self(session))
     }
 }
 

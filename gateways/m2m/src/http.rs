@@ -1,6 +1,9 @@
 //! HTTP requests, and the choice of the standard that answers them.
 
-use std::{str::FromStr, sync::Arc};
+use std::{
+    str::FromStr,
+    sync::{Arc, OnceLock},
+};
 
 use axum::{
     Extension,
@@ -9,7 +12,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
-use heronry_gateway::{Credentials, Error, Peer, Protocol, server};
+use heronry_gateway::{Credentials, Error, Peer, Protocol, Session, server};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::{Result, Service, etsi, invalid, onem2m, remote, tree::Tree};
@@ -24,6 +27,8 @@ pub(crate) struct Request {
     pub(crate) query: Vec<(String, String)>,
     headers: HeaderMap,
     peer: Peer,
+    /// Set when it has logged in.
+    session: OnceLock<Session>,
 }
 
 /// Why a request failed: the frame's errors, and those that only HTTP resources have.
@@ -73,6 +78,7 @@ pub(crate) async fn handle(
         query: server::query(&uri),
         headers,
         peer,
+        session: OnceLock::new(),
     };
     // In a task of its own, so that a client that disconnects does not interrupt a change of several steps.
     let task = tokio::spawn(async move { respond(&service, &request).await });
@@ -91,16 +97,20 @@ pub(crate) async fn handle(
 async fn respond(service: &Arc<Service>, request: &Request) -> Response {
     let root = request.segments.first().map_or("", String::as_str);
     if etsi::ROOTS.contains(&root) {
-        return counted(service, etsi::serve(service, request).await).into_http();
+        return counted(service, request, etsi::serve(service, request).await).into_http();
     }
     let result = match root {
         remote::NOTIFY => remote::notified(service, request).await.map(|()| onem2m::Answer::ok()),
         _ => onem2m::serve(service, request).await,
     };
-    counted(service, result).into_http(request)
+    counted(service, request, result).into_http(request)
 }
 
-fn counted<A: From<Failure>>(service: &Service, result: Result<A, Failure>) -> A {
+fn counted<A: From<Failure>>(service: &Service, request: &Request, result: Result<A, Failure>) -> A {
+    if let (Err(failure), Some(session)) = (&result, request.session.get()) {
+        let asked = format!("oneM2M {} /{}", request.method, request.segments.join("/"));
+        session.report_refusal(&asked, &failure.to_error());
+    }
     service.gateway.count(
         Protocol::OneM2m,
         result.as_ref().map(drop).map_err(|failure| failure.to_error().kind),
@@ -119,6 +129,7 @@ impl Request {
                 Some(self.peer.0),
             )
             .await?;
+        self.session.get_or_init(|| session.clone());
         Ok(Tree::new(service.clone(), session))
     }
 
@@ -149,6 +160,7 @@ impl Request {
             query: server::query(uri),
             headers: HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static(content_type))]),
             peer: Peer([127, 0, 0, 1].into()),
+            session: OnceLock::new(),
         }
     }
 }

@@ -54,6 +54,7 @@ impl<H: Hooks> Router<'_, H> {
                     }
                 }
                 Consequence::Lost(loss, messages) => self.engine.count_loss(loss, account.as_str(), messages, io),
+                Consequence::Incident(incident) => io.report(incident.of(account.as_str())),
                 Consequence::Hide(from) => self.hide(transaction, account, &from, io),
                 Consequence::Withdraw(from) => self.engine.withdraw(transaction, account, &from, io),
                 Consequence::Probe(contact) => {

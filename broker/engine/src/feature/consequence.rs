@@ -69,6 +69,8 @@ pub enum Consequence {
     Audit(Audit),
     /// So many acknowledged messages for the account are lost.
     Lost(Loss, u64),
+    /// An incident of the account is reported.
+    Incident(Box<crate::devices::Incident>),
     /// One use of a service of the domain is counted.
     CountService(&'static str),
     /// The shard of an invited account does its part, exactly once.

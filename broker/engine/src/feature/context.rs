@@ -143,6 +143,11 @@ impl Context<'_> {
         self.consequences.push(Consequence::Lost(loss, messages));
     }
 
+    /// Reports an incident of the account.
+    pub(crate) fn report(&mut self, incident: crate::devices::Incident) {
+        self.consequences.push(Consequence::Incident(Box::new(incident)));
+    }
+
     /// Counts one use of a service of the domain, by its label in the metric.
     pub(crate) fn count_service(&mut self, what: &'static str) {
         self.consequences.push(Consequence::CountService(what));

@@ -395,6 +395,7 @@ impl Context {
     fn report(&self, outcome: Result<(), Failure>) {
         if let Err(Failure { error, .. }) = &outcome {
             tracing::debug!(%error, device = %self.session.account(), "an LwM2M operation failed");
+            self.session.report_refusal("LwM2M", error);
         }
         self.server
             .gateway

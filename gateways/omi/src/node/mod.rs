@@ -79,6 +79,7 @@ impl Node {
         let dialect = envelope.dialect;
         let mut outcomes = self.evaluate(session, via, envelope).await;
         let result = outcomes.iter().try_for_each(Outcome::check);
+        let result = result.inspect_err(|error| session.report_refusal("O-MI", error));
         self.gateway.count(Protocol::Omi, result.map_err(|error| error.kind));
         outcomes.extend(self.piggyback(session).await);
         Envelope::response(dialect, outcomes)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import amqp_client
 from aiocoap import PUT
-from bench import PASSWORD, PATIENCE, Bench, Node, run, tool
+from bench import PASSWORD, PATIENCE, Bench, Node, run, tool, until
 from coap_clients import Udp
 from curl import Api, single
 from one_value import PORTS
@@ -74,6 +74,8 @@ def check_a_schema_is_tried_and_then_refuses_in_every_protocol(bench: Bench) -> 
     assert "`/rpm`" in api(400, "PUT", f"/v1/topics/{TOPIC}", bad).json()["detail"]
     Udp(bench)("4.00", PUT, f"ps/{TOPIC}", good[:-1])
     assert amqp_client.start(bench, address=TOPIC, message={"body": "81" * 1000}, outcome="rejected").wait() == 0
+    requests = (f"HTTP PUT /v1/topics/{TOPIC}: ", f"CoAP /ps/{TOPIC}: ", "AMQP: ")
+    until(lambda: all(request in node.command("why-not", "juliet") for request in requests))
     assert "is no CBOR" in failure(node, "publish", TOPIC, "on")
     api(200, "PUT", f"/v1/topics/{TOPIC}", good)
     assert decoded(node) == [*values, values[0]]

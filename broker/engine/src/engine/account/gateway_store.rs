@@ -3,6 +3,7 @@
 
 use prost::Message;
 
+use crate::devices::{Cause, Incident, IncidentKind};
 use crate::engine::{Config, Hooks, Io, Loss, Router, Transaction};
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::rows::decode;
@@ -22,6 +23,10 @@ const SERVICE_RECORDS_MAX: u64 = 1_000_000;
 /// A put whose key is this prefix and the name of a [`Loss`] is not stored: its value is the number of messages that a
 /// gateway has lost.
 const LOST: &[u8] = b"heronry-lost\0";
+
+/// As that, for a request that a gateway has refused: the value is a text, and the rest of the key is `too-large`, `quota` or
+/// `error`. Older programs know no such loss, and store nothing.
+const REFUSED: &[u8] = b"heronry-lost\0refused-";
 
 /// A page ends with the record that reaches one of these.
 const PAGE_ENTRIES_MAX: usize = 100;
@@ -108,6 +113,7 @@ impl Feature for GatewayStore {
         let entry = match operation.ok_or_else(StanzaError::bad_request)? {
             Operation::List { prefix, after } => return Ok(Some(list(context, &prefix, &after)?.to_element())),
             Operation::Get { key } => get(context, &key)?,
+            Operation::Put { key, value, .. } if key.starts_with(REFUSED) => Some(report_refusal(context, key, &value)),
             Operation::Put { key, value, .. } if key.starts_with(LOST) => Some(report_loss(context, key, &value)?),
             Operation::Put { key, version, value } => write(context, key, version, Some(value))?,
             Operation::Delete { key, version } => write(context, key, version, None)?,
@@ -154,6 +160,18 @@ fn report_loss(context: &mut Context<'_>, key: Vec<u8>, value: &[u8]) -> Result<
         version: ABSENT,
         value: Vec::new(),
     })
+}
+
+fn report_refusal(context: &mut Context<'_>, key: Vec<u8>, text: &[u8]) -> Entry {
+    let is_named = |cause: &Cause| key.strip_prefix(REFUSED) == Some(cause.name().as_bytes());
+    let cause = [Cause::TooLarge, Cause::Quota].into_iter().find(is_named);
+    let incident = Incident::new(IncidentKind::Refusal, cause.unwrap_or(Cause::Error));
+    context.report(incident.with_detail(&String::from_utf8_lossy(text)));
+    Entry {
+        key,
+        version: ABSENT,
+        value: Vec::new(),
+    }
 }
 
 /// Without a value the record is deleted.
