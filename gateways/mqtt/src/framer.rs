@@ -35,6 +35,12 @@ impl Framer {
         self.0.is_none()
     }
 
+    /// The size of the packet that [`Self::next`] has just refused as too large. `input` is what that call has left.
+    pub fn refused_bytes(&self, input: &[u8]) -> usize {
+        let beginning = self.0.as_ref().map_or(input, |partial| &partial.0[..]);
+        extent(beginning, usize::MAX).ok().flatten().map_or(0, |(_, end)| end)
+    }
+
     /// Takes bytes from `input` up to the end of one packet. Returns `None` when `input` ends before.
     ///
     /// # Errors

@@ -16,7 +16,7 @@ use super::outside::Expiry;
 use super::pending::{Pending, UnacceptedFrame};
 use super::silence::Silence;
 use super::{Config, EdgeLimits, End, Io, Output};
-use heronry_broker_engine::devices::Cause;
+use heronry_broker_engine::devices::{Cause, Incident};
 use heronry_broker_engine::engine::session::{GIVEN_MAX, Repeats};
 use heronry_broker_engine::lazy_box::LazyBox;
 use heronry_broker_engine::link::{
@@ -135,6 +135,7 @@ impl Bound {
             self.keep_and_submit(conn, Arc::new(stanza), finding, io);
             return Ok(());
         }
+        let size = bytes.len();
         match config.parse(bytes, &self.prefixes) {
             Ok(Parsed::Stanza(stanza)) => match changing::change(&self.full, &stanza, &config.responder, io.random) {
                 None => {
@@ -147,6 +148,9 @@ impl Bound {
                 if error.condition == Condition::JidMalformed {
                     // RFC 6120 §8.3.1: the error does not repeat what is no address, so it is from the server.
                     head.to = Some(self.full.bare().to_domain().into());
+                }
+                if let Some(bound) = error.text.as_ref().filter(|text| text.contains("stanza_bytes_max")) {
+                    io.report(Incident::of_size(size, bound));
                 }
                 self.stanza(conn, head, Some(Finding::Refused(error)), io)
             }

@@ -27,7 +27,7 @@ use self::login::Login;
 use self::session::Session;
 use self::writer::Writer;
 use super::{Attach, Connection, Io, Output, State, Verdict};
-use heronry_broker_engine::devices::Cause;
+use heronry_broker_engine::devices::{Cause, Incident};
 use heronry_broker_engine::link::mqtt::Notice;
 use heronry_broker_engine::link::{Conn, ToEdge, ToShard};
 use heronry_broker_engine::sizes;
@@ -272,7 +272,15 @@ impl Client {
             }
             _ => self.framer.next(input, self.config.packet_bound().bytes).transpose()?,
         };
-        let size = frame.as_ref().ok().map(|frame| frame.body.len());
+        let size = match &frame {
+            Ok(frame) => Some(frame.body.len()),
+            Err(error) if error.reason == Reason::PACKET_TOO_LARGE => {
+                let bytes = self.framer.refused_bytes(input);
+                io.report(Incident::of_size(bytes, &self.config.packet_bound()));
+                None
+            }
+            Err(_) => None,
+        };
         self.step(io, |phase, cx| match phase {
             Phase::Login(login) => {
                 if let Some(session) = login.connect(frame?, cx)? {

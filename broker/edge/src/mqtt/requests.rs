@@ -98,6 +98,12 @@ impl Requests {
         self.last_frame
     }
 
+    /// The request with this number, if it is unanswered and kept.
+    pub(super) fn action(&self, frame: u64) -> Option<&Action> {
+        let mut frames = self.open.as_ref()?.frames.iter();
+        frames.find(|unanswered| unanswered.frame == frame)?.action.as_ref()
+    }
+
     /// Takes the shard's answer. Returns what is due to the client: nothing for a repeat, or before the last part of a
     /// packet. `limit` names the limit that a request has met.
     pub(super) fn answered(

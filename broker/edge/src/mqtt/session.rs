@@ -208,6 +208,8 @@ impl Session {
         if qos == QoS::AtMostOnce
             && let Some(bound) = cx.config.bound_exceeded_by(&message)
         {
+            cx.io
+                .report(Incident::of_size(message.payload.len(), &bound).about(&message.topic));
             // No acknowledgement could carry the refusal.
             let error = Error::new(Reason::PACKET_TOO_LARGE, "the payload is too large");
             return Err(self.beyond_limit(error, &bound.to_string(), cx));
@@ -322,6 +324,9 @@ impl Session {
 
     fn done(&mut self, done: Done, cx: &mut Context<'_, '_>) -> Result<(), Error> {
         self.excuse_silence(cx.io.elapsed);
+        if done.reasons.iter().any(|code| Reason(*code).is_error()) {
+            self.report_refusal(&done, cx);
+        }
         let limit = |request: &Action, reasons: &[u8]| cx.config.limit_behind(request, reasons);
         let Some((reply, reasons, limit)) = self.requests.answered(done, cx.io.elapsed, limit) else {
             return Ok(());
@@ -342,6 +347,24 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// Reports the first refused topic or filter of a request, whatever has refused it.
+    #[cold]
+    fn report_refusal(&self, done: &Done, cx: &mut Context<'_, '_>) {
+        let mut reasons = done.reasons.iter().map(|code| Reason(*code)).enumerate();
+        let refused = reasons.find(|(_, reason)| reason.is_error());
+        let Some((request, (at, reason))) = self.requests.action(done.frame).zip(refused) else {
+            return;
+        };
+        let topic = match request {
+            Action::Publish(publish) => &*publish.message.topic,
+            Action::Subscribe(all) | Action::Unsubscribe(all) => all.filters.get(at).map_or("", |it| &*it.filter),
+            _ => "",
+        };
+        let limit = done.explanation.clone();
+        let limit = limit.or_else(|| cx.config.limit_behind(request, &done.reasons));
+        cx.io.report(Incident::of_reason_code(topic, reason, limit.as_deref()));
     }
 
     /// Tells the client and the log which limit ends the connection. Returns `error`, for the caller to end it.
@@ -409,7 +432,11 @@ impl Session {
     fn deliver_or_drop(&mut self, publish: Publish, cx: &mut Context<'_, '_>) {
         let allowance = if publish.retain { cx.config.retained_bytes() } else { 0 };
         if cx.io.bytes.len().saturating_sub(allowance) > cx.config.limits.backlog_bytes_max {
-            report_drop(&publish, Cause::TooSlow, "gateway.mqtt.backlog_bytes_max", cx);
+            let bound = format!(
+                "gateway.mqtt.backlog_bytes_max: {} bytes",
+                cx.config.limits.backlog_bytes_max
+            );
+            report_drop(&publish, Cause::TooSlow, &bound, cx);
             return cx.count(Event::TooSlow);
         }
         self.write_publish(publish, cx);
@@ -418,7 +445,9 @@ impl Session {
     /// Says whether it was written: what is too large for the client is skipped (§3.1.2.11.4).
     fn write_publish(&mut self, mut publish: Publish, cx: &mut Context<'_, '_>) -> bool {
         let Some(room) = (cx.writer.bytes_max as usize).checked_sub(publish.size(cx.writer.version)) else {
-            report_drop(&publish, Cause::TooLarge, "Maximum Packet Size", cx);
+            let (bytes, max) = (publish.size(cx.writer.version), cx.writer.bytes_max);
+            let bound = format!("{bytes} bytes, but the client's Maximum Packet Size is {max}");
+            report_drop(&publish, Cause::TooLarge, &bound, cx);
             cx.count(Event::TooLarge);
             return false;
         };
@@ -610,10 +639,8 @@ impl Session {
     }
 }
 
-/// Reports a message with QoS 0 that is beyond a bound. The shard reports the others.
+/// Reports a message that is not written because it is beyond a bound.
 fn report_drop(publish: &Publish, cause: Cause, bound: &str, cx: &mut Context<'_, '_>) {
-    if publish.qos == QoS::AtMostOnce {
-        let incident = Incident::new(IncidentKind::Loss, cause).about(publish.topic.as_str());
-        cx.io.report(incident.with_detail(bound));
-    }
+    let incident = Incident::new(IncidentKind::Loss, cause).about(publish.topic.as_str());
+    cx.io.report(incident.with_detail(bound));
 }

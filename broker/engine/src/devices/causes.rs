@@ -84,6 +84,10 @@ causes! {
     DeniedLabel = "denied-label", "a security label did not allow it";
     DeniedCommand = "denied-command", "the sender did not have the right to command it";
     InvalidPayload = "invalid-payload", "a payload was not valid";
+    NoRecipient = "no-recipient", "the recipient was not there";
+    DeniedRequest = "denied-request", "the recipient refuses requests from the sender";
+    Blocked = "blocked", "a block, an access list or isolation separates the two addresses";
+    DeniedByOwner = "denied-by-owner", "the thing's owner did not allow it";
 }
 
 impl Cause {

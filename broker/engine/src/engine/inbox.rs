@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use super::hooks::{Clients, Nodes};
 use super::rights::{Denial, DeviceRequest, WritePermit};
-use super::{
-    Effect, Engine, Event, Hooks, Io, IqFromStrangers, Output, RefusalReason, Router, Service, SessionIndex,
-    Transaction,
-};
+use super::{Effect, Engine, Event, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
 use crate::component::{delegation, privilege};
+use crate::devices::Cause;
 use crate::engine::account::delivery::{self, Disposition, Resource};
-use crate::engine::account::stored::{Lateness, StoredCountRow, StoredRow, lateness, stored_count_key, stored_key};
+use crate::engine::account::stored::{
+    Lateness, StoredCountRow, StoredRow, is_result, lateness, stored_count_key, stored_key,
+};
 use crate::engine::account::subscription::states::Verb;
-use crate::engine::account::{blocking, disco, gateway_store, last_activity, roster};
+use crate::engine::account::{blocking, chat_state, disco, gateway_store, last_activity, roster};
 use crate::engine::session::Receipt;
-use crate::feature::Target;
+use crate::feature::{self, Target};
 use crate::link::{Forward, Origin, ShardId};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Timestamp, Value, Write};
@@ -22,6 +22,12 @@ use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::random;
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::stanza::{Condition, IqType, Kind, MessageType, PresenceType, Stanza, StanzaError};
+
+/// Why a message is neither delivered nor stored.
+const NOT_STORED: (Cause, &str) = (
+    Cause::NoRecipient,
+    "the address has no available session, and a message of this type is not stored",
+);
 
 impl<H: Hooks> Router<'_, H> {
     /// Evaluates a stanza for an entity of this shard, sent by a session of shard `from`.
@@ -48,7 +54,15 @@ impl<H: Hooks> Router<'_, H> {
         let permit = match self.engine.may_arrive(&forward, (&to, is_for_service), io) {
             Ok(permit) => Some(permit),
             // An account answers a sender that it has no contact with as if there were no such account.
-            Err(Denial::Barred | Denial::Isolated | Denial::Blocked) if self.engine.config.is_account(&to) => None,
+            Err(denial @ (Denial::Barred | Denial::Isolated | Denial::Blocked))
+                if self.engine.config.is_account(&to) =>
+            {
+                if self.is_for_device(&forward.stanza, &to) {
+                    let why = (Cause::Blocked, &*denial.clause());
+                    self.engine.report_undelivered(&forward.stanza, &to, why, io);
+                }
+                None
+            }
             Err(denial) => {
                 self.engine
                     .defer(Effect::Answer(receipt, error(&forward.stanza, &denial.error())));
@@ -101,6 +115,16 @@ impl<H: Hooks> Router<'_, H> {
         self.finish(transaction, io);
     }
 
+    /// Whether a stanza is a message with content, or a request that the broker does not answer for the account.
+    fn is_for_device(&self, stanza: &Stanza, to: &Jid) -> bool {
+        let is_answered_here =
+            || self.engine.is_for_nodes::<H>(stanza) || feature::answering(&self.engine.config, stanza).is_some();
+        match stanza.kind {
+            Kind::Message(_) => !is_result(stanza) && !chat_state::is_all(stanza),
+            kind => kind.is_request() && !(to.is_bare() && is_answered_here()),
+        }
+    }
+
     fn message(
         &mut self,
         transaction: &mut Transaction,
@@ -118,6 +142,8 @@ impl<H: Hooks> Router<'_, H> {
         if (!forward.repeat || matches!(disposition, Disposition::Store))
             && let Some(full) = self.refusal_to_receive(&account, &disposition, stanza, io)
         {
+            let why = (Cause::Quota, full.text.as_deref().unwrap_or_default());
+            self.engine.report_undelivered(stanza, to, why, io);
             return transaction.answer(receipt, error(stanza, &full));
         }
         if self.clients().take_message(transaction, stanza, io) && !self.engine.is_also_for_sessions(to, &disposition) {
@@ -161,8 +187,16 @@ impl<H: Hooks> Router<'_, H> {
                 self.engine.note_executed(transaction, &account, forward.id(), &[], io);
                 transaction.answer(receipt, Vec::new());
             }
-            Disposition::Bounce(condition) => transaction.answer(receipt, error(stanza, &condition)),
-            Disposition::Ignore => transaction.answer(receipt, Vec::new()),
+            Disposition::Bounce(condition) => {
+                self.engine.report_undelivered(stanza, to, NOT_STORED, io);
+                transaction.answer(receipt, error(stanza, &condition));
+            }
+            Disposition::Ignore => {
+                if self.is_for_device(stanza, to) {
+                    self.engine.report_undelivered(stanza, to, NOT_STORED, io);
+                }
+                transaction.answer(receipt, Vec::new());
+            }
         }
     }
 
@@ -275,14 +309,12 @@ impl<H: Hooks> Router<'_, H> {
             return self.request_to_account(transaction, &account, request, forward, receipt, io);
         };
         let addressed = self.engine.sessions.of_resource(account.as_str(), resource);
-        let from = stanza.from.as_ref();
-        // RFC 6121 §8.5.3.1: a resource that shares no presence with the sender appears not to exist.
-        let may_be_asked = |index: &SessionIndex| {
-            !request
-                || from.is_some_and(|from| self.engine.shares_presence(*index, from, io))
-                || self.takes_from_strangers(*index, stanza)
-        };
-        match addressed.filter(may_be_asked) {
+        // RFC 6121 §8.5.3.1: a resource that takes no request from the sender appears not to exist.
+        if request && let Err(why) = self.engine.may_request(addressed, forward, io) {
+            self.engine.report_undelivered(stanza, to, why, io);
+            return transaction.answer(receipt, error(stanza, &self.absence(to, stanza, io)));
+        }
+        match addressed {
             // The reply acknowledges an IQ between devices, so it is accepted once the recipient's shard has it.
             Some(index) => {
                 if self.engine.sessions.is(index, |session| session.drain.is_some()) {
@@ -292,17 +324,8 @@ impl<H: Hooks> Router<'_, H> {
                     transaction.answer(receipt, Vec::new());
                 }
             }
-            None if request => transaction.answer(receipt, error(stanza, &self.absence(to, stanza, io))),
             None => transaction.answer(receipt, Vec::new()),
         }
-    }
-
-    /// Whether a session receives this request from any sender. A query for idle time is excluded, because it reveals
-    /// presence (XEP-0012 §8).
-    fn takes_from_strangers(&self, index: SessionIndex, request: &Stanza) -> bool {
-        self.engine.config.iq_from_strangers == IqFromStrangers::Deliver
-            && !last_activity::is_asked(request)
-            && self.engine.sessions.is(index, |session| session.presence.is_some())
     }
 
     /// The error for a request to a resource that does not exist or is hidden from the sender (RFC 6121 §8.5.3).
@@ -333,6 +356,7 @@ impl<H: Hooks> Router<'_, H> {
             return transaction.answer(receipt, Vec::new());
         };
         if self.engine.resources(account).is_empty() && !self.engine.account_exists(account, io) {
+            self.report_misaddressed(account, &forward.stanza, io);
             let refused = self.answer_for_unknown_account(&sender, account, &forward.stanza, io);
             return transaction.answer(receipt, vec![Arc::new(refused)]);
         }
@@ -343,9 +367,12 @@ impl<H: Hooks> Router<'_, H> {
                 && privilege::manages_roster(&self.engine.config, &sender, account, forward.stanza.kind));
         let target = if is_privileged { Target::Own } else { Target::Other };
         let (reply, writes, consequences) = self.engine.evaluate(&sender, account, target, &forward.stanza, io);
-        if reply.kind.is_error() && !is_privileged && !self.engine.is_seen_by(account, Some(&sender), io) {
-            let refused = refusal(&forward.stanza, reply);
-            return transaction.answer(receipt, vec![Arc::new(refused)]);
+        if reply.kind.is_error() && !is_privileged {
+            self.report_misaddressed(account, &forward.stanza, io);
+            if !self.engine.is_seen_by(account, Some(&sender), io) {
+                let refused = refusal(&forward.stanza, reply);
+                return transaction.answer(receipt, vec![Arc::new(refused)]);
+            }
         }
         let replies = vec![Arc::new(reply)];
         self.carry_out(transaction, account, None, consequences, io);
@@ -355,6 +382,18 @@ impl<H: Hooks> Router<'_, H> {
                 .note_executed(transaction, account, forward.id(), &replies, io);
         }
         transaction.answer(receipt, replies);
+    }
+
+    /// Reports a refused request to a bare JID, if only a device could have answered it.
+    fn report_misaddressed(&self, account: &BareJid, request: &Stanza, io: &mut Io<'_>) {
+        let (to, why) = (
+            Jid::from(account),
+            "a request for a device needs the resource in its address",
+        );
+        if self.is_for_device(request, &to) {
+            self.engine
+                .report_undelivered(request, &to, (Cause::NoRecipient, why), io);
+        }
     }
 
     /// The reply of an account that does not exist or blocks the sender (RFC 6121 §8.5.1). It equals that of an account
@@ -520,7 +559,7 @@ impl Engine {
         count.bytes += row.size();
         if !has_room(&count) {
             io.count_refusal(RefusalReason::StoreFull);
-            io.report_loss(super::Loss::StoreFull, account.as_str(), 1);
+            self.report_loss(super::Loss::StoreFull, account.as_str(), 1, io);
             return false;
         }
         transaction.replace(key, &count);

@@ -1,8 +1,62 @@
-//! Incidents of devices that a shard knows of: what access rules refuse, what is lost, and why it ends a session.
+//! Incidents of devices that a shard knows of: what access rules refuse, what is lost or not delivered, and why it ends a session.
 
-use super::{Io, Loss, Output};
+use super::{Engine, Io, Loss, Output};
 use crate::devices::{Cause, Incident, IncidentKind};
 use crate::policy::{Action, Attempt, Subject, Verdict};
+use heronry_xmpp::jid::Jid;
+use heronry_xmpp::stanza::Stanza;
+
+impl Engine {
+    /// Reports to both ends that a stanza does not reach an address of this shard. `why` adds to the cause, or is empty.
+    ///
+    /// The operators of another domain learn no more than the sender: that its request has been refused.
+    #[cold]
+    pub fn report_undelivered(&self, stanza: &Stanza, to: &Jid, (cause, why): (Cause, &str), io: &mut Io<'_>) {
+        let Some(from) = stanza.from.as_ref().filter(|_| !stanza.kind.is_error()) else {
+            return;
+        };
+        let what = match stanza.payload().filter(|_| stanza.kind.is_iq()) {
+            Some(payload) => format!("request `{}`", payload.name),
+            None => stanza.kind.name().to_owned(),
+        };
+        let incident = |kind, cause, end: String, why: &str| {
+            let separator = if why.is_empty() { "" } else { ": " };
+            Incident::new(kind, cause).with_detail(&format!("{what} {end}{separator}{why}"))
+        };
+        // An account with a session needs no row to be read, which a routine step must not do.
+        let exists = !self.sessions.of_account(to.bare_str()).is_empty() || self.account_exists(&to.to_bare(), io);
+        if exists {
+            let loss = incident(IncidentKind::Loss, cause, format!("from {}", from.bare_str()), why);
+            io.report(loss.of(to.as_str()).sent_by(from.bare_str()));
+        }
+        let (cause, why) = match (from.domain() == to.domain(), exists) {
+            (true, true) => (cause, why),
+            (true, false) => (Cause::NoRecipient, "there is no such account"),
+            (false, _) if stanza.kind.is_request() && self.config.is_account(from) => (Cause::Undeliverable, ""),
+            (false, _) => return,
+        };
+        let refusal = incident(IncidentKind::Refusal, cause, format!("to {to}"), why);
+        io.report(refusal.of(from.as_str()).sent_to(to.bare_str()));
+    }
+
+    /// Reports lost messages with the bound that was reached, and its value if that is configured.
+    pub(super) fn report_loss(&self, loss: Loss, address: &str, messages: u64, io: &mut Io<'_>) {
+        let limits = &self.config.limits;
+        let value = match loss {
+            Loss::MqttQueueFull => format!(": {} bytes", limits.mqtt.queue_bytes_max),
+            Loss::StoreFull => format!(
+                ": {} messages, {} bytes",
+                limits.stored_messages_max, limits.stored_bytes_max
+            ),
+            _ => String::new(),
+        };
+        let incident = Incident::new(IncidentKind::Loss, loss.into()).of(address);
+        io.report(Incident {
+            count: messages,
+            ..incident.with_detail(&format!("{}{value}", loss.bound()))
+        });
+    }
+}
 
 impl Io<'_> {
     /// Puts out an incident, unless its address is no account's.
@@ -20,14 +74,6 @@ impl Io<'_> {
         }
     }
 
-    pub(super) fn report_loss(&mut self, loss: Loss, address: &str, messages: u64) {
-        let incident = Incident::new(IncidentKind::Loss, loss.into());
-        self.report(Incident {
-            count: messages,
-            ..incident.of(address).with_detail(loss.bound())
-        });
-    }
-
     /// Reports what access rules refuse. A message concerns both its sender and its recipient.
     pub(super) fn report_denial(&mut self, subject: &Subject<'_>, attempt: Attempt<'_>, verdict: Verdict) {
         let rule = verdict.clause();
@@ -37,8 +83,8 @@ impl Io<'_> {
                 let (to_whom, from_whom) = (format!("to {}", to.account), format!("from {}", subject.account));
                 let refusal = incident(IncidentKind::Refusal).with_detail(&format!("{to_whom}: {rule}"));
                 let loss = incident(IncidentKind::Loss).with_detail(&format!("{from_whom}: {rule}"));
-                self.report(refusal.of(&subject.address()));
-                return self.report(loss.of(&to.address()));
+                self.report(refusal.of(&subject.address()).sent_to(to.account));
+                return self.report(loss.of(&to.address()).sent_by(subject.account));
             }
             (Attempt::Filter(_), _) => (IncidentKind::Refusal, Cause::DeniedSubscribe),
             (_, Action::Subscribe) => (IncidentKind::Loss, Cause::DeniedDelivery),

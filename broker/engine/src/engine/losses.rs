@@ -170,9 +170,9 @@ impl Engine {
             return;
         }
         io.out.push(Output::Count(Event::Lost(loss, messages)));
-        // The store reports all that it refuses, also what was not acknowledged.
-        if loss != Loss::StoreFull {
-            io.report_loss(loss, address, messages);
+        // The store reports all that it refuses, also what was not acknowledged. An edge knows the topic and the size.
+        if !matches!(loss, Loss::StoreFull | Loss::MqttTooLarge) {
+            self.report_loss(loss, address, messages, io);
         }
         self.trace_loss(loss, address, messages, io.now);
         let losses = &mut self.losses;

@@ -299,18 +299,19 @@ impl MqttService<'_> {
                     ..recipient.gets(message).into_delivery(permit)
                 };
                 let conns = alike.iter().map(|(_, permit)| permit.account().0).collect();
-                self.fan_out_to_edge(*edge, Fanout { delivery, conns }, io);
+                self.fan_out_to_edge(*edge, Fanout { delivery, conns }, deliver, io);
             }
         }
         Some(())
     }
 
-    fn fan_out_to_edge(&mut self, edge: EdgeId, fanout: Fanout, io: &mut Io<'_>) {
+    fn fan_out_to_edge(&mut self, edge: EdgeId, fanout: Fanout, deliver: &Deliver, io: &mut Io<'_>) {
         let Some(&last) = fanout.conns.last() else { return };
         let max = self.engine.config().limits.mqtt.qos0_bytes_max;
         let credit = self.mqtt.sessions.credits.entry(edge).or_default();
         if !credit.take(fanout.conns.len() * DELIVERY_BYTES + fanout.delivery.encoded_len(), max) {
             io.count_refusal(RefusalReason::MqttBehind);
+            io.report(deliver.publication.dropped());
         } else if fanout.conns.len() == 1 {
             self.engine
                 .defer(notice_to(edge, Conn(last), Notice::Deliver(fanout.delivery)));

@@ -156,7 +156,10 @@ impl MqttService<'_> {
     /// Takes work that has to wait, or that needs several steps.
     pub(super) fn line_up(&mut self, work: Work, io: &mut Io<'_>) {
         let lines = &mut self.mqtt.sessions.lines;
-        if matches!(work, Work::Volatile(_)) && lines.bytes > self.engine.config().limits.mqtt.qos0_bytes_max {
+        if let Work::Volatile(deliver) = &work
+            && lines.bytes > self.engine.config().limits.mqtt.qos0_bytes_max
+        {
+            io.report(deliver.publication.dropped());
             return io.count_refusal(RefusalReason::MqttBehind);
         }
         let ticket = lines.enter(work);

@@ -8,10 +8,11 @@ use prost::Message as _;
 
 use super::TICK_MAX;
 use super::profiles::copy_to_twin;
-use super::sequencer::{Call, Target, target_of};
+use super::sequencer::{Call, Target, refuse_target, target_of};
 use crate::rows::WillRow;
 use crate::{MqttService, Task};
-use heronry_broker_engine::engine::{Effect, Io, RefusalReason, Transaction};
+use heronry_broker_engine::devices::Incident;
+use heronry_broker_engine::engine::{Effect, Io, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::{EffectBody, Publish, Reply, Returned, account_of};
@@ -169,12 +170,11 @@ impl MqttService<'_> {
                     wills.to_look_at.push_back(name.into());
                 }
             }
-            Ok(Target::Jid(to)) => {
-                if let Ok((shard, forward)) = self.message_to_jid(name, to, &message, io) {
-                    transaction.cause(Effect::Forward(shard, forward));
-                }
-            }
-            Err(_) => io.count_refusal(RefusalReason::MqttPublish),
+            Ok(Target::Jid(to)) => match self.message_to_jid(name, to, &message, io) {
+                Ok((shard, forward)) => transaction.cause(Effect::Forward(shard, forward)),
+                Err(reason) => io.report(Incident::of_reason_code(&message.topic, reason, None).of(name)),
+            },
+            Err(reason) => refuse_target(self.engine, name, &message, reason, io),
         }
     }
 

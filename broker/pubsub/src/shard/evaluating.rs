@@ -15,6 +15,7 @@ use crate::{
     Action, Evaluation, Listing, Merging, NodeEffect, PubsubService, Question, Refusal, Verdict, chaining, event_key,
     is_get_pending, leftover_key, pending_asked, subscriber_key,
 };
+use heronry_broker_engine::devices::Incident;
 use heronry_broker_engine::engine::account::disco;
 use heronry_broker_engine::engine::account::roster::relation::RosterRelation;
 use heronry_broker_engine::engine::rights::Party;
@@ -24,6 +25,7 @@ use heronry_broker_engine::engine::{Engine, Event, Io, Output, Transaction};
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::pubsub::{Notify, PubsubEffect};
 use heronry_broker_engine::link::{Durable, Forward};
+use heronry_broker_engine::topic_index::unqualified;
 use heronry_rows::{Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
@@ -163,7 +165,14 @@ impl PubsubService<'_> {
             }
             Ok(content) if stanza.kind.is_request() => Some(stanza.result(content.as_ref())),
             Ok(_) => None,
-            Err(Refusal::Error(error)) => self.engine.refused(&stanza, &error, io),
+            Err(Refusal::Error(error)) => {
+                if address.service.local().is_none()
+                    && let Some(incident) = Incident::of_service_error(unqualified(address.entity()), &error)
+                {
+                    io.report(incident.of(origin.as_str()));
+                }
+                self.engine.refused(&stanza, &error, io)
+            }
             Err(Refusal::Partly(error, content)) => stanza.error_about(&content, &error),
         };
         let replies: Vec<Arc<Stanza>> = replies.into_iter().chain(reply).map(Arc::new).collect();

@@ -70,6 +70,12 @@ impl PubsubService<'_> {
         let topic = parked.publish.topic.clone();
         let waiting = self.pubsub.topics.parked.entry(topic).or_default();
         if call == 0 && waiting.len() >= UNANSWERED_MAX {
+            let (publisher, topic) = (&parked.publish.publisher, &parked.publish.message.topic);
+            io.report(Incident::of_overload(
+                publisher,
+                topic,
+                "too many messages wait for the topic",
+            ));
             return io.count_refusal(RefusalReason::OutboxFull);
         }
         waiting.push_back(parked);

@@ -129,6 +129,9 @@ impl PubsubService<'_> {
             transaction.cause(message.to(to, 0));
         } else {
             io.count_refusal(RefusalReason::MqttBehind);
+            if let PeerBody::Deliver(deliver) = &message {
+                io.report(deliver.publication.dropped());
+            }
         }
         let probe = credit.probe(max).map(PeerBody::Probe);
         transaction.effects.extend(probe.map(|probe| probe.to(to, 0)));

@@ -8,11 +8,13 @@ use super::access::Access;
 use super::screening::thing_named_by;
 use crate::PubsubService;
 use heronry_broker_engine::commands::ANSWERS;
+use heronry_broker_engine::devices::Incident;
 use heronry_broker_engine::engine::rights::{Denial, Facts};
 use heronry_broker_engine::engine::{Config, Engine, Io, RefusalReason, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::peer::{Audience, Deliver, EffectBody, Member, Publication};
 use heronry_broker_engine::link::mqtt::things::Screened;
+use heronry_broker_engine::topic_index::unqualified;
 use heronry_xmpp::jid::{BareJid, local_account};
 
 /// What the topics begin with by which a thing speaks JSON.
@@ -165,6 +167,9 @@ impl PubsubService<'_> {
         if let Some(will) = screened.will {
             self.screen_will(transaction, screened.account, *will, io);
         } else if self.is_thing(&screened.account, io) {
+            let topic = unqualified(&screened.publication.topic);
+            let incident = Incident::of_answer(topic, "the topic belongs to a thing");
+            io.report(incident.of(&screened.publication.publisher));
             io.count_refusal(RefusalReason::MqttPublish);
         } else {
             self.send_publication(transaction, screened.publication, screened.audiences, io);

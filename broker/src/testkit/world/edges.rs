@@ -179,11 +179,11 @@ impl World {
                     }
                 }
                 edge::Output::Forget => forget = true,
+                edge::Output::Incident(incident) => self.edge_incidents.push(*incident),
                 edge::Output::Authenticated { .. }
                 | edge::Output::NotAuthenticated(_)
                 | edge::Output::TimedOut(_)
                 | edge::Output::AtFault(_)
-                | edge::Output::Incident(_)
                 | edge::Output::Verify(_)
                 | edge::Output::Judged(_)
                 | edge::Output::Claims { .. }

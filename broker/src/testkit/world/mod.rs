@@ -83,6 +83,8 @@ pub struct World {
     pub administered: Vec<Administered>,
     /// What shards have reported of devices.
     pub incidents: Vec<heronry_broker_engine::devices::Incident>,
+    /// What edges have reported, which name no device.
+    pub edge_incidents: Vec<heronry_broker_engine::devices::Incident>,
     /// The lines of the audit log.
     pub audited: Vec<heronry_broker_engine::engine::Audit>,
     /// The remote domains for which shards have asked for a stream, each with its shard. No stream comes.
@@ -170,6 +172,7 @@ impl World {
             batches: 0,
             administered: Vec::new(),
             incidents: Vec::new(),
+            edge_incidents: Vec::new(),
             audited: Vec::new(),
             dials: Vec::new(),
             to_come: None,

@@ -24,6 +24,18 @@ impl World {
             .map(|line| line.replace("@example.org", "").trim().to_owned())
             .collect()
     }
+
+    /// What shards, and then edges, have reported since the last call, as `device cause topic: detail`.
+    pub(super) fn reported_in_detail(&mut self) -> Vec<String> {
+        self.drain();
+        let mut incidents = std::mem::take(&mut self.incidents);
+        incidents.append(&mut self.edge_incidents);
+        let lines = incidents.into_iter().map(|it| {
+            let head = [&*it.device, it.cause.name(), &*it.topic].join(" ");
+            format!("{}: {}", head.trim(), it.detail).replace("@example.org", "")
+        });
+        lines.collect()
+    }
 }
 
 #[test]
@@ -98,4 +110,133 @@ fn a_shard_reports_losses_and_the_ends_that_it_causes() {
     let account = desk("ann").bare();
     world.answer_to(world.shard_of(&account), Administer::Disable(account));
     assert_eq!(world.reported(), ["ann/a disabled"]);
+}
+
+#[test]
+fn what_an_account_does_not_get_is_reported_to_both_ends() {
+    let mut world = world();
+    let block = "<block xmlns='urn:xmpp:blocking'><item jid='ann@example.org'/></block>";
+    world.stanza("cy", &format!("<iq type='set' id='b'>{block}</iq>"));
+    let request = |to: &str| {
+        (
+            format!("<iq type='get' id='1' to='{to}'><wake xmlns='urn:x'/></iq>"),
+            "request `wake`",
+        )
+    };
+    let headline = |to: &str| {
+        (
+            format!("<message type='headline' to='{to}'><body>x</body></message>"),
+            "message",
+        )
+    };
+    let not_stored = "the address has no available session, and a message of this type is not stored";
+    let blocked = "the recipient blocks the account";
+    for (is_request, to, cause, why) in [
+        (
+            true,
+            "bob@example.org/desk",
+            "denied-request",
+            "no rule allows `request`, and the sender is no approved contact",
+        ),
+        (
+            true,
+            "bob@example.org/gone",
+            "no-recipient",
+            "the resource is not connected",
+        ),
+        (
+            true,
+            "bob@example.org",
+            "no-recipient",
+            "a request for a device needs the resource in its address",
+        ),
+        (true, "cy@example.org/desk", "blocked", blocked),
+        (false, "cy@example.org", "blocked", blocked),
+        (false, "bob@example.org", "no-recipient", not_stored),
+        (false, "bob@example.org/gone", "no-recipient", not_stored),
+    ] {
+        let (stanza, what) = if is_request { request(to) } else { headline(to) };
+        world.reported_in_detail();
+        world.stanza("ann", &stanza);
+        let to = to.replace("@example.org", "");
+        assert_eq!(
+            world.reported_in_detail(),
+            [
+                format!("{to} {cause}: {what} from ann: {why}"),
+                format!("ann/desk {cause}: {what} to {to}: {why}")
+            ]
+        );
+    }
+    // Nothing is kept under a name that no account has.
+    world.stanza("ann", &request("nobody@example.org/x").0);
+    assert_eq!(
+        world.reported_in_detail(),
+        ["ann/desk no-recipient: request `wake` to nobody/x: there is no such account"]
+    );
+    world.stanza("ann", "<presence type='subscribe' to='nobody@example.org'/>");
+    assert_eq!(
+        world.reported_in_detail(),
+        ["ann no-recipient: presence to nobody: there is no such account"]
+    );
+    for harmless in [
+        "<presence to='cy@example.org'/>",
+        "<message type='chat' to='bob@example.org'><composing xmlns='http://jabber.org/protocol/chatstates'/></message>",
+        "<message type='chat' to='bob@example.org'><body>stored</body></message>",
+        "<iq type='get' id='1' to='bob@example.org'><vCard xmlns='vcard-temp'/></iq>",
+    ] {
+        world.stanza("ann", harmless);
+        assert_eq!(world.reported_in_detail(), [""; 0], "{harmless}");
+    }
+}
+
+#[test]
+fn a_refusal_names_its_topic_and_the_offending_size() {
+    let mut world = world();
+    world.configure(|config| config.limits.mqtt.payload_bytes_max = 10);
+    let ann = world.client("ann/a");
+    let small = Connect {
+        properties: [Property::MaximumPacketSize(100)].into_iter().collect(),
+        ..Connect::default()
+    };
+    let (bob, long) = (world.client_with("bob/b", small), "t".repeat(100));
+    world.subscribe(bob, "#", options(1));
+    world.reported_in_detail();
+    let nowhere = "$xmpp/to/eve@nowhere.example";
+    for (publish, expected) in [
+        (
+            message("t", "eleven byte", 0),
+            "ann/a too-large t: 11 bytes, but a payload has at most 10 bytes".to_owned(),
+        ),
+        (
+            message(nowhere, "x", 0),
+            format!("ann/a error {nowhere}: reason code 0x90"),
+        ),
+        (message(nowhere, "x", 1), format!("error {nowhere}: reason code 0x90")),
+        (
+            message(&long, "x", 1),
+            format!("too-large {long}: 108 bytes, but the client's Maximum Packet Size is 100"),
+        ),
+    ] {
+        world.publish(ann, publish);
+        let reported = world.reported_in_detail();
+        assert!(
+            reported.len() == 1 && reported[0].starts_with(&expected),
+            "{reported:?}, not {expected}"
+        );
+    }
+
+    world.pubsub("cy", "set", "<create node='own'/>");
+    world.reported_in_detail();
+    world.pubsub(
+        "dan",
+        "set",
+        "<publish node='own'><item><a xmlns='b'/></item></publish>",
+    );
+    let reported = world.reported_in_detail();
+    assert!(
+        reported
+            .iter()
+            .any(|it| it.starts_with("dan/desk error own: forbidden")),
+        "{reported:?}"
+    );
 }

@@ -10,6 +10,7 @@ use super::*;
 use crate::operations::restored;
 use crate::streams::stream;
 use heronry_broker::browse::{self, Bridged, Browse, Browsing};
+use heronry_broker::devices::Incident;
 use heronry_broker::link::mqtt::{ImportedValue, Message};
 use heronry_broker::policy::{Action, Question, RulesQuery};
 use heronry_broker::shard::{Administer, Inspect};
@@ -190,10 +191,17 @@ fn a_stranger_neither_reads_nor_sets_nor_forges() {
         ("update", json!({"state": {"desired": null}, "version": 7})),
         ("update", reported(json!({"On": true}))),
     ] {
+        world.incidents.clear();
         let got = world.request(stranger, action, &document);
         assert_eq!(
             (topics(&got).len(), &got[format!("{action}/rejected")]["code"]),
             (1, &json!(403))
+        );
+        let is_reported = |it: &&Incident| it.topic.ends_with(action) && it.detail.contains("rejected with 403");
+        let reported = Vec::from_iter(world.incidents.iter().filter(is_reported));
+        assert!(
+            matches!(reported[..], [thing, asker] if thing.other == asker.device),
+            "{reported:?}"
         );
     }
     has(&world.desire("dan", &desired(json!({"On": true}))), "<forbidden ");

@@ -48,6 +48,13 @@ fn a_thing_that_is_not_for_a_caller_answers_as_one_that_does_not_exist() {
         ] {
             assert_alike(&mut scene, &request, "bob");
         }
+        // Only operators learn the difference.
+        let mut denied = scene
+            .world
+            .incidents
+            .iter()
+            .filter(|it| it.cause.name() == "denied-by-owner");
+        assert!(denied.any(|it| &*it.device == "bob@example.org"), "{loss:?}");
     }
 }
 

@@ -15,6 +15,7 @@ use crate::registry;
 use crate::registry::RecordRow;
 use crate::route::Request;
 use crate::{Result, profiles, provisioning};
+use heronry_broker_engine::devices::Incident;
 use heronry_broker_engine::engine::Activity;
 use heronry_broker_engine::engine::rights::Accounts;
 use heronry_broker_engine::link::mqtt::peer::Deliver;
@@ -109,6 +110,16 @@ pub(super) fn published(cx: &mut Evaluation<'_>, sender: &BareJid, name: &str, p
         _ => 400,
     };
     cx.count(Activity::Refused(error.condition.name()));
+    // A client asks for a shadow to learn whether there is one.
+    if code != 404 {
+        let why = format!("{sender} is rejected with {code}: {}", json::sentence(&error));
+        let incident = Incident::of_answer(name, &why);
+        if *sender != cx.home {
+            let of_thing = incident.clone().of(cx.home.as_str());
+            cx.caused.incidents.push(of_thing.sent_by(sender.as_str()));
+        }
+        cx.caused.incidents.push(incident.of(sender.as_str()));
+    }
     let rejected = json!({"code": code, "message": json::sentence(&error)});
     respond(cx, topic, "rejected", &asker, rejected).map(|()| Reply::Done)
 }

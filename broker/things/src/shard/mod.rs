@@ -29,6 +29,7 @@ use bookmarks::Bookmarks;
 pub(super) use errands::is_of_errand;
 use heronry_broker_engine::browse::Browse;
 use heronry_broker_engine::config::Subdomain;
+use heronry_broker_engine::devices::{Cause, Incident};
 use heronry_broker_engine::engine::Service;
 use heronry_broker_engine::engine::ServiceTask;
 use heronry_broker_engine::engine::rights::{Denial, DeviceRequest, Explained};
@@ -203,6 +204,10 @@ impl ThingsService<'_> {
             .unwrap_or_else(Reply::Refused);
         if let Reply::Refused(error) = &reply {
             count_refusal(&request.stanza, error, io);
+            if error.text == super::provisioning::denied().text {
+                let why = (Cause::DeniedByOwner, "");
+                self.engine.report_undelivered(&request.stanza, &home.into(), why, io);
+            }
         }
         // A lone node has no failover that the connection of an MQTT client survives.
         let is_once = json::is_publish(request) && (self.engine.is_alone() || json::is_volatile(request));
@@ -400,9 +405,14 @@ impl ThingsService<'_> {
     }
 }
 
+/// Counts a refused request, whose error its edge records. That of an MQTT publish may reach no edge, so it is reported here.
 fn count_refusal(stanza: &Stanza, error: &StanzaError, io: &mut Io<'_>) {
     if stanza.kind.is_request() {
         count(Activity::Refused(error.condition.name()), io);
+    } else if let (Some(from), Ok(payload)) = (&stanza.from, stanza.payload_element())
+        && let Some(incident) = Incident::of_service_error(payload.attr("topic").unwrap_or_default(), error)
+    {
+        io.report(incident.of(from.as_str()));
     }
 }
 

@@ -54,6 +54,11 @@ fn a_packet_above_the_limit_is_refused_by_its_header() {
     let next = |bytes_max| Framer::default().next(&mut &b"\x30\x80\x01"[..], bytes_max);
     assert_eq!(next(131), Ok(None));
     assert_eq!(next(130).unwrap_err().reason, Reason::PACKET_TOO_LARGE);
+    for at in 0..3 {
+        let (mut framer, (mut first, mut rest)) = (Framer::default(), b"\x30\x80\x01".split_at(at));
+        assert!(framer.next(&mut first, 130).is_ok() && framer.next(&mut rest, 130).is_err());
+        assert_eq!(framer.refused_bytes(rest), 131);
+    }
     for length in [&b"\x30\xff\xff\xff\xff"[..], b"\x30\x80\x00"] {
         assert_eq!(frames(length, 1).unwrap_err().reason, Reason::MALFORMED_PACKET);
     }

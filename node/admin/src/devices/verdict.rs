@@ -10,6 +10,9 @@ use heronry_proto::admin::{
 /// The microseconds for which an incident of a connected device is held against it: a quarter of an hour.
 pub(super) const LATELY: u64 = 15 * 60 * 1_000_000;
 
+/// The microseconds within which an edge and a shard record the same refusal.
+const MOMENT: u64 = 1_000_000;
+
 /// The verdict at a time, in microseconds since the Unix epoch.
 pub(super) fn verdict(found: &WhyNotReply, now: u64) -> (Outcome, String) {
     let Some(device) = &found.device else {
@@ -40,7 +43,9 @@ pub(super) fn verdict(found: &WhyNotReply, now: u64) -> (Outcome, String) {
     {
         return obstacle;
     }
-    if let Some(incident) = found.incidents.iter().find(|it| is_trouble(it, found, now)) {
+    let mut troubles = found.incidents.iter().filter(|it| is_trouble(it, found, now));
+    if let Some(newest) = troubles.next() {
+        let incident = troubles.find(|it| explains(it, newest)).unwrap_or(newest);
         let sentence = format!("{name} is connected, but lately {}.", sentence(incident));
         return (Outcome::Troubled, sentence);
     }
@@ -57,6 +62,31 @@ pub(super) fn verdict(found: &WhyNotReply, now: u64) -> (Outcome, String) {
     }
     let sentence = format!("{name} is connected, may read {topic} and is subscribed to it: nothing is in the way.");
     (Outcome::Fine, sentence)
+}
+
+/// Leaves out the answers to clients whose refusal is also there with its cause. That gets the detail if it has none.
+pub(super) fn merge_answers(incidents: &mut Vec<Incident>) {
+    for at in (0..incidents.len()).rev() {
+        let answer = &incidents[at];
+        let is_answer = answer.cause == Cause::Error.name() && !answer.topic.is_empty();
+        let is_same = |it: &Incident| is_answer && it.topic == answer.topic && explains(it, answer);
+        if let Some(same) = incidents.iter().position(is_same) {
+            if incidents[same].detail.is_empty() {
+                incidents[same].detail = std::mem::take(&mut incidents[at].detail);
+            }
+            incidents.remove(at);
+        }
+    }
+}
+
+/// Whether a refusal says more than another of the same moment. A shard, whose incidents have no protocol, knows more than
+/// an edge.
+fn explains(refusal: &Incident, other: &Incident) -> bool {
+    let rank = |it: &Incident| (it.protocol.is_empty(), it.cause != Cause::Error.name());
+    [refusal, other].iter().all(|it| it.kind() == Kind::Refusal)
+        && split(&refusal.device).0 == split(&other.device).0
+        && refusal.last.abs_diff(other.last) < MOMENT
+        && rank(refusal) > rank(other)
 }
 
 /// An incident as a clause, in which "it" is the device.
@@ -189,9 +219,15 @@ fn no_subscription(found: &WhyNotReply, device: &Device) -> Option<(Outcome, Str
 /// Whether an incident may explain why a connected device misses messages.
 fn is_trouble(incident: &Incident, found: &WhyNotReply, now: u64) -> bool {
     let is_denial = [Cause::DeniedPublish, Cause::DeniedSubscribe, Cause::DeniedDelivery].map(Cause::name);
+    let is_between_accounts = [
+        Cause::DeniedMessage,
+        Cause::DeniedRequest,
+        Cause::NoRecipient,
+        Cause::Blocked,
+    ];
     let is_about_topic = match (&*found.topic, &*incident.topic) {
         ("", _) => true,
-        (_, "") => incident.cause != Cause::DeniedMessage.name(),
+        (_, "") => !is_between_accounts.map(Cause::name).contains(&&*incident.cause),
         // What rules say now is known.
         (asked, filter) => topic::matches(filter, asked) && !is_denial.contains(&&*incident.cause),
     };
@@ -314,6 +350,30 @@ mod tests {
             with(&[("a@x/c", "$share/g/t"), ("b@x/c", "$share/g/t")]),
             Outcome::Shared
         );
+    }
+
+    #[test]
+    fn an_answer_is_shown_unless_its_refusal_is_known_with_the_cause() {
+        let answer = |topic: &str| Incident {
+            detail: "reason code 0x97".to_owned(),
+            protocol: "mqtt".to_owned(),
+            ..incident(Kind::Refusal, Cause::Error, topic, 1)
+        };
+        let known = incident(Kind::Refusal, Cause::Quota, "t", 1);
+        let later = Incident {
+            last: known.last + MOMENT,
+            ..answer("t")
+        };
+        let mut all = vec![later.clone(), answer("t"), answer("u"), known.clone()];
+        merge_answers(&mut all);
+        let detail = later.detail.clone();
+        assert_eq!(all, [later, answer("u"), Incident { detail, ..known }]);
+
+        let verdict = judged(|found, _| {
+            found.topic.clear();
+            found.incidents = vec![answer(""), incident(Kind::Refusal, Cause::NoRecipient, "", 1)];
+        });
+        assert!(verdict.1.ends_with("the recipient was not there."), "{verdict:?}");
     }
 
     #[test]

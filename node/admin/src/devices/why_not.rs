@@ -28,7 +28,7 @@ use tonic::{Code, Status};
 
 use super::{
     WhyNot, WhyNotQuestion,
-    verdict::{is_of_device, verdict},
+    verdict::{is_of_device, merge_answers, verdict},
 };
 use crate::{Role, service::AdminService};
 
@@ -58,6 +58,7 @@ impl AdminService {
         let address = self.find_device(&request.device).await?;
         let (device, mut recorded) = tokio::try_join!(self.device_at(&address), self.incidents_of(&address, remote))?;
         fit_to_account(&mut recorded.incidents, &device);
+        merge_answers(&mut recorded.incidents);
         let mut reply = WhyNotReply {
             incidents: recorded.incidents,
             silent_nodes: recorded.silent_nodes,

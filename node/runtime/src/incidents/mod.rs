@@ -16,10 +16,13 @@ use heronry_proto::{
 };
 use tokio::sync::Notify;
 
-use self::record::{Entry, Record};
+use self::record::{Entry, Record, pair, unpaired};
 
 /// Incidents in one answer. More: the oldest are left out.
 pub const ANSWER_MAX: usize = 100;
+
+/// Those of them that other accounts have caused, which so cannot hide a device's own.
+const CAUSED_BY_OTHERS_MAX: usize = 20;
 
 /// Devices that one question looks at, while nothing can be recorded.
 const LOOKED_AT_MAX: usize = 32_768;
@@ -59,6 +62,8 @@ impl Incidents {
         let now = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
         let address = peer.address.map(|address| address.to_canonical());
         let device = std::mem::take(&mut incident.device);
+        let other = std::mem::take(&mut incident.other);
+        let paired = (!other.is_empty()).then(|| pair(&device, &other));
         let text = address.filter(|_| incident.kind == IncidentKind::Login);
         let text = text.map(|address| address.to_string());
         // A login may claim any name, and a flood may come from any address.
@@ -66,6 +71,11 @@ impl Incidents {
             ("", None) => return,
             ("", Some(address)) => (address, ""),
             (device, Some(address)) => (device, address),
+            // Another domain may have any number of accounts.
+            (device, None) if incident.is_caused_by_other && domain(device) != domain(&other) => {
+                (device, domain(&other))
+            }
+            (device, None) if incident.is_caused_by_other => (device, &*other),
             (device, None) => (device, split(device).0),
         };
         let entry = Entry {
@@ -74,7 +84,7 @@ impl Incidents {
             first: now,
             last: now,
         };
-        let forgotten = lock(&self.record).add(name, source, entry);
+        let forgotten = lock(&self.record).add(paired.as_deref().unwrap_or(name), source, entry);
         if forgotten > 0 {
             metrics::counter!("heronry_admin_incidents_forgotten_total").increment(forgotten);
         }
@@ -112,7 +122,9 @@ impl Incidents {
         }
         let record = lock(&self.record);
         let named = query.addresses.iter().filter_map(|name| record.device(name));
-        let devices = named.chain(record.clients_of(&query.account).take(LOOKED_AT_MAX));
+        let pairs = query.addresses.iter().flat_map(|name| record.pairs_of(name));
+        let clients = record.clients_of(&query.account).take(LOOKED_AT_MAX);
+        let devices = named.chain(pairs.take(LOOKED_AT_MAX)).chain(clients);
         let entries = devices.flat_map(|(name, entries)| entries.iter().map(move |entry| (name, entry)));
         let mut found: Vec<_> = entries.collect();
         if !query.part.is_empty() {
@@ -123,21 +135,29 @@ impl Incidents {
             found.extend(wanted.take(ANSWER_MAX));
         }
         found.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.last));
+        let mut caused_by_others = 0;
+        found.retain(|(_, entry)| {
+            caused_by_others += usize::from(entry.incident.is_caused_by_other);
+            !entry.incident.is_caused_by_other || caused_by_others <= CAUSED_BY_OTHERS_MAX
+        });
         let newest = found.into_iter().take(ANSWER_MAX);
-        newest.map(|(name, entry)| described(name, entry, node_id)).collect()
+        newest
+            .map(|(name, entry)| described(unpaired(name).0, entry, node_id))
+            .collect()
     }
 }
 
 /// Whether a search finds a client by its last incident. The name of its account counts only for a refused login, since
 /// the account may not exist.
 fn is_wanted(part: &NamePart, domain: &str, name: &str, last: &Entry) -> bool {
-    let (account, client) = split(name);
+    let (account, client) = split(unpaired(name).0);
     let is_of_domain = domain.is_empty() || account.split_once('@').is_some_and(|(_, own)| own == domain);
     let is_named = || match last.incident.kind {
         IncidentKind::Login => part.is_in(account, client),
         _ => part.is_in_resource(client),
     };
-    is_of_domain && !client.is_empty() && is_named()
+    // A sender may name any client.
+    is_of_domain && !client.is_empty() && !last.incident.is_caused_by_other && is_named()
 }
 
 fn described(device: &str, entry: &Entry, node_id: u64) -> admin::Incident {
@@ -169,6 +189,11 @@ fn described(device: &str, entry: &Entry, node_id: u64) -> admin::Incident {
 /// The account of an address, and its client identifier or resource, which may be empty.
 pub fn split(address: &str) -> (&str, &str) {
     address.split_once('/').unwrap_or((address, ""))
+}
+
+/// The domain of an address.
+fn domain(address: &str) -> &str {
+    split(address).0.rsplit('@').next().unwrap_or_default()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -231,6 +256,50 @@ mod tests {
         assert!(quiet.iter().all(|name| of(&incidents, name).len() == 1));
         assert!(of(&incidents, "guess0@x").is_empty() && !of(&incidents, "guess9999@x").is_empty());
         assert_eq!(of(&incidents, "noisy@x").len(), ANSWER_MAX);
+    }
+
+    #[test]
+    fn a_stranger_neither_pushes_out_nor_hides_the_incidents_of_devices() {
+        let incidents = incidents();
+        let sent = |cause, device: &str, by: &str| Incident::new(IncidentKind::Loss, cause).of(device).sent_by(by);
+        incidents.add(lost("a@x/c"), Peer::default());
+        incidents.add(sent(Cause::DeniedRequest, "b@x/c", "acs@x"), Peer::default());
+        for number in 0..5000 {
+            let cause = Cause::of_number(number % 30 + 1).unwrap();
+            for incident in [
+                sent(cause, "a@x/c", "eve@x").with_detail(&number.to_string()),
+                sent(cause, &format!("a@x/{number}"), "eve@x"),
+                sent(cause, "a@x", &format!("{number}@foreign")),
+            ] {
+                incidents.add(incident, Peer::default());
+            }
+        }
+        let shown = of(&incidents, "a@x");
+        assert_eq!(shown.len(), CAUSED_BY_OTHERS_MAX + 1);
+        assert!(
+            shown
+                .iter()
+                .any(|it| it.kind() == Kind::Disconnect && it.device == "a@x/c")
+        );
+        assert_eq!(of(&incidents, "b@x")[0].device, "b@x/c");
+    }
+
+    #[test]
+    fn what_names_another_account_is_forgotten_with_either() {
+        for removed in ["a@x", "b@x"] {
+            let incidents = incidents();
+            for incident in [
+                lost("a@x").sent_to("b@x"),
+                lost("b@x/c").sent_by("a@x"),
+                lost("c@x").sent_by("a@x.org"),
+            ] {
+                incidents.add(incident, Peer::default());
+            }
+            let kept = || ["a@x", "b@x", "c@x"].map(|account| of(&incidents, account).len());
+            assert_eq!(kept(), [1, 1, 1]);
+            incidents.account_removed(removed);
+            assert_eq!(kept(), [0, 0, 1]);
+        }
     }
 
     #[test]

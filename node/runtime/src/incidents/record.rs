@@ -2,6 +2,9 @@
 //!
 //! Each device belongs to a *source*, such as its account. A full record forgets the device whose last incident is the
 //! oldest, but first those of a source that has more than its share.
+//!
+//! The incidents between a device and another account are kept as if they were of a device of their own, whose name is
+//! a [`pair`]. So a sender pushes out none of the device's other incidents, and they are forgotten with either account.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -28,6 +31,9 @@ const DEVICE_BYTES: usize = 320;
 /// A repeat within so many microseconds leaves the device's place among the ages as it is, which is cheaper.
 const REPEAT_MICROS: u64 = 1_000_000;
 
+/// Stands between the two names of a [`pair`]. No address has it.
+const AND: char = '\0';
+
 #[derive(Debug, Default)]
 pub(super) struct Record {
     pub(super) bytes_max: usize,
@@ -36,6 +42,8 @@ pub(super) struct Record {
     /// By their serial numbers.
     by_age: BTreeMap<u64, Arc<str>>,
     by_source: BTreeSet<(Arc<str>, u64)>,
+    /// The other account of each pair, and the pair.
+    by_other: BTreeSet<(Arc<str>, Arc<str>)>,
     bytes_of_source: HashMap<Arc<str>, usize>,
     /// The sources that have more than their share.
     crowding: Vec<Arc<str>>,
@@ -61,6 +69,17 @@ pub(super) struct Entry {
     pub(super) peer: Peer,
     pub(super) first: u64,
     pub(super) last: u64,
+}
+
+/// The name under which the incidents between a device and another account are kept.
+pub(super) fn pair(device: &str, other: &str) -> String {
+    format!("{device}{AND}{other}")
+}
+
+/// The device in a name, and the other account if it is a [`pair`].
+pub(super) fn unpaired(name: &str) -> (&str, Option<&str>) {
+    name.split_once(AND)
+        .map_or((name, None), |(device, other)| (device, Some(other)))
 }
 
 impl Record {
@@ -93,10 +112,17 @@ impl Record {
         forgotten
     }
 
-    /// Forgets an account with all its clients.
+    /// Forgets an account with all its clients, and what other devices have had to do with it.
     pub(super) fn forget(&mut self, account: &str) {
-        let clients = Vec::from_iter(self.clients_of(account).map(|(name, _)| name.to_owned()));
-        for name in clients.iter().map(String::as_str).chain([account]) {
+        let own = self.clients_of(account).chain(self.pairs_of(account));
+        let first: (Arc<str>, Arc<str>) = (account.into(), "".into());
+        let of_others = self
+            .by_other
+            .range(first..)
+            .take_while(|(other, _)| **other == *account);
+        let names = own.map(|(name, _)| name).chain(of_others.map(|(_, name)| &**name));
+        let names = Vec::from_iter(names.map(str::to_owned));
+        for name in names.iter().map(String::as_str).chain([account]) {
             self.take(name);
         }
     }
@@ -107,13 +133,22 @@ impl Record {
         Some((&**name, &device.entries[..]))
     }
 
-    /// The devices with a full JID of this account.
+    /// The devices with a full JID of this account, and their pairs.
     pub(super) fn clients_of<'r>(&'r self, account: &str) -> impl Iterator<Item = (&'r str, &'r [Entry])> + use<'r> {
         // `0` follows `/`.
-        let (first, end) = (format!("{account}/"), format!("{account}0"));
-        let range = (Bound::Included(&*first), Bound::Excluded(&*end));
-        let clients = self.devices.range::<str, _>(range);
-        clients.map(|(name, device)| (&**name, &device.entries[..]))
+        self.between(&format!("{account}/"), &format!("{account}0"))
+    }
+
+    /// The pairs of a device with other accounts.
+    pub(super) fn pairs_of<'r>(&'r self, device: &str) -> impl Iterator<Item = (&'r str, &'r [Entry])> + use<'r> {
+        self.between(&pair(device, ""), &format!("{device}\u{1}"))
+    }
+
+    fn between<'r>(&'r self, first: &str, end: &str) -> impl Iterator<Item = (&'r str, &'r [Entry])> + use<'r> {
+        let devices = self
+            .devices
+            .range::<str, _>((Bound::Included(first), Bound::Excluded(end)));
+        devices.map(|(name, device)| (&**name, &device.entries[..]))
     }
 
     /// All devices, that with the newest incident first.
@@ -142,6 +177,9 @@ impl Record {
         }
         self.by_source.insert((Arc::clone(source), device.serial));
         self.by_age.insert(device.serial, Arc::clone(&name));
+        if let (_, Some(other)) = unpaired(&name) {
+            self.by_other.insert((other.into(), Arc::clone(&name)));
+        }
         self.devices.insert(name, device);
     }
 
@@ -156,6 +194,9 @@ impl Record {
         }
         self.by_source.remove(&(Arc::clone(&device.source), device.serial));
         self.by_age.remove(&device.serial);
+        if let (_, Some(other)) = unpaired(&name) {
+            self.by_other.remove(&(other.into(), Arc::clone(&name)));
+        }
         Some((name, device))
     }
 }
@@ -201,6 +242,7 @@ impl Device {
 
     fn bytes(&self, name: &str) -> usize {
         let bytes = |entry: &Entry| size_of::<Entry>() + entry.incident.topic.len() + entry.incident.detail.len();
-        DEVICE_BYTES + name.len() + self.source.len() + self.entries.iter().map(bytes).sum::<usize>()
+        let other = unpaired(name).1.map_or(0, str::len);
+        DEVICE_BYTES + name.len() + other + self.source.len() + self.entries.iter().map(bytes).sum::<usize>()
     }
 }

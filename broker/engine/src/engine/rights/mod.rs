@@ -12,6 +12,7 @@
 //! | barred addresses, isolation, blocking | the shard's lists, and the account's | [`facts`] |
 //! | security labels | the label of the content, and the party's clearance | [`reading`], [`writing`] |
 //! | affiliations and models of a node | a [`Standing`], or its [`Accounts`] | [`nodes`] |
+//! | requests to a device | the recipient's roster, and its domain's rules about `request` | [`requests`] |
 //! | an owner's rules and contracts for a thing | what the things service finds in them | [`reading`], [`writing`] |
 //!
 //! No shard has all facts, so a message is asked about where its writer is, where its node or recipient is, and where
@@ -35,6 +36,7 @@ mod party;
 mod permit;
 mod reading;
 mod recording;
+mod requests;
 mod stanzas;
 mod trying;
 mod verdict_cache;

@@ -112,7 +112,8 @@ impl Engine {
             .is_some()
     }
 
-    /// Records that a party may not write to a qualified topic or a bare JID. A block is the business of its account alone.
+    /// Records that a party may not write to a qualified topic or a bare JID. The caller reports a block, which
+    /// also stops presence.
     #[cold]
     pub fn record_refused(&self, writer: &Party<'_, '_>, place: &str, denial: &Denial, io: &mut Io<'_>) {
         let reason = match denial {
@@ -160,7 +161,11 @@ impl Engine {
             }
             _ => return,
         };
-        io.report(incident(kind, cause, ("from", source), denial.clause()).of(reader.address));
+        let incident = incident(kind, cause, ("from", source), denial.clause()).of(reader.address);
+        io.report(match denial {
+            Denial::Command(Some(publisher)) => incident.sent_by(Subject::at(publisher, None).account),
+            _ => incident,
+        });
     }
 
     fn record_rule(&self, party: &Party<'_, '_>, denial: &RuleDenial, io: &mut Io<'_>) {
@@ -209,7 +214,8 @@ fn incident(kind: IncidentKind, cause: Cause, (direction, other): (&str, &str), 
     let incident = Incident::new(kind, cause);
     match other.split_once('/') {
         Some((_, topic)) => incident.about(topic).with_detail(&clause),
-        None => incident.with_detail(&format!("{direction} {other}: {clause}")),
+        None if direction == "to" => incident.with_detail(&format!("to {other}: {clause}")).sent_to(other),
+        None => incident.with_detail(&format!("from {other}: {clause}")).sent_by(other),
     }
 }
 

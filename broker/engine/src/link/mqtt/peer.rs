@@ -317,6 +317,15 @@ pub struct Deliver {
     pub is_for_members: bool,
 }
 
+impl Publication {
+    /// The incident of its publisher when it is dropped with QoS 0, because a shard or an edge is behind.
+    #[cold]
+    pub fn dropped(&self) -> crate::devices::Incident {
+        let topic = crate::topic_index::unqualified(&self.topic);
+        crate::devices::Incident::of_overload(&self.publisher, topic, "limits.mqtt.qos0_bytes_max")
+    }
+}
+
 impl Deliver {
     pub(crate) fn carried(&self) -> Option<(&str, &str, &Message)> {
         let (publication, message) = (&self.publication, self.publication.messages.first()?);

@@ -5,7 +5,7 @@ use super::turns::Turn;
 use crate::MqttService;
 use crate::session::messages::{TO_JID, recipient};
 use crate::session::{Client, FrameRef, qualified, things};
-use heronry_broker_engine::devices::{Cause, Incident};
+use heronry_broker_engine::devices::Incident;
 use heronry_broker_engine::engine::{Engine, Io, RefusalReason};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
@@ -63,6 +63,7 @@ impl MqttService<'_> {
             Ok(Admitted::ToTopic(home)) => self.route(turn, home, io),
             Ok(Admitted::ToJid(to)) => {
                 if let Err(reason) = self.client_sends(to, &turn.publish, (turn.id, turn.is_strict), io) {
+                    report_unanswered(&turn.publish, reason, io);
                     self.mqtt.sequencer.add_answered(turn, Err(reason));
                 }
             }
@@ -119,7 +120,10 @@ impl MqttService<'_> {
             Ok(Target::Topic(topic)) => topic,
             Ok(Target::Jid(to)) => return Ok(Admitted::ToJid(to)),
             Err(_) if is_relayed => return Ok(Admitted::Before),
-            Err(reason) => return Err(refuse(publish, RefusalReason::MqttPublish, reason, io)),
+            Err(reason) => {
+                refuse_target(self.engine, &publish.publisher, &publish.message, reason, io);
+                return Err(reason);
+            }
         };
         let publish = &turn.publish;
         if is_relayed || (publish.repeat && self.was_published(publish, io)?) {
@@ -133,8 +137,12 @@ impl MqttService<'_> {
             return Err(self.refused_payload(client, message, turn.is_strict));
         }
         if self.would_overtake_will(client, home) {
-            io.count_refusal(RefusalReason::ForwardTimeout);
-            return Err(Reason::UNSPECIFIED_ERROR);
+            return Err(refuse(
+                publish,
+                RefusalReason::ForwardTimeout,
+                Reason::UNSPECIFIED_ERROR,
+                io,
+            ));
         }
         if publish.is_sequenced {
             turn.is_recorded = recording::admit(self.engine, publish).map_err(|quota| {
@@ -168,13 +176,41 @@ impl MqttService<'_> {
 
 /// Counts and reports a refusal, and returns its code.
 fn refuse(publish: &Publish, counted: RefusalReason, reason: Reason, io: &mut Io<'_>) -> Reason {
-    let mut incident = Incident::of_mqtt_refusal(&publish.publisher, &publish.message.topic, reason);
-    if reason == Reason::QUOTA_EXCEEDED {
-        incident.cause = Cause::TooLarge;
-    }
     io.count_refusal(counted);
-    io.report(incident);
+    io.report(Incident::of_mqtt_refusal(
+        &publish.publisher,
+        &publish.message.topic,
+        reason,
+    ));
     reason
+}
+
+/// Counts and reports that [`target_of`] has refused a message or a will.
+#[cold]
+pub(in crate::session) fn refuse_target(
+    engine: &Engine,
+    client: &str,
+    message: &Message,
+    reason: Reason,
+    io: &mut Io<'_>,
+) {
+    let limits = &engine.config().limits;
+    let item = limits.pubsub.payload_bound(engine.feature_level());
+    io.count_refusal(RefusalReason::MqttPublish);
+    io.report(match message.exceeds(limits.mqtt.payload_bytes_max, item) {
+        Some(bound) => Incident::of_size(message.payload.len(), &bound)
+            .of(client)
+            .about(&message.topic),
+        None => Incident::of_mqtt_refusal(client, &message.topic, reason),
+    });
+}
+
+/// Reports the refusal of a message with QoS 0. The edge reports the others, when it answers them.
+#[cold]
+fn report_unanswered(publish: &Publish, reason: Reason, io: &mut Io<'_>) {
+    if publish.message.qos == 0 {
+        io.report(Incident::of_reason_code(&publish.message.topic, reason, None).of(&publish.publisher));
+    }
 }
 
 /// Where a client's message goes.

@@ -6,6 +6,7 @@
 use super::turns::{Turn, Turns};
 use crate::MqttService;
 use crate::session::FrameRef;
+use heronry_broker_engine::devices::Incident;
 use heronry_broker_engine::engine::{Config, Event, Io, Output};
 use heronry_broker_engine::link::address::ID_BYTES_MAX;
 use heronry_broker_engine::link::mqtt::CERTIFICATES;
@@ -47,6 +48,11 @@ impl MqttService<'_> {
             return;
         };
         if self.engine.meter().is_full(self.engine.config(), &frame_ref.client) {
+            io.report(Incident::of_mqtt_refusal(
+                &frame_ref.client,
+                CERTIFICATES,
+                Quota::StoredBytes.reason(),
+            ));
             return io.count_refusal(Quota::StoredBytes.refusal());
         }
         let (publish, since) = (copy_of(&turns.open[at].publish), turns.open[at].since);

@@ -35,7 +35,7 @@ use heronry_broker_engine::link::mqtt::peer::{Publish, Reply};
 use heronry_mqtt::Reason;
 use turns::{Turn, Turns};
 
-pub(super) use admission::{Target, target_of};
+pub(super) use admission::{Target, refuse_target, target_of};
 pub(super) use births::is_birth;
 pub(crate) use calls::Call;
 pub(super) use frames::Running;

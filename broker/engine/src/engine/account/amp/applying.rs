@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::rules::Rule;
+use crate::devices::Cause;
 use crate::engine::account::amp::{self, Action, Fate, Moment, Rules};
 use crate::engine::account::delivery::Disposition;
 use crate::engine::{Engine, Hooks, Io, Router, SessionIndex, Transaction};
@@ -36,6 +37,7 @@ impl Engine {
         };
         let rule = rules.met(moment(fate, to, io))?;
         if rule.action != Action::Notify {
+            self.report_stopped(stanza, io);
             return Some(amp::reply(stanza, rule).map(Arc::new).into_iter().collect());
         }
         self.apply_rule(transaction, stanza, rule, io);
@@ -80,7 +82,24 @@ impl Engine {
         if let Some(reply) = amp::reply(stanza, rule) {
             self.durably(transaction, Arc::new(reply), io);
         }
-        rule.action != Action::Notify
+        let is_stopped = rule.action != Action::Notify;
+        if is_stopped {
+            self.report_stopped(stanza, io);
+        }
+        is_stopped
+    }
+
+    fn report_stopped(&self, stanza: &Stanza, io: &mut Io<'_>) {
+        let why = match Rules::of(stanza).is_some_and(|rules| rules.expired(io.now).is_some()) {
+            true => (Cause::Expired, "its sender has set an expiry"),
+            false => (
+                Cause::NoRecipient,
+                "a delivery rule of its sender has stopped it (XEP-0079)",
+            ),
+        };
+        if let Some(to) = &stanza.to {
+            self.report_undelivered(stanza, to, why, io);
+        }
     }
 }
 

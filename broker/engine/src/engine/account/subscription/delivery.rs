@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::devices::Cause;
 use crate::engine::account::subscription;
 use crate::engine::account::subscription::states::Verb;
 use crate::engine::hooks::Nodes;
@@ -88,6 +89,10 @@ impl<H: Hooks> Router<'_, H> {
         let ends = matches!(verb, Verb::Unsubscribe | Verb::Unsubscribed);
         // §8.5.1, XEP-0191 §3.3: to an unknown account and to one that blocks the sender alike, nothing happens.
         if !self.engine.account_exists(account, io) || (is_blocked && !ends) {
+            if verb == Verb::Subscribe {
+                self.engine
+                    .report_undelivered(stanza, &Jid::from(account), (Cause::Blocked, ""), io);
+            }
             return;
         }
         let other = from.to_bare();
@@ -102,7 +107,15 @@ impl<H: Hooks> Router<'_, H> {
                 transaction.writes.extend(writes);
                 self.carry_out(transaction, account, None, consequences, io);
             }
-            Err(_) => io.count_refusal(RefusalReason::SubscriptionRequests),
+            Err(error) => {
+                io.count_refusal(RefusalReason::SubscriptionRequests);
+                let text = error
+                    .text
+                    .as_deref()
+                    .unwrap_or("limits.shard.subscription_requests_max");
+                let why = (Cause::of_stanza_error(&error), text);
+                self.engine.report_undelivered(stanza, &Jid::from(account), why, io);
+            }
         }
     }
 }
