@@ -269,3 +269,5 @@ pub const TAG_IMPORTS: u32 = 28;
 
 /// The rows in which a standby stages writes before it applies them.
 pub const STAGING: u32 = 29;
+/// Access rules that allow `request`.
+pub const REQUEST_RULES: u32 = 29;

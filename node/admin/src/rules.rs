@@ -87,7 +87,7 @@ impl AdminService {
             label: request.label,
             ..Question::default()
         };
-        if action == Action::Message {
+        if action.has_recipient() {
             let to = subject(&request.target, &domain)?;
             if self.serves(to.domain())? {
                 self.caller().require_domain(to.domain())?;
@@ -154,6 +154,7 @@ impl AdminService {
             new,
             effects: mut warnings,
         } = self.preview_policy(&domain, &change).await?;
+        let new = new.for_dry_run();
         let labels = labels_of(&new);
         let changes_things = new.standing != former.standing;
         if changes_things && former.standing.iter().any(|rule| rule.reads) {

@@ -13,6 +13,6 @@ pub struct Delivery {
     /// things, and wherever accounts are of people who do not know each other. `deliver`: a device that is available gets the request, and
     /// its answer goes back. File transfer and calls between people who are not in each other's rosters need that; but a client that
     /// answers, if only with an error, shows the sender that it is there. Who is blocked or asks for idle times (XEP-0012) is refused in
-    /// any case.
+    /// any case. To admit only some senders, write an access rule that allows `request`.
     pub iq_from_strangers: IqFromStrangers,
 }

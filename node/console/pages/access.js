@@ -285,6 +285,7 @@ function explainer(domain) {
         ["subscribe", "Subscribe"],
         ["retain", "Retain"],
         ["message", "Send a message"],
+        ["request", "Send a request"],
       ]),
       field("Topic or recipient", "target", { required: true, placeholder: "devices/pump-7/config" }),
       h(

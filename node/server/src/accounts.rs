@@ -10,7 +10,7 @@ use bytes::Bytes;
 use heronry_broker::{
     levels,
     link::{Conn, NodeId, ShardId},
-    policy::{PolicyRequest, RulesQuery},
+    policy::{Action, PolicyRequest, RuleRow, RulesQuery},
     shard::{Administer, Administered, ImportedAccount, Restore, ShardMap, accounts_beginning},
     tables::SHARD_SLOTS,
 };
@@ -240,6 +240,9 @@ impl Accounts {
         }
         if matches!(request, Administer::Policy(request) if request.policy.iter().any(|row| !row.standing.is_empty())) {
             self.require_level(levels::STANDING, "a rule with `things`", shard)?;
+        }
+        if names_requests(request) {
+            self.require_level(levels::REQUEST_RULES, "the action `request`", shard)?;
         }
         if matches!(request, Administer::Access(_)) {
             self.require_level(levels::ADMIN_ACCESS, "a key or a stored audit entry", shard)?;
@@ -531,6 +534,19 @@ pub(super) fn home_of(account: &jid::BareJid) -> Target {
 fn next_shard(map: &ShardMap, slot: u16) -> Option<Position> {
     let slot = map.slots_of(map.shard_of(slot)).end;
     (slot < SHARD_SLOTS).then_some(Position { slot, after: None })
+}
+
+/// Whether a policy, a dry run or a question has the action `request`, which older programs would take for another.
+fn names_requests(request: &Administer) -> bool {
+    match request {
+        Administer::Policy(request) => request.policy.iter().any(|row| !row.requests.is_empty()),
+        Administer::Rules(request) => match &request.query {
+            Some(RulesQuery::Explain(question)) => question.action() == Action::Request,
+            Some(RulesQuery::Trial(trial)) => trial.rules.iter().any(RuleRow::is_about_requests),
+            _ => false,
+        },
+        _ => false,
+    }
 }
 
 fn needs_identities(request: &Administer) -> bool {

@@ -35,6 +35,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn administer_policy(&mut self, ticket: u64, request: PolicyRequest, io: &mut Io<'_>) {
         let mut transaction = Transaction::of_shard();
         let level = match request.policy.as_ref().map_or(&[][..], |policy| &policy.rules[..]) {
+            _ if request.policy.iter().any(|policy| !policy.requests.is_empty()) => levels::REQUEST_RULES,
             _ if request.policy.iter().any(|policy| !policy.standing.is_empty()) => levels::STANDING,
             _ if request.policy.iter().any(|policy| policy.payloads.is_some()) => levels::PAYLOAD_FORMATS,
             _ if request.policy.as_ref().is_some_and(|policy| policy.catalogue.is_some()) => levels::LABELS,
@@ -97,6 +98,7 @@ impl<H: Hooks> Router<'_, H> {
                     held.text == row.text
                         && held.topics == row.topics
                         && held.rules == row.rules
+                        && held.requests == row.requests
                         && held.standing == row.standing
                         && held.catalogue == row.catalogue
                         && held.payloads == row.payloads

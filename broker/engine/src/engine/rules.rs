@@ -57,6 +57,14 @@ impl Engine {
         }
     }
 
+    /// Counts a request that only a rule in force admits, and what the rules of a dry run would say.
+    pub(super) fn count_request_in_dry_runs(&self, from: &Subject<'_>, to: &Subject<'_>) {
+        for trial in self.trials.iter().filter(|trial| trial.domain == to.domain()) {
+            let verdict = self.config.policies.verdict_on_request_on_trial(from, to);
+            trial.count(from, Attempt::Message(*to), verdict);
+        }
+    }
+
     /// Counts a payload that a qualified topic takes now, and what the formats of a dry run would say.
     #[inline]
     pub fn count_payload_in_dry_runs(&self, publisher: &str, topic: &str, payload: &[u8], is_retained: bool) {

@@ -6,7 +6,7 @@
 //! `rules` decides about a `subject` by a `trie` of the rules' `template`s, and `overlap` about a filter. `asking` finds
 //! the rules that govern a topic or a message, and `trial` has operators' questions and the counts of a dry run.
 //! `things` has the rules that follow the `owners` of things, and `grants` the topics that contracts pass on.
-//! `standing` has the rules that give rights to things.
+//! `standing` has the rules that give rights to things, and `requests` those that admit requests to devices.
 //! `labels` has the catalogue of security labels, and `formats` the readers of payloads.
 //! By `interning`, all shards of a process share the index of the rules.
 
@@ -17,6 +17,7 @@ mod interning;
 mod labels;
 mod overlap;
 mod owners;
+mod requests;
 mod rows;
 mod rules;
 mod standing;
@@ -78,6 +79,7 @@ pub struct Policy {
     topics: Index<Entry>,
     shortest_expiry: Option<Duration>,
     rules: Option<Arc<Rules>>,
+    requests: Option<Arc<Rules>>,
     standing: Vec<StandingRule>,
     catalogue: Option<Arc<Catalogue>>,
     readers: Option<Arc<Readers>>,
@@ -98,6 +100,8 @@ pub struct Policies {
     by_domain: BTreeMap<Box<str>, Arc<Policy>>,
     /// The rules that are in a dry run, by domain.
     on_trial: BTreeMap<Box<str>, Arc<Rules>>,
+    /// Those of them that allow `request`.
+    requests_on_trial: BTreeMap<Box<str>, Arc<Rules>>,
     /// Whether any domain has rules, in force or on trial.
     has_rules: bool,
     /// Whether any of them has an entry with `thing:`.
@@ -133,6 +137,7 @@ impl Policy {
             topics,
             shortest_expiry: expiries.map(Duration::from_secs).filter(|after| *after != NEVER).min(),
             rules: interned.rules(domain, &row.rules),
+            requests: interned.rules(domain, &row.requests),
             catalogue: row.catalogue.as_ref().and_then(|row| Catalogue::new(domain, row)),
             readers: row.payloads.as_ref().and_then(|it| interned.readers(it)),
             ignores_denied_publish: row.ignores_denied_publish,
@@ -265,10 +270,13 @@ impl Policies {
 
     /// Begins a dry run of these rules, or ends the domain's if there are none.
     pub(crate) fn put_on_trial(&mut self, domain: &str, rules: &[RuleRow]) {
-        match self.interned.rules(domain, rules) {
-            Some(rules) => self.on_trial.insert(domain.into(), rules),
-            None => self.on_trial.remove(domain),
-        };
+        let (requests, others): (Vec<_>, Vec<_>) = rules.iter().cloned().partition(RuleRow::is_about_requests);
+        for (on_trial, rules) in [(&mut self.requests_on_trial, requests), (&mut self.on_trial, others)] {
+            match self.interned.rules(domain, &rules) {
+                Some(rules) => on_trial.insert(domain.into(), rules),
+                None => on_trial.remove(domain),
+            };
+        }
         self.changed();
     }
 

@@ -38,12 +38,16 @@ pub struct PolicyRow {
     /// The roles that they name, and those of `roles_for_owners`. They are [shared](super::SharedRoles) before it is applied.
     #[prost(string, repeated, tag = "401")]
     pub thing_roles: Vec<String>,
+    /// The entries of `[[rule]]` that allow `request`, without their other actions. From feature level 29 on.
+    #[prost(message, repeated, tag = "500")]
+    pub requests: Vec<RuleRow>,
 }
 
 impl PolicyRow {
     /// The entries of `[[rule]]`.
     pub fn rule_count(&self) -> usize {
-        self.rules.len() + self.standing.len()
+        let is_counted = |rule: &&RuleRow| self.rules.binary_search_by_key(&rule.line, |it| it.line).is_ok();
+        self.rules.len() + self.standing.len() + self.requests.iter().filter(|rule| !is_counted(rule)).count()
     }
 
     /// Whether it has access rules or formats that refuse, whose refusals a dry run counts.
@@ -151,13 +155,13 @@ pub struct RuleRow {
     /// Those of them for which it does not.
     #[prost(message, repeated, tag = "5")]
     pub except_who: Vec<PartyRow>,
-    /// The filters of all actions but `message`.
+    /// The filters of all actions but `message` and `request`.
     #[prost(string, repeated, tag = "6")]
     pub topics: Vec<String>,
     /// Filters of the topics for which it does not hold.
     #[prost(string, repeated, tag = "7")]
     pub except_topics: Vec<String>,
-    /// The recipients of `message`.
+    /// The recipients of `message` and `request`.
     #[prost(message, repeated, tag = "8")]
     pub to: Vec<PartyRow>,
 }

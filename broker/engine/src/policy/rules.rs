@@ -35,8 +35,8 @@ pub struct Rules {
     pub(super) domain: Box<str>,
     pub(super) trie: Trie,
     /// The roots of the rules that allow and of those that deny, by action.
-    pub(super) allowing: [NodeId; 4],
-    pub(super) denying: [NodeId; 4],
+    pub(super) allowing: [NodeId; Action::ALL.len()],
+    pub(super) denying: [NodeId; Action::ALL.len()],
     /// Lists of the rules whose paths end at a node. Its mark is the place of the first, counted from 1.
     entries: Vec<Entry>,
     /// The most levels of any filter.
@@ -119,7 +119,12 @@ impl Rules {
 
     /// The verdict about a 1:1 message. The recipient's identity matters only to `role:` in `to`.
     pub fn decide_message(&self, from: &Subject<'_>, to: &Subject<'_>) -> Verdict {
-        if !self.name(Action::Message) {
+        self.decide_between(Action::Message, from, to)
+    }
+
+    /// The verdict about an action that [has a recipient](Action::has_recipient).
+    pub(super) fn decide_between(&self, action: Action, from: &Subject<'_>, to: &Subject<'_>) -> Verdict {
+        if !self.name(action) {
             return Verdict::Ungoverned;
         }
         let (sender, recipient) = (self.party(from), self.party(to));
@@ -149,7 +154,7 @@ impl Rules {
                 })
             })
         };
-        self.verdict(Action::Message, |root| {
+        self.verdict(action, |root| {
             rule_in(root).or_else(|| self.message_by_thing(root, &sender, &recipient))
         })
     }
@@ -215,7 +220,7 @@ impl Rules {
             let ends = match action {
                 // Its only recipient is `${thing}`.
                 Action::Message if who.kind() == PartyKind::Thing => vec![node],
-                Action::Message => self.add_recipients(node, row),
+                Action::Message | Action::Request => self.add_recipients(node, row),
                 _ => self.add_filters(node, &row.topics, row.denies),
             };
             for end in ends {

@@ -17,15 +17,28 @@ pub enum Action {
     Retain = 2,
     /// Sending a 1:1 message.
     Message = 3,
+    /// Sending a request (`<iq/>`) to a device that does not share its presence with the sender.
+    Request = 4,
 }
 
 impl Action {
     /// All actions, in the order of their numbers.
-    pub const ALL: [Self; 4] = [Self::Publish, Self::Subscribe, Self::Retain, Self::Message];
+    pub const ALL: [Self; 5] = [
+        Self::Publish,
+        Self::Subscribe,
+        Self::Retain,
+        Self::Message,
+        Self::Request,
+    ];
 
     /// The word for it in a policy file.
     pub const fn name(self) -> &'static str {
-        ["publish", "subscribe", "retain", "message"][self as usize]
+        ["publish", "subscribe", "retain", "message", "request"][self as usize]
+    }
+
+    /// Whether it is directed at an address, not at a topic.
+    pub const fn has_recipient(self) -> bool {
+        matches!(self, Self::Message | Self::Request)
     }
 }
 

@@ -43,6 +43,8 @@ pub fn effects(former: &PolicyRow, new: &PolicyRow, domain: &str, default_keep: 
         opening(former, new, domain),
         (new.standing.is_empty() && !former.standing.is_empty())
             .then(|| "all rules with `things` are removed".to_owned()),
+        (new.requests.is_empty() && !former.requests.is_empty())
+            .then(|| "all rules that allow `request` are removed".to_owned()),
         (has_labels(former) && !has_labels(new))
             .then(|| "all security labels are removed, so they protect nothing any more".to_owned()),
         named(refusing(former).difference(&refusing(new)).copied())

@@ -73,7 +73,7 @@ pub fn parse(text: &str, keep_max: u32) -> Result<PolicyRow, InvalidPolicy> {
 /// # Errors
 /// The first rule with a placeholder that none of its subjects has a value for.
 pub fn check_domain(policy: &PolicyRow, domain: &str) -> Result<(), InvalidPolicy> {
-    policy.rules.iter().try_for_each(|rule| {
+    policy.rules.iter().chain(&policy.requests).try_for_each(|rule| {
         let Some(placeholder) = rules::placeholder_without_value(rule, domain) else {
             return Ok(());
         };
@@ -97,13 +97,13 @@ fn policy(text: &str, keep_max: u32) -> Result<PolicyRow, Problem> {
     let file = &document(text)?;
     only_keys(file, &FILE_KEYS)?;
     let (rules, standing) = all_rules(text, file)?;
-    let policy = PolicyRow {
-        rules,
+    let mut policy = PolicyRow {
         thing_roles: standing::roles(file, &standing)?,
         standing,
         ignores_denied_publish: file.get("denied_publish").map_or(Ok(false), ignores)?,
         ..PolicyRow::new(text, all_topics(text, file, keep_max)?)
     };
+    rules.into_iter().for_each(|rule| policy.add_rule(rule));
     let catalogue = labels::catalogue(file)?;
     let payloads = formats::definitions(file)?;
     Ok(PolicyRow {

@@ -39,16 +39,23 @@ pub(super) fn rule(table: &DeTable<'_>, start: usize, line: u32) -> Result<RuleR
     };
     row.actions.sort_unstable();
     row.actions.dedup();
-    let has_message = row.actions().any(|action| action == Action::Message);
-    let has_others = row.actions().any(|action| action != Action::Message);
+    let has_message = row.actions().any(Action::has_recipient);
+    let has_others = row.actions().any(|action| !action.has_recipient());
+    let has_request = row.is_about_requests();
     let problem = match () {
         () if row.who.is_empty() => "has no `who`: `who = [\"*\"]` is every account of the domain",
         () if row.actions.is_empty() => "has neither `allow` nor `deny`",
         () if row.denies && table.get("allow").is_some() => "has both `allow` and `deny`: write a rule for each",
         () if table.get("despite_owner").is_some() => "has `despite_owner`, which is only for a rule with `things`",
+        () if has_request && row.denies => {
+            "denies `request`, which can only be allowed: narrow that rule with `except_who`"
+        }
+        () if has_request && row.names_things() => "has `thing:`, which `request` does not take: name a role",
+        () if has_request && row.to.is_empty() => "names `request` and has no `to`, which lists the recipients",
+        () if has_request && !has_others && !row.topics.is_empty() => "has topics, and `request` has none",
         () if has_message && row.to.is_empty() => "names `message` and has no `to`, which lists the recipients",
         () if has_others && row.topics.is_empty() => "has no `topics`: `topics = [\"#\"]` is all of them",
-        () if !has_message && !row.to.is_empty() => "has `to`, which is only for `message`",
+        () if !has_message && !row.to.is_empty() => "has `to`, which is only for `message` and `request`",
         () if !has_others && row.topics.len() + row.except_topics.len() > 0 => "has topics, and `message` has none",
         () if is_within(&row.who, &row.except_who, |who| (who.kind, &who.name)) => {
             "can never match: `except_who` has all of `who`"
@@ -386,6 +393,27 @@ mod tests {
             let error = rules(&CLEAN.replacen(right, mistaken, 1)).unwrap_err();
             let is_named = error.starts_with(&format!("line {line}: ")) && error.contains(sentence);
             assert!(is_named, "{error}, not {line}: {sentence}");
+        }
+    }
+
+    #[test]
+    fn a_rule_about_requests_is_kept_apart_and_only_allows() {
+        let right = "[[rule]]\nwho = 'acs'\nallow = ['request']\nto = 'role:router'";
+        let counts = |text: &str| {
+            parse(text, 1000)
+                .map(|it| (it.rules.len(), it.requests.len(), it.rule_count()))
+                .unwrap()
+        };
+        assert_eq!(counts(right), (0, 1, 1));
+        assert_eq!(counts(&right.replace("']", "', 'message']")), (1, 1, 1));
+        for (part, mistaken, sentence) in [
+            ("allow", "deny", "can only be allowed"),
+            ("role:router", "thing:owner", "`request` does not take"),
+            ("to = 'role:router'", "", "has no `to`"),
+            ("to =", "topics = '#'\nto =", "`request` has none"),
+        ] {
+            let error = rules(&right.replacen(part, mistaken, 1)).unwrap_err();
+            assert!(error.contains(sentence), "{error}, not {sentence}");
         }
     }
 

@@ -74,6 +74,7 @@ pub(super) fn run(file: &Path, domain: String, time: Duration, json: bool, confi
         millis: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
     };
     let policy = policy_file::parse(&request.text, u32::MAX).unwrap_or_default();
+    let policy = policy.for_dry_run();
     let (mut counts, elapsed) = client::ask_within(config, None, async |admin| {
         let replies = admin.policy_dry_run(request).await;
         let mut replies = replies.map_err(|status| refusal_of(file, status))?.into_inner();

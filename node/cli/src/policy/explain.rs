@@ -23,7 +23,7 @@ pub(crate) struct ExplainArgs {
     /// What it tries
     #[arg(value_parser = Action::ALL.map(Action::name))]
     action: String,
-    /// A topic; for `subscribe` also a filter, and for `message` the recipient
+    /// A topic; for `subscribe` also a filter, and for `message` and `request` the recipient
     topic: String,
     /// Its MQTT client identifier or XMPP resource
     #[arg(long, value_name = "ID")]
@@ -91,6 +91,7 @@ pub(super) fn run(args: ExplainArgs, config: &Config) -> Result<ExitCode, Failur
 
 fn reason(reply: &PolicyExplainReply) -> String {
     match (reply.allowed, reply.line) {
+        (true, 0) if reply.action == Action::Request.name() => "it needs no rule".to_owned(),
         (true, 0) => "no rule governs it".to_owned(),
         (true, line) => format!("the rule in line {line} allows it"),
         (false, 0) if !reply.denial.is_empty() => reply.denial.clone(),
@@ -140,6 +141,7 @@ fn text(request: &PolicyExplainRequest, reply: &PolicyExplainReply) -> String {
     let attempt = match request.action.as_str() {
         "retain" => "retain a value of".to_owned(),
         "message" => "send a message to".to_owned(),
+        "request" => "send a request to".to_owned(),
         action => format!("{action} to"),
     };
     let (account, target) = (&reply.account, &request.target);

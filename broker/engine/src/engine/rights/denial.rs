@@ -25,6 +25,8 @@ pub enum Denial {
     Label(LabelDenial),
     /// The pubsub node does not admit the party.
     Node(NodeDenial),
+    /// No rule allows the request, and its recipient does not share its presence with the party.
+    Stranger,
     /// Only administrators read this.
     NoAdministrator,
     /// The value is from before the thing's present owner.
@@ -113,6 +115,9 @@ impl Denial {
             Self::Rule(denial) => return denial.verdict.clause(),
             Self::Label(denial) => return denial.whole_clause(),
             Self::Node(denial) => denial.clause(),
+            Self::Stranger => {
+                "no rule allows `request`, and the recipient does not share its presence with the account"
+            }
             Self::NoAdministrator => "only administrators read it",
             Self::FormerOwner => "the value is from before the thing's present owner",
             Self::Owner => "neither a rule of the thing's owner nor a contract allows it",
@@ -129,7 +134,7 @@ impl Denial {
             Self::Barred | Self::Isolated => StanzaError::not_allowed(),
             Self::Blocking => blocking::blocked(),
             // XEP-0191 §3.3: as if there were no such account.
-            Self::Blocked => StanzaError::service_unavailable(),
+            Self::Blocked | Self::Stranger => StanzaError::service_unavailable(),
             Self::Reserved(text) => StanzaError::forbidden().with_text(*text),
             Self::Rule(denial) => StanzaError::forbidden().with_text(match denial.attempt() {
                 Attempt::Message(_) => "the access rules do not allow messages to this address".to_owned(),

@@ -41,11 +41,11 @@ impl<H: Hooks> Router<'_, H> {
         let party = Party::named(&question.subject, Some(&identity)).blocking(self.engine.has_block_list(&account, io));
         let (findings, mut further_slots) = (Findings::default(), Vec::new());
         let decision = match (question.action(), Jid::parse(&question.target)) {
-            (Action::Message, Ok(to)) => {
+            (Action::Message | Action::Request, Ok(to)) => {
                 further_slots.push(jid::slot(to.bare_str()));
                 self.explain_message((&party, &to), domain, question, &findings, io)
             }
-            (Action::Message, Err(_)) => return Administered::Unknown,
+            (Action::Message | Action::Request, Err(_)) => return Administered::Unknown,
             _ => self.explain_topic(&party, domain, question, (&findings, &mut further_slots), io),
         };
         let verdict = match &decision {
@@ -99,9 +99,15 @@ impl<H: Hooks> Router<'_, H> {
         let arriving = Target::Arriving {
             to: &Party::at(to, question.recipient.as_ref()).blocking(has_block_list),
             label: label.as_ref(),
-            is_message: true,
+            is_message: question.action() == Action::Message,
         };
-        may_write(&facts, from, (), &arriving).map(drop)
+        drop(may_write(&facts, from, (), &arriving)?);
+        if question.action() == Action::Request {
+            let to = Subject::at(to.as_str(), question.recipient.as_ref());
+            let verdict = from.as_subject(|from| self.engine.explain_request(from, &to, io))?;
+            findings.verdict.set(Some(verdict));
+        }
+        Ok(())
     }
 
     fn explain_topic(
@@ -185,8 +191,10 @@ impl<H: Hooks> Router<'_, H> {
         verdict: Verdict,
         io: &Io<'_>,
     ) -> &'a str {
-        if question.action() != Action::Message {
-            return domain;
+        match question.action() {
+            Action::Message => {}
+            Action::Request => return Subject::at(&question.target, None).domain(),
+            _ => return domain,
         }
         let (facts, to) = (
             self.engine.facts(io),

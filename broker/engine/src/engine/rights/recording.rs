@@ -174,7 +174,7 @@ impl Engine {
             Action::Publish => RefusalReason::RulePublish,
             Action::Retain => RefusalReason::RuleRetain,
             Action::Subscribe => RefusalReason::RuleSubscribe,
-            Action::Message => RefusalReason::RuleMessage,
+            Action::Message | Action::Request => RefusalReason::RuleMessage,
         });
         party.as_subject(|subject| {
             io.report_denial(subject, attempt, denial.verdict);

@@ -1,11 +1,18 @@
 //! Requests (`<iq/>`) to a device: the senders from which a session takes them (RFC 6121 §8.5.3.1).
 
+use super::Denial;
 use crate::devices::Cause;
 use crate::engine::account::last_activity;
 use crate::engine::{Engine, Io, IqFromStrangers, SessionIndex};
 use crate::link::Forward;
+use crate::policy::{Subject, Verdict};
+use heronry_xmpp::jid::Jid;
 
 const NOT_CONNECTED: (Cause, &str) = (Cause::NoRecipient, "the resource is not connected");
+const BEHIND: (Cause, &str) = (
+    Cause::TooSlow,
+    "the recipient is behind, and such a request is not queued",
+);
 const REFUSED: (Cause, &str) = (
     Cause::DeniedRequest,
     "no rule allows `request`, and the sender is no approved contact",
@@ -36,6 +43,41 @@ impl Engine {
         if self.config.iq_from_strangers == IqFromStrangers::Deliver && session.presence.is_some() {
             return Ok(());
         }
-        Err(REFUSED)
+        let from = Subject::at(from.ok_or(REFUSED)?.as_str(), forward.identity.as_deref());
+        let to = Subject::at(session.full.as_str(), session.identity.as_deref());
+        if !self.config.policies.verdict_on_request(&from, &to).permits() {
+            return Err(REFUSED);
+        }
+        // It must not wait in the session's queue, since its rule may be gone when it leaves that.
+        if session.drain.is_some() || !session.has_credit(&self.config.limits) {
+            return Err(if session.is_attached() { BEHIND } else { NOT_CONNECTED });
+        }
+        self.count_request_in_dry_runs(&from, &to);
+        Ok(())
+    }
+
+    /// The same for an operator, about any session of an account. Only the recipient's shard knows its contacts, so
+    /// another one refuses nothing.
+    ///
+    /// # Errors
+    /// [`Denial::Stranger`].
+    pub(super) fn explain_request(&self, from: &Subject<'_>, to: &Subject<'_>, io: &Io<'_>) -> Result<Verdict, Denial> {
+        let verdict = self.config.policies.verdict_on_request(from, to);
+        if verdict.permits() {
+            return Ok(verdict);
+        }
+        let parsed = |address: &str| Jid::parse(address).map_err(|_| Denial::Stranger);
+        let (sender, recipient) = (parsed(&from.address())?, parsed(to.account)?);
+        let mut sessions = self.sessions.of_account(to.account).iter();
+        let needs_no_rule = !self.config.is_account(&recipient)
+            || self.config.shard_of(to.account) != self.id
+            || self.config.iq_from_strangers == IqFromStrangers::Deliver
+            || self.is_seen_by(&recipient.to_bare(), Some(&sender), io)
+            || sessions.any(|index| self.shares_presence(*index, &sender, io));
+        if needs_no_rule {
+            Ok(Verdict::Ungoverned)
+        } else {
+            Err(Denial::Stranger)
+        }
     }
 }

@@ -92,7 +92,7 @@ struct Attempt {
     #[schemars(example = &"meter-7")]
     account: String,
     action: AttemptedAction,
-    /// A topic; for `subscribe` also a filter, and for `message` the recipient.
+    /// A topic; for `subscribe` also a filter, and for `message` and `request` the recipient.
     #[schemars(example = &"meters/7/power")]
     target: String,
     /// The MQTT client identifier or XMPP resource.
@@ -117,6 +117,7 @@ enum AttemptedAction {
     Subscribe,
     Retain,
     Message,
+    Request,
 }
 
 /// What the rules say about an attempt.
@@ -289,6 +290,7 @@ async fn explain(
         AttemptedAction::Subscribe => "subscribe",
         AttemptedAction::Retain => "retain",
         AttemptedAction::Message => "message",
+        AttemptedAction::Request => "request",
     };
     let request = PolicyExplainRequest {
         domain: named.domain,
