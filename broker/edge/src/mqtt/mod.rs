@@ -60,6 +60,8 @@ pub struct Limits {
     pub backlog_bytes_max: usize,
     /// Topic aliases in each direction. A higher one: Topic Alias invalid.
     pub topic_aliases_max: u16,
+    /// Whether persistent sessions are offered aliases also if their client takes none itself.
+    pub persistent_aliases: bool,
     /// Seconds of keep-alive that an MQTT 5 client gets when it asks for more or for none; 0: what it asks for.
     pub keep_alive_max: u16,
     /// How long a client that waits for nothing keeps its socket while its shard has no leader. Then it is to try
@@ -76,6 +78,7 @@ impl Default for Limits {
             former_item_bytes_max: sizes::FORMER_ITEM_BYTES,
             backlog_bytes_max: 4 << 20,
             topic_aliases_max: 32,
+            persistent_aliases: false,
             keep_alive_max: 0,
             idle_orphan_timeout: Duration::from_secs(300),
         }

@@ -198,12 +198,23 @@ impl Session {
 
     fn publish(&mut self, publish: Publish, cx: &mut Context<'_, '_>) -> Result<(), Error> {
         let (qos, id) = (publish.qos, publish.id);
+        let is_duplicate = qos != QoS::AtMostOnce && publish.dup;
         let is_first = qos == QoS::ExactlyOnce && !publish.dup;
         let is_resent = qos == QoS::AtLeastOnce && publish.dup;
         let Incoming { mut message, alias, .. } = Incoming::of(publish)?;
         if let Some(alias) = alias {
-            let aliases = self.aliases.get_or_insert_default();
-            aliases.resolve(alias, &mut message.topic, cx.config.limits.topic_aliases_max)?;
+            let (aliases, limits) = (self.aliases.get_or_insert_default(), &cx.config.limits);
+            if is_duplicate && message.topic.is_empty() && !aliases.is_certain(alias) {
+                refuse_stale_alias(qos, id, alias, cx);
+                return Ok(());
+            }
+            let may_resend = self.is_persistent && aliases::are_for_resumable(self.aliases_max, limits);
+            aliases.resolve(
+                alias,
+                &mut message.topic,
+                is_duplicate && !may_resend,
+                limits.topic_aliases_max,
+            )?;
         }
         if qos == QoS::AtMostOnce
             && let Some(bound) = cx.config.bound_exceeded_by(&message)
@@ -643,4 +654,22 @@ impl Session {
 fn report_drop(publish: &Publish, cause: Cause, bound: &str, cx: &mut Context<'_, '_>) {
     let incident = Incident::new(IncidentKind::Loss, cause).about(publish.topic.as_str());
     cx.io.report(incident.with_detail(bound));
+}
+
+/// Refuses a resent publish that has only an alias of an earlier connection. After the DISCONNECT of §3.3.4 it would come
+/// again for ever. The code leaves open whether the first attempt was published, and is the only error after which Paho for
+/// Java gives up a publish with QoS 2.
+fn refuse_stale_alias(qos: QoS, id: u16, alias: u16, cx: &mut Context<'_, '_>) {
+    let detail = format!("a resent publish has no topic, and the alias {alias} of an earlier connection");
+    let ack = Ack {
+        reason: Reason::UNSPECIFIED_ERROR,
+        ..Ack::new(id)
+    };
+    let packet = match qos {
+        QoS::ExactlyOnce => Packet::PubRec(ack),
+        _ => Packet::PubAck(ack),
+    };
+    cx.writer.write_explained(&packet, &detail, cx.io);
+    cx.io
+        .report(Incident::new(IncidentKind::Refusal, Cause::InvalidTopic).with_detail(&detail));
 }

@@ -78,8 +78,13 @@ impl Rig {
     }
 
     fn authenticate(&mut self, properties: &[Property]) {
+        self.authenticate_with(false, properties);
+    }
+
+    fn authenticate_with(&mut self, clean_start: bool, properties: &[Property]) {
         self.client_sends(&Packet::Connect(Box::new(Connect {
             version: self.version,
+            clean_start,
             client_id: "c".into(),
             properties: properties.iter().cloned().collect(),
             ..Connect::default()
@@ -449,13 +454,86 @@ fn connack_has_no_default_and_no_number_that_paho_for_java_reads_as_negative() {
             ..Limits::default()
         };
         let mut rig = Rig::accepted_with(responder_of("example.org"), limits, Version::V5);
-        rig.authenticate(&[]);
+        rig.authenticate_with(true, &[]);
         rig.shard_sends(Notice::Connected(Connected::default()));
         let Some(Packet::ConnAck(ack)) = rig.client_gets().pop() else {
             panic!("no CONNACK");
         };
         assert_eq!(format!("{:?}", ack.properties), expected);
     }
+}
+
+#[test]
+fn a_session_that_may_be_resumed_is_offered_aliases_only_on_request() {
+    let (lasting, asking) = (Property::SessionExpiry(60), Property::TopicAliasMaximum(1));
+    for (clean_start, properties, persistent_aliases, is_offered) in [
+        (true, vec![], false, true),
+        (false, vec![], false, false),
+        (true, vec![lasting.clone()], false, false),
+        (false, vec![lasting.clone(), asking], false, true),
+        (false, vec![lasting], true, true),
+    ] {
+        let limits = Limits {
+            persistent_aliases,
+            ..Limits::default()
+        };
+        let mut rig = Rig::accepted_with(responder_of("example.org"), limits, Version::V5);
+        rig.authenticate_with(clean_start, &properties);
+        rig.shard_sends(Notice::Connected(Connected::default()));
+        let Some(Packet::ConnAck(ack)) = rig.client_gets().pop() else {
+            panic!("no CONNACK");
+        };
+        let has_offer = ack.properties.iter().any(|it| it == Property::TopicAliasMaximum(32));
+        assert_eq!(has_offer, is_offered, "{clean_start} {properties:?}");
+    }
+}
+
+#[test]
+fn a_resent_publish_with_a_stale_alias_is_refused_and_the_connection_stays() {
+    // The topic that the shard gets, or the client's answer.
+    let outcome = |rig: &mut Rig, qos, dup, topic: &str| {
+        rig.client_sends(&Packet::Publish(Publish {
+            qos,
+            dup,
+            id: 7,
+            topic: topic.into(),
+            properties: [Property::TopicAlias(1)].into_iter().collect(),
+            ..Publish::default()
+        }));
+        let outputs = Vec::from_iter(rig.out.drain(..));
+        let is_reported = outputs.iter().any(|it| matches!(it, Output::Incident(_)));
+        let published = outputs.into_iter().find_map(|output| match output {
+            Output::Shard {
+                message: ToShard::Mqtt { request, .. },
+                ..
+            } => request.action,
+            _ => None,
+        });
+        match (published, &rig.client_gets()[..]) {
+            (Some(Action::Publish(publish)), []) => publish.message.topic,
+            (None, [Packet::PubAck(ack)]) if is_reported => format!("PUBACK {:#x}", ack.reason.0),
+            (None, [Packet::PubRec(ack)]) if is_reported => format!("PUBREC {:#x}", ack.reason.0),
+            other => panic!("{other:?}"),
+        }
+    };
+    // What Paho for Java sends after a reconnect: its backlog, of several connections, and then new publishes.
+    let mut rig = Rig::connected(Version::V5, &[Property::SessionExpiry(60)]);
+    for (qos, dup, topic, expected) in [
+        (QoS::AtLeastOnce, true, "", "PUBACK 0x80"),
+        (QoS::ExactlyOnce, true, "", "PUBREC 0x80"),
+        (QoS::AtLeastOnce, true, "a", "a"),
+        (QoS::AtLeastOnce, true, "", "PUBACK 0x80"),
+        (QoS::AtLeastOnce, false, "", "a"),
+        (QoS::AtLeastOnce, false, "b", "b"),
+        (QoS::AtLeastOnce, true, "", "b"),
+    ] {
+        assert_eq!(outcome(&mut rig, qos, dup, topic), expected);
+    }
+    // A client that was offered aliases may set them again in its backlog.
+    let asking = [Property::SessionExpiry(60), Property::TopicAliasMaximum(1)];
+    let mut rig = Rig::connected(Version::V5, &asking);
+    let seen = ["", "a", ""].map(|topic| outcome(&mut rig, QoS::AtLeastOnce, true, topic));
+    assert_eq!(seen, ["PUBACK 0x80", "a", "a"]);
 }
 
 #[test]

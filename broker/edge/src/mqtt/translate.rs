@@ -125,10 +125,12 @@ impl Terms {
     /// The answer, once the shard has granted the session. Defaults are left out: Paho for Java 1.2.5 reads a Receive
     /// Maximum of 65,535 as -1, and then publishes nothing.
     pub(super) fn connack(self, granted: Connected, limits: &Limits) -> ConnAck {
+        let is_resumable = !self.request.clean_start || self.request.session_expiry > 0;
+        let has_aliases = !is_resumable || aliases::are_for_resumable(self.aliases_max, limits);
         let limits = [
             Property::ReceiveMaximum(RECEIVE_MAX),
             Property::MaximumPacketSize(limits.packet_bytes_max.try_into().unwrap_or(u32::MAX)),
-            Property::TopicAliasMaximum(aliases_offered(limits)),
+            Property::TopicAliasMaximum(if has_aliases { aliases_offered(limits) } else { 0 }),
         ];
         let is_shortened = granted.session_expiry != self.request.session_expiry;
         let expiry = is_shortened.then_some(Property::SessionExpiry(granted.session_expiry));

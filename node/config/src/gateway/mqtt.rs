@@ -50,6 +50,9 @@ pub struct Mqtt {
     pub backlog_bytes_max: usize,
     /// Topic aliases of a connection, in each direction; at most 32767 are offered. A client that exceeds this setting is disconnected.
     pub topic_aliases_max: u16,
+    /// Whether persistent sessions are offered topic aliases even if their CONNECT has no Topic Alias Maximum. Paho for Java
+    /// then loses the publishes that are in flight at a reconnect. Aliases that were not offered are accepted either way.
+    pub persistent_aliases: bool,
     /// The keep-alive of MQTT 5 clients that ask for a longer one or for none, rounded up to seconds, 18 hours at most. `0s`: clients choose.
     #[serde(with = "units::Time")]
     pub keep_alive_max: Duration,
@@ -83,6 +86,7 @@ impl Default for Mqtt {
             sparkplug: false,
             backlog_bytes_max: limits.backlog_bytes_max,
             topic_aliases_max: limits.topic_aliases_max,
+            persistent_aliases: limits.persistent_aliases,
             keep_alive_max: Duration::from_secs(limits.keep_alive_max.into()),
             will_grace: Duration::ZERO,
             will_on_takeover: true,
@@ -160,6 +164,7 @@ impl Mqtt {
             former_item_bytes_max: sizes.former.item,
             backlog_bytes_max: self.backlog_bytes_max,
             topic_aliases_max: self.topic_aliases_max,
+            persistent_aliases: self.persistent_aliases,
             keep_alive_max: keep_alive_max.try_into().unwrap_or(u16::MAX),
             ..Limits::default()
         }

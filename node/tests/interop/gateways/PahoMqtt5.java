@@ -4,6 +4,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import org.eclipse.paho.mqttv5.client.IMqttToken;
+import org.eclipse.paho.mqttv5.client.MqttAsyncClient;
 import org.eclipse.paho.mqttv5.client.MqttCallback;
 import org.eclipse.paho.mqttv5.client.MqttClient;
 import org.eclipse.paho.mqttv5.client.MqttConnectionOptions;
@@ -16,6 +17,8 @@ import org.eclipse.paho.mqttv5.common.packet.MqttProperties;
 /** Paho for Java with MQTT 5, against the broker at MQTT_HOST. Prints a line for each check that holds. */
 public class PahoMqtt5 implements MqttCallback {
     static final int PATIENCE_SECONDS = 60;
+    static final int BURST = 300;
+    static final String URL = "tcp://" + System.getenv("MQTT_HOST") + ":1883";
 
     final BlockingQueue<String> events = new LinkedBlockingQueue<>();
     final MqttClient client;
@@ -51,19 +54,46 @@ public class PahoMqtt5 implements MqttCallback {
         new PahoMqtt5("publisher", false);
         publisher.expect("disconnected 0x8e");
         System.out.println("ok a takeover");
+
+        resendAfterReconnect(subscriber);
+        System.out.println("ok a reconnect with publishes in flight");
         System.exit(0);
     }
 
-    PahoMqtt5(String id, boolean isPersistent) throws MqttException {
+    /** With topic aliases Paho would resend these without their topic. */
+    static void resendAfterReconnect(PahoMqtt5 subscriber) throws Exception {
+        var client = new MqttAsyncClient(URL, "resender", new MemoryPersistence());
+        client.connect(options(true)).waitForCompletion(PATIENCE_SECONDS * 1000);
+        for (int number = 0; number < BURST; number++) {
+            client.publish("orders/" + number % 2, ("burst " + number).getBytes(UTF_8), 2, false);
+        }
+        client.disconnectForcibly(0, 0, false);
+        // An error in a thread of the former connection would end the next one.
+        for (var thread : Thread.getAllStackTraces().keySet()) {
+            if (thread.getName().matches("MQTT (Snd|Rec): resender")) {
+                thread.join(PATIENCE_SECONDS * 1000);
+            }
+        }
+        client.connect(options(true)).waitForCompletion(PATIENCE_SECONDS * 1000);
+        for (int number = 0; number < BURST; number++) {
+            subscriber.expect("orders/" + number % 2 + " burst " + number);
+        }
+    }
+
+    static MqttConnectionOptions options(boolean isPersistent) {
         var options = new MqttConnectionOptions();
         options.setUserName("juliet");
         options.setPassword("wherefore".getBytes(UTF_8));
         options.setCleanStart(!isPersistent);
         options.setSessionExpiryInterval(isPersistent ? 3600L : 0L);
-        client = new MqttClient("tcp://" + System.getenv("MQTT_HOST") + ":1883", id, new MemoryPersistence());
+        return options;
+    }
+
+    PahoMqtt5(String id, boolean isPersistent) throws MqttException {
+        client = new MqttClient(URL, id, new MemoryPersistence());
         client.setTimeToWait(PATIENCE_SECONDS * 1000);
         client.setCallback(this);
-        client.connect(options);
+        client.connect(options(isPersistent));
     }
 
     void publish(String topic, String text, int qos, boolean retain) throws MqttException {

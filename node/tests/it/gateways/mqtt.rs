@@ -188,8 +188,8 @@ fn paho_uses_every_feature() {
     assert_eq!(checks(&mut script(&python(), "mqtt_paho.py", &place)), 12);
 }
 
-/// Paho for Java is not a Debian package. With a JDK, and with `org.eclipse.paho.client.mqttv3` and
-/// `org.eclipse.paho.mqttv5.client` 1.2.5 in `CLASSPATH`:
+/// Paho for Java is not a Debian package, so the tests of the edge replay its packets. With a JDK, and with
+/// `org.eclipse.paho.client.mqttv3` and `org.eclipse.paho.mqttv5.client` 1.2.5 in `CLASSPATH`:
 ///
 /// ```text
 /// cargo nextest run -p heronry-node --run-ignored only paho_for_java
@@ -197,9 +197,9 @@ fn paho_uses_every_feature() {
 #[test]
 #[ignore = "needs Paho for Java in CLASSPATH"]
 fn paho_for_java_works_with_both_versions() {
-    for program in ["PahoMqtt3.java", "PahoMqtt5.java"] {
+    for (program, count) in [("PahoMqtt3.java", 4), ("PahoMqtt5.java", 5)] {
         let (place, _broker) = start(place());
-        assert_eq!(checks(&mut script("java", program, &place)), 4, "{program}");
+        assert_eq!(checks(&mut script("java", program, &place)), count, "{program}");
     }
 }
 
