@@ -136,14 +136,31 @@ fn factor(text: &str) -> Result<f64, &'static str> {
     factor.ok_or("write a number above 0")
 }
 
-/// The time since 1970.
+/// The time since 1970. One without a zone is UTC, since the parts of a run may be in several zones.
 fn time(text: &str) -> Result<Duration, &'static str> {
     let seconds = text.parse::<f64>().ok().or_else(|| {
-        let time = humantime::parse_rfc3339(&text.replacen(' ', "T", 1)).ok()?;
+        let time = humantime::parse_rfc3339_weak(text).ok()?;
         Some(time.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs_f64())
     });
     let seconds = seconds.filter(|seconds| (0.0..TIME_SECONDS_MAX).contains(seconds));
     seconds
         .map(Duration::from_secs_f64)
         .ok_or("write a time in UTC such as 2027-01-31T12:00:00Z, or seconds since 1970")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_without_a_zone_is_utc() {
+        for text in [
+            "1970-01-02T00:00:00Z",
+            "1970-01-02T00:00:00",
+            "1970-01-02 00:00:00",
+            "86400",
+        ] {
+            assert_eq!(time(text), Ok(Duration::from_secs(86_400)), "{text}");
+        }
+    }
 }
