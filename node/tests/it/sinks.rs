@@ -102,6 +102,10 @@ fn a_core_waits_for_the_target_passes_what_does_not_fit_and_follows_a_seek() {
     let done = state(&place, |state| state["lag"] == 0 && state["problem"].is_null());
     assert_eq!(receiver.numbers(), [1, 3]);
     assert_eq!(done["skipped"], 1);
+    let listed = place.run(&["sink", "list"]).ok();
+    assert!(listed.stderr.contains("has skipped 1 record"), "{}", listed.stderr);
+    let header = Vec::from_iter(listed.stdout.split_whitespace().take(8));
+    assert_eq!(header.join(" "), "sink stream to lag behind dead missed state");
     let dead = run(&place, "stream read all --dead-letters");
     assert_eq!(dead.matches("which is no integer").count(), 1, "{dead}");
     assert_eq!(dead.matches("condition /n != 0").count(), 1, "{dead}");

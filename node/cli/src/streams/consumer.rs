@@ -7,7 +7,7 @@ use heronry_node_config::Config;
 use super::{All, One, Row, progress, refusal};
 use crate::{Failure, output::Preview};
 
-pub(super) const HEADER: &str = "stream consumer members unacknowledged lag behind dead missed skipped";
+pub(super) const HEADER: &str = "stream consumer members unacknowledged lag behind dead missed";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConsumerCommand {
@@ -109,7 +109,11 @@ pub(crate) fn run(command: ConsumerCommand, config: &Config) -> Result<(), Failu
             edit(one, name.clone(), Edit::SeekConsumer { stream, name, to })
         }
         ConsumerCommand::List { stream, all } => {
-            all.list(&all.survey(&stream, config)?.consumers, HEADER, row);
+            let consumers = all.survey(&stream, config)?.consumers;
+            all.list(&consumers, HEADER, row);
+            for it in &consumers {
+                all.note_skipped(&it.settings.name, &it.domain, it.skipped);
+            }
             Ok(())
         }
         ConsumerCommand::Show(Named { stream, name, one }) => one.show(one.survey(&stream, config)?.consumer(&name)),
@@ -127,5 +131,5 @@ pub(crate) fn run(command: ConsumerCommand, config: &Config) -> Result<(), Failu
 pub(super) fn row(consumer: &ConsumerState) -> Row {
     let names = [&consumer.domain, &consumer.settings.stream, &consumer.settings.name].map(String::clone);
     let members = [consumer.members.to_string(), consumer.unacknowledged.to_string()];
-    [&names[..], &members, &progress(&consumer.progress, consumer.skipped)].concat()
+    [&names[..], &members, &progress(&consumer.progress)].concat()
 }

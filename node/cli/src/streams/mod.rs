@@ -195,6 +195,16 @@ impl All {
             false => say(table(header, items.iter().map(row).collect())),
         }
     }
+
+    /// Remarks on the records that a listed consumer or sink has skipped. Scripts cut the table's columns, so it gets none.
+    fn note_skipped(&self, name: &str, domain: &str, skipped: u64) {
+        if skipped > 0 && !self.json {
+            note(printable(&format!(
+                "{name} of {domain} has skipped {}",
+                counted(skipped, "record")
+            )));
+        }
+    }
 }
 
 /// A line for each stream that refuses publishes and each sink that cannot write; none if the broker does not tell.
@@ -235,8 +245,8 @@ fn table(header: &str, rows: Vec<Row>) -> String {
     cluster::table(&header, rows.into_iter().map(cells))
 }
 
-/// The cells below `lag behind dead missed skipped`.
-fn progress(progress: &Progress, skipped: u64) -> [String; 5] {
+/// The cells below `lag behind dead missed`.
+fn progress(progress: &Progress) -> [String; 4] {
     let behind = progress.lag_seconds.map(|seconds| Duration::from_secs(seconds as u64));
     let behind = behind.map_or_else(|| "?".to_owned(), duration_text);
     [
@@ -244,7 +254,6 @@ fn progress(progress: &Progress, skipped: u64) -> [String; 5] {
         behind.split_inclusive(char::is_alphabetic).take(2).collect(),
         progress.dead_letters.to_string(),
         progress.missed.to_string(),
-        skipped.to_string(),
     ]
 }
 

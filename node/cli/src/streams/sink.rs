@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{All, One, Row, call, consumer::Place, progress, refusal, target::TargetFlags};
 use crate::{ConfigurationArgs, Failure, cluster, output::Preview, printable, run::RunArgs, say, sink_run};
 
-pub(super) const HEADER: &str = "sink stream to lag behind dead missed skipped state";
+pub(super) const HEADER: &str = "sink stream to lag behind dead missed state";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SinkCommand {
@@ -110,7 +110,11 @@ pub(crate) fn run(command: SinkCommand, flags: &ConfigurationArgs) -> Result<(),
             one.change(Edit::ChangeSink(settings), |survey| survey.sink(&name), "", config)
         }
         SinkCommand::List(all) => {
-            all.list(&all.survey("", config)?.sinks, HEADER, row);
+            let sinks = all.survey("", config)?.sinks;
+            all.list(&sinks, HEADER, row);
+            for it in &sinks {
+                all.note_skipped(&it.settings.name, &it.domain, it.skipped);
+            }
             Ok(())
         }
         SinkCommand::Show(Named { name, one }) => one.show(one.survey("", config)?.sink(&name)),
@@ -201,5 +205,5 @@ pub(super) fn row(sink: &SinkState) -> Row {
         .problem
         .as_deref()
         .unwrap_or_else(|| if sink.runner.is_some() { "running" } else { "starting" });
-    [&names[..], &progress(&sink.progress, sink.skipped), &[state.to_owned()]].concat()
+    [&names[..], &progress(&sink.progress), &[state.to_owned()]].concat()
 }
