@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use heronry_xmpp::xep::iot::json::trimmed;
 use serde_json::Value;
 
 use crate::Invalid;
@@ -244,20 +245,7 @@ pub fn is_pointer(text: &str) -> bool {
 /// # Errors
 /// They are not UTF-8.
 pub fn text(bytes: &[u8]) -> Result<&str, Invalid> {
-    str::from_utf8(unmarked(unterminated(bytes))).map_err(|_| Invalid::new("is not UTF-8"))
-}
-
-pub(crate) const fn unmarked(bytes: &[u8]) -> &[u8] {
-    let ([0xef, 0xbb, 0xbf, rest @ ..] | rest) = bytes;
-    rest
-}
-
-/// Firmware in C often sends the NUL that ends its string, or a whole buffer that is padded with NULs.
-pub(crate) const fn unterminated(mut bytes: &[u8]) -> &[u8] {
-    while let [rest @ .., 0] = bytes {
-        bytes = rest;
-    }
-    bytes
+    str::from_utf8(trimmed(bytes)).map_err(|_| Invalid::new("is not UTF-8"))
 }
 
 fn tokens(pointer: &str) -> impl Iterator<Item = Cow<'_, str>> {

@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use crate::document::unmarked;
+use heronry_xmpp::xep::iot::json::trimmed;
+
 use crate::writer::{Writer, is_non_finite};
 use crate::{Document, Invalid, Kind, Node, cbor};
 
@@ -41,7 +42,7 @@ type Fields<'a> = [Option<Node<'a>>; LABELS.len()];
 
 /// Without `now`, which is in microseconds, relative times stay as they are.
 pub(crate) fn read(payload: &[u8], now: Option<u64>) -> Result<Document<'static>, Invalid> {
-    let pack = match unmarked(payload).first().is_none_or(u8::is_ascii) {
+    let pack = match trimmed(payload).first().is_none_or(u8::is_ascii) {
         true => Document::json(payload)?,
         false => cbor::read(payload)?,
     };

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
+use heronry_xmpp::xep::iot::json::trimmed;
 use serde_json::{Number, Value};
 
 use crate::Invalid;
-use crate::document::{unmarked, unterminated};
 
 /// Arrays and objects inside each other.
 const LEVELS_MAX: usize = 127;
@@ -48,7 +48,7 @@ struct Scanner<'a> {
 
 /// The tokens of one value. A byte order mark before it and NULs after it are skipped.
 pub(crate) fn of(json: &[u8]) -> Result<Vec<Token<'_>>, Invalid> {
-    let json = unmarked(unterminated(json));
+    let json = trimmed(json);
     if let Ok(text) = str::from_utf8(json) {
         let mut scanner = Scanner {
             text,

@@ -77,10 +77,15 @@ pub fn of_field(field: &Field) -> Json {
 }
 
 /// A device's JSON, without a byte order mark before it and the NULs of a C string after it.
-pub fn trimmed(bytes: &[u8]) -> &[u8] {
-    let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
-    let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    &bytes[..end]
+///
+/// Firmware in C often sends the NUL that ends its string, or a whole buffer that is padded with NULs.
+#[inline]
+pub const fn trimmed(mut bytes: &[u8]) -> &[u8] {
+    while let [rest @ .., 0] = bytes {
+        bytes = rest;
+    }
+    let ([0xef, 0xbb, 0xbf, rest @ ..] | rest) = bytes;
+    rest
 }
 
 /// Reads a document, which is one object once it is [`trimmed`].
