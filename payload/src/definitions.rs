@@ -133,6 +133,11 @@ impl SchemaSource {
         schema::keywords::warnings(&self.text)
     }
 
+    /// Whether it is a JSON Schema that refers to itself. This compiles it.
+    pub fn is_recursive(&self) -> bool {
+        !self.is_protobuf() && schema::JsonSchema::new(&self.text).is_ok_and(|it| it.is_recursive())
+    }
+
     /// Whether it is a message of a `.proto` file.
     pub const fn is_protobuf(&self) -> bool {
         !self.message.is_empty()

@@ -260,6 +260,11 @@ pub const COMMAND_WILLS: u32 = 26;
 /// Accounts that an import writes as disabled.
 pub const DISABLED_IMPORTS: u32 = 27;
 
+// Level 29
+
+/// Recursive JSON Schemas, and Protobuf schemas whose `Struct` and `Duration` follow the JSON mapping.
+pub const SCHEMA_FORMS: u32 = 29;
+
 // Level 28
 
 /// Imports of things that only merge tags, and the dry runs of imports.

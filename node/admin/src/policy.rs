@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::{FutureExt as _, future::join_all};
 use heronry_broker::{
+    levels,
     policy::{FIRST_SHARD, PolicyRequest, PolicyRow},
     shard::{Administer, Administered},
 };
@@ -128,7 +129,7 @@ impl AdminService {
                 user.schema, user.filter
             )));
         }
-        let mut schemas = change.schemas.clone();
+        let mut schemas = self.storable(change.schemas.clone()).await?;
         schemas.extend(
             held.payloads
                 .schemas
@@ -141,6 +142,20 @@ impl AdminService {
         payloads.check().map_err(Status::failed_precondition)?;
         policy.payloads = Some(payloads).filter(|it| !it.is_empty());
         Ok((self.within_an_entry(policy)?, held.version))
+    }
+
+    /// New schemas, if all nodes can compile them.
+    async fn storable(&self, schemas: Vec<SchemaSource>) -> Result<Vec<SchemaSource>, Status> {
+        if let Some(schema) = schemas.iter().find(|it| it.is_recursive())
+            && self.broker().cluster_status().await?.feature_level < levels::SCHEMA_FORMS
+        {
+            return Err(Status::failed_precondition(format!(
+                "the schema {} is recursive, which needs feature level {}: see `heronry cluster upgrade`",
+                schema.name,
+                levels::SCHEMA_FORMS
+            )));
+        }
+        Ok(schemas)
     }
 
     /// A domain's latest policy, with its formats and schemas. The shard is asked again for so long while it is unavailable.

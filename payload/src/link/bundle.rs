@@ -76,9 +76,20 @@ impl Bundle<'_> {
                     .insert(format!("`{keyword}`{} {doubt}", place.in_file()));
                 continue;
             }
+            if let ("$dynamicRef" | "$recursiveRef", Some(reference)) = (keyword.as_str(), value.as_str())
+                && draft.is_known_keyword(keyword)
+                && schema.get("$ref").is_none()
+            {
+                let target = self.resources.resolve_dynamic(place, reference)?;
+                copy.insert("$ref".to_owned(), self.define(target)?.into());
+                continue;
+            }
             let inner = place.child(keyword);
             let value = match value {
-                Value::String(reference) if keyword == "$ref" => self.define(place, reference)?.into(),
+                Value::String(reference) if keyword == "$ref" => {
+                    let target = self.resources.resolve(place, reference)?;
+                    self.define(target)?.into()
+                }
                 Value::Object(all) if has(NAMING, keyword) => {
                     let copies = all
                         .keys()
@@ -94,9 +105,8 @@ impl Bundle<'_> {
         Ok(copy)
     }
 
-    /// The reference that replaces one at a place. Its name, such as `common.location`, does not depend on a folder.
-    fn define(&mut self, place: &Place, reference: &str) -> Result<String, String> {
-        let target = self.resources.resolve(place, reference)?;
+    /// The reference to a target's definition. Its name, such as `common.location`, does not depend on a folder.
+    fn define(&mut self, target: Place) -> Result<String, String> {
         let origin = (target.path().to_owned(), target.pointer.clone());
         if !self.names.contains_key(&origin) {
             if self.names.len() == DEFINITIONS_MAX {

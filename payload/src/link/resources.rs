@@ -17,6 +17,8 @@ pub(super) struct Resources<'a> {
     files: &'a dyn SchemaFiles,
     /// That of a file without `$schema`.
     draft: Draft,
+    /// The file at which a check begins.
+    first: Rc<File>,
     loaded: BTreeMap<String, Rc<File>>,
     /// The URIs of the resources in each file that is searched. They are read when the first is needed.
     catalog: Option<BTreeMap<&'a str, Vec<String>>>,
@@ -51,6 +53,7 @@ impl<'a> Resources<'a> {
         let resources = Self {
             files,
             draft: root.draft(),
+            first: Rc::clone(&file),
             loaded: BTreeMap::from([(path.to_owned(), file)]),
             catalog: None,
             warnings: BTreeSet::new(),
@@ -71,6 +74,27 @@ impl<'a> Resources<'a> {
         let inner = inner.ok_or_else(|| format!("the target of {reference:?} does not exist{}", target.in_file()))?;
         target.pointer += &inner;
         Ok(target)
+    }
+
+    /// The same for a `$dynamicRef` or `$recursiveRef`, which leads to the outermost resource with its anchor (2020-12 core
+    /// §8.2.3.2). That is certain only if it is the first.
+    pub(super) fn resolve_dynamic(&mut self, from: &Place, reference: &str) -> Result<Place, String> {
+        let name = reference.split_once('#').unwrap_or_default().1;
+        let has_anchor = |place: &Place| match name {
+            "" => place.value()["$recursiveAnchor"].as_bool() == Some(true),
+            _ => place.value()["$dynamicAnchor"].as_str() == Some(name),
+        };
+        let target = self.resolve(from, reference)?;
+        if !has_anchor(&target) {
+            return Ok(target);
+        }
+        let outermost = self.resolve(&Place::root(Rc::clone(&self.first)), &format!("#{name}"));
+        outermost.ok().filter(has_anchor).ok_or_else(|| {
+            format!(
+                "the dynamic reference {reference:?}{} has no anchor in the first file: write `$ref` instead",
+                from.in_file()
+            )
+        })
     }
 
     fn resource(&mut self, from: &Place, address: &str) -> Result<Place, String> {

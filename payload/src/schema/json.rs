@@ -4,7 +4,7 @@ use jsonschema::error::ValidationErrorKind as Fault;
 use jsonschema::{PatternOptions, ValidationError, Validator};
 use serde_json::Value;
 
-use super::cost::Cost;
+use super::cost::{Cost, Excess};
 use super::instance::{Instance, Tokens};
 use crate::invalid::step;
 use crate::{Invalid, tokens};
@@ -48,18 +48,23 @@ impl JsonSchema {
         Ok(Self { validator, cost })
     }
 
+    pub(crate) const fn is_recursive(&self) -> bool {
+        self.cost.is_recursive
+    }
+
     /// Checks bytes that should be JSON.
     pub(crate) fn check(&self, json: &[u8]) -> Result<(), Invalid> {
         let tokens = tokens::of(json)?;
-        if !self.cost.is_within(json, STEPS_MAX + STEPS_PER_BYTE * json.len()) {
-            return Err(Invalid::new(
-                "is too large for the patterns and alternatives of its schema",
-            ));
+        if let Err(excess) = self.cost.fits(json, STEPS_MAX + STEPS_PER_BYTE * json.len()) {
+            return Err(Invalid::new(match excess {
+                Excess::Steps => "is too large for the patterns and alternatives of its schema",
+                Excess::Nesting => "is nested too deeply for its recursive schema",
+            }));
         }
         if self.validator.is_valid(Instance(&tokens)) {
             return Ok(());
         }
-        if self.cost.has_alternatives && !self.cost.is_within(json, EXPLAINED_STEPS_MAX) {
+        if self.cost.has_alternatives && self.cost.fits(json, EXPLAINED_STEPS_MAX).is_err() {
             return Err(Invalid::new("does not fit its schema"));
         }
         self.validator

@@ -31,6 +31,87 @@ fn chain(levels: usize, times: usize) -> Value {
     json!({"items": {"$ref": "#/$defs/0"}, "$defs": Map::from_iter((0..levels).map(level).chain([last]))})
 }
 
+/// Definitions of which each applies itself to elements, and the next to members.
+fn ring(length: usize) -> Value {
+    let link = |at: usize| json!({"$ref": format!("#/$defs/{}", at % length)});
+    let level = |at: usize| {
+        (
+            at.to_string(),
+            json!({"items": link(at), "properties": {"n": link(at + 1)}}),
+        )
+    };
+    json!({"items": link(0), "$defs": Map::from_iter((0..length).map(level))})
+}
+
+/// A value in so many arrays.
+fn nested(levels: usize, value: Value) -> Value {
+    (0..levels).fold(value, |inner, _| Value::Array(vec![inner]))
+}
+
+#[test]
+fn a_recursive_schema_checks_every_level() {
+    let tree = |child: Value| json!({"required": ["id"], "properties": {"parts": {"items": child}}});
+    let with = |keywords: Value, schema: Value| {
+        let both = [&keywords, &schema].into_iter().filter_map(Value::as_object);
+        Value::from_iter(both.flatten().map(|(name, value)| (name.clone(), value.clone())))
+    };
+    let draft_2019 = "https://json-schema.org/draft/2019-09/schema";
+    for schema in [
+        tree(json!({"$ref": "#"})),
+        with(json!({"$id": "urn:x:tree"}), tree(json!({"$ref": "urn:x:tree"}))),
+        json!({"$ref": "#/$defs/a", "$defs": {"a": tree(json!({"$ref": "#/$defs/b"})), "b": tree(json!({"$ref": "#"}))}}),
+        with(json!({"$dynamicAnchor": "node"}), tree(json!({"$dynamicRef": "#node"}))),
+        with(
+            json!({"$schema": draft_2019, "$recursiveAnchor": true}),
+            tree(json!({"$recursiveRef": "#"})),
+        ),
+        // The outer resource extends the inner one, at every level.
+        json!({"$dynamicAnchor": "node", "required": ["id"], "$ref": "open", "$defs": {"open": {
+            "$id": "open", "$dynamicAnchor": "node", "properties": {"parts": {"items": {"$dynamicRef": "#node"}}},
+        }}}),
+    ] {
+        let around = |leaf| (0..3).fold(leaf, |inner: Value, _| json!({"id": 1, "parts": [inner]}));
+        assert_eq!(checked(&schema, &around(json!({"id": 2}))), Ok(()), "{schema}");
+        let said = checked(&schema, &around(json!({}))).unwrap_err();
+        assert_eq!(said, "the field `/parts/0/parts/0/parts/0/id` is missing", "{schema}");
+        assert!(SchemaSource::new("s", &schema.to_string(), "").unwrap().is_recursive());
+    }
+    assert!(!SchemaSource::new("s", STATE, "").unwrap().is_recursive());
+}
+
+#[test]
+#[expect(clippy::disallowed_types, reason = "only a new thread has a stack of a known size")]
+fn a_recursive_schema_has_bounds_in_time_and_on_the_stack() {
+    let check = || {
+        let (again, number) = (json!({"$ref": "#"}), json!({"type": "number"}));
+        let doubling = json!({"allOf": [{"items": again}, {"items": again}]});
+        assert_eq!(checked(&doubling, &nested(8, json!(1))), Ok(()));
+        assert!(
+            checked(&doubling, &nested(60, json!(1)))
+                .unwrap_err()
+                .contains("too large")
+        );
+
+        let plain = json!({"type": "array", "items": again});
+        assert_eq!(checked(&plain, &nested(126, json!([]))), Ok(()));
+        assert!(checked(&plain, &nested(126, json!(1))).unwrap_err().contains("array"));
+        // Three subschemas for each level, and the costliest way to a fault.
+        let any = json!({"anyOf": [number, {"type": "array", "items": again}]});
+        assert_eq!(checked(&any, &nested(85, json!(1))), Ok(()));
+        assert!(checked(&any, &nested(85, json!("a"))).is_err());
+        assert!(
+            checked(&any, &nested(86, json!(1)))
+                .unwrap_err()
+                .contains("nested too deeply")
+        );
+
+        assert_eq!(checked(&ring(511), &json!([{"n": [{"n": 1}]}])), Ok(()));
+    };
+    // Half of what a shard's thread has.
+    let thread = std::thread::Builder::new().stack_size(1 << 20);
+    thread.spawn(check).unwrap().join().unwrap();
+}
+
 #[test]
 fn a_fault_names_its_field_and_no_value() {
     let states = reader(Format::Json, STATE);
@@ -78,10 +159,16 @@ fn a_json_schema_that_could_hold_up_a_shard_is_refused() {
             json!({"items": {"$ref": "#/a%20b"}, "a b": {"not": {"$ref": "#/items"}}}),
             "refers to itself",
         ),
+        (json!({"$dynamicRef": "#a", "$dynamicAnchor": "a"}), "refers to itself"),
         (
-            json!({"$dynamicRef": "#a", "$dynamicAnchor": "a"}),
-            "may refer to itself",
+            json!({"items": {"$ref": "#"}, "properties": {"a": {"anyOf": [{"$ref": "#/properties/a"}]}}}),
+            "refers to itself",
         ),
+        (
+            json!({"items": {"$id": "b", "$dynamicAnchor": "a", "items": {"$dynamicRef": "#a"}}}),
+            "no anchor in the first file",
+        ),
+        (ring(512), "more than 1024 levels in all"),
         (
             json!({"items": {"$id": "b", "$ref": "#/a", "a": {"$ref": "#"}}, "a": {}}),
             "refers to itself",
