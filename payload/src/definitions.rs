@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::link::unusable;
-use crate::{Format, Linked, schema};
+use crate::{Format, Linked, protobuf, schema};
 
 /// The `format` that exempts topics from that of a wider filter.
 pub const NO_FORMAT: &str = "bytes";
@@ -61,6 +61,11 @@ pub struct SchemaSource {
     /// The full name of the message of a `.proto` file; empty for a JSON Schema.
     #[prost(string, tag = "3")]
     pub message: String,
+    /// Whether Protobuf's `Struct` and `Duration` are read as in its JSON mapping. In a schema of an older version they
+    /// stay ordinary messages, on which its sinks and profiles rely. Pointers find values of both forms either way.
+    #[prost(bool, tag = "4")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_mapped: bool,
 }
 
 impl Definitions {
@@ -123,9 +128,15 @@ impl SchemaSource {
         let Linked { text, message, .. } = Linked::of_text("", text, message, &BTreeMap::<String, String>::new())?;
         Ok(Self {
             name: name.to_owned(),
+            is_mapped: has_two_forms(&text, &message),
             text,
             message,
         })
+    }
+
+    /// Keeps the [form](Self::is_mapped) of the schema that this one replaces, so that its readers keep their values.
+    pub fn keep_form(&mut self, former: &Self) {
+        self.is_mapped &= former.is_mapped || !has_two_forms(&former.text, &former.message);
     }
 
     /// Clauses about the keywords of a JSON Schema that check nothing, such as misspelt ones; 20 at most.
@@ -142,4 +153,9 @@ impl SchemaSource {
     pub const fn is_protobuf(&self) -> bool {
         !self.message.is_empty()
     }
+}
+
+/// Whether a `.proto` file imports `Struct` or `Duration`.
+fn has_two_forms(text: &str, message: &str) -> bool {
+    !message.is_empty() && (text.contains(protobuf::STRUCT) || text.contains(protobuf::DURATION))
 }

@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use crate::Invalid;
 
-/// A decoded payload: one valid JSON value. It may have an [unmapped](Self::unmapped) form too.
+/// A decoded payload: one valid JSON value. It may have an [alternative](Self::alternative) form too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document<'a>(Cow<'a, str>, Option<Box<str>>);
 
-/// A value in a [`Document`], with the same value of its unmapped form. Each lookup scans its text once.
+/// A value in a [`Document`], with the same value of its alternative form. Each lookup scans its text once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Node<'a>(&'a str, Option<&'a str>);
 
@@ -47,14 +47,15 @@ impl<'a> Document<'a> {
         Self(Cow::Owned(json), None)
     }
 
-    /// The same with an unmapped form.
-    pub(crate) fn with_unmapped(self, unmapped: Option<Self>) -> Self {
-        Self(self.0, unmapped.map(|it| it.as_json().into()))
+    /// The same with an alternative form.
+    pub(crate) fn with_alternative(self, alternative: Option<Self>) -> Self {
+        Self(self.0, alternative.map(|it| it.as_json().into()))
     }
 
-    /// The payload with Protobuf's `Struct`, `Value`, `ListValue` and `Duration` as ordinary messages, if it has any.
+    /// The payload with Protobuf's `Struct`, `Value`, `ListValue` and `Duration` in the form that its schema does not
+    /// [have](crate::SchemaSource::is_mapped), if it has any of them.
     /// A pointer that finds nothing else continues there, so both `/a/b` and `/a/fields/b/number_value` work.
-    pub fn unmapped(&self) -> Option<Node<'_>> {
+    pub fn alternative(&self) -> Option<Node<'_>> {
         self.1.as_deref().map(|json| Node(json, None))
     }
 
@@ -92,26 +93,26 @@ impl<'a> Node<'a> {
 
     /// A member of an object, the last if its name is repeated, or an element of an array.
     pub fn get(self, name_or_index: &str) -> Option<Self> {
-        let unmapped = self.1.and_then(|json| child(json, name_or_index));
+        let alternative = self.1.and_then(|json| child(json, name_or_index));
         match child(self.0, name_or_index) {
-            Some(json) => Some(Self(json, unmapped)),
-            None => Some(Self(unmapped?, None)),
+            Some(json) => Some(Self(json, alternative)),
+            None => Some(Self(alternative?, None)),
         }
     }
 
     /// The members of an object, as they are written. Other values have none.
     pub fn members(self) -> impl Iterator<Item = (Cow<'a, str>, Self)> {
-        let mut unmapped = self.1.map(members);
+        let mut alternative = self.1.map(members);
         members(self.0).map(move |(name, json)| {
-            let same = unmapped.as_mut().and_then(Iterator::next).filter(|it| it.0 == name);
+            let same = alternative.as_mut().and_then(Iterator::next).filter(|it| it.0 == name);
             (name, Self(json, same.map(|it| it.1)))
         })
     }
 
     /// The elements of an array. Other values have none.
     pub fn elements(self) -> impl Iterator<Item = Self> {
-        let mut unmapped = self.1.map(|json| inside(json, b'['));
-        inside(self.0, b'[').map(move |json| Self(json, unmapped.as_mut().and_then(Iterator::next)))
+        let mut alternative = self.1.map(|json| inside(json, b'['));
+        inside(self.0, b'[').map(move |json| Self(json, alternative.as_mut().and_then(Iterator::next)))
     }
 
     /// Its type.

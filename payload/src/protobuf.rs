@@ -10,7 +10,11 @@ use crate::{BYTES_MAX, Document, Invalid};
 /// Fields that are looked at in one payload, whether it has them or not.
 const FIELDS_MAX: usize = BYTES_MAX / 4;
 
-pub(crate) fn read(type_: &MessageDescriptor, payload: &[u8]) -> Result<Document<'static>, Invalid> {
+/// The files of the types that have [two forms](crate::SchemaSource::is_mapped).
+pub(crate) const STRUCT: &str = "google/protobuf/struct.proto";
+pub(crate) const DURATION: &str = "google/protobuf/duration.proto";
+
+pub(crate) fn read(type_: &MessageDescriptor, is_mapped: bool, payload: &[u8]) -> Result<Document<'static>, Invalid> {
     let message = DynamicMessage::decode(type_.clone(), payload).map_err(|error| {
         let error = error.to_string();
         let why = error.trim_start_matches("failed to decode Protobuf message: ");
@@ -20,33 +24,33 @@ pub(crate) fn read(type_: &MessageDescriptor, payload: &[u8]) -> Result<Document
             why.replace("buffer underflow", "it is cut off")
         ))
     })?;
-    let mut view = View::default();
-    view.message(&message)?;
-    let unmapped = view.has_mapped.then(|| unmapped(&message)).flatten();
-    Ok(view.out.finish().with_unmapped(unmapped))
-}
-
-/// See [`Document::unmapped`]. It is deeper and longer, so it may be beyond a bound that the payload meets.
-fn unmapped(message: &DynamicMessage) -> Option<Document<'static>> {
-    let mut view = View {
-        is_unmapped: true,
-        ..View::default()
-    };
-    view.message(message).ok()?;
-    Some(view.out.finish())
+    let view = View::of(&message, is_mapped)?;
+    // It may be beyond a bound that the schema's own form meets.
+    let alternative = view.has_two_forms.then(|| View::of(&message, !is_mapped).ok());
+    let alternative = alternative.flatten().map(|it| it.out.finish());
+    Ok(view.out.finish().with_alternative(alternative))
 }
 
 #[derive(Default)]
 struct View {
     out: Writer,
     fields: usize,
-    /// Whether the types of `struct.proto` and `duration.proto` are written as ordinary messages.
-    is_unmapped: bool,
-    /// Whether one of them was written as in Protobuf's JSON mapping.
-    has_mapped: bool,
+    /// Whether the types of [`STRUCT`] and [`DURATION`] are written as in the JSON mapping, or else as ordinary messages.
+    is_mapped: bool,
+    /// Whether one of them was written.
+    has_two_forms: bool,
 }
 
 impl View {
+    fn of(message: &DynamicMessage, is_mapped: bool) -> Result<Self, Invalid> {
+        let mut view = Self {
+            is_mapped,
+            ..Self::default()
+        };
+        view.message(message)?;
+        Ok(view)
+    }
+
     fn message(&mut self, message: &DynamicMessage) -> Result<(), Invalid> {
         let type_ = message.descriptor();
         if type_.full_name() == "google.protobuf.Timestamp" {
@@ -54,14 +58,12 @@ impl View {
                 .string(&time(message).ok_or_else(|| Invalid::new("is no time"))?);
             return Ok(());
         }
-        match type_.parent_file().name() {
+        let file = type_.parent_file();
+        self.has_two_forms |= matches!(file.name(), STRUCT | DURATION);
+        match file.name() {
             "google/protobuf/wrappers.proto" => return self.content(message),
-            "google/protobuf/struct.proto" if !self.is_unmapped => {
-                self.has_mapped = true;
-                return self.content(message);
-            }
-            "google/protobuf/duration.proto" if !self.is_unmapped => {
-                self.has_mapped = true;
+            STRUCT if self.is_mapped => return self.content(message),
+            DURATION if self.is_mapped => {
                 self.out.string(&duration(message).unwrap_or_default());
                 return Ok(());
             }

@@ -136,7 +136,7 @@ impl Reader {
             (Format::Json, _) => Document::json(payload),
             (Format::Cbor, _) => cbor::read(payload),
             (Format::Senml, _) => senml::read(payload, context.at),
-            (Format::Protobuf, Some(schema)) => protobuf::read(schema.message()?, payload),
+            (Format::Protobuf, Some(schema)) => protobuf::read(schema.message()?, schema.is_mapped(), payload),
             (Format::Protobuf, None) => Err(Invalid::new("cannot be read without a schema")),
             (Format::Sparkplug, _) => Ok(Document::of_value(&metrics(payload)?.to_json(context.birth))),
             (Format::Text, _) => Ok(Document::of_value(&text(payload)?.into())),

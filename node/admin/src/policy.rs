@@ -129,7 +129,7 @@ impl AdminService {
                 user.schema, user.filter
             )));
         }
-        let mut schemas = self.storable(change.schemas.clone()).await?;
+        let mut schemas = self.storable(change.schemas.clone(), &held.payloads).await?;
         schemas.extend(
             held.payloads
                 .schemas
@@ -144,16 +144,22 @@ impl AdminService {
         Ok((self.within_an_entry(policy)?, held.version))
     }
 
-    /// New schemas, if all nodes can compile them.
-    async fn storable(&self, schemas: Vec<SchemaSource>) -> Result<Vec<SchemaSource>, Status> {
-        if let Some(schema) = schemas.iter().find(|it| it.is_recursive())
-            && self.broker().cluster_status().await?.feature_level < levels::SCHEMA_FORMS
-        {
+    /// New schemas, as all nodes and the readers of the `held` ones can use them.
+    async fn storable(&self, mut schemas: Vec<SchemaSource>, held: &Definitions) -> Result<Vec<SchemaSource>, Status> {
+        let recursive = schemas.iter().find(|it| it.is_recursive()).map(|it| it.name.clone());
+        let needs_level = recursive.is_some() || schemas.iter().any(|it| it.is_mapped);
+        let is_early = needs_level && self.broker().cluster_status().await?.feature_level < levels::SCHEMA_FORMS;
+        if let Some(name) = recursive.filter(|_| is_early) {
             return Err(Status::failed_precondition(format!(
-                "the schema {} is recursive, which needs feature level {}: see `heronry cluster upgrade`",
-                schema.name,
+                "the schema {name} is recursive, which needs feature level {}: see `heronry cluster upgrade`",
                 levels::SCHEMA_FORMS
             )));
+        }
+        for schema in &mut schemas {
+            schema.is_mapped &= !is_early;
+            if let Some(former) = held.schema(&schema.name) {
+                schema.keep_form(former);
+            }
         }
         Ok(schemas)
     }

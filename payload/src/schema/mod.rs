@@ -50,6 +50,10 @@ impl Schema {
         )
     }
 
+    pub(crate) const fn is_mapped(&self) -> bool {
+        self.source.is_mapped
+    }
+
     fn usable<'a, T>(&self, compiled: &'a Result<T, String>) -> Result<&'a T, Invalid> {
         let name = &self.source.name;
         compiled

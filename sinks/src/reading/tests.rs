@@ -74,7 +74,7 @@ fn all_that_looks_into_a_payload_uses_its_format_and_schema() {
         schemas: vec![SchemaSource {
             name: "s".to_owned(),
             text: json!({"properties": {"rpm": {"maximum": 10}}}).to_string(),
-            message: String::new(),
+            ..SchemaSource::default()
         }],
     });
     let [good, high, cut] = [&b"\xa1\x63rpm\x05"[..], b"\xa1\x63rpm\x11", b"\xa1\x63rp"]
@@ -100,6 +100,49 @@ fn all_that_looks_into_a_payload_uses_its_format_and_schema() {
     }
     assert_eq!(rows(json!({"columns": ["p:bytes=payload"]}), &cut), "oWNycA==");
     assert!(!settings(json!({"to": "kafka://k/t"})).reads_payloads());
+}
+
+#[test]
+fn a_protobuf_schema_of_an_older_version_keeps_the_values_of_its_sinks() {
+    let proto = "import 'google/protobuf/struct.proto'; import 'google/protobuf/duration.proto';
+        message M { optional google.protobuf.Struct o = 1; optional google.protobuf.Duration d = 2; }";
+    let new = SchemaSource::new("s", proto, "").unwrap();
+    let mut replaced = new.clone();
+    replaced.keep_form(&SchemaSource {
+        is_mapped: false,
+        ..new.clone()
+    });
+    // `o` has `on`, which is true, and `d` is 2 seconds.
+    let payload = b"\x0a\x0a\x0a\x08\x0a\x02on\x12\x02\x20\x01\x12\x02\x08\x02";
+    let [old, new] = [replaced, new].map(|it| read_by(Reader::with_schema(Format::Protobuf, it), None, "t", payload));
+    for sink in [
+        json!({"columns": ["s:integer=/d/seconds"], "where": ["/o/fields/on/bool_value = true"]}),
+        json!({"columns": ["s:integer=/d/seconds"], "where": ["/o/on = true"]}),
+        json!({"columns": ["s:integer=/d/seconds"], "each": "/o/fields", "where": ["each/bool_value"]}),
+    ] {
+        assert_eq!([&old, &new].map(|it| rows(sink.clone(), it)), ["2", "2"], "{sink}");
+    }
+    for (mut sink, of_old, of_new) in [
+        (
+            json!({"columns": ["topic"], "template": "{{/d}} {{/o/fields/on/bool_value}}"}),
+            r#"{"seconds":2,"nanos":0} true"#,
+            r#""2s" true"#,
+        ),
+        (
+            json!({"columns": ["o:json=/o"]}),
+            r#""o":{"fields":{"on":{"bool_value":true}}}"#,
+            r#""o":{"on":true}"#,
+        ),
+        (json!({"format": "influx"}), "o_fields_on_bool_value=true", "o_on=true"),
+    ] {
+        sink["to"] = "http://localhost".into();
+        for (record, expected) in [(&old, of_old), (&new, of_new)] {
+            let Trial::Written { text: Some(text), .. } = try_rows(&settings(sink.clone()), record).0 else {
+                panic!("{sink} writes nothing");
+            };
+            assert!(text.contains(expected), "{text}");
+        }
+    }
 }
 
 #[test]

@@ -184,9 +184,9 @@ impl Mapping {
             let unit = template::fill(if has_unit { &reading.unit } else { "" }, text_at);
             let mut found = bound.find(&reading.pointer, made.as_ref().unwrap_or(root));
             if found.is_empty()
-                && let Some(unmapped) = sent.unmapped()
+                && let Some(alternative) = sent.alternative()
             {
-                found = bound.find(&reading.pointer, within(unmapped, &report.within));
+                found = bound.find(&reading.pointer, within(alternative, &report.within));
             }
             for (bound, value) in found
                 .into_iter()
@@ -276,6 +276,20 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_template_gets_the_form_of_protobuf_that_its_schema_has() {
+        let proto = "import 'google/protobuf/struct.proto'; message M { optional google.protobuf.Value on = 1; }";
+        for (is_mapped, template) in [(true, "{{ value_json.on }}"), (false, "{{ value_json.on.bool_value }}")] {
+            let schema = SchemaSource {
+                is_mapped,
+                ..SchemaSource::new("m", proto, "").unwrap()
+            };
+            let reader = Reader::with_schema(Format::Protobuf, schema);
+            let sent = Sent::new("t", b"\x0a\x02\x20\x01", &reader, 0, 100);
+            assert_eq!(sent.run(template), Ok(Some(json!(true))));
+        }
+    }
 
     #[test]
     fn a_value_of_protobuf_is_found_in_both_of_its_forms() {

@@ -19,7 +19,7 @@ pub struct Sent<'a> {
     bytes_max: usize,
     text: OnceCell<Result<Cow<'a, str>, String>>,
     json: OnceCell<Result<Json, String>>,
-    unmapped: OnceCell<Option<Json>>,
+    alternative: OnceCell<Option<Json>>,
     variables: OnceCell<Variables>,
     runner: Runner,
 }
@@ -35,7 +35,7 @@ impl<'a> Sent<'a> {
             bytes_max,
             text: OnceCell::new(),
             json: OnceCell::new(),
-            unmapped: OnceCell::new(),
+            alternative: OnceCell::new(),
             variables: OnceCell::new(),
             runner: Runner::new(now),
         }
@@ -52,19 +52,19 @@ impl<'a> Sent<'a> {
         self.json.get_or_init(read).as_ref().map_err(Clone::clone)
     }
 
-    /// See [`Document::unmapped`].
-    pub(super) fn unmapped(&self) -> Option<&Json> {
+    /// See [`Document::alternative`].
+    pub(super) fn alternative(&self) -> Option<&Json> {
         self.reader.format().filter(|format| *format == Format::Protobuf)?;
         let read = || {
             Some(
                 self.reader
                     .read(self.payload.as_ref().ok()?)
                     .ok()?
-                    .unmapped()?
+                    .alternative()?
                     .to_value(),
             )
         };
-        self.unmapped.get_or_init(read).as_ref()
+        self.alternative.get_or_init(read).as_ref()
     }
 
     /// The payload as one value. Only a format gives it a type.

@@ -36,8 +36,8 @@ fn in_content(reader: &Reader, bytes: &[u8], field: &str) -> Option<Vec<f64>> {
     Some(match (field, reader.format()) {
         ("", _) => numbers(&json).collect(),
         (_, Some(Format::Senml)) => in_senml(json.as_array()?, field),
-        _ => match (in_json(&json, field), document.unmapped()) {
-            (samples, Some(unmapped)) if samples.is_empty() => in_json(&unmapped.to_value(), field),
+        _ => match (in_json(&json, field), document.alternative()) {
+            (samples, Some(alternative)) if samples.is_empty() => in_json(&alternative.to_value(), field),
             (samples, _) => samples,
         },
     })
