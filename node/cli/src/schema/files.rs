@@ -2,6 +2,7 @@
 
 use std::{
     cell::OnceCell,
+    collections::{BTreeSet, VecDeque},
     fs::{self, File},
     io::{self, Read},
     path::{Path, PathBuf},
@@ -11,7 +12,7 @@ use heronry_node_admin::policy_file::FILE_BYTES_MAX;
 use heronry_node_config::text_file;
 use heronry_payload::{Linked, SchemaFiles};
 
-use crate::{Failure, policy::name};
+use crate::{Failure, policy::name, printable};
 
 /// The files and folders that are listed in a search.
 const ENTRIES_MAX: usize = 200_000;
@@ -40,7 +41,8 @@ pub(super) fn link(source: &Path, include: &[PathBuf], message: &str) -> Result<
     let linked = places
         .link(source, message)
         .map_err(|error| unreadable(source, &error))?;
-    linked.map_err(Failure::refused)
+    // It quotes names from files that others have written.
+    linked.map_err(|sentence| Failure::refused(printable(&sentence)))
 }
 
 impl Places {
@@ -59,6 +61,9 @@ impl Places {
         if bytes.len() > FILE_BYTES_MAX {
             return Err(io::Error::other(format!("it is longer than {FILE_BYTES_MAX} bytes")));
         }
+        if bytes.starts_with(b"PK\x03\x04") {
+            return Err(io::Error::other("it is a zip archive: unpack it, and name the folder"));
+        }
         if let Some(linked) = Linked::of_descriptor_set(&bytes, message) {
             return Ok(linked);
         }
@@ -67,26 +72,40 @@ impl Places {
         Ok(Linked::of_text(&path.to_string_lossy(), &text, message, &self))
     }
 
-    /// Hidden folders and links to folders are skipped.
+    /// Hidden files are skipped, such as the `._` copies of macOS, and so are folders that may not be read. A link to a
+    /// folder is followed last, if that is inside and not listed yet, as in a ConfigMap.
     fn list(&self) -> Result<Vec<String>, String> {
         let (folders, mut files): (Vec<_>, Vec<_>) = self.named.iter().cloned().partition(|path| path.is_dir());
         let deep = folders.into_iter().map(|folder| (folder, true));
-        let mut pending = Vec::from_iter(deep.chain(self.beside.clone().map(|folder| (folder, false))));
-        let mut entries = 0;
-        while let Some((folder, descends)) = pending.pop() {
+        let mut pending = VecDeque::from_iter(deep.chain(self.beside.clone().map(|folder| (folder, false))));
+        let (mut entries, mut listed) = (0, BTreeSet::new());
+        while let Some((folder, descends)) = pending.pop_front() {
+            if !(folder.canonicalize()).is_ok_and(|real| self.has(&real) && listed.insert(real)) {
+                continue;
+            }
             let unlisted = |error: io::Error| format!("{} cannot be listed: {error}", folder.display());
-            for entry in fs::read_dir(&folder).map_err(unlisted)? {
-                let entry = entry.map_err(unlisted)?;
+            let listing = match fs::read_dir(&folder) {
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied && !self.named.contains(&folder) => {
+                    continue;
+                }
+                listing => listing.map_err(unlisted)?,
+            };
+            for entry in listing {
+                let path = entry.map_err(unlisted)?.path();
                 entries += 1;
                 if entries > ENTRIES_MAX {
                     return Err(format!(
                         "its folders have more than {ENTRIES_MAX} files: name smaller ones"
                     ));
                 }
-                match entry.file_type().map_err(unlisted)?.is_dir() {
-                    _ if entry.file_name().as_encoded_bytes().starts_with(b".") => {}
-                    true => pending.extend(descends.then(|| (entry.path(), true))),
-                    false => files.push(entry.path()),
+                match path.is_dir() {
+                    _ if path
+                        .file_name()
+                        .is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) => {}
+                    false => files.push(path),
+                    true if !descends => {}
+                    true if path.is_symlink() => pending.push_back((path, true)),
+                    true => pending.push_front((path, true)),
                 }
             }
         }
@@ -94,22 +113,32 @@ impl Places {
         files.dedup();
         Ok(files.iter().map(|path| path.to_string_lossy().into_owned()).collect())
     }
+
+    fn has(&self, path: &Path) -> bool {
+        self.named
+            .iter()
+            .chain(&self.beside)
+            .any(|place| path.starts_with(place))
+    }
 }
 
 impl SchemaFiles for Places {
     fn read(&self, path: &str) -> Result<Option<String>, String> {
-        // The import of a lone file is a path from some folder above it. Any other way out is closed, or a schema could
-        // have a JSON file with secrets sent to the broker.
-        let is_import = self.beside.is_some() && path.ends_with(".proto");
-        let file = Path::new(path);
-        let is_inside = self
-            .named
-            .iter()
-            .chain(&self.beside)
-            .any(|place| file.starts_with(place));
-        let text = ((is_import || is_inside) && file.is_file()).then(|| text_file::read(file, FILE_BYTES_MAX as u64));
-        text.transpose()
-            .map_err(|error| format!("{path} cannot be read: {error}"))
+        // The import of a lone file is a path from some folder above it. Any other way out is closed, also through a link,
+        // or a schema could have a JSON file with secrets sent to the broker.
+        let (file, is_proto) = (Path::new(path), path.ends_with(".proto"));
+        if !(file.is_file() && (self.has(file) || (is_proto && self.beside.is_some()))) {
+            return Ok(None);
+        }
+        let unread = |error: io::Error| format!("{path} cannot be read: {error}");
+        let real = file.canonicalize().map_err(unread)?;
+        if !(is_proto || self.has(&real) || self.named.iter().any(|named| named == file)) {
+            return Err(format!(
+                "{path} is a link to {}, which is outside its folders: give that to `--include`",
+                real.display()
+            ));
+        }
+        text_file::read(file, FILE_BYTES_MAX as u64).map(Some).map_err(unread)
     }
 
     fn paths(&self) -> Result<Vec<&str>, String> {
@@ -160,6 +189,52 @@ mod tests {
             let linked = link(&at(source), include.map(at).as_slice(), message);
             let text = linked.map_or_else(|failure| failure.sentence, |linked| linked.text);
             assert!(text.contains(said), "{source}: {text}");
+        }
+    }
+
+    #[test]
+    fn folders_are_read_as_they_are_saved_and_mounted() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |path: &str| top.path().join(path);
+        let utf_16 = |text: &str| Vec::from_iter(format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes));
+        for (path, bytes) in [
+            (
+                "s/a.proto",
+                utf_16("import 'b.proto';\r\nmessage A { optional B b = 1; }\r\n"),
+            ),
+            ("s/b.proto", "\u{feff}message B {}\r\n".into()),
+            ("s/__MACOSX/._a.proto", b"\0\x05\x16\x07".into()),
+            ("s/..data/air/schema.json", utf_16(r#"{"$ref": "../common.json"}"#)),
+            ("s/..data/common.json", utf_16(r#"{"maximum": 7}"#)),
+            ("s/leak.json", r#"{"$ref": "out/secret.json"}"#.into()),
+            ("s/bell.json", r#"{"$ref": "\u0007.json"}"#.into()),
+            ("s/\u{7}.json", "[".into()),
+            ("home/secret.json", r#"{"token": "t"}"#.into()),
+            ("s.zip", b"PK\x03\x04".into()),
+        ] {
+            fs::create_dir_all(at(path).parent().unwrap()).unwrap();
+            fs::write(at(path), bytes).unwrap();
+        }
+        for (path, target) in [
+            ("s/air", "..data/air"),
+            ("s/common.json", "..data/common.json"),
+            ("s/again", "."),
+            ("s/out", "../home"),
+        ] {
+            std::os::unix::fs::symlink(target, at(path)).unwrap();
+        }
+        for (source, include, message, said) in [
+            ("s", None, "A", "message B {"),
+            ("s", None, "air/schema.json", r#"{"maximum":7}"#),
+            ("s", None, "secret.json", "has no file"),
+            ("s/leak.json", None, "", "outside its folders"),
+            ("s/leak.json", Some("home"), "", "token"),
+            ("s/bell.json", None, "", r"/\u{7}.json"),
+            ("s.zip", None, "", "unpack it"),
+        ] {
+            let linked = link(&at(source), include.map(at).as_slice(), message);
+            let text = linked.map_or_else(|failure| failure.sentence, |linked| linked.text);
+            assert!(text.contains(said), "{source} {message}: {text}");
         }
     }
 }
