@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::resources::{Place, Resources};
 use super::{Language, Linked, SchemaFiles};
+use crate::SCHEMA_BYTES_MAX;
 use crate::schema::keywords::{APPLYING, CHECKING, DESCRIBING, NAMING, doubt, has};
 
 const DIALECT: &str = "https://json-schema.org/draft/2020-12/schema";
@@ -40,9 +41,12 @@ pub(super) fn link(path: &str, text: &str, files: &dyn SchemaFiles) -> Result<Li
             .iter()
             .map(|(keyword, value)| member(keyword, value)),
     );
-    let mut definitions = Vec::new();
-    while let Some((name, place)) = bundle.pending.pop_front() {
-        definitions.push(member(&name, &bundle.copy(&place)?));
+    let (mut definitions, mut bytes) = (Vec::new(), 0);
+    // A text that is too long is refused below, so the rest need not be read.
+    while let Some((name, place)) = bundle.pending.pop_front().filter(|_| bytes <= SCHEMA_BYTES_MAX) {
+        let definition = member(&name, &bundle.copy(&place)?);
+        bytes += definition.len();
+        definitions.push(definition);
     }
     members.push(format!("\"$defs\": {{\n    {}\n  }}", definitions.join(",\n    ")));
     let text = format!("{{\n  {}\n}}\n", members.join(",\n  "));

@@ -253,3 +253,11 @@ fn a_folder_that_gives_no_schema_names_the_cause() {
         assert!(said.contains(cause), "{said}");
     }
 }
+
+#[test]
+fn linking_ends_as_soon_as_the_text_is_too_long() {
+    let long = json!({"const": "x".repeat(crate::SCHEMA_BYTES_MAX), "not": {"$ref": "broken.json"}});
+    let all = files(&[("/long.json", long), ("/broken.json", json!({"$ref": "none.json"}))]);
+    let said = Linked::of_text("/a.json", r#"{"$ref": "long.json"}"#, "", &all).unwrap_err();
+    assert!(said.contains("more than 131072 bytes"), "{said}");
+}
