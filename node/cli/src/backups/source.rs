@@ -59,7 +59,11 @@ pub(super) fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
     paths.retain(|path| {
         let is_archive = ARCHIVE_ENDINGS.iter().any(|it| path.to_string_lossy().ends_with(it));
-        has_manifest(path) || Store::is_in(path) || (is_archive && path.is_file())
+        // macOS keeps a file's attributes in one with this prefix, on shares and USB drives.
+        let is_sidecar = path
+            .file_name()
+            .is_some_and(|it| it.as_encoded_bytes().starts_with(b"._"));
+        has_manifest(path) || Store::is_in(path) || (is_archive && !is_sidecar && path.is_file())
     });
     paths.sort();
     Ok(paths)
@@ -132,4 +136,18 @@ fn has_magic(mut content: Box<dyn Read>, (offset, magic): (usize, &[u8])) -> io:
     content.by_ref().take(length).read_to_end(&mut start)?;
     let has_it = start.get(offset..) == Some(magic);
     Ok((has_it, Box::new(io::Cursor::new(start).chain(content))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sidecar_of_an_archive_is_not_a_backup() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in ["monday.tar", "._monday.tar", "notes.txt"] {
+            fs::write(folder.path().join(name), "").unwrap();
+        }
+        assert_eq!(backups_in(folder.path()).unwrap(), [folder.path().join("monday.tar")]);
+    }
 }
