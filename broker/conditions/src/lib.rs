@@ -3,6 +3,7 @@
 
 mod field;
 mod operand;
+mod subsets;
 #[cfg(test)]
 mod tests;
 mod value;
@@ -42,6 +43,17 @@ pub struct Conditions(Vec<Condition>);
 #[error("{0}")]
 pub struct Invalid(pub String);
 
+/// Whether a device meets conditions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It meets all.
+    Met,
+    /// It does not meet the one on this field, in which it has this value or none.
+    Unmet(Field, Option<Value>),
+    /// It fails none, but this value cannot be compared with the version in a condition.
+    Incomparable(Field, Value),
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Condition {
     field: Field,
@@ -54,6 +66,13 @@ struct Condition {
 enum Operator {
     Is(Ordering),
     Not(Ordering),
+}
+
+impl Operator {
+    /// Whether it is neither `=` nor `!=`.
+    const fn orders(self) -> bool {
+        !matches!(self, Self::Is(Ordering::Equal) | Self::Not(Ordering::Equal))
+    }
 }
 
 impl Conditions {
@@ -95,10 +114,26 @@ impl Conditions {
 
     /// Whether all hold at a time, in microseconds since the Unix epoch. `values` gives none for a field that is missing,
     /// and several for roles. For a duration it gives the time that [`Field::at`] counts from or to.
-    pub fn hold(&self, now: u64, mut values: impl FnMut(&Field) -> Vec<Value>) -> bool {
-        self.0
-            .iter()
-            .all(|condition| condition.holds(now, values(&condition.field)))
+    pub fn hold(&self, now: u64, values: impl FnMut(&Field) -> Vec<Value>) -> bool {
+        self.judge(now, values) == Verdict::Met
+    }
+
+    /// As [`Self::hold`], with the reason.
+    pub fn judge(&self, now: u64, mut values: impl FnMut(&Field) -> Vec<Value>) -> Verdict {
+        let mut verdict = Verdict::Met;
+        for condition in &self.0 {
+            let mut values = values(&condition.field);
+            if condition.holds(now, &values) {
+                continue;
+            }
+            match values.pop() {
+                Some(value) if condition.cannot_compare(&value) => {
+                    verdict = Verdict::Incomparable(condition.field.clone(), value);
+                }
+                value => return Verdict::Unmet(condition.field.clone(), value),
+            }
+        }
+        verdict
     }
 
     fn read<T: AsRef<str>>(written: &[T], takes_any_tag: bool) -> Result<Self, Invalid> {
@@ -129,7 +164,6 @@ impl Condition {
             .ok_or("write one such as offline_for>1d or tag.MODEL=lamp, in quotes for a shell")?;
         let (field, spelling) = Field::spelled(written[..at].trim(), takes_any_tag)?;
         let text = written[at + sign.len()..].trim();
-        let orders = !matches!(operator, Operator::Is(Ordering::Equal) | Operator::Not(Ordering::Equal));
         let operand = match (sign, text.chars().next()) {
             ("~", Some(wildcard)) if spelling != Spelling::Field => {
                 Operand::mask(&text[wildcard.len_utf8()..], wildcard)
@@ -138,7 +172,7 @@ impl Condition {
                 return Err("equal is =, and the other operators are !=, <, <=, > and >=".to_owned());
             }
             (_, None) if spelling == Spelling::Field => return Err("it has no value; an empty text is \"\"".to_owned()),
-            _ => Operand::parse(&field, spelling, orders, text)?,
+            _ => Operand::parse(&field, spelling, operator.orders(), text)?,
         };
         Ok(Self {
             field,
@@ -147,18 +181,27 @@ impl Condition {
         })
     }
 
-    fn holds(&self, now: u64, values: Vec<Value>) -> bool {
+    fn holds(&self, now: u64, values: &[Value]) -> bool {
         if self.operand == Operand::Never {
             return values.is_empty() == matches!(self.operator, Operator::Is(_));
         }
         let is_present = !values.is_empty();
-        let mut orders = values.into_iter().map(|value| match value {
-            Value::Text(text) if self.field.ignores_case() => self.operand.compare(&Value::Text(text.to_lowercase())),
-            value => self.operand.compare(&self.field.at(now, value)),
+        let compare = |value: &Value| self.operand.compare(value, self.operator.orders());
+        let mut orders = values.iter().map(|value| match value {
+            Value::Text(text) if self.field.ignores_case() => compare(&Value::Text(text.to_lowercase())),
+            Value::Time(_) => compare(&self.field.at(now, value.clone())),
+            _ => compare(value),
         });
         match self.operator {
             Operator::Is(wanted) => orders.any(|order| order == Some(wanted)),
             Operator::Not(unwanted) => is_present && orders.all(|order| order.is_some_and(|it| it != unwanted)),
         }
+    }
+
+    /// Whether it is unknown if a value meets it. With `=`, a value that is not a version does not.
+    fn cannot_compare(&self, value: &Value) -> bool {
+        self.operator != Operator::Is(Ordering::Equal)
+            && self.operand.is_version_for(value)
+            && self.operand.compare(value, self.operator.orders()).is_none()
     }
 }

@@ -91,8 +91,9 @@ impl Operand {
         Self::Mask(text.split(wildcard).map(str::to_owned).collect())
     }
 
-    /// How a value compares with it; `None` if that cannot be read as one of its kind.
-    pub(crate) fn compare(&self, value: &Value) -> Option<Ordering> {
+    /// How a value compares with it; `None` if that cannot be read as one of its kind. Versions without an order are
+    /// unequal, unless the operator `orders`.
+    pub(crate) fn compare(&self, value: &Value, orders: bool) -> Option<Ordering> {
         let equal_if = |fits: bool| Some(fits.cmp(&true));
         match (value, self) {
             (Value::Text(text), Self::Text(other)) => Some(text.cmp(other)),
@@ -101,13 +102,22 @@ impl Operand {
                 (Ok(whole), Ok(other)) => Some(whole.cmp(&other)),
                 _ => number(text)?.partial_cmp(&number(other)?),
             },
-            (Value::Text(text), Self::Version(other)) => Some(Version::of_value(text)?.cmp(other)),
+            (_, Self::Version(other)) if orders => version_in(value)?.order(other),
+            (_, Self::Version(other)) => equal_if(version_in(value)?.order(other) == Some(Ordering::Equal)),
             (Value::Text(text), Self::Network(network)) => equal_if(network.contains(&text.parse::<IpAddr>().ok()?)),
             (Value::Number(value), Self::Number(other)) => value.partial_cmp(&number(other)?),
-            (Value::Number(value), Self::Version(other)) => Some(Version::of_value(&value.to_string())?.cmp(other)),
             (Value::Number(seconds), Self::Duration(other)) => seconds.partial_cmp(&other.as_secs_f64()),
             (Value::Time(time), Self::Time(other)) => Some(time.cmp(other)),
             _ => None,
+        }
+    }
+
+    /// Whether it is a version, or a number that is compared with one.
+    pub(crate) fn is_version_for(&self, value: &Value) -> bool {
+        match self {
+            Self::Version(_) => true,
+            Self::Number(_) => version_in(value).is_some(),
+            _ => false,
         }
     }
 
@@ -148,6 +158,14 @@ impl Operand {
             // With leading zeros it is a name.
             Spelling::Field => Ok(as_number.filter(|_| orders || !matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..]))),
         }
+    }
+}
+
+fn version_in(value: &Value) -> Option<Version> {
+    match value {
+        Value::Text(text) => Version::of_value(text),
+        Value::Number(number) => Version::of_number(*number),
+        Value::Time(_) => None,
     }
 }
 

@@ -57,6 +57,29 @@ fn a_text_is_compared_as_its_operand_says() {
 }
 
 #[test]
+fn a_version_without_an_order_is_told_from_one_that_fails() {
+    for (conditions, text, is_incomparable) in [
+        (&["reported.version<v2"][..], "715fdae", true),
+        (&["reported.version<2.1.0"][..], "2.1.0-1", true),
+        (&["reported.version!=2.1.0"][..], "unknown", true),
+        (&["reported.fw<2.5"][..], "2.4.1", true),
+        (&["reported.version<v2"][..], "2.1.0-1", false),
+        (&["reported.version=2.1.0"][..], "715fdae", false),
+        (&["reported.battery<20"][..], "low", false),
+        (&["reported.version<v2", "reported.model=a"][..], "715fdae", false),
+    ] {
+        let verdict = Conditions::parse(conditions).unwrap().judge(0, |_| vec![text.into()]);
+        assert_ne!(verdict, Verdict::Met);
+        assert_eq!(
+            matches!(verdict, Verdict::Incomparable(..)),
+            is_incomparable,
+            "{conditions:?} for {text}"
+        );
+    }
+    assert!(holds("reported.version!=2.1.0", &["2.1.0-1".into()]));
+}
+
+#[test]
 fn numbers_times_and_roles_are_compared() {
     let (number, day) = (Value::Number, |day: u64| Value::Time(day * DAY));
     for (condition, met, unmet) in [

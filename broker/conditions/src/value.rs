@@ -46,7 +46,7 @@ pub(crate) fn number(text: &str) -> Option<f64> {
 }
 
 /// A text in lower case, with each run of digits behind its length. It has no zero byte.
-pub(crate) fn natural_key(text: &str) -> Vec<u8> {
+fn natural_key(text: &str) -> Vec<u8> {
     let end = text.char_indices().nth(SORTED_CHARS).map_or(text.len(), |(at, _)| at);
     let mut key = Vec::with_capacity(end + 8);
     for run in text[..end]
