@@ -249,6 +249,15 @@ pub(crate) fn offer(cx: &mut Evaluation<'_>, place: &Place, returned: Option<&st
     }
 }
 
+/// Sends a `set` or a job again that is not answered, if its device is connected.
+pub(crate) fn offer_again(cx: &mut Evaluation<'_>, place: &Place) -> Result<()> {
+    match place.kind() {
+        Kind::Set if place.asked.is_some() => offer(cx, place, None),
+        Kind::Job if place.asked.is_some() => offer(cx, place, Some("")),
+        _ => Ok(()),
+    }
+}
+
 /// Has the line looked at when this evaluation is committed, also by a next leader.
 pub(crate) fn stir(cx: &mut Evaluation<'_>) -> Result<()> {
     cx.caused.stirs = true;

@@ -141,7 +141,15 @@ impl ThingsService<'_> {
     }
 
     fn about_commands(&mut self, device: &BareJid, what: &What, io: &mut Io<'_>) -> Result<Browsed> {
-        self.transact_at_home(device, io, |cx| commands::answer(cx, what, None))
+        let found = self.transact_at_home(device, io, |cx| commands::answer(cx, what, None))?;
+        if matches!(what, What::Resume(_)) && !found.outcomes.is_empty() {
+            // The device may have returned during the pause, and was then not sent what it has not answered.
+            for place in self.transact_at_home(device, io, |cx| line::of(cx))? {
+                self.transact_at_home(device, io, |cx| line::offer_again(cx, &place))
+                    .unwrap_or_else(log_unsent);
+            }
+        }
+        Ok(found)
     }
 
     /// Has the next few devices that may have open commands take a request.
