@@ -255,6 +255,13 @@ pub const STANDBYS: u32 = 25;
 /// Wills for the command topics of a profile, which visit the thing's shard first.
 pub const COMMAND_WILLS: u32 = 26;
 
+// Level 29
+
+/// Skipped devices, one job at a time and late results in rollouts, and searches for versions that cannot be compared.
+pub const JOB_CHECKS: u32 = 29;
+/// The retained values that a thing gets into its twin with a profile.
+pub const RETAINED_REPORTS: u32 = 29;
+
 // Level 27
 
 /// Accounts that an import writes as disabled.

@@ -59,7 +59,7 @@ pub enum What {
     /// A page of its devices.
     #[prost(message, tag = "7")]
     Devices(DevicePage),
-    /// Queues the devices again that have failed or timed out.
+    /// Queues the devices again that have failed, timed out or were skipped.
     #[prost(message, tag = "8")]
     Retry(()),
     /// An open rollout begins no further search.
@@ -229,11 +229,13 @@ pub enum DeviceState {
     TimedOut = 5,
     /// It will not get the job.
     Cancelled = 6,
+    /// Its version cannot be compared with that in a condition. Not below feature level 29.
+    Skipped = 7,
 }
 
 impl DeviceState {
     /// All, in the order of their numbers.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Queued,
         Self::Sent,
         Self::Running,
@@ -241,10 +243,11 @@ impl DeviceState {
         Self::Failed,
         Self::TimedOut,
         Self::Cancelled,
+        Self::Skipped,
     ];
 
     /// Their names, likewise.
-    pub const NAMES: [&str; 7] = [
+    pub const NAMES: [&str; 8] = [
         "queued",
         "sent",
         "running",
@@ -252,6 +255,7 @@ impl DeviceState {
         "failed",
         "timed_out",
         "cancelled",
+        "skipped",
     ];
 
     /// As operators and things write it.

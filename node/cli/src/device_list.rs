@@ -47,6 +47,9 @@ pub(super) struct ListArgs {
     /// Only those that meet this condition, such as 'offline_for>1d'; several all have to hold
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
+    /// Print those that are left out because their version cannot be compared with that in a condition
+    #[arg(long, requires = "conditions", conflicts_with_all = ["count", "count_by"])]
+    incomparable: bool,
     /// Sort by this field; descending with - before it
     #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]
     sort: Option<String>,
@@ -79,6 +82,7 @@ pub(super) fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
         domain: args.domain.clone(),
         online: (args.online || args.offline).then_some(args.online),
         conditions: args.conditions.clone(),
+        incomparable: args.incomparable,
         sort: args.sort.clone(),
         field: args.field.clone(),
     };
@@ -106,8 +110,14 @@ pub(super) fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
             .try_for_each(write_line)
     };
     let connection = Connection::open(config, args.sort.is_none().then_some(ANSWER_TIMEOUT))?;
+    let mut incomparable = 0;
     if args.sort.is_some() && args.limit.is_none() && args.cursor.is_none() {
         connection.follow(calls::stream_devices(&wanted), |device| drop(print(device)))?;
+        if !args.conditions.is_empty() && !args.incomparable {
+            incomparable = connection
+                .operate(calls::count_devices(&counting(wanted, None)))?
+                .incomparable;
+        }
     } else {
         let (mut request, mut left) = (DeviceSearch::from(wanted), args.limit.unwrap_or(u32::MAX));
         request.cursor.clone_from(&args.cursor);
@@ -115,6 +125,7 @@ pub(super) fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
             request.limit = Some(left.min(LIMIT_MAX));
             let page = connection.operate(calls::search_devices(&request))?;
             left = left.saturating_sub(page.items.len() as u32);
+            incomparable = page.incomparable + if args.sort.is_some() { 0 } else { incomparable };
             match (page.items.into_iter().try_for_each(&mut print), page.next) {
                 (Ok(()), Some(next)) if left == 0 => break note(format_args!("the next page: --cursor {next}")),
                 (Ok(()), Some(next)) => request.cursor = Some(next),
@@ -123,21 +134,36 @@ pub(super) fn list(args: ListArgs, config: &Config) -> Result<(), Failure> {
         }
     }
     header.into_iter().for_each(say);
+    note_incomparable(incomparable);
     if is_empty && args.text.is_some_and(|text| text.contains(['<', '>', '='])) {
         note("no name has that text; a condition needs --where before it");
     }
     Ok(())
 }
 
-fn count(wanted: DeviceExport, args: &ListArgs, config: &Config) -> Result<(), Failure> {
-    let how = DeviceCounting {
+fn note_incomparable(devices: u64) {
+    if devices > 0 {
+        note(format_args!(
+            "{} left out because the version cannot be compared; --incomparable lists them",
+            counted_as(devices, "device is", "devices are")
+        ));
+    }
+}
+
+fn counting(wanted: DeviceExport, by: Option<String>) -> DeviceCounting {
+    DeviceCounting {
         search: wanted.search,
         domain: wanted.domain,
         online: wanted.online,
         conditions: wanted.conditions,
-        by: args.count_by.clone(),
-    };
+        by,
+    }
+}
+
+fn count(wanted: DeviceExport, args: &ListArgs, config: &Config) -> Result<(), Failure> {
+    let how = counting(wanted, args.count_by.clone());
     let count = client::operate_for_long(config, calls::count_devices(&how))?;
+    note_incomparable(count.incomparable);
     match how.by {
         _ if args.json => say(json!(count)),
         None if args.csv => say(format_args!("devices,online\n{},{}", count.total, count.online)),

@@ -8,7 +8,7 @@ import { may } from "../lib/session.js";
 import { domainPicker } from "../ui/domains.js";
 import { field, form, lines, picker, searchBox, submitButton } from "../ui/form.js";
 import { icon } from "../ui/icons.js";
-import { ago, badge, button, card, code, empty, head, link, muted, state } from "../ui/parts.js";
+import { ago, badge, button, card, code, empty, head, link, muted, notice, state } from "../ui/parts.js";
 import { pagedTable } from "../ui/table.js";
 import { view } from "../ui/view.js";
 import { selection } from "./device-selection.js";
@@ -39,7 +39,7 @@ export function devices({ query, signal }) {
     label: "Devices",
     load: (page, signal) =>
       call("GET /devices", { params: { ...page, ...listed(query) }, signal }).catch((error) => {
-        if (!(error instanceof Problem && error.status === 409)) throw error;
+        if (query.incomparable || !(error instanceof Problem && error.status === 409)) throw error;
         // A cluster that is being upgraded cannot sort yet.
         return call("GET /devices", { params: { ...page, ...matching(query) }, signal });
       }),
@@ -51,7 +51,10 @@ export function devices({ query, signal }) {
     signal,
     Infinity,
     (signal) => call("GET /devices/count", { params: { ...matching(query), by: query.by }, signal }),
-    (found) => sums(found, query.by, (condition) => narrow(withCondition(query, condition))),
+    (found) => [
+      sums(found, query.by, (condition) => narrow(withCondition(query, condition))),
+      leftOut(found.incomparable ?? 0, Boolean(query.incomparable), narrow),
+    ],
   );
 
   /** @param {Query} changes */
@@ -182,7 +185,8 @@ function listed(query) {
   const asked = [...lines(query.where ?? ""), query.by, query.sort?.replace(/^-/, "")];
   const fields = asked.flatMap((text = "") => /^(role|owner|\w+\.[^=!<>~]+)/.exec(text)?.[0].trim() ?? []);
   // Sorting reads the whole fleet, and a search should show a whole name at once.
-  return { ...matching(query), sort: query.sort || (query.search ? undefined : "name"), field: [...new Set(fields)] };
+  const sort = query.sort || (query.search ? undefined : "name");
+  return { ...matching(query), sort, field: [...new Set(fields)], incomparable: query.incomparable ? true : undefined };
 }
 
 /** The filters as the conditions of a rollout. A search has none that means the same. @param {Query} query */
@@ -258,6 +262,20 @@ function sums({ total, online, groups }, by, narrow) {
     groups.length > 0 && h("div", { class: "row" }, shown, groups.length > GROUPS_MAX && muted("and rarer values")),
   ];
 }
+
+/**
+ * The notice of the devices whose version cannot be compared, with the switch between them and those that match.
+ * @param {number} devices
+ * @param {boolean} areShown
+ * @param {(changes: Query) => void} narrow
+ */
+const leftOut = (devices, areShown, narrow) =>
+  (devices > 0 || areShown) &&
+  notice(
+    "warn",
+    `The version of ${counted(devices, "other device")} cannot be compared`,
+    button(areShown ? "Show those that match" : "Show them", () => narrow({ incomparable: areShown ? "" : "true" })),
+  );
 
 /** @param {Query} query */
 function nothing({ search, state, where }) {

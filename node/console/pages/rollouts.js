@@ -20,13 +20,23 @@ import { view } from "../ui/view.js";
 /** @typedef {{ name: string, domain?: string }} Name */
 
 /** The states of a device in a rollout; from `succeeded` on they are results. */
-const STATES = /** @type {const} */ (["queued", "sent", "running", "succeeded", "failed", "timed_out", "cancelled"]);
+const STATES = /** @type {const} */ ([
+  "queued",
+  "sent",
+  "running",
+  "succeeded",
+  "failed",
+  "timed_out",
+  "cancelled",
+  "skipped",
+]);
 const RESULTS = STATES.slice(3);
 
 /** Of rollouts and of their devices. @type {Record<string, Tone | undefined>} */
 const TONES = {
   running: "info",
   paused: "warn",
+  skipped: "warn",
   finished: "good",
   succeeded: "good",
   stopped: "bad",
@@ -75,13 +85,19 @@ function rollout(lifetime, name, query) {
         notice("bad", "It has stopped itself", `${it.pace.stop_at_percent} % or more of its results were failures.`),
       it.state === "failed" &&
         notice("bad", "It has ended without a success", it.things === 0 && "No device has met its conditions."),
+      sum(it, ["skipped"]) > 0 &&
+        notice(
+          "warn",
+          `It has skipped ${counted(sum(it, ["skipped"]), "device")}`,
+          "Their versions cannot be compared with that in a condition. The list below has the reason for each.",
+        ),
       figures([
         [
           "Devices",
           count(it.things),
           it.searching ? "More are being found" : it.open && "Open for those that match later",
         ],
-        ["Queued", count(sum(it, ["queued"])), it.asleep > 0 && `${count(it.asleep)} asleep`],
+        ["Queued", count(sum(it, ["queued"])), it.asleep > 0 && `${count(it.asleep)} asleep or busy`],
         ["Under way", count(sum(it, ["sent", "running"]))],
         ["Succeeded", count(sum(it, ["succeeded"]))],
         [
@@ -259,9 +275,9 @@ function steering(params, rollout, done) {
   return [
     now === "running" && order("pause", "Pause", "Devices that have the job go on with it."),
     rests && order("resume", "Resume", "Its queued devices get the job at its rate."),
-    sum(rollout, ["failed", "timed_out"]) > 0 &&
+    sum(rollout, ["failed", "timed_out", "skipped"]) > 0 &&
       now !== "cancelled" &&
-      order("retry", "Retry", "The devices that have failed or timed out are queued again."),
+      order("retry", "Retry", "The devices that have failed, timed out or were skipped are queued again."),
     rollout.open &&
       now !== "cancelled" &&
       order("close", "Close", "It takes no further devices, and ends with those that it has."),

@@ -47,6 +47,9 @@ pub struct Search {
     /// Whether conditions see the tags that claim a thing without a key, as those of a rollout do. They are never shown.
     #[prost(bool, tag = "10")]
     pub tests_secret_tags: bool,
+    /// It finds the devices that [`Found::incomparable`] counts, in place of those that match. Not below feature level 29.
+    #[prost(bool, tag = "11")]
+    pub finds_incomparable: bool,
 }
 
 /// The result of a slice.
@@ -58,6 +61,9 @@ pub struct Found {
     /// [`Search::from`] of the next slice. If it has more than three bytes, it names the last row that was read.
     #[prost(bytes = "vec", tag = "2")]
     pub next: Vec<u8>,
+    /// The devices that are left out only because their version cannot be compared. Older programs neither set nor read it.
+    #[prost(uint64, tag = "3")]
+    pub incomparable: u64,
 }
 
 /// A session, or an account that has none.

@@ -56,6 +56,7 @@ impl Inspect {
     /// The feature level from which all nodes answer it.
     pub const fn level(&self) -> u32 {
         match self {
+            Self::Devices(search) if search.finds_incomparable => levels::JOB_CHECKS,
             Self::Devices(search) if !(search.conditions.is_empty() && search.fields.is_empty()) => levels::CONDITIONS,
             Self::Devices(_) | Self::Facts(_) | Self::SessionsAt(_) | Self::Subscriptions(_) => levels::DEVICES,
             Self::Browse(Browsing {

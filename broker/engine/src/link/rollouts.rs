@@ -19,7 +19,7 @@ pub struct RolloutEffect {
     #[prost(uint64, tag = "3")]
     pub created: u64,
     /// `None` if it is of a kind that this version does not know.
-    #[prost(oneof = "Step", tags = "4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "Step", tags = "4, 5, 6, 7, 8, 9, 10")]
     pub step: Option<Step>,
 }
 
@@ -44,6 +44,9 @@ pub enum Step {
     /// As [`Self::Offer`], for a job with a task. Not below feature level 23.
     #[prost(message, tag = "9")]
     Assign(Box<Assignment>),
+    /// As [`Self::Withdraw`], after a time-out: the thing may still report a success. Not below feature level 29.
+    #[prost(message, tag = "10")]
+    TimeOut(()),
 }
 
 /// The job of a thing whose turn has come.
@@ -58,6 +61,9 @@ pub struct Assignment {
     /// The thing has had the job before.
     #[prost(bool, tag = "3")]
     pub is_retry: bool,
+    /// The conditions of the rollout's search, which are checked again. Not below feature level 29.
+    #[prost(string, repeated, tag = "4")]
+    pub target: Vec<String>,
 }
 
 /// Asks a shard for the next things that match a rollout.
@@ -78,6 +84,12 @@ pub struct Search {
     /// It also finds accounts that are no things.
     #[prost(bool, tag = "5")]
     pub takes_accounts: bool,
+    /// As in the rollout's [`Task`]. Older programs neither set nor read this and the next.
+    #[prost(string, repeated, tag = "6")]
+    pub success: Vec<String>,
+    /// A device that was connected since this time meets `state=online`.
+    #[prost(uint64, optional, tag = "7")]
+    pub online_since: Option<u64>,
 }
 
 /// The answer to a [`Search`].
@@ -89,6 +101,9 @@ pub struct Found {
     /// Where the search goes on, unless it has ended.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub next: Option<Bytes>,
+    /// The things whose version cannot be compared. Older programs neither set nor read it.
+    #[prost(message, repeated, tag = "3")]
+    pub skipped: Vec<Report>,
 }
 
 /// How far a thing is with its job.
@@ -131,6 +146,11 @@ pub enum Phase {
     TimedOut = 8,
     /// The job has been withdrawn.
     Cancelled = 9,
+    /// It no longer met the target at its turn. As the next, it joins again when a search finds it, and is not below
+    /// feature level 29.
+    Unmatched = 10,
+    /// Its version cannot be compared with that in a condition.
+    Skipped = 11,
 }
 
 impl RolloutEffect {
@@ -150,7 +170,7 @@ pub fn slot_of(from: &[u8]) -> u16 {
 
 impl Phase {
     /// All phases, in the order of their numbers.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::Woken,
         Self::Found,
         Self::Offered,
@@ -161,6 +181,8 @@ impl Phase {
         Self::Failed,
         Self::TimedOut,
         Self::Cancelled,
+        Self::Unmatched,
+        Self::Skipped,
     ];
 
     /// Those without a result.
@@ -173,7 +195,16 @@ impl Phase {
 
     /// What operators see.
     pub const fn state(self) -> DeviceState {
-        DeviceState::ALL[(self as usize).saturating_sub(Self::Asleep as usize)]
+        match self {
+            Self::Woken | Self::Found | Self::Offered | Self::Asleep => DeviceState::Queued,
+            Self::Sent => DeviceState::Sent,
+            Self::Running => DeviceState::Running,
+            Self::Succeeded => DeviceState::Succeeded,
+            Self::Failed => DeviceState::Failed,
+            Self::TimedOut => DeviceState::TimedOut,
+            Self::Cancelled | Self::Unmatched => DeviceState::Cancelled,
+            Self::Skipped => DeviceState::Skipped,
+        }
     }
 
     /// Those that operators see as this state.

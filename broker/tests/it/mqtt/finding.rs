@@ -206,6 +206,40 @@ fn no_address_is_stored_below_the_feature_level() {
 }
 
 #[test]
+fn a_search_counts_and_lists_the_versions_that_it_cannot_compare() {
+    let mut world = world();
+    for (user, version) in [("ann", "1.20.0b1"), ("bob", "715fdae"), ("cy", "3.0.0")] {
+        let client = world.client(&format!("{user}/c"));
+        world.tell(
+            client,
+            "$things/register",
+            &json!({"tags": {"KEY": user, "FIRMWARE": version}}).to_string(),
+        );
+    }
+    let mut search = with(&["FIRMWARE<v2"]);
+    assert_eq!(world.addresses_of(&search), ["ann/c", "ann/desk"]);
+
+    let slot = heronry_xmpp::jid::slot("bob@example.org");
+    let of_bob = Search {
+        from: slot.to_be_bytes().to_vec(),
+        until: u32::from(slot) + 1,
+        limit: 9,
+        ..search.clone()
+    };
+    let shard = world.shard_of(&desk("bob").bare());
+    assert_eq!(
+        world
+            .findings(shard, Inspect::Devices(of_bob))
+            .found
+            .unwrap()
+            .incomparable,
+        2
+    );
+    search.finds_incomparable = true;
+    assert_eq!(world.addresses_of(&search), ["bob/c", "bob/desk"]);
+}
+
+#[test]
 fn slices_are_bounded_and_together_find_each_account_once() {
     let (_, row) = rows::account(&BareJid::parse("pump@x").unwrap(), 1, 1, &[]);
     // All in one slot, so that slices end inside a table.

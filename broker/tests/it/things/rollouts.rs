@@ -232,7 +232,7 @@ fn failures_and_time_outs_stop_a_rollout_once_there_are_enough_results() {
         progress(&mut world),
         "stopped: 6 queued, 1 succeeded, 1 failed, 2 timed_out"
     );
-    has(&answer_to(&mut world, &first[1], "succeeded"), "<item-not-found ");
+    has(&answer_to(&mut world, &first[1], "running"), "<item-not-found ");
     let failed = (format!("{}@example.org", first[0]), "why".to_owned());
     assert_eq!(devices(&mut world, Some(DeviceState::Failed)), [failed]);
 
@@ -243,7 +243,15 @@ fn failures_and_time_outs_stop_a_rollout_once_there_are_enough_results() {
         tell(&mut world, &things, "succeeded");
     }
     assert_eq!(progress(&mut world), "finished: 7 succeeded, 1 failed, 2 timed_out");
-    assert_eq!(rows(&world), [1, 1, 10, 0]);
+
+    // Only the things that have timed out still have a row, since they may succeed late.
+    assert_eq!(rows(&world), [1, 1, 10, 2]);
+    has(&answer_to(&mut world, &first[1], "succeeded"), "type='result'");
+    jobs_within(&mut world, 1);
+    assert_eq!(progress(&mut world), "finished: 8 succeeded, 1 failed, 1 timed_out");
+    change(&mut world, State::Deleting);
+    jobs_within(&mut world, 1);
+    assert_eq!(rows(&world), [0; 4]);
 }
 
 #[test]
@@ -383,6 +391,28 @@ fn a_restored_rollout_goes_on_from_any_moment() {
     }
     assert!(backups > 6, "{backups}");
     assert_eq!(progress(&mut world), "running: 1 queued, 2 sent");
+}
+
+#[test]
+fn a_thing_that_returns_while_its_commands_are_paused_gets_its_job_when_they_are_resumed() {
+    use heronry_broker::commands::{Request, What};
+    let mut world = fleet(1, 1);
+    create(&mut world, plan(FAST));
+    assert_eq!(jobs_within(&mut world, 2), ["lamp0"]);
+    let tell_line = |world: &mut World, what| {
+        let (device, shard) = (bare("lamp0").to_string(), world.shard_of(&bare("lamp0")));
+        let what = Some(Browse::Commands(Request {
+            device,
+            what: Some(what),
+        }));
+        administer(world, shard, Administer::Inspect(Inspect::Browse(Browsing { what })));
+    };
+    tell_line(&mut world, What::Pause(Default::default()));
+    world.disconnect(&full("lamp0"));
+    wake(&mut world, "lamp0");
+    assert_eq!(jobs_within(&mut world, 2).len(), 0);
+    tell_line(&mut world, What::Resume(Default::default()));
+    assert_eq!(jobs_within(&mut world, 2), ["lamp0"]);
 }
 
 #[test]

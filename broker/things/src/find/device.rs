@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use heronry_broker_engine::devices::conditions::{Conditions, Field, Value};
+use heronry_broker_engine::devices::conditions::{Conditions, Field, Value, Verdict};
 use heronry_broker_engine::devices::{Cell, Certificate, Contact, FoundDevice, NamePart, Protocol, Remote};
 use heronry_broker_engine::engine::account::commands::administration::last_login::LastLoginRow;
 use heronry_broker_engine::engine::account::management::AccountRow;
@@ -150,9 +150,9 @@ impl<'a> Device<'a> {
     }
 
     /// Whether all conditions hold for it.
-    pub(super) fn meets(&mut self, conditions: &Conditions, sees_secret_tags: bool) -> Result<bool> {
+    pub(super) fn judge(&mut self, conditions: &Conditions, sees_secret_tags: bool) -> Result<Verdict> {
         let mut failure = None;
-        let hold = conditions.hold(self.now, |field| {
+        let verdict = conditions.judge(self.now, |field| {
             let values = match field {
                 Field::Role => self
                     .identity()
@@ -161,7 +161,7 @@ impl<'a> Device<'a> {
             };
             values.map_err(|error| failure = Some(error)).unwrap_or_default()
         });
-        failure.map_or(Ok(hold), Err)
+        failure.map_or(Ok(verdict), Err)
     }
 
     /// As a list has it, with the values of these fields.

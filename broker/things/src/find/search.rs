@@ -3,7 +3,7 @@
 //! There is no index, so that a login or a report pays nothing for it. Each slot is read in the order of its keys:
 //! accounts, XMPP sessions, MQTT sessions, members of fleets.
 
-use heronry_broker_engine::devices::conditions::{Conditions, Field, Invalid};
+use heronry_broker_engine::devices::conditions::{Conditions, Field, Invalid, Verdict};
 use heronry_broker_engine::devices::{Found, FoundDevice, NamePart, Search};
 use heronry_broker_engine::rows::{ReadAhead, unreadable};
 use heronry_broker_engine::tables::{SHARD_SLOTS, Table, key};
@@ -36,6 +36,7 @@ struct Slice<'a> {
     needs_accounts: bool,
     rows: ReadAhead<'a>,
     devices: Vec<FoundDevice>,
+    incomparable: u64,
 }
 
 /// Reads one slice. It may have to wait for the disk.
@@ -59,6 +60,7 @@ pub fn search_devices(search: &Search, rows: &dyn Rows) -> Result<Found> {
         needs_accounts,
         rows: ReadAhead::with_pages_of(PAGE, rows),
         devices: Vec::new(),
+        incomparable: 0,
     };
     let until = u16::try_from(search.until).map_or(SHARD_SLOTS, |until| until.min(SHARD_SLOTS));
     let tables = &TABLES[usize::from(search.is_online == Some(true))..TABLES.len() - usize::from(!needs_accounts)];
@@ -73,6 +75,7 @@ pub fn search_devices(search: &Search, rows: &dyn Rows) -> Result<Found> {
     }
     Ok(Found {
         devices: slice.devices,
+        incomparable: slice.incomparable,
         next: next.unwrap_or_else(|| until.to_be_bytes().to_vec()),
     })
 }
@@ -88,16 +91,21 @@ impl Slice<'_> {
             let Some((key, row)) = self.rows.first(&from, |_| true).map_err(unreadable)? else {
                 return Ok(None);
             };
-            let device = self.device(&key, &row)?;
-            self.devices.extend(device);
+            match self.device(&key, &row)? {
+                Some((device, is_incomparable)) if is_incomparable == self.search.finds_incomparable => {
+                    self.devices.push(device);
+                }
+                Some((_, is_incomparable)) => self.incomparable += u64::from(is_incomparable),
+                None => {}
+            }
             key[..].clone_into(&mut from);
             from.push(0);
         }
         Ok(Some(from))
     }
 
-    /// The device of a row, if it is wanted.
-    fn device(&self, key: &[u8], row: &Value) -> Result<Option<FoundDevice>> {
+    /// The device of a row unless it fails the search, and whether its version cannot be compared.
+    fn device(&self, key: &[u8], row: &Value) -> Result<Option<(FoundDevice, bool)>> {
         let (search, (account, resource)) = (self.search, names_in(key));
         let is_served = |(local, domain): (&str, &str)| {
             local != SERVICE_ACCOUNT && (search.domain.is_empty() || domain == search.domain)
@@ -114,10 +122,11 @@ impl Slice<'_> {
             && let Some(mut device) = Device::of_row(&self.rows, key, row, search.now)?
             && device.is_named(&self.part)
             && search.is_online.is_none_or(|wanted| wanted == device.is_online())
-            && device.meets(&self.conditions, search.tests_secret_tags)?
+            && let verdict @ (Verdict::Met | Verdict::Incomparable(..)) =
+                device.judge(&self.conditions, search.tests_secret_tags)?
             && !self.leaves_out(key, &device)?
         {
-            return device.found(&self.fields).map(Some);
+            return Ok(Some((device.found(&self.fields)?, verdict != Verdict::Met)));
         }
         Ok(None)
     }

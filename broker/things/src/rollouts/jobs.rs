@@ -12,6 +12,8 @@ use crate::bridge::{gateway, job_state};
 use crate::commands::line::LineRow;
 use crate::evaluation::{Evaluation, Reply};
 use crate::index::IndexTerm;
+use crate::rollouts::preconditions::are_enabled;
+use crate::rollouts::results;
 use crate::route::{Request, service_of};
 use crate::row::Row;
 use crate::{Limits, Result, commands};
@@ -43,10 +45,10 @@ pub(crate) struct JobRow {
     #[prost(string, tag = "1")]
     pub(super) rollout: String,
     #[prost(uint64, tag = "2")]
-    created: u64,
+    pub(super) created: u64,
     /// Its document, once it [has had its turn](Self::has_turn).
     #[prost(string, optional, tag = "3")]
-    document: Option<String>,
+    pub(super) document: Option<String>,
     /// The XMPP session that was given it last.
     #[prost(bytes = "vec", tag = "4")]
     session: Vec<u8>,
@@ -58,7 +60,7 @@ pub(crate) struct JobRow {
     is_running: bool,
     /// When it has had its turn, or 0. As the following, not below feature level 23.
     #[prost(uint64, tag = "6")]
-    began: u64,
+    pub(super) began: u64,
     /// Its document waits behind another command.
     #[prost(bool, tag = "7")]
     is_held: bool,
@@ -73,15 +75,38 @@ pub(crate) struct JobRow {
     /// It has asked for another turn.
     #[prost(bool, tag = "11")]
     pub(super) has_woken: bool,
-    /// See [`Self::next_look`].
+    /// See [`Self::next_look`]. With a result: when the row is deleted.
     #[prost(uint64, optional, tag = "12")]
-    looks_at: Option<u64>,
+    pub(super) looks_at: Option<u64>,
     /// When a document that was held has been sent.
     #[prost(uint64, tag = "13")]
     released: u64,
     /// The thing's next report tells whether it has needed the job.
     #[prost(bool, tag = "14")]
     pub(super) is_need_unknown: bool,
+    /// This and the next are as in its [`Assignment`]. As all that follow, they count from feature level 29 on.
+    #[prost(string, repeated, tag = "15")]
+    pub(super) target: Vec<String>,
+    #[prost(bool, tag = "16")]
+    pub(super) is_retry: bool,
+    /// Its command has had its turn, and has not been sent.
+    #[prost(bool, tag = "17")]
+    pub(super) is_unsent: bool,
+    /// What the device reported before this time may be outdated.
+    #[prost(uint64, tag = "18")]
+    pub(super) stale_before: u64,
+    /// While it [awaits a report](Self::awaits_report): when it goes on without one.
+    #[prost(uint64, optional, tag = "19")]
+    pub(super) waits_until: Option<u64>,
+    /// How often in a row it has waited so.
+    #[prost(uint32, tag = "20")]
+    pub(super) waits: u32,
+    /// It has ended, and is [kept](Self::keep_result) with this result.
+    #[prost(enumeration = "Phase", optional, tag = "21")]
+    pub(super) result: Option<i32>,
+    /// It is kept, and was a document, which the thing may still answer.
+    #[prost(bool, tag = "22")]
+    pub(super) takes_answer: bool,
 }
 
 impl Row for JobRow {
@@ -89,34 +114,57 @@ impl Row for JobRow {
 
     /// Things wake only in a shard that has an index.
     fn terms(&self, home: &BareJid) -> Vec<IndexTerm> {
-        let look = self.looks_at.map(IndexTerm::deadline);
-        look.into_iter().chain([IndexTerm::mention(home.as_str())]).collect()
+        let deadlines = self
+            .looks_at
+            .into_iter()
+            .chain(self.waits_until)
+            .map(IndexTerm::deadline);
+        deadlines.chain([IndexTerm::mention(home.as_str())]).collect()
     }
 
     /// They are counted so that a report needs no scan for them.
     fn quota(&self, _: &Limits) -> Option<Quota> {
-        (!self.success.is_empty() || !self.desired.is_empty()).then(|| Quota::new("jobs", WATCHING, usize::MAX))
+        (self.is_judged_by_state() || self.waits_until.is_some()).then(|| Quota::new("jobs", WATCHING, usize::MAX))
     }
 
     fn expire(mut self, cx: &mut Evaluation<'_>, key: &Key) -> Result<()> {
+        if self.result.is_some() {
+            return cx.delete::<Self>(key);
+        }
+        if self.waits_until.take_if(|end| *end <= cx.now).is_some() {
+            return self.proceed(cx);
+        }
         self.looks_at = self.next_look(cx)?;
         match self.is_achieved(cx)? {
-            true => self.report(cx, Phase::Succeeded, ""),
+            true => self.succeed(cx),
             false => cx.put(key, &self),
         }
     }
 }
 
 impl JobRow {
+    /// One that has had no turn, with the desired values and the conditions of its task.
+    pub(super) fn new((rollout, created): (&str, u64), desired: &str, success: &[String]) -> Self {
+        Self {
+            rollout: rollout.to_owned(),
+            created,
+            desired: desired.to_owned(),
+            success: success.to_vec(),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn named(cx: &Evaluation<'_>, rollout: &str) -> Result<Option<Self>> {
         cx.get(&cx.key::<Self>(rollout))
     }
 
+    /// Those without a result.
     pub(super) fn all(cx: &Evaluation<'_>) -> Result<Vec<Self>> {
         Ok(cx
             .all::<Self>("", cx.limits.rollouts_max)?
             .into_iter()
             .map(|(_, job)| job)
+            .filter(|job| job.result.is_none())
             .collect())
     }
 
@@ -125,26 +173,31 @@ impl JobRow {
         self.began > 0 || self.document.is_some()
     }
 
+    pub(super) const fn was_sent(&self) -> bool {
+        self.has_turn() && !self.is_held && !self.is_unsent
+    }
+
     /// The thing has returned. If it has slept through its turn it asks for another, so that the rate and the state of the
     /// rollout hold.
     pub(super) fn wake(mut self, cx: &mut Evaluation<'_>) -> Result<()> {
-        if self.has_turn() || self.has_woken {
+        if self.has_turn() || self.has_woken || self.result.is_some() || self.blocker(cx)?.is_some() {
             return Ok(());
         }
+        match self.awaits_report(cx, true)? {
+            true => cx.store(&self.rollout, &self),
+            false => self.ask_for_turn(cx),
+        }
+    }
+
+    pub(super) fn ask_for_turn(mut self, cx: &mut Evaluation<'_>) -> Result<()> {
         self.has_woken = true;
         self.report(cx, Phase::Woken, "")
     }
 
     /// Takes its turn, and tells the rollout what has come of that.
-    fn begin(
-        mut self,
-        cx: &mut Evaluation<'_>,
-        Assignment {
-            document,
-            task,
-            is_retry,
-        }: &Assignment,
-    ) -> Result<()> {
+    fn begin(mut self, cx: &mut Evaluation<'_>, assignment: &Assignment) -> Result<()> {
+        let Assignment { document, task, .. } = assignment;
+        (self.target, self.is_retry) = (assignment.target.clone(), assignment.is_retry);
         if cx.engine.is_departing(cx.home.as_str()) || (task.command.is_none() && !tasks::is_thing(cx)?) {
             return self.report(cx, Phase::Cancelled, LEFT);
         }
@@ -155,34 +208,28 @@ impl JobRow {
             self.is_need_unknown = !self.has_values(cx)?;
         }
         if self.is_achieved(cx)? {
-            // A success without the job would speed the rollout up, and hide its failures.
-            return match *is_retry || self.has_turn() {
-                true => self.report(cx, Phase::Succeeded, ""),
-                false => self.report(cx, Phase::Cancelled, tasks::NEEDLESS),
-            };
+            return self.succeed(cx);
         }
-        let is_awake = match &task.command {
-            // The rollout is from an earlier moment of a backup.
-            _ if self.has_turn() => true,
-            Some(order) => self.order(cx, order)?,
-            None if document.is_empty() => self.desire(cx)?,
-            None if cx.has_profile()? => {
-                return self.report(
-                    cx,
-                    Phase::Cancelled,
-                    "a thing with a profile takes a command, and no document",
-                );
+        if task.command.is_none() && !document.is_empty() && cx.has_profile()? {
+            let detail = "a thing with a profile takes a command, and no document";
+            return self.report(cx, Phase::Cancelled, detail);
+        }
+        // With a turn, the rollout is from an earlier moment of a backup.
+        if !self.has_turn() {
+            let obstacle = self.obstacle(cx, task.command.as_ref())?;
+            self.has_woken = false;
+            if let Some(detail) = obstacle {
+                return self.report(cx, Phase::Asleep, &detail);
             }
-            None => self.line_up(cx, document)?,
-        };
-        self.has_woken = false;
-        if !is_awake {
-            let closed = task.command.as_ref().map(|order| commands::closed_to(cx, order));
-            let why = closed
-                .transpose()?
-                .flatten()
-                .filter(|why| *why == commands::UNSUBSCRIBED);
-            return self.report(cx, Phase::Asleep, why.unwrap_or("asleep"));
+            if let Some((phase, detail)) = self.objection(cx)? {
+                return self.report(cx, phase, &detail);
+            }
+            results::forget(cx)?;
+            match task.command {
+                Some(_) => self.is_unsent = are_enabled(cx),
+                None if document.is_empty() => job_state::desire(cx, &self.desired)?,
+                None => self.line_up(cx, document)?,
+            }
         }
         if cx.engine.feature_level() >= levels::ROLLOUT_TASKS {
             (self.began, self.looks_at) = (cx.now, self.next_look(cx)?);
@@ -190,17 +237,44 @@ impl JobRow {
         self.report(cx, Phase::Sent, "")
     }
 
-    /// Puts a document into the thing's line, unless the thing sleeps. Returns whether it is awake.
-    fn line_up(&mut self, cx: &mut Evaluation<'_>, document: &str) -> Result<bool> {
-        if !is_awake(cx)? {
-            return Ok(false);
+    /// Why it cannot take its turn now. A command joins the device's line in any case.
+    fn obstacle(&mut self, cx: &mut Evaluation<'_>, order: Option<&Order>) -> Result<Option<String>> {
+        let is_awake = match order {
+            Some(order) => self.order(cx, order)?,
+            None if self.desired.is_empty() => is_awake(cx)?,
+            // A thing that has asked for this turn may be gone again, and finds the values when it next reads its shadow.
+            None => self.has_woken || crate::find::online_since(cx)?.is_some(),
+        };
+        if let Some(other) = self.blocker(cx)? {
+            return Ok(Some(format!("it has the job of the rollout {other}")));
         }
+        if !is_awake {
+            let closed = order.map(|order| commands::closed_to(cx, order)).transpose()?.flatten();
+            let why = closed.filter(|why| *why == commands::UNSUBSCRIBED);
+            return Ok(Some(why.unwrap_or("asleep").to_owned()));
+        }
+        Ok(self
+            .awaits_report(cx, false)?
+            .then(|| "its report is awaited".to_owned()))
+    }
+
+    /// The device meets the conditions of a success.
+    pub(super) fn succeed(&self, cx: &mut Evaluation<'_>) -> Result<()> {
+        let (phase, detail) = match self.was_sent() && !self.is_need_unknown {
+            true => (Phase::Succeeded, String::new()),
+            false => self.needless(),
+        };
+        self.report(cx, phase, &detail)
+    }
+
+    /// Puts a document into the thing's line.
+    fn line_up(&mut self, cx: &mut Evaluation<'_>, document: &str) -> Result<()> {
         (self.document, self.is_held) = (Some(document.to_owned()), commands::is_held(cx, &self.id())?);
         if !self.is_held {
             self.is_unacknowledged = true;
             self.give(cx)?;
         }
-        Ok(true)
+        Ok(())
     }
 
     /// That of its document as a command, and of the iq with that.
@@ -254,28 +328,38 @@ impl JobRow {
             (&self.rollout, self.created),
             Step::Report(report),
         );
-        match phase {
-            Phase::Asleep | Phase::Sent | Phase::Running => cx.store(&self.rollout, self),
-            Phase::Woken if !self.command.is_empty() || !self.desired.is_empty() => cx.store(&self.rollout, self),
-            _ => self.end(cx),
+        let is_kept = match phase {
+            Phase::Asleep | Phase::Sent | Phase::Running => true,
+            Phase::Woken => !self.command.is_empty() || !self.desired.is_empty() || are_enabled(cx),
+            _ => self.result.is_some(),
+        };
+        if is_kept {
+            return cx.store(&self.rollout, self);
         }
+        self.end(cx)?;
+        self.keep_result(cx, phase)
     }
 
     /// Deletes it, with what it has put into the line or the twin.
     fn end(&self, cx: &mut Evaluation<'_>) -> Result<()> {
         cx.delete::<Self>(&cx.key::<Self>(&self.rollout))?;
         if self.document.is_some() && LineRow::of(cx)?.is_some() {
-            commands::stir(cx)
+            commands::stir(cx)?;
         } else if self.has_turn() && !self.desired.is_empty() {
-            job_state::retract(cx, &self.desired)
+            job_state::retract(cx, &self.desired)?;
         } else {
-            commands::withdraw(cx, &self.command)
+            commands::withdraw(cx, &self.command)?;
+        }
+        if self.has_turn() {
+            self.release_others(cx)
+        } else {
+            Ok(())
         }
     }
 }
 
 /// Whether the thing would get a document now.
-fn is_awake(cx: &Evaluation<'_>) -> Result<bool> {
+pub(super) fn is_awake(cx: &Evaluation<'_>) -> Result<bool> {
     match cx.speaks_json()? {
         true => Ok(cx.hears_json() || gateway::is_awake(cx)),
         false => Ok(cx.awake()?.is_some()),
@@ -284,14 +368,9 @@ fn is_awake(cx: &Evaluation<'_>) -> Result<bool> {
 
 /// The thing's turn has come. A job that cannot begin, as with a full line or twin, has failed.
 pub(super) fn offered(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64), assignment: &Assignment) -> Result<()> {
-    let known = JobRow::named(cx, rollout)?.filter(|job| job.created == created);
-    let job = known.unwrap_or_else(|| JobRow {
-        rollout: rollout.to_owned(),
-        created,
-        desired: assignment.task.desired.clone(),
-        success: assignment.task.success.clone(),
-        ..JobRow::default()
-    });
+    let known = JobRow::named(cx, rollout)?.filter(|job| job.created == created && job.result.is_none());
+    let task = &assignment.task;
+    let job = known.unwrap_or_else(|| JobRow::new((rollout, created), &task.desired, &task.success));
     job.clone().begin(cx, assignment).or_else(|error| {
         cx.start_over();
         job.report(
@@ -309,11 +388,20 @@ pub(super) fn withdrawn(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64)
     }
 }
 
-/// The thing leaves the registry.
+pub(super) fn timed_out(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64)) -> Result<()> {
+    let Some(job) = JobRow::named(cx, rollout)?.filter(|job| job.created == created && job.result.is_none()) else {
+        return Ok(());
+    };
+    job.end(cx)?;
+    job.keep_result(cx, Phase::TimedOut)
+}
+
+/// The thing leaves the registry. Jobs without a turn end first, so that none of them asks for one.
 pub(crate) fn cancel_all(cx: &mut Evaluation<'_>) -> Result<()> {
-    JobRow::all(cx)?
-        .iter()
-        .try_for_each(|job| job.report(cx, Phase::Cancelled, LEFT))
+    let mut jobs = JobRow::all(cx)?;
+    jobs.sort_by_key(JobRow::has_turn);
+    results::forget(cx)?;
+    jobs.iter().try_for_each(|job| job.report(cx, Phase::Cancelled, LEFT))
 }
 
 /// An operator cancels a document as a command.
@@ -352,8 +440,12 @@ pub(crate) fn commands(cx: &Evaluation<'_>) -> Result<Vec<Command>> {
 
 /// No other command holds a document: the thing gets it if it has not yet, or again if it has returned.
 pub(crate) fn offer(cx: &mut Evaluation<'_>, rollout: &str, has_returned: bool) -> Result<()> {
-    let job = JobRow::named(cx, rollout)?.filter(|job| job.document.is_some() && (job.is_held || has_returned));
-    let (Some(mut job), true) = (job, is_awake(cx)?) else {
+    let mut job = JobRow::named(cx, rollout)?.filter(|job| job.document.is_some() && (job.is_held || has_returned));
+    let is_due = match &mut job {
+        Some(job) => is_awake(cx)? && (!job.is_held || job.confirm(cx)?),
+        None => false,
+    };
+    let (Some(mut job), true) = (job, is_due) else {
         return Ok(());
     };
     let was_unacknowledged = job.is_unacknowledged;
@@ -387,7 +479,9 @@ pub(crate) fn fetch(cx: &mut Evaluation<'_>) -> Result<Vec<(Json, bool)>> {
             Some(_) if job.is_held && commands::is_held(cx, &job.id())? => {}
             Some(document) => {
                 offer(cx, &job.rollout, false)?;
-                events.push((job.event(document)?, !job.is_running));
+                if JobRow::named(cx, &job.rollout)?.is_some_and(|job| job.was_sent()) {
+                    events.push((job.event(document)?, !job.is_running));
+                }
             }
             None if job.command.is_empty() => job.wake(cx)?,
             None => {}
@@ -430,7 +524,14 @@ fn tell(cx: &mut Evaluation<'_>, rollout: &str, state: &str, detail: &str) -> Re
         "failed" => Phase::Failed,
         _ => return Err(iot::malformed("the state of a job is running, succeeded or failed")),
     };
-    let job = JobRow::named(cx, rollout)?.filter(|job| job.document.is_some() && !job.is_held);
+    let mut job = JobRow::named(cx, rollout)?;
+    if let Some(late) = job.take_if(|job| job.takes_answer && job.result() == Phase::TimedOut)
+        && phase == Phase::Succeeded
+        && late.when_done(cx)? == Phase::Succeeded
+    {
+        return late.amend(cx, phase, detail);
+    }
+    let job = job.filter(|job| job.document.is_some() && !job.is_held);
     let job = job.ok_or_else(|| StanzaError::item_not_found().with_text("the thing has no such job, or it is over"))?;
     let phase = if phase == Phase::Succeeded {
         job.when_done(cx)?

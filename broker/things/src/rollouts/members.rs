@@ -5,6 +5,7 @@ use std::time::Duration;
 use prost::Message as _;
 
 use super::RolloutRow;
+use super::preconditions::are_enabled;
 use crate::Result;
 use crate::evaluation::Evaluation;
 use crate::index::{By, IndexTerm};
@@ -79,7 +80,12 @@ impl Row for MemberRow {
             let detail = self.detail.clone();
             rollout.shift(cx, self, Phase::Asleep, &detail)?;
         } else {
-            rollout.send(cx, &self.thing, Step::Withdraw(()));
+            let step = if are_enabled(cx) {
+                Step::TimeOut(())
+            } else {
+                Step::Withdraw(())
+            };
+            rollout.send(cx, &self.thing, step);
             let detail = self.detail.clone();
             rollout.shift(cx, self, Phase::TimedOut, &detail)?;
         }
@@ -141,18 +147,36 @@ impl RolloutRow {
         queues.map(|queue| queue.length).sum()
     }
 
-    /// Adds a thing that the search has found, unless it is a member.
-    pub(super) fn admit(&mut self, cx: &mut Evaluation<'_>, thing: &str) -> Result<()> {
-        if MemberRow::of(cx, &self.name, thing)?.is_some() {
-            return Ok(());
+    /// Adds a thing that the search has found or skipped. A member stays as it is, unless it was left out.
+    pub(super) fn admit(&mut self, cx: &mut Evaluation<'_>, thing: &str, phase: Phase, detail: &str) -> Result<()> {
+        if let Some(member) = MemberRow::of(cx, &self.name, thing)? {
+            return match matches!(member.phase(), Phase::Unmatched | Phase::Skipped) && member.phase() != phase {
+                true => self.revise(cx, member, phase, detail),
+                false => Ok(()),
+            };
         }
         let member = MemberRow {
             rollout: self.name.clone(),
             thing: thing.to_owned(),
-            phase: Phase::Found.into(),
+            phase: phase.into(),
+            detail: detail.to_owned(),
             ..MemberRow::default()
         };
-        cx.count(Activity::Job(DeviceState::Queued.name()));
+        cx.count(Activity::Job(phase.state().name()));
+        self.enqueue(cx, member)
+    }
+
+    /// Moves a member that has a result to another phase. That counts neither as a result nor as a retry.
+    pub(super) fn revise(&mut self, cx: &mut Evaluation<'_>, old: MemberRow, phase: Phase, detail: &str) -> Result<()> {
+        let state = phase.state();
+        self.leave(&old);
+        cx.count(Activity::Job(state.name()));
+        let member = MemberRow {
+            phase: phase.into(),
+            deadline: self.next_retry(cx, &old).filter(|_| state == DeviceState::Failed),
+            detail: detail.to_owned(),
+            ..old
+        };
         self.enqueue(cx, member)
     }
 
@@ -168,8 +192,7 @@ impl RolloutRow {
         let running = old.deadline.filter(|_| old.phase() >= Phase::Sent);
         let deadline = match phase {
             Phase::Sent | Phase::Running => Some(running.unwrap_or_else(|| cx.after(self.timeout()))),
-            Phase::Failed | Phase::TimedOut => (self.persistence.filter(|it| old.retries < it.retries))
-                .map(|it| cx.after(Duration::from_secs(it.retry_after_seconds.into()))),
+            Phase::Failed | Phase::TimedOut => self.next_retry(cx, &old),
             _ => None,
         };
         let member = MemberRow {
@@ -226,6 +249,12 @@ impl RolloutRow {
             }
         }
         Ok(taken)
+    }
+
+    /// When a member that fails now is queued again, if it has a retry left.
+    fn next_retry(&self, cx: &Evaluation<'_>, member: &MemberRow) -> Option<u64> {
+        let persistence = self.persistence.filter(|it| member.retries < it.retries)?;
+        Some(cx.after(Duration::from_secs(persistence.retry_after_seconds.into())))
     }
 
     fn enqueue(&mut self, cx: &mut Evaluation<'_>, mut member: MemberRow) -> Result<()> {

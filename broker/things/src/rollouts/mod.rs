@@ -3,12 +3,15 @@
 //!
 //! A rollout and a row for each of its `members` are at the service's home, which alone decides who gets the job. The
 //! `search` and the `jobs` of things are in other shards, and speak with it in durable effects. `tasks` are the jobs
-//! of devices that cannot be changed, and `requests` are those of operators.
+//! of devices that cannot be changed, and `requests` are those of operators. A job is sent only if its `preconditions`
+//! hold, and its `results` can change afterwards.
 
 pub(super) mod acknowledgements;
 pub(super) mod jobs;
 pub(super) mod members;
+mod preconditions;
 pub(super) mod requests;
+mod results;
 mod search;
 mod tasks;
 
@@ -48,6 +51,9 @@ const BEGINNING: Bytes = Bytes::from_static(&[0, 0]);
 
 /// An open rollout rests between two searches: at least so long, and so many times as long as the last one took.
 const REST: (Duration, u32) = (Duration::from_secs(60), 9);
+
+/// The members that an operator's retry queues again.
+const RETRIED: &[Phase] = &[Phase::Failed, Phase::TimedOut, Phase::Skipped];
 
 /// A rollout, by its name.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -104,6 +110,9 @@ pub(super) struct RolloutRow {
     /// An operator has all failures queued again. It offers nothing meanwhile, so that none is queued twice.
     #[prost(bool, tag = "19")]
     is_requeueing: bool,
+    /// While it is open: when its previous search began. A device that was connected since then counts as online.
+    #[prost(uint64, optional, tag = "20")]
+    online_since: Option<u64>,
 }
 
 /// The document of a rollout, by its name. It is apart from the row that every report changes.
@@ -146,7 +155,7 @@ impl RolloutRow {
         if self.next_search().is_some_and(|at| at <= cx.now) {
             (self.search, self.searches_at, self.asked_at) = (Some(BEGINNING), cx.now, cx.now);
         }
-        self.ask(cx);
+        self.ask(cx)?;
         self.sweep(cx)?;
         if self.may_offer() {
             self.offer(cx, SLICE as u64)?;
@@ -167,22 +176,30 @@ impl RolloutRow {
     }
 
     /// Asks for the next slice of its search.
-    fn ask(&mut self, cx: &mut Evaluation<'_>) {
+    fn ask(&mut self, cx: &mut Evaluation<'_>) -> Result<()> {
         if let Some(from) = self.search.clone().filter(|_| !self.is_asked) {
+            let document: DocumentRow = cx.existing(&cx.key::<DocumentRow>(&self.name))?;
             let search = Search {
                 query: self.query.clone(),
                 from,
                 count: window(cx, self.asked_at.max(self.created)) as u32,
-                conditions: if self.query.is_empty() {
-                    self.target.clone()
-                } else {
-                    Vec::new()
-                },
+                conditions: self.conditions(),
                 takes_accounts: self.takes_accounts,
+                success: document.task.unwrap_or_default().success,
+                online_since: self.online_since,
             };
             let service = cx.home.clone();
             self.send(cx, service.as_str(), Step::Search(search));
             (self.is_asked, self.asked_at) = (true, cx.now);
+        }
+        Ok(())
+    }
+
+    /// Its target, unless a `<search/>` stands for that.
+    fn conditions(&self) -> Vec<String> {
+        match self.query.is_empty() {
+            true => self.target.clone(),
+            false => Vec::new(),
         }
     }
 
@@ -191,15 +208,20 @@ impl RolloutRow {
             return Ok(());
         }
         for thing in &found.things {
-            self.admit(cx, thing)?;
+            self.admit(cx, thing, Phase::Found, "")?;
+        }
+        let skipped = preconditions::left_out(cx, Phase::Skipped);
+        for report in &found.skipped {
+            self.admit(cx, &report.thing, skipped, &report.detail)?;
         }
         (self.search, self.is_asked) = (found.next.clone(), false);
         if self.is_open() && self.search.is_none() {
             let taken = Duration::from_micros(cx.now.saturating_sub(self.searches_at));
+            self.online_since = Some(self.searches_at);
             self.searches_at = cx.after(REST.0.max(taken * REST.1));
         }
         if !cx.engine.is_draining() {
-            self.ask(cx);
+            self.ask(cx)?;
         }
         Ok(())
     }
@@ -212,17 +234,17 @@ impl RolloutRow {
         };
         let count = (1 + passed / self.interval()).min(self.room()).min(count);
         let document: DocumentRow = cx.existing(&cx.key::<DocumentRow>(&self.name))?;
-        for member in self.take(
-            cx,
-            &[Phase::Woken, Phase::Found],
-            count as usize,
-            document.encoded_len(),
-        )? {
-            let step = match document.task.clone() {
+        let checks_again = preconditions::are_enabled(cx);
+        let task = document.task.clone().or_else(|| checks_again.then(Task::default));
+        let target = if checks_again { self.conditions() } else { Vec::new() };
+        let bytes = document.encoded_len() + target.iter().map(String::len).sum::<usize>();
+        for member in self.take(cx, &[Phase::Woken, Phase::Found], count as usize, bytes)? {
+            let step = match task.clone() {
                 Some(task) => Step::Assign(Box::new(Assignment {
                     document: document.json.clone(),
                     task,
                     is_retry: member.retries > 0,
+                    target: target.clone(),
                 })),
                 None => Step::Offer(document.json.clone()),
             };
@@ -241,8 +263,14 @@ impl RolloutRow {
                 self.send(cx, &member.thing, Step::Withdraw(()));
             }
             match self.state() {
-                State::Deleting => self.dismiss(cx, &member)?,
+                State::Deleting => {
+                    if results::may_change(member.phase()) && preconditions::are_enabled(cx) {
+                        self.send(cx, &member.thing, Step::Withdraw(()));
+                    }
+                    self.dismiss(cx, &member)?;
+                }
                 State::Cancelled => self.shift(cx, member, Phase::Cancelled, "")?,
+                _ if member.phase() == Phase::Skipped => self.revise(cx, member, Phase::Found, "")?,
                 _ => self.shift(cx, member, Phase::Found, "")?,
             }
         }
@@ -254,7 +282,7 @@ impl RolloutRow {
         match self.state() {
             State::Cancelled => &[Phase::Woken, Phase::Found, Phase::Asleep],
             State::Deleting => &Phase::ALL,
-            _ if self.is_requeueing => &[Phase::Failed, Phase::TimedOut],
+            _ if self.is_requeueing => RETRIED,
             _ => &[],
         }
     }
@@ -282,10 +310,22 @@ impl RolloutRow {
     fn judge(&mut self, cx: &mut Evaluation<'_>, is_failure: bool) {
         self.results += 1;
         self.failures += u64::from(is_failure);
+        self.stop_if_failing(cx);
+    }
+
+    fn stop_if_failing(&mut self, cx: &mut Evaluation<'_>) {
         let is_too_many = self.failures * 100 >= self.results * u64::from(self.pace.stop_percent);
         let is_judged = matches!(self.state(), State::Running | State::Paused);
         if is_judged && is_too_many && self.results >= self.pace.stop_after.into() {
             self.enter(cx, State::Stopped);
+        }
+    }
+
+    /// Its state when every member has a result.
+    fn final_state(&self, cx: &Evaluation<'_>) -> State {
+        match self.count(&[Phase::Succeeded]) == 0 && cx.engine.feature_level() >= levels::ROLLOUT_TASKS {
+            true => State::Failed,
+            false => State::Finished,
         }
     }
 
@@ -328,8 +368,8 @@ impl RolloutRow {
         self.is_requeueing &= self.count(self.swept()) > 0;
         if self.may_offer() && !self.is_open() && self.search.is_none() && self.count(Phase::OPEN) + self.retrying == 0
         {
-            let has_failed = self.count(&[Phase::Succeeded]) == 0 && cx.engine.feature_level() >= levels::ROLLOUT_TASKS;
-            self.enter(cx, if has_failed { State::Failed } else { State::Finished });
+            let state = self.final_state(cx);
+            self.enter(cx, state);
         }
         let may_offer = self.may_offer() && self.room() > 0;
         let has_to_sweep = self.count(self.swept()) > 0 || !self.recalled(cx, 1)?.is_empty();
@@ -390,17 +430,19 @@ pub(super) fn arrives(cx: &mut Evaluation<'_>, effect: &RolloutEffect) -> Result
         }
         Some(Step::Assign(assignment)) => jobs::offered(cx, id, assignment)?,
         Some(Step::Withdraw(())) => jobs::withdrawn(cx, id)?,
-        Some(Step::Report(report)) => {
-            let member = MemberRow::of(cx, &effect.name, &report.thing)?.filter(|member| member.phase().is_open());
-            match rollout(cx)?.zip(member) {
-                Some((mut rollout, member)) => {
-                    rollout.reported(cx, member, report)?;
-                    rollout.save(cx)?;
-                }
-                None if report.phase().is_open() => send(cx, &report.thing, id, Step::Withdraw(())),
-                None => {}
+        Some(Step::TimeOut(())) => jobs::timed_out(cx, id)?,
+        Some(Step::Report(report)) => match rollout(cx)?.zip(MemberRow::of(cx, &effect.name, &report.thing)?) {
+            Some((mut rollout, member)) if member.phase().is_open() => {
+                rollout.reported(cx, member, report)?;
+                rollout.save(cx)?;
             }
-        }
+            _ if report.phase().is_open() => send(cx, &report.thing, id, Step::Withdraw(())),
+            Some((mut rollout, member)) => {
+                rollout.amend(cx, member, report)?;
+                rollout.save(cx)?;
+            }
+            None => {}
+        },
         None => {}
     }
     Ok(())

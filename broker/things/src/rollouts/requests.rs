@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::members::{MemberRow, members_term};
-use super::{BEGINNING, DocumentRow, RolloutRow, tasks};
+use super::{BEGINNING, DocumentRow, RETRIED, RolloutRow, tasks};
 use crate::evaluation::Evaluation;
 use crate::registry::search::matchers;
 use crate::row::stored_element;
@@ -149,6 +149,7 @@ pub(crate) fn create(cx: &mut Evaluation<'_>, name: &str, plan: &Plan) -> Result
             .as_ref()
             .is_some_and(|task| task.command.is_some() && task.profile.is_empty()),
         searches_at: plan.persistence.map_or(0, |_| cx.now),
+        online_since: plan.persistence.filter(|it| it.is_open).map(|_| cx.now),
         ..RolloutRow::default()
     };
     rollout.enter(cx, if plan.is_paused { State::Paused } else { State::Running });
@@ -180,12 +181,12 @@ pub(crate) fn change(cx: &mut Evaluation<'_>, name: &str, state: State) -> Resul
     }
 }
 
-/// Queues the failures again, and forgives them. A rollout that an operator has paused stays so.
+/// Queues the failures and the skipped devices again, and forgives the failures. A rollout that an operator has paused stays so.
 pub(crate) fn retry(cx: &mut Evaluation<'_>, name: &str) -> Result<Vec<Rollout>> {
     let mut rollout: RolloutRow = cx.existing(&cx.key::<RolloutRow>(name))?;
     match rollout.state() {
         state @ (State::Cancelled | State::Deleting) => return Err(is_over(name, state)),
-        _ if rollout.count(&[Phase::Failed, Phase::TimedOut]) == 0 => return show(cx, name),
+        _ if rollout.count(RETRIED) == 0 => return show(cx, name),
         State::Running | State::Paused => {}
         State::Stopped | State::Finished | State::Failed => rollout.enter(cx, State::Running),
     }

@@ -3,16 +3,17 @@
 use bytes::Bytes;
 use heronry_xmpp::xep::gateway_store::SERVICE_ACCOUNT;
 
-use super::tasks::target;
-use super::{SLICE, SLICE_MAX};
+use super::preconditions::{incomparable, select};
+use super::{SLICE, SLICE_MAX, tasks};
 use crate::evaluation::Evaluation;
 use crate::index::after;
 use crate::registry::RecordRow;
 use crate::registry::search::matchers;
 use crate::route::domain_of;
 use crate::row::{home_of, stored_element};
-use crate::{Limits, Result, find};
-use heronry_broker_engine::link::rollouts::{Found, Search, slot_of};
+use crate::{Limits, Result};
+use heronry_broker_engine::devices::conditions::Verdict;
+use heronry_broker_engine::link::rollouts::{Found, Report, Search, slot_of};
 use heronry_broker_engine::rows::decode;
 use heronry_broker_engine::tables::{SHARD_SLOTS, Table, key};
 
@@ -22,10 +23,11 @@ const READ_MAX: (usize, usize) = (16, 512);
 /// As how many of them a device counts whose conditions are tested: they read further rows, each by its key.
 const TESTED: usize = 4;
 
-/// Bytes of addresses after which a slice ends.
+/// Bytes of addresses and details after which a slice ends.
 const FOUND_BYTES: usize = 16 << 10;
 
-/// The devices of the home's domain in the next records of this shard that meet all conditions.
+/// The devices of the home's domain in the next records of this shard that meet all conditions, and those whose
+/// version cannot be compared.
 pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
     let domain = domain_of(&cx.home);
     // The limit held when the rollout was made, and may have been lowered.
@@ -37,7 +39,11 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
         true => Vec::new(),
         false => matchers(domain, &stored_element(&search.query)?, &limits)?,
     };
-    let conditions = target(&search.conditions)?;
+    let mut target = tasks::target(&search.conditions)?;
+    if let Some(time) = search.online_since {
+        target = target.with_online_since(time);
+    }
+    let newer = tasks::conditions(&search.success)?.newer_versions();
     let table = if search.takes_accounts {
         Table::Account
     } else {
@@ -48,11 +54,18 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
         .filter(|count| (1..SLICE_MAX).contains(count))
         .unwrap_or(SLICE_MAX);
     let read_max = READ_MAX.1.min(READ_MAX.0 * count);
-    let (mut from, mut things, mut read, mut bytes) = (search.from.clone(), Vec::new(), 0, 0);
-    while slots.contains(&slot_of(&from)) && read < read_max && things.len() < count && bytes < FOUND_BYTES {
+    let (mut from, mut found, mut read, mut bytes) = (search.from.clone(), Found::default(), 0, 0);
+    let has_room = |found: &Found| found.things.len() + found.skipped.len() < count;
+    while slots.contains(&slot_of(&from)) && read < read_max && has_room(&found) && bytes < FOUND_BYTES {
         let slot = slot_of(&from);
         let records = cx.scan(&key(slot, table, &[]), &from, SLICE)?;
-        read += (records.len() * if conditions.is_empty() { 1 } else { TESTED }).max(1);
+        read += (records.len()
+            * if target.is_empty() && newer.is_empty() {
+                1
+            } else {
+                TESTED
+            })
+        .max(1);
         from = match records.get(SLICE - 1) {
             Some((last, _)) => after(last),
             None => Bytes::copy_from_slice(&(slot + 1).to_be_bytes()),
@@ -62,16 +75,25 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
             let record = (!search.takes_accounts).then(|| decode::<RecordRow>(row)).transpose()?;
             let fits =
                 |record: RecordRow| record.node.is_device() && of_tags.iter().all(|tag| tag.matches(domain, &record));
-            if thing.domain() == domain
-                && thing.local() != Some(SERVICE_ACCOUNT)
-                && record.is_none_or(fits)
-                && (conditions.is_empty() || find::account_meets(cx, &thing, &conditions)?)
-            {
-                bytes += thing.as_str().len();
-                things.push(thing.as_str().to_owned());
+            if thing.domain() != domain || thing.local() == Some(SERVICE_ACCOUNT) || !record.is_none_or(fits) {
+                continue;
             }
+            match select(cx, &thing, &target, &newer)? {
+                Verdict::Met => found.things.push(thing.to_string()),
+                Verdict::Incomparable(field, value) => {
+                    let detail = incomparable(&field, &value);
+                    bytes += detail.len();
+                    found.skipped.push(Report {
+                        thing: thing.to_string(),
+                        detail,
+                        ..Report::default()
+                    });
+                }
+                Verdict::Unmet(..) => continue,
+            }
+            bytes += thing.as_str().len();
         }
     }
-    let next = (slot_of(&from) < SHARD_SLOTS).then_some(from);
-    Ok(Found { things, next })
+    found.next = (slot_of(&from) < SHARD_SLOTS).then_some(from);
+    Ok(found)
 }

@@ -34,7 +34,7 @@ pub(super) fn target(written: &[String]) -> Result<Conditions> {
     Conditions::parse_target(written).map_err(|invalid| malformed(invalid.0))
 }
 
-fn conditions(written: &[impl AsRef<str>]) -> Result<Conditions> {
+pub(super) fn conditions(written: &[impl AsRef<str>]) -> Result<Conditions> {
     Conditions::parse(written).map_err(|invalid| malformed(invalid.0))
 }
 
@@ -80,14 +80,9 @@ impl JobRow {
         Ok(is_awake && !commands::is_held(cx, &self.command)?)
     }
 
-    /// Has the twin desire its values, unless the thing sleeps. One that has asked for this turn may be gone again, and
-    /// finds them when it next reads its shadow.
-    pub(super) fn desire(&self, cx: &mut Evaluation<'_>) -> Result<bool> {
-        let is_awake = self.has_woken || find::meets(cx, &conditions(&["state=online"])?)?;
-        if is_awake {
-            job_state::desire(cx, &self.desired)?;
-        }
-        Ok(is_awake)
+    /// Whether conditions or desired values decide on its success.
+    pub(super) const fn is_judged_by_state(&self) -> bool {
+        !self.success.is_empty() || !self.desired.is_empty()
     }
 
     /// Whether the device's state says that it has succeeded.
@@ -157,10 +152,17 @@ impl JobRow {
     }
 }
 
-/// Whether a rollout's command, which its device would get now, has had its turn. If not, it asks for one.
+/// Whether a rollout's command, which its device would get now, has had its turn and is still needed. Without a turn, it
+/// asks for one.
 pub(crate) fn may_send(cx: &mut Evaluation<'_>, command: &Command) -> Result<bool> {
     match JobRow::of_command(cx, command)? {
-        Some(job) if job.has_turn() => Ok(true),
+        Some(mut job) if job.has_turn() => {
+            if !job.confirm(cx)? {
+                return Ok(false);
+            }
+            job.is_unsent = false;
+            cx.store(&job.rollout, &job).map(|()| true)
+        }
         Some(job) => job.wake(cx).map(|()| false),
         None => commands::withdraw(cx, &command.id).map(|()| false),
     }
@@ -197,15 +199,16 @@ pub(crate) fn command_changed(cx: &mut Evaluation<'_>, command: &Command) -> Res
         State::Failed | State::Refused => job.report(cx, Phase::Failed, &command.detail),
         State::Cancelled => job.report(cx, Phase::Cancelled, "its command was cancelled"),
         State::Expired if !job.has_turn() => {
-            (job.command, job.has_woken) = (String::new(), false);
-            job.wake(cx)
+            job.command.clear();
+            job.ask_for_turn(cx)
         }
         // The rollout has the time-out.
         State::Waiting | State::Sent | State::Unanswered | State::Expired => Ok(()),
     }
 }
 
-/// Ends the jobs whose conditions an evaluation has brought about. A report also shows that a thing has returned.
+/// Ends the jobs whose conditions an evaluation has brought about, and reviews kept results. A report also shows that a
+/// thing has returned, and ends the wait for it.
 pub(crate) fn follow(cx: &mut Evaluation<'_>) -> Result<()> {
     let is_watched = |write: &Write| matches!(Table::of_key(write.key()), Some(Table::ThingTwin | Table::ThingRecord));
     if !cx.rows.writes().iter().any(is_watched)
@@ -219,12 +222,18 @@ pub(crate) fn follow(cx: &mut Evaluation<'_>) -> Result<()> {
         .counted
         .iter()
         .any(|it| matches!(it, Activity::Bridge("reported")));
-    for mut job in JobRow::all(cx)? {
-        if job.has_turn() && job.is_achieved(cx)? {
-            match job.is_need_unknown {
-                true => job.report(cx, Phase::Cancelled, NEEDLESS)?,
-                false => job.report(cx, Phase::Succeeded, "")?,
-            }
+    for (key, _) in cx.all::<JobRow>("", cx.limits.rollouts_max)? {
+        // The end of one job changes the others.
+        let Some(mut job) = cx.get::<JobRow>(&key)? else {
+            continue;
+        };
+        if job.result.is_some() {
+            job.review(cx)?;
+        } else if job.has_turn() && job.is_achieved(cx)? {
+            job.succeed(cx)?;
+        } else if job.waits_until.is_some() && job.has_current_values(cx, job.stale_before)? {
+            (job.waits_until, job.waits) = (None, 0);
+            job.proceed(cx)?;
         } else if job.is_need_unknown && job.has_values(cx)? {
             job.is_need_unknown = false;
             cx.store(&job.rollout, &job)?;

@@ -25,7 +25,7 @@ declare! {
         Operator in domain, "Cancel a rollout"
         .details("No further thing gets the job. Those that have it may still tell their results.");
     "POST /rollouts/{name}/retry" retry_rollout(which: Parameters<RolloutName>) -> Json<Rollout>,
-        Operator in domain, "Give the job again to the things that have failed or timed out"
+        Operator in domain, "Give the job again to the things that have failed, timed out or were skipped"
         .details("The rollout runs again, unless it is paused, and counts its failures anew.");
     "POST /rollouts/{name}/close" close_rollout(which: Parameters<RolloutName>) -> Json<Rollout>,
         Operator in domain, "Close an open rollout"

@@ -40,6 +40,9 @@ pub struct DeviceCount {
     pub groups: Vec<DeviceGroup>,
     /// The devices of further groups.
     pub other: u64,
+    /// The devices that are left out because their version cannot be compared.
+    #[serde(default)]
+    pub incomparable: u64,
 }
 
 /// The devices with one value.
@@ -112,6 +115,7 @@ impl AdminService {
         });
         count.groups = groups.by_ref().take(LIMIT_MAX as usize).collect();
         count.other = groups.map(|group| group.total).sum();
+        count.incomparable = scan.incomparable;
         Ok(count)
     }
 }

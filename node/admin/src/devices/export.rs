@@ -37,6 +37,9 @@ pub struct DeviceExport {
     /// Conditions that all hold, such as `offline_for>1d`, `reported.battery<20` or `tag.FIRMWARE<1.10.0`.
     #[serde(default, rename = "where")]
     pub conditions: Vec<String>,
+    /// Find the devices that are left out because their version cannot be compared, in place of those that match.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub incomparable: bool,
     /// The field by which they are sorted, such as `name`; descending with `-` before it. Missing values are last.
     pub sort: Option<String>,
     /// Fields whose values are wanted, such as `tag.FIRMWARE`; 32 at most.
@@ -51,6 +54,7 @@ impl From<DeviceExport> for DeviceSearch {
             domain: all.domain,
             online: all.online,
             conditions: all.conditions,
+            incomparable: all.incomparable,
             sort: all.sort,
             field: all.field,
             cursor: None,

@@ -42,6 +42,8 @@ pub(super) struct Scan {
     first: u16,
     end: u16,
     pub(super) is_over: bool,
+    /// The devices that it has left out because their version cannot be compared.
+    pub(super) incomparable: u64,
 }
 
 impl Scan {
@@ -91,6 +93,7 @@ impl Scan {
                 domain: domain.unwrap_or_default(),
                 is_online: request.online,
                 conditions: request.conditions.clone(),
+                finds_incomparable: request.incomparable,
                 fields,
                 now: unix_micros(),
                 ..Search::default()
@@ -98,6 +101,7 @@ impl Scan {
             first,
             end: (first + u16::from(only.is_some())) % SHARD_SLOTS,
             is_over: false,
+            incomparable: 0,
         })
     }
 
@@ -112,6 +116,7 @@ impl Scan {
         }
         let found = self.slice().await?;
         devices.extend(found.devices);
+        self.incomparable += found.incomparable;
         self.search.from = if found.next == SHARD_SLOTS.to_be_bytes() {
             vec![0, 0]
         } else {

@@ -50,6 +50,9 @@ pub struct DeviceSearch {
     /// Conditions that all hold, such as `offline_for>1d`, `reported.battery<20` or `tag.FIRMWARE<1.10.0`.
     #[serde(default, rename = "where")]
     pub conditions: Vec<String>,
+    /// Find the devices that are left out because their version cannot be compared, in place of those that match.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub incomparable: bool,
     /// The field by which they are sorted, such as `name`; descending with `-` before it. Missing values are last.
     pub sort: Option<String>,
     /// Fields whose values are wanted, such as `tag.FIRMWARE`; 32 at most.
@@ -74,6 +77,9 @@ pub struct FoundDevices {
     pub progress: f64,
     /// The devices of all pages; null unless they are sorted.
     pub total: Option<u64>,
+    /// The devices that this page leaves out because their version cannot be compared; if they are sorted, those of all pages.
+    #[serde(default)]
+    pub incomparable: u64,
 }
 
 /// A session, an account that has none, or a client of which only incidents are known.
@@ -108,6 +114,7 @@ pub(super) struct Sorted {
     /// The place of the last one, if others follow.
     pub(super) next: Option<Vec<u8>>,
     total: u64,
+    incomparable: u64,
 }
 
 impl DeviceSearch {
@@ -143,6 +150,7 @@ impl AdminService {
                 next: sorted.next.map(|last| hex::encode(&[&now[..], &last].concat())),
                 progress: 1.0,
                 total: Some(sorted.total),
+                incomparable: sorted.incomparable,
             });
         }
         if !cursor.is_empty() && Search::slot_of(&cursor).is_none_or(|slot| slot >= SHARD_SLOTS) {
@@ -162,6 +170,7 @@ impl AdminService {
                     next,
                     progress: scan.progress(),
                     total: None,
+                    incomparable: scan.incomparable,
                 });
             }
         }
@@ -220,6 +229,7 @@ impl Sorted {
                 }
             }
         }
+        sorted.incomparable = scan.incomparable;
         sorted.next = first_left_out.and_then(|_| sorted.devices.keys().next_back().cloned());
         Ok(sorted)
     }

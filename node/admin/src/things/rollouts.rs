@@ -172,7 +172,7 @@ pub struct Rollout {
     pub things: u64,
     /// How many of them are in each state.
     pub jobs: BTreeMap<String, u64>,
-    /// The queued things that were asleep at their turn and have not returned.
+    /// The queued things that were asleep or had another job at their turn, and have not asked for another.
     pub asleep: u64,
     /// What things get; null in a list.
     pub document: Option<Map<String, Value>>,
@@ -210,6 +210,7 @@ pub enum JobState {
     Failed,
     TimedOut,
     Cancelled,
+    Skipped,
 }
 
 /// A thing in a rollout.
@@ -218,7 +219,7 @@ pub enum JobState {
 pub struct Job {
     /// The thing's account.
     pub address: String,
-    /// `queued`, `sent`, `running`, `succeeded`, `failed`, `timed_out` or `cancelled`.
+    /// `queued`, `sent`, `running`, `succeeded`, `failed`, `timed_out`, `cancelled`, or `skipped` if its version cannot be compared.
     pub state: String,
     /// When that, or the detail, has last changed.
     pub since: Time,
@@ -308,7 +309,7 @@ impl AdminService {
         rollout.ok_or_else(unreadable)
     }
 
-    /// Queues the things again that have failed or timed out.
+    /// Queues the things again that have failed, timed out or were skipped.
     pub(crate) async fn retry_rollout(&self, which: RolloutName) -> Result<Rollout, Status> {
         only(
             self.ask_about_rollout(&which, Some("retry-rollout"), What::Retry(()))

@@ -21,7 +21,7 @@ use crate::{
     device_commands::seconds,
     domain::announce,
     note,
-    output::{Form, Preview, counted},
+    output::{Form, Preview, counted, counted_as},
     printable, progress, quoted, say,
 };
 
@@ -41,8 +41,8 @@ pub(crate) enum RolloutCommand {
     Show(Named),
     /// Wait until a rollout is no longer running, or an open one has nothing to do
     ///
-    /// The exit code is 12 if it is paused, stopped or cancelled, if no device has succeeded, or if its failures and
-    /// time-outs reach its --stop-at.
+    /// The exit code is 12 if it is paused, stopped or cancelled, if no device has succeeded, if one was skipped, or if
+    /// its failures and time-outs reach its --stop-at.
     Wait(Named),
     /// Print the things of a rollout, each with its state
     Things(ThingsArgs),
@@ -50,7 +50,7 @@ pub(crate) enum RolloutCommand {
     Pause(Named),
     /// Go on with a rollout that is paused, or has stopped itself
     Resume(Named),
-    /// Give the job again to the things that have failed or timed out
+    /// Give the job again to the things that have failed, timed out or were skipped
     Retry(Named),
     /// Have an open rollout take no further devices
     Close(Named),
@@ -371,7 +371,12 @@ fn wait(named: &Named, config: &Config) -> Result<(), Failure> {
                 jobs_in(&rollout, &["succeeded"]),
                 jobs_in(&rollout, &["failed", "timed_out"]),
             );
+            let skipped = match jobs_in(&rollout, &["skipped"]) {
+                0 => Ok(()),
+                devices => Err(format!("{} skipped", counted_as(devices, "device was", "devices were"))),
+            };
             judge(succeeded, failed, rollout.pace.stop_at_percent)
+                .and(skipped)
                 .map_err(|why| Failure::refused(format!("{why} in {}", rollout.name)))
         }
         state => Err(Failure::refused(format!("{} is {state}", rollout.name))),
@@ -439,6 +444,11 @@ fn described(rollout: &Rollout, domain: &str) -> String {
     ];
     lines.extend((!rollout.success.is_empty()).then(|| format!("success: {}", rollout.success.join(" "))));
     lines.extend((rollout.retries > 0).then(|| format!("retries: {}, each after {pause}", rollout.retries)));
+    if jobs_in(rollout, &["skipped"]) > 0 {
+        lines.push(format!(
+            "skipped: their versions cannot be compared; `heronry rollout things {which} --state skipped` lists them"
+        ));
+    }
     Vec::from_iter(lines.iter().map(|line| printable(line))).join("\n")
 }
 
@@ -462,10 +472,12 @@ fn target(rollout: &Rollout) -> String {
     }
 }
 
-/// Such as `3 queued (2 asleep), 5 succeeded`.
+/// Such as `3 queued (2 asleep or busy), 5 succeeded`.
 fn counts(rollout: &Rollout) -> String {
     let count = |state: &str| match *rollout.jobs.get(state).filter(|count| **count > 0)? {
-        count if state == "queued" && rollout.asleep > 0 => Some(format!("{count} queued ({} asleep)", rollout.asleep)),
+        count if state == "queued" && rollout.asleep > 0 => {
+            Some(format!("{count} queued ({} asleep or busy)", rollout.asleep))
+        }
         count => Some(format!("{count} {state}")),
     };
     let mut counts = Vec::from_iter(DeviceState::NAMES.into_iter().filter_map(count));

@@ -35,7 +35,7 @@ pub const METRICS: &[Metric] = &[
         .with(&[("state", "`running`, `paused`, `stopped` by failures, `finished`, `failed` without any success, `cancelled`, `deleting`")])
         .each(&[&rollouts::State::NAMES]),
     Metric::counter("heronry_things_jobs_total", "Things that have entered a state in a rollout")
-        .with(&[("state", "`queued`, `sent`, `running`, `succeeded`, `failed`, `timed_out`, `cancelled`")])
+        .with(&[("state", "`queued`, `sent`, `running`, `succeeded`, `failed`, `timed_out`, `cancelled`, `skipped` because its version cannot be compared")])
         .each(&[&DeviceState::NAMES]),
     Metric::counter("heronry_things_commands_total", "Commands that have entered a state; a waiting `set` counts when it ends")
         .with(&[("state", "`waiting`, `sent`, `answered`, `failed`, `unanswered`, `expired`, `cancelled`, `refused`")])

@@ -340,6 +340,39 @@ fn a_rollout_stops_at_failures_and_goes_on_when_it_is_resumed() {
 }
 
 #[test]
+fn a_version_that_cannot_be_compared_is_named_by_searches_and_rollouts() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "thing add old FIRMWARE=1.20.0b1 KEY=a").ok();
+    run(&place, "thing add odd FIRMWARE=715fdae KEY=b").ok();
+    let list = "device list --where FIRMWARE<v2";
+    for form in ["", " --sort name", " --count"] {
+        let listed = run(&place, &format!("{list}{form}")).ok();
+        assert!(!listed.stdout.contains("odd@"), "{listed:?}");
+        assert!(listed.stderr.contains("1 device is left out"), "{listed:?}");
+    }
+    assert_eq!(
+        said(&place, &format!("{list} --incomparable"))["account"],
+        "odd@localhost"
+    );
+
+    run(&place, "rollout add v2 FIRMWARE<v2 --document {} --paused").ok();
+    crate::fleet::until("its search has ended", || {
+        said(&place, "rollout show v2")["searching"] == false
+    });
+    assert!(
+        run(&place, "rollout show v2")
+            .ok()
+            .stdout
+            .contains("1 queued, 1 skipped")
+    );
+    assert_eq!(
+        said(&place, "rollout things v2 --state skipped")[0]["address"],
+        "odd@localhost"
+    );
+}
+
+#[test]
 fn the_page_of_rollouts_can_be_followed() {
     follow(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/things/rollouts.md"));
 }

@@ -1,6 +1,8 @@
 //! Rollouts to devices that cannot be changed: commands, desired states, conditions, open rollouts and retries. Bob is
 //! the device.
 
+mod checks;
+
 use serde_json::json;
 
 use super::faults::{leader_fails, take_steps};
@@ -95,6 +97,9 @@ fn a_command_updates_those_below_a_version_and_their_reports_decide() {
     report(&mut world, bob, "2.10.0");
     assert_eq!(after(&mut world, 0), "finished: 1 succeeded");
     assert_eq!([world.got(bob), world.got(cy)].concat(), NOTHING);
+    // Its result is kept for a day.
+    world.pass(Duration::from_secs(24 * 3600));
+    after(&mut world, 1);
     assert_eq!(world.rows_in(Table::ThingJob), 0);
 }
 
@@ -261,7 +266,8 @@ fn a_shadow_desires_the_job_for_as_long_as_that_lasts() {
         create(&mut world, desired(&all.to_string(), success));
         assert_eq!(after(&mut world, 35), "running: 1 queued");
         let bob = world.subscriber("bob/pump", DELTA, 1);
-        assert_eq!(after(&mut world, 2), "running: 1 sent");
+        let wait_for_report = if success.is_empty() { 0 } else { 5 };
+        assert_eq!(after(&mut world, 2 + wait_for_report), "running: 1 sent");
         assert_eq!(world.documents(bob)[0]["state"], all);
         let update = json!({"state": {"reported": reported}}).to_string();
         world.publish(bob, message("$aws/things/bob/shadow/update", &update, 1));
@@ -286,8 +292,9 @@ fn an_open_rollout_takes_those_that_match_later_until_it_is_closed() {
     assert_eq!(after(&mut world, 65), "running: 1 sent");
     report(&mut world, bob, "2.10");
     report(&mut world, bob, "1.0");
-    assert_eq!(after(&mut world, 65), "running: 1 succeeded");
+    assert_eq!(after(&mut world, 65), "running: 1 failed");
     assert_eq!(world.got(bob), JOB);
+    report(&mut world, bob, "2.10");
     request(&mut world, NAME, What::Close(())).unwrap();
     thing(&mut world, "cy", "1.0");
     assert_eq!(after(&mut world, 65), "finished: 1 succeeded");
@@ -311,13 +318,14 @@ fn failures_are_retried_as_often_as_planned_and_again_by_hand() {
 
     // One that was only late is not updated again.
     report(&mut world, bob, "2.10");
+    assert_eq!(after(&mut world, 0), "finished: 1 succeeded");
     request(&mut world, NAME, What::Retry(())).unwrap();
     assert_eq!(after(&mut world, 2), "finished: 1 succeeded");
     assert_eq!(world.got(bob), NOTHING);
     let jobs = request(&mut world, "", What::Jobs("bob@example.org".to_owned()))
         .unwrap()
         .rollout_devices;
-    assert_eq!((&*jobs[0].rollout, jobs[0].retries), (NAME, 3));
+    assert_eq!((&*jobs[0].rollout, jobs[0].retries), (NAME, 2));
 }
 
 #[test]
@@ -386,6 +394,7 @@ fn a_command_that_waits_for_its_turn_outlives_a_restore_and_a_split() {
     world.split(6);
     assert_eq!(after(&mut world, 2), "running: 1 queued");
     let bob = world.subscriber("bob/new", "bob/do", 1);
+    report(&mut world, bob, "1.0");
     after(&mut world, 2);
     assert_eq!(world.got(bob), JOB);
     report(&mut world, bob, "2.10");
