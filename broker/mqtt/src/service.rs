@@ -130,6 +130,10 @@ impl Service for MqttService<'_> {
         effect: Durable,
         io: &mut Io<'_>,
     ) -> Option<Durable> {
+        if let Durable::Retained(effect) = effect {
+            self.retained_effect_arrives(transaction, *effect, io);
+            return None;
+        }
         let Durable::Mqtt(effect) = effect else {
             return Some(effect);
         };

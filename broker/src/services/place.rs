@@ -98,6 +98,8 @@ pub fn place_of(key: &[u8], value: &Value, map: &ShardMap) -> Result<Option<Rest
                         Durable::Delegation(_) => return Ok(None),
                         // A restored rollout asks again.
                         Durable::Rollout(_) => return Ok(None),
+                        // It is for one shard of the former cluster. The device's next report fills its twin.
+                        Durable::Retained(_) => return Ok(None),
                         // A restored contract gives its rights again, and the requests that were to be counted are gone.
                         Durable::Trust(_) => return Ok(None),
                         // Done twice it would refund a use that was made; left out, a key counts one too many at worst.

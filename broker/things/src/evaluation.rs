@@ -77,6 +77,8 @@ pub(super) struct Caused {
     pub(super) counted: Vec<Activity>,
     /// Durable effects for the homes that they name.
     pub(super) rollouts: Vec<RolloutEffect>,
+    /// Filters whose retained values go into the home's twin.
+    pub(super) retained: Vec<String>,
     /// Whether the home's line of commands may move.
     pub(super) stirs: bool,
     pub(super) incidents: Vec<heronry_broker_engine::devices::Incident>,

@@ -9,6 +9,7 @@ use crate::engine::account::registration::keys::RegistrationEffect;
 use crate::engine::rights::{Delegation, Exclusion};
 use crate::link::mqtt::peer::MqttEffect;
 use crate::link::pubsub::PubsubEffect;
+use crate::link::retained::RetainedEffect;
 use crate::link::rollouts::RolloutEffect;
 use crate::link::rooms::{Dispatch, Inbound};
 use crate::link::streams::StreamsEffect;
@@ -38,6 +39,8 @@ pub enum Durable {
     Owners(Arc<OwnersEffect>),
     /// A step of a rollout. Not below feature level 16.
     Rollout(Box<RolloutEffect>),
+    /// Retained values for the twin of a new thing. Not below feature level 29.
+    Retained(Box<RetainedEffect>),
     /// Streams and their consumers. Not below feature level 14.
     Streams(Box<StreamsEffect>),
     /// Rights and uses of contracts. Not below feature level 17.
@@ -60,6 +63,7 @@ const MQTT: u8 = 80;
 const TRUST: u8 = 96;
 const OWNERS: u8 = 102;
 const ROLLOUT: u8 = 105;
+const RETAINED: u8 = 106;
 const EXCLUSION: u8 = 109;
 const DELEGATION: u8 = 126;
 const STREAMS: u8 = 250;
@@ -76,6 +80,7 @@ impl Durable {
             Self::Mqtt(effect) => with_kind(MQTT, &**effect),
             Self::Owners(effect) => with_kind(OWNERS, &**effect),
             Self::Rollout(effect) => with_kind(ROLLOUT, &**effect),
+            Self::Retained(effect) => with_kind(RETAINED, &**effect),
             Self::Streams(effect) => with_kind(STREAMS, &**effect),
             Self::Trust(effect) => with_kind(TRUST, &**effect),
             Self::Delegation(effect) => with_kind(DELEGATION, &**effect),
@@ -118,6 +123,7 @@ impl Durable {
             Some(&MQTT) => return Self::mqtt_in(&bytes).map(Box::new).map(Self::Mqtt),
             Some(&OWNERS) => return Some(Self::Owners(Arc::new(OwnersEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&ROLLOUT) => return Some(Self::Rollout(Box::new(RolloutEffect::decode(bytes.slice(1..)).ok()?))),
+            Some(&RETAINED) => return Some(Self::Retained(Box::new(Message::decode(bytes.slice(1..)).ok()?))),
             Some(&STREAMS) => return Some(Self::Streams(Box::new(StreamsEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&TRUST) => return Some(Self::Trust(Box::new(TrustEffect::decode(bytes.slice(1..)).ok()?))),
             Some(&DELEGATION) => return Some(Self::Delegation(Box::new(Delegation::decode(&bytes[1..]).ok()?))),

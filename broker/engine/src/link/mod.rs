@@ -19,6 +19,7 @@ mod edge;
 pub mod mqtt;
 mod peer;
 pub mod pubsub;
+pub mod retained;
 pub mod rollouts;
 pub mod rooms;
 pub mod streams;

@@ -3,11 +3,13 @@
 
 use super::rights::label_by_policy;
 use super::{Client, Sessions, things};
+use crate::MqttService;
 use heronry_broker_engine::engine::rights::{Facts, Party, Target, WritePermit, may_write};
 use heronry_broker_engine::engine::{Engine, Io, OPERATOR_RESOURCE, Transaction};
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::peer::{Deliver, EffectBody, account_of};
 use heronry_broker_engine::link::mqtt::things::{Commanded, Subscribed};
+use heronry_broker_engine::link::retained::{RetainedEffect, Step};
 use heronry_broker_engine::policy::{Level, Subject};
 use heronry_broker_engine::topic_index::unqualified;
 use heronry_broker_things::{ProfilePublish, has_profile, may_still_command, thing_hears};
@@ -101,6 +103,27 @@ impl Sessions {
         };
         let subscribers = self.subscriptions.matching_at_most(topic, LOOKED_AT_MAX);
         subscribers.is_some_and(|subscribers| subscribers.iter().all(is_plain))
+    }
+}
+
+impl MqttService<'_> {
+    /// A thing with a new profile asks for its retained values, or gets one.
+    pub(crate) fn retained_effect_arrives(
+        &mut self,
+        transaction: &mut Transaction,
+        effect: RetainedEffect,
+        io: &mut Io<'_>,
+    ) {
+        match effect.step {
+            Some(Step::Query(query)) => self.topics().answer_thing(transaction, effect.account, query, io),
+            Some(Step::Value(value)) => {
+                if let Some(permit) = may_copy(self.engine, &effect.account, &value.message) {
+                    let publish = ProfilePublish::retained(permit, value.at, value.is_imported);
+                    self.engine.defer(publish);
+                }
+            }
+            None => {}
+        }
     }
 }
 

@@ -17,7 +17,7 @@ use heronry_xmpp::stanza::{ErrorType, IqType, Stanza};
 use heronry_xmpp::xml::Verbatim;
 
 /// The id of the item. No MQTT client chooses an id, so a retained row with this one and a message is an import.
-const ITEM: &str = "imported";
+pub(super) const ITEM: &str = "imported";
 
 impl PubsubService<'_> {
     /// See `Administer::Retain`.

@@ -9,6 +9,7 @@ use super::rows::shard_of_session;
 use super::things::ShadowTopic;
 use heronry_broker_engine::engine::{Administered, Effect, Io, Transaction};
 use heronry_broker_engine::link::ShardId;
+use heronry_broker_engine::link::retained::{Query, RetainedEffect, RetainedValue, Step};
 use heronry_broker_engine::link::streams::{Answer, RetainedPage};
 use heronry_broker_engine::policy::Owners;
 
@@ -92,6 +93,58 @@ impl PubsubService<'_> {
         });
         transaction.cause(Effect::Administered(ticket, Administered::Streams(answer)));
         self.engine.finish(transaction, io);
+    }
+
+    /// Sends a thing a page of the values that it has retained, and has this shard go on with the rest.
+    pub fn answer_thing(&mut self, transaction: &mut Transaction, account: String, mut query: Query, io: &mut Io<'_>) {
+        let (mut values, mut bytes) = (Vec::new(), 0);
+        while bytes < PAGE_BYTES
+            && let Some(filter) = query.filters.pop()
+        {
+            let read = Read {
+                account: account.clone(),
+                filter,
+                from: std::mem::take(&mut query.from),
+            };
+            let mut add = |topic: &str, row: RetainedRow| {
+                let value = self.value_of_thing(&account, topic, &row, io);
+                let size = value.as_ref().map_or(0, prost::Message::encoded_len);
+                values.extend(value);
+                bytes += size;
+                size
+            };
+            if !is_wild(&read.filter) {
+                let key = retained_key(self.engine.own_slot(), &read.filter);
+                if let Some(row) = self.engine.row_or_log(&key, io) {
+                    add(&read.filter, row);
+                }
+            } else if let Some(next) = self.search_retained(&read, io, add) {
+                query.from = next;
+                query.filters.push(read.filter);
+                break;
+            }
+        }
+        let (home, here) = (self.engine.config().shard_of(&account), self.engine.id());
+        let rest = (!query.filters.is_empty()).then_some((here, Step::Query(query)));
+        for (to, step) in values.into_iter().map(|value| (home, Step::Value(value))).chain(rest) {
+            self.engine
+                .enqueue_effect(transaction, to, RetainedEffect::durable(&account, step), io);
+        }
+    }
+
+    /// A retained value, unless it has expired or another account has published it.
+    fn value_of_thing(&self, account: &str, topic: &str, row: &RetainedRow, io: &Io<'_>) -> Option<RetainedValue> {
+        let is_imported = row.id == super::import::ITEM && row.item.publisher == account.split_once('@')?.1;
+        if !is_imported && row.item.publisher != account {
+            return None;
+        }
+        let mut message = self.look_at_topic(topic, account, io, |it| it.retained_message(&it.node().ok()?, row))?;
+        message.label_by_default(Some(&*row.item.label).filter(|label| !label.is_empty()));
+        Some(RetainedValue {
+            message,
+            at: row.item.at,
+            is_imported,
+        })
     }
 
     /// Adds as many topics as a page reads to the index for a filter, if one is being made.

@@ -8,7 +8,7 @@ use heronry_mqtt::Properties;
 use heronry_xmpp::jid::BareJid;
 
 impl World {
-    fn import_value(&mut self, topic: &str, payload: &str, expiry: Option<u32>) -> Administered {
+    pub(crate) fn import_value(&mut self, topic: &str, payload: &str, expiry: Option<u32>) -> Administered {
         let service = BareJid::parse("pubsub.example.org").unwrap();
         let node = NodeAddress::new(service, NodeId::new(topic).unwrap());
         let value = ImportedValue {

@@ -112,6 +112,27 @@ fn browse(world: &mut World, user: &str, operation: &str) -> String {
 }
 
 #[test]
+fn a_new_profile_reads_what_its_thing_has_retained_and_nothing_of_others() {
+    let mut world = with_profiles(world_of(Topology::Apart, 1));
+    conversation::play(&desks(), &mut world).unwrap();
+    let [device, stranger] = ["ann/device", "cy/c"].map(|name| world.client(name));
+    for (client, topic, payload) in [
+        (device, "stat/ann/POWER", "ON"),
+        (device, "tele/ann/STATE", r#"{"POWER":"OFF","Dimmer":40}"#),
+        (device, "stat/ann/DIMMER", r#"{"Dimmer":50}"#),
+        (stranger, "stat/ann/STATUS2", r#"{"StatusFWR":{"Version":"1.0.0"}}"#),
+    ] {
+        world.publish(client, retained(topic, payload));
+        world.sleep(1);
+    }
+    world.import_value("tele/ann/LWT", "Online", None);
+    has(&world.stanza("ann", &iq("set", SERVICE, REGISTER)), "type='result'");
+    has(&world.stanza("ann", &bridge("profile='tasmota'")), "type='result'");
+    let (mut world, _) = claim((world, device));
+    assert_eq!(read(&mut world, ""), ["Dimmer 50 %", "On false", "Online true"]);
+}
+
+#[test]
 fn tasmota_is_read_and_switched_and_its_publishes_stay_ordinary_ones() {
     for (topology, qos) in [
         (Topology::Apart, 0),

@@ -3,7 +3,7 @@
 //!
 //! [`Profile`] has the mapping. A device that describes itself, by `discovery` or in `sparkplug`, has `descriptions` as rows. `commands`
 //! go to the device, `availability` says whether its values still hold, and `nodes` lists the devices behind it.
-//! `former` writes descriptions for older programs.
+//! `retained` values are its first reports, and `former` writes descriptions for older programs.
 
 pub(super) mod availability;
 pub(super) mod commands;
@@ -11,6 +11,7 @@ pub(super) mod descriptions;
 mod discovery;
 mod former;
 pub(super) mod nodes;
+pub(super) mod retained;
 mod sparkplug;
 
 pub use heronry_broker_engine::profiles::file::Profile;
@@ -63,11 +64,11 @@ pub(super) fn accept(cx: &mut Evaluation<'_>, profile: &str, name: Option<&str>)
     if cx.engine.feature_level() < heronry_broker_engine::levels::EVERY_THING {
         return Err(StanzaError::service_unavailable().with_text("profiles need feature level 16"));
     }
-    if configured(cx, profile).is_none() {
+    let Some(known) = configured(cx, profile) else {
         return Err(iot::malformed(format!(
             "there is no profile `{profile}`; `things.profiles` in the configuration lists them"
         )));
-    }
+    };
     let account = cx.rows.read::<AccountRow>(&management::key(&cx.home))?;
     let identity = account.and_then(|account| account.identity).unwrap_or_default();
     let name = name.unwrap_or_else(|| identity.name_of(&cx.home));
@@ -85,6 +86,10 @@ pub(super) fn accept(cx: &mut Evaluation<'_>, profile: &str, name: Option<&str>)
         profile: profile.to_owned(),
         name: name.to_owned(),
     };
+    let is_new = cx.device()?.choice().as_ref() != Some(&choice);
+    if is_new && cx.engine.feature_level() >= heronry_broker_engine::levels::RETAINED_REPORTS {
+        cx.caused.retained = retained::filters(known, name);
+    }
     cx.change_device(|device| (device.bridge, device.profile) = (BRIDGE.to_owned(), Some(choice)))?;
     if let Some(clients) = cx.listeners {
         clients.profile_changes(&cx.home);

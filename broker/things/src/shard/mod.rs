@@ -326,6 +326,9 @@ impl ThingsService<'_> {
             self.engine
                 .enqueue_effect(transaction, to, Durable::Rollout(Box::new(effect)), io);
         }
+        if !caused.retained.is_empty() {
+            self.ask_for_retained(transaction, home, &caused.retained, io);
+        }
         for step in caused.for_provider {
             self.tell_provider(transaction, home, step, io);
         }

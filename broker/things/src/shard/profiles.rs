@@ -1,17 +1,22 @@
 //! Profiles in a shard: what MQTT asks and tells the service about the clients of an account.
 
+use std::collections::BTreeMap;
+
 use super::{Task, ThingsService};
 use crate::bridge::commanded;
 use crate::device::DeviceRow;
 use crate::evaluation::Evaluation;
 use crate::profiles;
 use heronry_broker_engine::engine::rights::{Denial, Explained, WritePermit};
-use heronry_broker_engine::engine::{Effect, Engine, Io};
+use heronry_broker_engine::engine::{Effect, Engine, Io, Transaction};
+use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::things::Commanded;
+use heronry_broker_engine::link::retained::{Query, RetainedEffect, RetainedValue, Step};
 use heronry_broker_engine::policy::{Action, Subject};
 use heronry_broker_engine::rows::read_row;
 use heronry_broker_engine::tables::{Table, account_key};
+use heronry_broker_engine::topic_index::is_wild;
 use heronry_xmpp::jid::{self, BareJid, local_account};
 
 /// A message of an account with a profile, on its way to the twin within one step.
@@ -19,6 +24,8 @@ use heronry_xmpp::jid::{self, BareJid, local_account};
 pub struct ProfilePublish {
     account: String,
     message: Message,
+    /// For a value that was retained earlier: as in [`RetainedValue`], its time and whether it is imported.
+    retained: Option<(u64, bool)>,
 }
 
 impl ProfilePublish {
@@ -27,6 +34,15 @@ impl ProfilePublish {
         Self {
             account: Subject::at(permit.account(), None).account.to_owned(),
             message: permit.into_object().clone(),
+            retained: None,
+        }
+    }
+
+    /// As [`Self::new`], for a [`RetainedValue`].
+    pub fn retained(permit: WritePermit<'_, &Message>, at: u64, is_imported: bool) -> Self {
+        Self {
+            retained: Some((at, is_imported)),
+            ..Self::new(permit)
         }
     }
 }
@@ -43,15 +59,51 @@ impl ThingsService<'_> {
         let (Ok(home), message) = (BareJid::parse(&publish.account), &publish.message) else {
             return;
         };
-        if !self.engine.is_departing(home.as_str())
-            && let Err(error) = self.transact_at_home(&home, io, |cx| profiles::published(cx, message, None))
-        {
+        if self.engine.is_departing(home.as_str()) {
+            return;
+        }
+        if let Some((at, is_imported)) = publish.retained {
+            let value = RetainedValue {
+                message: message.clone(),
+                at,
+                is_imported,
+            };
+            if let Err(error) = self.transact_at_home(&home, io, |cx| profiles::retained::read(cx, &value)) {
+                tracing::error!(%error, "a retained value of a thing cannot be put into its twin");
+            }
+        } else if let Err(error) = self.transact_at_home(&home, io, |cx| profiles::published(cx, message, None)) {
             let problem = error.text.as_deref().unwrap_or_else(|| error.condition.name());
             let noted = self.transact_at_home(&home, io, |cx| profiles::published(cx, message, Some(problem)));
             let note = |cx: &mut Evaluation<'_>| profiles::note_unreadable(cx, &message.topic, &[problem.to_owned()]);
             if let Err(error) = noted.or_else(|_| self.transact_at_home(&home, io, note)) {
                 tracing::error!(%error, "a message of a thing cannot be put into its twin");
             }
+        }
+    }
+
+    /// Asks the shards that have the topics of these filters for a thing's retained values.
+    pub(super) fn ask_for_retained(
+        &mut self,
+        transaction: &mut Transaction,
+        thing: &BareJid,
+        filters: &[String],
+        io: &mut Io<'_>,
+    ) {
+        let config = self.engine.config();
+        let Some(service) = config.pubsub_service_of(thing.domain()) else {
+            return;
+        };
+        let mut queries = BTreeMap::<u16, Query>::new();
+        for filter in filters.iter().map(|filter| format!("{service}/{filter}")) {
+            let shards = match config.shard_of(&filter).0 {
+                _ if is_wild(&filter) => 0..config.map.shards(),
+                shard => shard..shard + 1,
+            };
+            shards.for_each(|shard| queries.entry(shard).or_default().filters.push(filter.clone()));
+        }
+        for (shard, query) in queries {
+            let effect = RetainedEffect::durable(thing.as_str(), Step::Query(query));
+            self.engine.enqueue_effect(transaction, ShardId(shard), effect, io);
         }
     }
 

@@ -117,7 +117,9 @@ impl<H: Hooks> Router<'_, H> {
             Durable::Mqtt(effect) => effect.transaction(),
             Durable::Delegation(effect) => effect.transaction(),
             Durable::Exclusion(_) | Durable::Rollout(_) | Durable::Trust(_) => Transaction::of_shard(),
-            Durable::Gone(_) | Durable::Owners(_) | Durable::Streams(_) => Transaction::of_shard(),
+            Durable::Gone(_) | Durable::Owners(_) | Durable::Streams(_) | Durable::Retained(_) => {
+                Transaction::of_shard()
+            }
         };
         transaction.put(self.engine.inbox_last_key(from), &LastRow { number });
         match effect {
