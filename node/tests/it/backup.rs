@@ -615,3 +615,11 @@ fn standbys_take_over_a_strangers_clients() {
 fn shares_buckets_and_archives_are_taken_as_they_are() {
     crate::web::checks("../backups/stores.py", 5);
 }
+
+/// Under this name it runs wherever the seeds of other simulations do.
+mod simulation {
+    #[test]
+    fn seeds_of_histories_are_restored_as_their_model_says() {
+        crate::web::checks("../backups/histories.py", 1);
+    }
+}
