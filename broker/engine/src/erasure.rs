@@ -33,6 +33,14 @@ pub struct Erasure {
     /// From when on nothing was readable; `None` while it is under way, or if it was broken off.
     #[prost(uint64, optional, tag = "4")]
     pub finished_at: Option<u64>,
+    /// When its account was made, which tells that from others of its name. `None` if the account was deleted already, and
+    /// in rows of older versions.
+    #[prost(uint64, optional, tag = "5")]
+    pub created: Option<u64>,
+    /// When the next account of that name was made: only earlier values are erased. Only the temporary node of a restore
+    /// is asked so, and it is never stored.
+    #[prost(uint64, optional, tag = "6")]
+    pub before: Option<u64>,
 }
 
 /// A request about an erasure, for one shard.
@@ -112,6 +120,11 @@ impl Erasure {
     /// Its place in the list of its domain, as a cursor.
     pub fn place(&self) -> Vec<u8> {
         [self.account.as_bytes(), &[0], &self.at.to_be_bytes()].concat()
+    }
+
+    /// Whether it is for the same name as another, and has all filters of that.
+    pub fn includes(&self, other: &Self) -> bool {
+        self.account == other.account && other.topics.iter().all(|filter| self.topics.contains(filter))
     }
 
     /// Whether it takes all values of a topic, as clients write it.

@@ -128,11 +128,12 @@ impl StreamsService<'_> {
             });
     }
 
-    /// Leaves alone what retention has deleted since the search.
+    /// Leaves alone what retention has deleted since the search, and what is too late for the erasure.
     fn blank(&self, transaction: &mut Transaction, erasure: &Erasure, key: &Key, io: &Io<'_>) -> Result<(), RowsError> {
         let Some((part, at)) = part_in(key)
             .and_then(|id| self.engine.parts().get(id))
             .zip(time_in(key))
+            .filter(|(_, at)| erasure.before.is_none_or(|before| *at < before))
         else {
             return Ok(());
         };

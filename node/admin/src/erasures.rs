@@ -13,7 +13,7 @@ use heronry_broker::{
 };
 use heronry_mqtt::topic::is_filter;
 use heronry_node_clock::{micros, unix_micros};
-use heronry_node_control::{BrokerError, ShardOfMap, Target, patiently};
+use heronry_node_control::{BrokerError, ShardOfMap, Target, patience::PATIENCE, patiently};
 use heronry_xmpp::jid::BareJid;
 use prost::Message as _;
 use schemars::JsonSchema;
@@ -124,7 +124,8 @@ impl AdminService {
             account: account.to_string(),
             topics: new.topics,
             at: unix_micros(),
-            finished_at: None,
+            created: self.creation_of(&account).await?,
+            ..erasure::Erasure::default()
         };
         let not_reached = self.out_of_reach(&account).await?;
         self.take_erasure_step(FIRST_SHARD.into(), &row, Step::Note).await?;
@@ -139,6 +140,17 @@ impl AdminService {
                     format!("the erasure is not finished ({}): repeat it", why.message()),
                 )
             })
+    }
+
+    /// Repeats an erasure in a restored cluster. It keeps its time and its account, so no later restore takes it for another.
+    pub(crate) async fn repeat_erasure(&self, mut row: erasure::Erasure) -> Result<(), Status> {
+        if row.before.is_none() {
+            self.delete_if_found(&self.known_account(&row.account).await?).await?;
+        }
+        self.erase_values(&row).await?;
+        (row.before, row.finished_at) = (None, row.finished_at.or_else(|| Some(unix_micros())));
+        self.take_erasure_step(FIRST_SHARD.into(), &row, Step::Note).await?;
+        Ok(())
     }
 
     /// A page of a domain's erasures, in the order of their accounts.
@@ -170,21 +182,8 @@ impl AdminService {
         mut row: erasure::Erasure,
         not_reached: Vec<String>,
     ) -> Result<Erased, Status> {
-        let account_existed = match patiently(|| self.broker().user_delete(account.clone())).await {
-            Err(BrokerError::NotFound(_)) => false,
-            deleted => deleted.map(|()| true)?,
-        };
-        let mut removed = ErasedCounts::default();
-        for round in Step::ROUNDS {
-            self.settle().await?;
-            for &step in round {
-                let take = |shard: ShardOfMap| self.take_erasure_step(shard.into(), &row, step);
-                let counts = self
-                    .on_all_shards(|all| try_join_all(all.into_iter().map(take)))
-                    .await?;
-                removed.add(step, counts.into_iter().sum());
-            }
-        }
+        let account_existed = self.delete_if_found(&account).await?;
+        let removed = self.erase_values(&row).await?;
         match patiently(|| self.broker().user_tokens(account.clone())).await {
             Err(BrokerError::NotFound(_)) => {}
             Err(error) => return Err(error.into()),
@@ -195,6 +194,7 @@ impl AdminService {
             }
         }
         row.finished_at = Some(unix_micros());
+        self.finish_interrupted(&row).await?;
         self.take_erasure_step(FIRST_SHARD.into(), &row, Step::Note).await?;
         Ok(Erased {
             erasure: self.shown_erasure(row),
@@ -202,6 +202,67 @@ impl AdminService {
             removed,
             not_reached,
         })
+    }
+
+    /// When the account that has this name now was made.
+    async fn creation_of(&self, account: &BareJid) -> Result<Option<u64>, Status> {
+        let until = Instant::now() + PATIENCE;
+        loop {
+            match self.listed_account(account.as_str()).await {
+                Err(status) if status.code() == tonic::Code::NotFound => return Ok(None),
+                Err(status) if status.code() == tonic::Code::Unavailable && Instant::now() < until => {
+                    sleep(AWAIT.0).await;
+                }
+                listed => return listed.map(|it| Some(it.created.0)),
+            }
+        }
+    }
+
+    /// Returns whether there was such an account.
+    async fn delete_if_found(&self, account: &BareJid) -> Result<bool, Status> {
+        match patiently(|| self.broker().user_delete(account.clone())).await {
+            Err(BrokerError::NotFound(_)) => Ok(false),
+            deleted => Ok(deleted.map(|()| true)?),
+        }
+    }
+
+    /// Leads all shards through all steps.
+    async fn erase_values(&self, row: &erasure::Erasure) -> Result<ErasedCounts, Status> {
+        let mut removed = ErasedCounts::default();
+        for round in Step::ROUNDS {
+            self.settle().await?;
+            for &step in round {
+                let take = |shard: ShardOfMap| self.take_erasure_step(shard.into(), row, step);
+                let counts = self
+                    .on_all_shards(|all| try_join_all(all.into_iter().map(take)))
+                    .await?;
+                removed.add(step, counts.into_iter().sum());
+            }
+        }
+        Ok(removed)
+    }
+
+    /// Notes the interrupted erasures whose work a finished one has done. Otherwise an operator would repeat them, perhaps
+    /// when another account has the name.
+    async fn finish_interrupted(&self, finished: &erasure::Erasure) -> Result<(), Status> {
+        let (end, mut next) = (finished.place(), Some(Bytes::from(finished.account.clone())));
+        while let Some(from) = next.filter(|from| from[..] < end[..]) {
+            let request = Erasing {
+                erasure: finished.clone(),
+                from,
+                ..Erasing::default()
+            };
+            let page = self.ask_to_erase(FIRST_SHARD.into(), request).await?;
+            for row in page.replies {
+                let mut row = erasure::Erasure::decode(row).map_err(|_| unreadable())?;
+                if row.finished_at.is_none() && row.at < finished.at && finished.includes(&row) {
+                    row.finished_at = finished.finished_at;
+                    self.take_erasure_step(FIRST_SHARD.into(), &row, Step::Note).await?;
+                }
+            }
+            next = page.next;
+        }
+        Ok(())
     }
 
     /// Has a shard take a step to its end. Returns the number of rows that it has found.

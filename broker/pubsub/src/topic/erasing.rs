@@ -142,12 +142,26 @@ impl Evaluation<'_> {
             return Ok(());
         }
         let mut node = self.node()?;
+        if let Some(before) = erasure.before
+            && self.made_at(&node, key)? >= before
+        {
+            return Ok(());
+        }
         match Table::of_key(key) {
             Some(Table::PubsubNode) => return self.erase_node(&mut node, &erasure.account),
             Some(Table::MqttRetained) => self.drop_retained(),
             _ => self.erase_item(&mut node, key)?,
         }
         self.put_state_if_needed(&mut node)
+    }
+
+    /// The time of the node, the retained value or the item with this key.
+    fn made_at(&self, node: &Node, key: &Key) -> Result<u64> {
+        Ok(match Table::of_key(key) {
+            Some(Table::PubsubNode) => node.incarnation(),
+            Some(Table::MqttRetained) => self.retained_row()?.map_or(0, |row| row.item.at),
+            _ => self.rows.read::<ItemRow>(key)?.map_or(0, |item| item.at),
+        })
     }
 
     fn erase_item(&mut self, node: &mut Node, key: &Key) -> Result<()> {

@@ -18,7 +18,7 @@ fn of_ann(step: Step, topics: &[&str]) -> Erasing {
             account: "ann@example.org".to_owned(),
             topics: topics.iter().map(|&filter| filter.to_owned()).collect(),
             at: 7,
-            finished_at: None,
+            ..Erasure::default()
         },
         step: step.into(),
         ..Erasing::default()
@@ -26,13 +26,17 @@ fn of_ann(step: Step, topics: &[&str]) -> Erasing {
 }
 
 /// As the admin port does it. `before` precedes each request that erases rows.
-fn erase(world: &mut World, topics: &[&str], mut before: impl FnMut(&mut World)) {
+fn erase(world: &mut World, topics: &[&str], before: impl FnMut(&mut World)) {
     browse(world, 0, Browse::Erase(of_ann(Step::Note, topics)));
     let home = world.shard_of(&desk("ann").bare());
     insist(world, home, &Administer::Delete(desk("ann").bare()));
+    take_steps(world, |step| of_ann(step, topics), before);
+}
+
+fn take_steps(world: &mut World, request: impl Fn(Step) -> Erasing, mut before: impl FnMut(&mut World)) {
     for &step in Step::ROUNDS.into_iter().flatten() {
         for shard in 0..world.disks().count() {
-            let mut request = of_ann(step, topics);
+            let mut request = request(step);
             loop {
                 if step == Step::Await {
                     world.sleep(1);
@@ -67,6 +71,29 @@ fn tables_with(world: &World, word: &str) -> Vec<Table> {
     );
     let is_among = |table: &Table| rows.iter().any(|(key, _)| Table::of_key(key) == Some(*table));
     Table::ALL.iter().copied().filter(is_among).collect()
+}
+
+#[test]
+fn the_erasure_of_a_former_account_leaves_what_the_next_of_its_name_has_published() {
+    let mut world = world_with(Topology::Apart, 1, |_| ());
+    let ann = world.client("ann/c");
+    world.publish(ann, retained("t/former", "secret"));
+    world.sleep(5);
+    let times = world.disks().flat_map(|disk| disk.rows());
+    let times = times.filter(|(key, _)| Table::of_key(key) == Some(Table::StreamRecord));
+    let last = times
+        .map(|(key, _)| u64::from_be_bytes(*key.last_chunk().unwrap()))
+        .max();
+    world.publish(ann, retained("t/next", "stays"));
+    let bounded = |step| {
+        let mut request = of_ann(step, &[]);
+        request.erasure.before = last.map(|at| at + 1_000_000);
+        request
+    };
+    take_steps(&mut world, bounded, |_| ());
+    assert_eq!(world.recorded("s"), ["t/next stays"]);
+    let reader = world.subscriber("dan/c", "t/#", 1);
+    assert_eq!(world.got(reader), ["t/next stays"]);
 }
 
 #[test]

@@ -21,7 +21,6 @@ use tonic::{Code, Status};
 use super::{BackupError, Making, manifest::Manifest, unwritable};
 use crate::{
     Paging,
-    erasures::NewErasure,
     service::AdminService,
     things::rollouts::{OfDomain, RolloutName},
     trust::Asking,
@@ -92,13 +91,7 @@ impl Scratch {
             }
         }
         for erasure in later.erasures.into_iter().filter(|it| is_served(&it.account)) {
-            self.0
-                .erase_account(NewErasure {
-                    account: erasure.account,
-                    topics: erasure.topics,
-                    allow_broad: true,
-                })
-                .await?;
+            self.0.repeat_erasure(erasure).await?;
         }
         Ok(())
     }
