@@ -61,7 +61,7 @@ impl<H: Hooks> Router<'_, H> {
         if !row.is_blank() && OwnSlot::of_key(key).is_some_and(|slot| slot.shard() == FIRST_SHARD) {
             let held = self.engine.config.tenants.of(&row.name);
             row.version = row.version.max(held.map_or(0, |held| held.version));
-            if self.engine.restores_domain() {
+            if self.engine.restores_domain() || row.state() == DomainState::NotAdded {
                 // It may be configured in one cluster, and added in the other.
                 row.state = held.map_or(0, |held| held.state);
             }

@@ -7,9 +7,9 @@ use prost::Message as _;
 use super::hooks::Nodes as _;
 use super::{Administered, Effect, Hooks, Io, Router, Transaction};
 use crate::levels;
-use crate::policy::{PolicyRequest, PolicyRow, RuleRow, SharedRoles};
+use crate::policy::{FIRST_SHARD, PolicyRequest, PolicyRow, RuleRow, SharedRoles};
 use crate::rows::for_each_row;
-use crate::tables::{Table, shard_key};
+use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, RowsError, Value};
 
 impl<H: Hooks> Router<'_, H> {
@@ -55,10 +55,21 @@ impl<H: Hooks> Router<'_, H> {
         self.finish(transaction, io);
     }
 
-    /// Restores a policy from a backup; the latest of the shards' copies wins. `None`: the row is damaged.
-    pub(super) fn restore_policy(&mut self, transaction: &mut Transaction, key: &Key, value: &Value) -> Option<()> {
+    /// Restores a policy from a backup. The first shard's copy comes first, and replaces the policy of a cluster that was set
+    /// up before, however new that is. Of the other copies the latest wins. `None`: the row is damaged.
+    pub(super) fn restore_policy(
+        &mut self,
+        transaction: &mut Transaction,
+        key: &Key,
+        value: &Value,
+        io: &Io<'_>,
+    ) -> Option<()> {
         let (domain, row) = decode(key, value)?;
-        self.put_later_policy(transaction, domain, &row);
+        let is_first = OwnSlot::of_key(key).is_some_and(|slot| slot.shard() == FIRST_SHARD);
+        if is_first || self.is_later_policy(domain, &row) {
+            let held: Option<PolicyRow> = self.engine.row_or_log(&self.policy_key(domain), io);
+            self.put_policy(transaction, domain, &row.restored_over(&held.unwrap_or_default()));
+        }
         Some(())
     }
 
@@ -114,7 +125,9 @@ impl<H: Hooks> Router<'_, H> {
             if row.is_provisional && self.bridge_over(domain, &mut row, io).is_none() {
                 return Administered::Unavailable;
             }
-            self.put_later_policy(transaction, domain, &row);
+            if self.is_later_policy(domain, &row) {
+                self.put_policy(transaction, domain, &row);
+            }
         }
         let version = self.engine.config.policies.version_of(domain);
         Administered::Policy {
@@ -141,15 +154,17 @@ impl<H: Hooks> Router<'_, H> {
         Some(())
     }
 
-    fn put_later_policy(&mut self, transaction: &mut Transaction, domain: &str, row: &PolicyRow) {
+    fn is_later_policy(&self, domain: &str, row: &PolicyRow) -> bool {
         let policies = &self.engine.config.policies;
-        if (row.version, !row.is_provisional) > (policies.version_of(domain), !policies.is_provisional(domain)) {
-            transaction.put(self.policy_key(domain), row);
-            if row.rules.iter().any(RuleRow::names_things) {
-                self.engine.share_owners(transaction, domain);
-            }
-            Arc::make_mut(&mut self.engine.config).policies.replace(domain, row);
+        (row.version, !row.is_provisional) > (policies.version_of(domain), !policies.is_provisional(domain))
+    }
+
+    fn put_policy(&mut self, transaction: &mut Transaction, domain: &str, row: &PolicyRow) {
+        transaction.put(self.policy_key(domain), row);
+        if row.rules.iter().any(RuleRow::names_things) {
+            self.engine.share_owners(transaction, domain);
         }
+        Arc::make_mut(&mut self.engine.config).policies.replace(domain, row);
     }
 
     fn policy_key(&self, domain: &str) -> Key {

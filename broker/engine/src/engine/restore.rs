@@ -455,8 +455,9 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) -> Result<(), NotRestored> {
         let account = restored_account(key).ok_or(Damaged)?;
-        let row = AccountRow::decode(value.clone()).map_err(|_| Damaged)?;
+        let mut row = AccountRow::decode(value.clone()).map_err(|_| Damaged)?;
         if self.engine.account(&account, io)?.is_none() {
+            self.engine.share_restored_roles(&account, &mut row, io);
             self.engine.clock = self.engine.clock.max(row.version);
             self.engine.pipeline.will_write(account.as_str());
             transaction.put(key.clone(), &row);
@@ -498,7 +499,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             Table::Exclusion => self.engine.restore_exclusion(transaction, key, value)?,
             Table::Domain => self.restore_domain(transaction, key, value)?,
-            Table::Policy => self.restore_policy(transaction, key, value)?,
+            Table::Policy => self.restore_policy(transaction, key, value, io)?,
             Table::Notice => self.administration().restore_notice(transaction, key, value)?,
 
             Table::PubsubDeparting => self.engine.restore_departing(transaction, key)?,

@@ -116,6 +116,22 @@ impl Engine {
         row.share_roles(account, &self.row_or_log(&key, io).unwrap_or_default())
     }
 
+    /// Has a restored account also share the roles that the cluster's own policy names. They were noted as complete when the
+    /// cluster was set up, and had no accounts.
+    pub(super) fn share_restored_roles(&self, account: &BareJid, row: &mut AccountRow, io: &Io<'_>) {
+        if self.config.policies.version_of(account.domain()) == 0 {
+            return;
+        }
+        let key = SharedRoles::key(self.own_slot(), account.domain());
+        if let Some(mut shared) = self.row_or_log::<SharedRoles>(&key, io) {
+            if let Some(held) = &row.shared_roles {
+                let roles = held.own.iter().chain(&held.given).chain(&held.disputed);
+                shared.roles.extend(roles.map(|role| (role.clone(), true)));
+            }
+            row.share_roles(account.as_str(), &shared);
+        }
+    }
+
     /// Sends the roles of different accounts to all shards, and returns whether there are any.
     pub fn announce_roles(&mut self, transaction: &mut Transaction, holders: Vec<HeldRoles>, io: &mut Io<'_>) -> bool {
         if holders.is_empty() {

@@ -55,6 +55,28 @@ impl PolicyRow {
         !self.rules.is_empty() || self.payloads.iter().flat_map(|it| &it.topics).any(|it| it.refuses)
     }
 
+    /// The policy of a backup in a cluster that has its own. That keeps its file if the backup has none, and its schemas of
+    /// other names, unless these do not fit together with the backup's.
+    #[must_use]
+    pub fn restored_over(&self, own: &Self) -> Self {
+        let mut both = if self.text.is_empty() && !own.text.is_empty() {
+            own
+        } else {
+            self
+        }
+        .clone();
+        let mut payloads = both.payloads.take().unwrap_or_default();
+        let all = self.payloads.iter().chain(&own.payloads);
+        payloads.schemas = all.flat_map(|it| &it.schemas).cloned().collect();
+        payloads.schemas.sort_by(|one, other| one.name.cmp(&other.name));
+        payloads.schemas.dedup_by(|later, first| later.name == first.name);
+        if payloads.check().is_err() {
+            return self.clone();
+        }
+        both.payloads = Some(payloads).filter(|it| !it.is_empty());
+        both
+    }
+
     /// A policy that has not been applied: a file's text, and its entries in any order.
     pub fn new(text: &str, mut topics: Vec<TopicsRow>) -> Self {
         topics.sort_by_cached_key(|entry| breadth(&entry.filter));

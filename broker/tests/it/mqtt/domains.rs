@@ -223,6 +223,26 @@ fn a_restore_brings_the_settings_to_all_shards() {
 }
 
 #[test]
+fn an_added_domain_stays_served_although_the_cluster_of_the_backup_had_it_configured() {
+    let mut world = tenants();
+    let row = world.isolate(ACME, true);
+    let mut backup = restored::rows(&world);
+    let configured = DomainRow {
+        state: DomainState::NotAdded.into(),
+        ..row.clone()
+    };
+    for (key, value) in backup.values_mut().flatten() {
+        if Table::of_key(key) == Some(Table::Domain) {
+            *value = prost::Message::encode_to_vec(&configured).into();
+        }
+    }
+    let mut set_up = World::of(Topology::Apart, 1, Vec::new());
+    set_up.change_domain(DomainChange::to(ACME, DomainState::Added));
+    let mut world = restored::restore_into(set_up, &backup);
+    assert_eq!(world.domain_step(0, DomainStep::List(String::new())).rows, [row]);
+}
+
+#[test]
 fn a_restore_brings_the_settings_of_a_domain_that_has_been_removed_since() {
     let mut world = tenants();
     let row = world.isolate(ACME, true);

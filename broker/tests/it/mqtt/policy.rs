@@ -130,6 +130,29 @@ fn a_restore_brings_the_latest_policy_to_all_shards() {
 }
 
 #[test]
+fn a_restore_replaces_the_newer_policy_of_a_cluster_that_was_set_up() {
+    let backup = restored::rows(&world_that_keeps_nothing());
+    let mut set_up = World::of(Topology::Apart, 1, Vec::new());
+    set_up.sleep(1000);
+    set_up.apply_policy("# of the new cluster");
+    restored::restore_into(set_up, &backup).assert_policy(KEEP_NOTHING);
+}
+
+#[test]
+fn a_restore_shares_the_roles_that_only_the_policy_of_the_new_cluster_names() {
+    let mut world = world();
+    super::rules::give_role(&mut world, "ann", "backend");
+    let mut set_up = World::of(Topology::Apart, 1, Vec::new());
+    super::standing::stand(&mut set_up, vec![super::standing::for_backends()]);
+    let restored = restored::restore_into(set_up, &restored::rows(&world));
+    assert_eq!(world.rows_in(Table::ThingAccessCopy), 0);
+    super::standing::share(&mut world, "backend");
+    let copies = world.rows_in(Table::ThingAccessCopy);
+    assert!(copies > 0);
+    assert_eq!(restored.rows_in(Table::ThingAccessCopy), copies);
+}
+
+#[test]
 fn without_history_messages_of_every_qos_and_protocol_arrive_and_leave_no_row() {
     let mut world = world_that_keeps_nothing();
     let (publisher, subscriber) = (world.client("ann/c"), world.subscriber("bob/c", "t/#", 2));

@@ -23,7 +23,7 @@ use tonic::Status;
 use super::{Download, Json, Operation, Problem, Query, Time, Upload, next_chunk};
 use crate::{
     Role::Administrator,
-    backup::{self, BackupError, Making, RestoreOutcome, Restoring, client, restore, tar},
+    backup::{self, BackupError, Making, RestoreOutcome, Restoring, client, restore, setup, tar},
     service::AdminService,
 };
 
@@ -70,6 +70,8 @@ struct Restore {
     left_out: Vec<&'static str>,
     /// What in the backup acts on other systems, unless it is restored as a rehearsal.
     outward: Vec<String>,
+    /// What the restore has replaced or left out because two things had one name, and the policies that it has left in force.
+    conflicts: Vec<String>,
 }
 
 /// The folder, for one request at a time. It is emptied before and after.
@@ -152,11 +154,13 @@ async fn bring_back(
         let manifest = restore::read_manifest(&folder.path)?;
         let contents = restore::check(&folder.path, &manifest, how.domain.as_deref(), &bar)?;
         let mut client = client(admin);
-        let restoring = restore::restore(&mut client, &folder.path, (&manifest, &contents), how.rehearsal, &bar);
-        let outcome = match how.check {
-            true => RestoreOutcome::Checked,
-            false => Handle::current().block_on(restoring)?,
-        };
+        let (mut outcome, mut conflicts) = (RestoreOutcome::Checked, Vec::new());
+        if !how.check {
+            conflicts = Handle::current().block_on(setup::conflicts(&mut client, &contents));
+            let restoring = restore::restore(&mut client, &folder.path, (&manifest, &contents), how.rehearsal, &bar);
+            outcome = Handle::current().block_on(restoring)?;
+        }
+        conflicts.retain(|_| matches!(outcome, RestoreOutcome::Restored));
         Ok(Json(Restore {
             outcome,
             backup: manifest.backup.clone(),
@@ -166,6 +170,7 @@ async fn bring_back(
             rows: contents.rows,
             left_out: backup::left_out(),
             outward: Vec::from_iter(contents.outward.clone()),
+            conflicts,
         }))
     })
     .await

@@ -11,6 +11,7 @@ mod options;
 mod removals;
 pub mod restore;
 pub mod scratch;
+pub mod setup;
 pub mod tar;
 mod writing;
 

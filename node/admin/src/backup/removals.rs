@@ -72,6 +72,14 @@ pub(super) fn is_session_of(removed: &BTreeSet<String>, key: &[u8]) -> bool {
     matches!(Table::of_key(key), Some(Table::MqttSession | Table::MqttFleet)) && removed.contains(account_in(key))
 }
 
+/// The address of an account whose row this is, if it has the name of one of these.
+pub(super) fn successor(removed: &BTreeSet<String>, key: &[u8]) -> Option<String> {
+    removed
+        .get(account_in(key))
+        .filter(|_| Table::of_key(key) == Some(Table::Account))
+        .cloned()
+}
+
 /// The rows of an outbox that make all shards forget these accounts, or those of one domain.
 pub(super) fn effects(removed: &BTreeSet<String>, domain: Option<&str>) -> Vec<SnapshotRow> {
     let row = |account: BareJid| SnapshotRow {

@@ -33,6 +33,7 @@ use super::{
     BackupError, RestoreOutcome, Transport, bans, file,
     manifest::{MANIFEST, Manifest, Unreadable, map_of},
     removals,
+    setup::Setup,
 };
 
 /// Bytes of rows in one request, one row more or less.
@@ -75,7 +76,11 @@ pub struct Contents {
     pub accounts: u64,
     /// Its rows.
     pub rows: u64,
-    only: Option<DomainRows>,
+    /// What a new cluster may have too.
+    pub(super) setup: Setup,
+    /// Its accounts whose predecessors were removed while it was made.
+    pub(super) successors: Vec<String>,
+    pub(super) only: Option<DomainRows>,
 }
 
 /// The manifest of a backup.
@@ -127,6 +132,10 @@ pub fn check(
                 contents.outward.extend(Outward::of(&key, &row).map(|it| it.what));
                 contents.accounts += u64::from(place.phase == Phase::Accounts);
                 contents.rows += 1;
+                contents.successors.extend(removals::successor(&manifest.removed, &key));
+                if shard.shard == 0 {
+                    contents.setup.take(&key, &row);
+                }
                 is_whole &= Table::of_key(&key) != Some(Table::Domain)
                     || DomainRow::decode(row).is_ok_and(|row| row.state() != DomainState::Removing);
             }
@@ -314,6 +323,10 @@ impl Reading {
                     bytes = 0;
                 }
                 bytes += more;
+                if shard.shard == 0 && Table::of_key(&key) == Some(Table::Policy) {
+                    // It ends its request, since it may grow by what the cluster has.
+                    bytes = REQUEST_BYTES;
+                }
                 rows.push(SnapshotRow { key, value });
                 Ok(())
             });

@@ -12,6 +12,7 @@ use heronry_node_admin::backup::{
     RestoreOutcome, Restoring, left_out,
     manifest::Manifest,
     restore::{Contents, check, prepared, read_manifest, restore},
+    setup::conflicts,
 };
 use heronry_node_backup::{Checked, Store, written};
 use heronry_node_config::Config;
@@ -197,14 +198,16 @@ fn from_directory(
             args,
             (&manifest, &contents),
             converted,
-            RestoreOutcome::Checked,
+            (RestoreOutcome::Checked, Vec::new()),
             began.elapsed(),
         );
         return Ok(());
     }
     let bar = progress::bar(Some(0));
     let restored = client::ask_within(config, None, async |admin| {
-        restore(admin, directory, (&manifest, &contents), args.how.rehearsal, &bar).await
+        let conflicts = conflicts(admin, &contents).await;
+        let outcome = restore(admin, directory, (&manifest, &contents), args.how.rehearsal, &bar).await;
+        outcome.map(|outcome| (outcome, conflicts))
     });
     bar.finish_and_clear();
     report(args, (&manifest, &contents), converted, restored?, began.elapsed());
@@ -227,9 +230,10 @@ fn report(
     args: &RestoreArgs,
     (manifest, contents): (&Manifest, &Contents),
     converted: Option<&Converted>,
-    outcome: RestoreOutcome,
+    (outcome, mut conflicts): (RestoreOutcome, Vec<String>),
     took: Duration,
 ) {
+    conflicts.retain(|_| matches!(outcome, RestoreOutcome::Restored));
     let what = match outcome {
         RestoreOutcome::Checked => "checked",
         RestoreOutcome::Restored => "restored",
@@ -261,6 +265,7 @@ fn report(
             "seconds": took.as_secs_f64(),
             "left_out": left_out(),
             "outward": outward,
+            "conflicts": conflicts,
         });
         converted
             .iter()
@@ -283,6 +288,7 @@ fn report(
     converted
         .iter()
         .for_each(|converted| report_later(converted, args.without_later));
+    conflicts.iter().for_each(|it| say(printable(it)));
     note_left_out();
     if let Some(made) = made.filter(|_| args.how.check) {
         let _ = writeln!(io::stderr(), "the backup was finished at {made}");

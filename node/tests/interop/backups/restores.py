@@ -117,6 +117,34 @@ def check_tokens_and_registration_keys_stay_revoked_but_those_of_a_removed_accou
     assert "revoked" in new.command("key", "list")
 
 
+def check_a_cluster_that_was_set_up_gets_what_the_backup_has_and_says_what_it_loses(bench):
+    def set_up(site, word):
+        (path := bench.directory / "cluster.toml").write_text(f"""
+            [[domain]]
+            name = "localhost"
+            policy = "rule = [{{ who = ['*'], allow = ['publish'], topics = ['{word}/#'] }}]"
+            quotas = {{ topics = {len(word)} }}
+            schema = [{{ name = "both", text = '{{"title": "{word}"}}' }}, {{ name = "{word}", text = "{{}}" }}]
+            stream = [{{ name = "readings", topics = ["{word}/#"] }}]
+            consumer = [{{ stream = "readings", name = "{word}" }}]
+        """)
+        site.command("apply", str(path))
+        site.command("api-key", "add", "deploy", "--role", "reader")
+        return site
+
+    backup = str(bench.directory / "monday")
+    set_up(Site(bench, 0).up(), "old").command("backup", backup)
+    new = set_up(Site(bench, 1).up(), "newer")
+    assert sorted(new.json("restore", backup)["conflicts"]) == [
+        "left out, because this cluster has one of that name: the API key deploy",
+        "removed with its stream: the consumer newer of localhost",
+        *(f"replaced by the backup's: the {it} of localhost" for it in ("policy", "schema both", "settings", "stream readings")),
+    ]
+    assert "old/#" in new.command("policy", "show") and "old" in new.command("schema", "show", "both")
+    assert all(name in new.command("schema", "list") for name in ("old", "newer"))
+    assert new.json("restore", backup)["conflicts"] == []
+
+
 def check_a_removed_domain_comes_back_alone(bench):
     site, folder = shipping(bench, "backup.mark_interval=2s")
     for domain in ("acme.example", "other.example"):
