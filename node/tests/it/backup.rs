@@ -306,15 +306,24 @@ async fn an_account_that_is_removed_during_a_backup_leaves_no_things_to_the_next
                 .ok();
         }
     }
+    let remove = |name: &str| {
+        old.run(&["user", "remove", name, "--yes"]).ok();
+        // Another backup waits until all shards have heard of that.
+        command(&old, "backup", &path(&old, name)).ok();
+    };
     let copied = AtomicUsize::new(0);
     let interceptor = |mut request: Request<()>| {
         let method = request.extensions().get::<GrpcMethod<'static>>().unwrap().method();
+        let number = copied.fetch_add(usize::from(method == "BackupShard"), Ordering::Relaxed);
         // The first six shards have things of both, and neither account.
-        if method == "BackupShard" && copied.fetch_add(1, Ordering::Relaxed) == 6 {
-            old.run(&["user", "remove", "romeo", "nurse", "--yes"]).ok();
-            // Another backup waits until all shards have heard of that.
-            command(&old, "backup", &path(&old, "other")).ok();
+        if method == "BackupShard" && number == 6 {
+            remove("nurse");
             add(&old, "nurse");
+            old.run(&["thing", "add", "of-the-next-nurse", "--owner", "nurse"]).ok();
+        }
+        // The new nurse has all 16 copied again.
+        if method == "BackupShard" && number == 16 + 6 {
+            remove("romeo");
         }
         let token = format!("Bearer {}", old.token()).parse().unwrap();
         request.metadata_mut().insert("authorization", token);
@@ -336,11 +345,11 @@ async fn an_account_that_is_removed_during_a_backup_leaves_no_things_to_the_next
     };
     // Shards forget an account in the background.
     let until = Instant::now() + PATIENCE;
-    while things("romeo") + things("nurse") > 0 {
+    while things("romeo") > 0 {
         assert!(Instant::now() < until, "the new accounts own things");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(things("tybalt"), 8);
+    assert_eq!((things("nurse"), things("tybalt")), (1, 8));
 }
 
 /// A directory with the files of another.

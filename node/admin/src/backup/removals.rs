@@ -1,5 +1,6 @@
 //! Accounts that are removed during a backup. The shards that were copied before theirs still have their affiliations,
-//! things and sessions, so the manifest names them, and a restore repeats their removal.
+//! things and sessions, so the manifest names them, and a restore repeats their removal. Those rows have only a name, so
+//! the shards are copied again if the backup also has the next account of that name.
 
 use std::{
     collections::BTreeSet,
@@ -20,15 +21,17 @@ use prost::Message as _;
 
 use super::{BackupError, Transport};
 
-/// The accounts at the start of a backup, and those in its files. Each takes its address and 17 bytes.
+/// The accounts at the start of a backup, and those in its files. Each takes its address and 25 bytes.
 #[derive(Default)]
 pub(super) struct Census {
     /// One a line.
     addresses: String,
-    /// For each line a hash of the address and the time of creation, which tells an account from its successor.
+    /// For each line the time of creation, which tells an account from its successor.
     listed: Vec<u64>,
-    /// The same hashes for the accounts in the files.
-    copied: Vec<u64>,
+    /// For the accounts in the files, a hash of the address, and that time.
+    copied: Vec<(u64, u64)>,
+    /// Such hashes for the accounts that some shard in the files has yet to forget. A restore repeats their removal too.
+    departing: Vec<u64>,
     hasher: RandomState,
 }
 
@@ -40,9 +43,7 @@ impl Census {
         while let Some(page) = pages.message().await? {
             for user in &page.users {
                 census.addresses.extend([user.jid.as_str(), "\n"]);
-                census
-                    .listed
-                    .push(census.hasher.hash_one((user.jid.as_str(), user.created)));
+                census.listed.push(user.created);
             }
         }
         Ok(census)
@@ -52,17 +53,37 @@ impl Census {
     pub(super) fn note(&mut self, key: &[u8], row: &[u8]) -> Result<(), String> {
         if Table::of_key(key) == Some(Table::Account) {
             let created = AccountRow::decode(row).map_err(|error| error.to_string())?.created();
-            self.copied.push(self.hasher.hash_one((account_in(key), created)));
+            self.copied.push((self.hasher.hash_one(account_in(key)), created));
+        } else if Table::of_key(key) == Some(Table::PubsubDeparting) {
+            self.departing.push(self.hasher.hash_one(account_in(key)));
         }
         Ok(())
     }
 
+    /// Whether the backup has an account with the name of one whose removal a restore would repeat.
+    pub(super) fn has_successors(&mut self) -> bool {
+        let is_replaced = self
+            .fates()
+            .any(|(_, listed, copied)| copied.is_some_and(|copied| copied != listed));
+        let is_copied = |hash: &u64| self.copied.binary_search_by_key(hash, |(hash, _)| *hash).is_ok();
+        is_replaced || self.departing.iter().any(is_copied)
+    }
+
     /// The addresses of the listed accounts that the backup lacks.
     pub(super) fn removed(mut self) -> BTreeSet<String> {
+        let removed = self.fates().filter(|(_, listed, copied)| *copied != Some(*listed));
+        removed.map(|(address, ..)| address.to_owned()).collect()
+    }
+
+    /// Each listed address with the times at which its accounts were made: the listed one, and that in the files.
+    fn fates(&mut self) -> impl Iterator<Item = (&str, u64, Option<u64>)> {
         self.copied.sort_unstable();
-        let listed = self.addresses.lines().zip(&self.listed);
-        let removed = listed.filter(|(_, hash)| self.copied.binary_search(hash).is_err());
-        removed.map(|(address, _)| address.to_owned()).collect()
+        let (copied, hasher) = (&self.copied, &self.hasher);
+        self.addresses.lines().zip(&self.listed).map(move |(address, listed)| {
+            let hash = hasher.hash_one(address);
+            let place = copied.binary_search_by_key(&hash, |(hash, _)| *hash);
+            (address, *listed, place.ok().map(|place| copied[place].1))
+        })
     }
 }
 
@@ -114,6 +135,18 @@ mod tests {
             let key = tables::account_key(table, name, &[]);
             assert_eq!(is_session_of(&removed, &key), stays, "{name}");
         }
+    }
+
+    #[test]
+    fn an_account_is_a_successor_while_a_shard_still_forgets_its_name() {
+        let (mut census, name) = (Census::default(), "pump@a.example");
+        let departing = tables::key(0, Table::PubsubDeparting, &[name.as_bytes()]);
+        census.note(&departing, &[]).unwrap();
+        assert!(!census.has_successors());
+        census
+            .note(&tables::account_key(Table::Account, name, &[]), &[])
+            .unwrap();
+        assert!(census.has_successors());
     }
 
     #[test]

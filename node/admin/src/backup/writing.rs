@@ -31,6 +31,15 @@ const UNAVAILABLE_MAX: Duration = Duration::from_secs(60);
 /// How long it waits before a shard is asked for again.
 const TRY_AGAIN: Duration = Duration::from_millis(500);
 
+/// How often the shards are copied while accounts are replaced by others of their names.
+const COPIES_MAX: usize = 3;
+
+struct Copied {
+    shards: Vec<Shard>,
+    census: Census,
+    is_unsettled: bool,
+}
+
 /// Writes a backup, by default after the messages between shards have come to rest. The flag with the manifest tells
 /// that the cluster is too old for that. `bar` counts shards.
 pub async fn write(
@@ -42,11 +51,37 @@ pub async fn write(
     // Only a broker that answers makes a directory.
     let of = admin.backup(BackupRequest {}).await?.into_inner();
     prepare(directory)?;
+    let mut copied = copy(admin, &of, directory, how, bar).await?;
+    for _ in 1..COPIES_MAX {
+        if copied.census.has_successors() {
+            copied = copy(admin, &of, directory, how, bar).await?;
+        }
+    }
+    let Copied {
+        shards,
+        census,
+        is_unsettled,
+    } = copied;
+    let manifest = manifest(of, shards, bans::back_up(admin, directory).await?, census.removed())?;
+    let written = manifest.write(directory);
+    written.map_err(|error| unwritable(&directory.join(MANIFEST), &error))?;
+    Ok((manifest, is_unsettled))
+}
+
+/// Writes the files of all shards.
+async fn copy(
+    admin: &mut AdminClient<impl Transport>,
+    of: &BackupReply,
+    directory: &Path,
+    how: &Making,
+    bar: &ProgressBar,
+) -> Result<Copied, BackupError> {
     // Before the wait, in which earlier removals reach all shards.
     let mut census = retrying(async || Census::take(admin).await).await?;
     let is_unsettled = !how.no_wait && !settle(admin).await?;
     bar.set_length(of.shards.into());
-    let map = map_of(founded(&of), of.shards as usize);
+    bar.set_position(0);
+    let map = map_of(founded(of), of.shards as usize);
     let mut shards: Vec<Shard> = Vec::new();
     for shard in 0..of.shards {
         let before: u64 = shards.iter().map(|shard| shard.bytes).sum();
@@ -56,10 +91,11 @@ pub async fn write(
         file::look(&path, &map, |_, (key, row)| census.note(&key, &row)).map_err(|problem| unread(shard, problem))?;
         bar.inc(1);
     }
-    let manifest = manifest(of, shards, bans::back_up(admin, directory).await?, census.removed())?;
-    let written = manifest.write(directory);
-    written.map_err(|error| unwritable(&directory.join(MANIFEST), &error))?;
-    Ok((manifest, is_unsettled))
+    Ok(Copied {
+        shards,
+        census,
+        is_unsettled,
+    })
 }
 
 /// Waits for the messages between shards; false if the cluster is too old for that.
