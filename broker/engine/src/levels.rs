@@ -233,8 +233,6 @@ pub const ROLLOUT_TASKS: u32 = 23;
 pub const PUBLISHER_INDEX: u32 = 23;
 /// Commands for any device, and the outcomes of control that has waited.
 pub const DEVICE_COMMANDS: u32 = 23;
-/// Commands that stay in a device's session until it acknowledges them, and the receipts for them.
-pub const REDELIVERED_COMMANDS: u32 = 29;
 /// Rules with `things`, owners' rules for roles, the copies of such roles, and the registration of things in batches.
 pub const STANDING: u32 = 23;
 /// Erasures, and the blank records that they leave.
@@ -255,22 +253,10 @@ pub const STANDBYS: u32 = 25;
 /// Wills for the command topics of a profile, which visit the thing's shard first.
 pub const COMMAND_WILLS: u32 = 26;
 
-// Level 29
-
-/// Skipped devices, one job at a time and late results in rollouts, and searches for versions that cannot be compared.
-pub const JOB_CHECKS: u32 = 29;
-/// The retained values that a thing gets into its twin with a profile.
-pub const RETAINED_REPORTS: u32 = 29;
-
 // Level 27
 
 /// Accounts that an import writes as disabled.
 pub const DISABLED_IMPORTS: u32 = 27;
-
-// Level 29
-
-/// Recursive JSON Schemas, and Protobuf schemas whose `Struct` and `Duration` follow the JSON mapping.
-pub const SCHEMA_FORMS: u32 = 29;
 
 // Level 28
 
@@ -279,6 +265,14 @@ pub const TAG_IMPORTS: u32 = 28;
 
 // Level 29
 
+/// Commands that stay in a device's session until it acknowledges them, and the receipts for them.
+pub const REDELIVERED_COMMANDS: u32 = 29;
+/// Skipped devices, one job at a time and late results in rollouts, and searches for versions that cannot be compared.
+pub const JOB_CHECKS: u32 = 29;
+/// The retained values that a thing gets into its twin with a profile.
+pub const RETAINED_REPORTS: u32 = 29;
+/// Recursive JSON Schemas, and Protobuf schemas whose `Struct` and `Duration` follow the JSON mapping.
+pub const SCHEMA_FORMS: u32 = 29;
 /// The rows in which a standby stages writes before it applies them.
 pub const STAGING: u32 = 29;
 /// Access rules that allow `request`.
