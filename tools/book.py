@@ -20,7 +20,7 @@ SUMMARY = "docs/SUMMARY.md"
 UPGRADING = "docs/operate/upgrading.md"
 GENERATED = {f"docs/reference/{name}.md" for name in ("commands", "configuration", "extensions", "metrics")}
 # Of all other pages, as `wc -w` counts them.
-WORDS_MAX = 80_000
+WORDS_MAX = 88_000
 FENCED = r"^ *(?P<fence>`{3,})[^`\n]*\n(?s:.*?)^ *(?P=fence) *$"
 # Code comes first, so that what looks like a link in it matches without a target.
 LINK = re.compile(

@@ -31,7 +31,7 @@ class Check(unittest.TestCase):
 
     def test_a_feature_level_and_too_many_words_are_faults(self):
         self.assertEqual(faults("It needs feature\nlevel 9."), [f"docs/a.md: a feature level belongs in {book.UPGRADING}"])
-        self.assertEqual(faults("a " * 80_000), ["docs: the manual has 80002 words, and may have 80000"])
+        self.assertEqual(faults("a " * 88_000), ["docs: the manual has 88002 words, and may have 88000"])
 
 
 class Preprocessor(unittest.TestCase):
