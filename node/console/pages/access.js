@@ -228,7 +228,13 @@ async function dryRun(lifetime, place, domain, body) {
       warnings.push(...counts.warnings);
       isComplete &&= counts.complete;
       for (const refusal of counts.refusals) {
-        const key = JSON.stringify([refusal.client, refusal.action, refusal.line, !refusal.invalid, !refusal.label_denial]);
+        const key = JSON.stringify([
+          refusal.client,
+          refusal.action,
+          refusal.line,
+          !refusal.invalid,
+          !refusal.label_denial,
+        ]);
         const known = refusals.get(key);
         refused += refusal.count;
         if (refusal.invalid) invalid += refusal.count;
