@@ -36,7 +36,7 @@ pub use object_store::ObjectStore;
 pub use self::{
     cluster::Cluster,
     error::{Error, Result},
-    later::Later,
+    later::{Later, RESTORE_POINT},
     marks::Marks,
     metrics::METRICS,
     rescue::{Disks, Replica},

@@ -4,14 +4,15 @@ use std::{path::Path, sync::Arc};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use heronry_broker::{
-    admin_access::{AccessRequest, AccessStep},
+    admin_access::{AccessRequest, AccessStep, AuditBatch, AuditEntry},
     commands::What,
     domains::DomainState,
     policy::FIRST_SHARD,
     shard::{Administer, Administered},
     trust::Withdrawal,
 };
-use heronry_node_backup::{Head, Later};
+use heronry_node_backup::{Head, Later, RESTORE_POINT};
+use heronry_node_clock::unix_micros;
 use heronry_node_config::Config;
 use heronry_node_control::{DynBroker, patiently};
 use heronry_xmpp::xep::trust::requests::{Compromised, End, Obsolete};
@@ -133,6 +134,28 @@ impl Scratch {
         }
         paused.devices = self.0.for_all_lines(only.map(str::to_owned), What::Pause).await?;
         Ok(paused)
+    }
+
+    /// Notes in the audit log where the history of the mark's cluster ends. A later restore learns from this which values the
+    /// restored cluster never had.
+    ///
+    /// # Errors
+    /// When the entry is not stored.
+    pub async fn note_restore_point(&self, mark: &Head) -> Result<(), Status> {
+        let entries = vec![AuditEntry {
+            at: mark.time,
+            // Two restores of one mark are two branches.
+            id: unix_micros(),
+            actor: "restore".to_owned(),
+            act: RESTORE_POINT.to_owned(),
+            subject: mark.cluster.clone(),
+            domain: String::new(),
+        }];
+        let step = AccessStep::Append(AuditBatch { entries, kept_since: 0 });
+        self.0
+            .ask_about_access(step, heronry_node_control::patience::PATIENCE)
+            .await?;
+        Ok(())
     }
 
     /// Writes a backup in the name of the cluster of a mark.

@@ -118,7 +118,7 @@ impl<'a> History<'a> {
             let is_reinstated = |row: &Key| branch.now.rows.contains_key(row) && !base.rows.contains_key(row);
             self.certificates.retain(|row, _| !is_reinstated(row));
         } else {
-            branch.forked_at = self.audit.lacking_in(&audit);
+            branch.forked_at = self.audit.lacking_in(&audit, self.mark);
         }
         let restored_after = (!branch.is_known).then_some(self.mark.time);
         self.erasures.take_base(&base, place, restored_after);

@@ -16,6 +16,7 @@ use heronry_broker::{admin_access::Credential, devices::Certificate, erasure::Er
 use heronry_cluster::Write;
 use heronry_xmpp::{hex, jid::BareJid, sasl::ScramKeys};
 
+pub use self::witness::RESTORE_POINT;
 use self::{history::History, tokens::TOKENS};
 use crate::{Head, Result, Store, written};
 

@@ -24,6 +24,9 @@ const SKEW: u64 = 60_000_000;
 /// Audit entries count from so many microseconds before the mark. A later base may lack older ones because they have expired.
 const AUDITED: u64 = 30 * 24 * 3_600_000_000;
 
+/// The act of the audit entry that a restore from a continuous backup adds, dated at the restored mark.
+pub const RESTORE_POINT: &str = "restore-point";
+
 const ADD_KEY: &str = "add-api-key";
 const REMOVE_KEY: &str = "remove-api-key";
 const REVOKE_CERTIFICATE: &str = "revoke-certificate";
@@ -53,7 +56,7 @@ pub(super) struct Seen {
 pub(super) struct Audit {
     /// The time and the id of each entry.
     entries: BTreeSet<(u64, u64)>,
-    /// The entries about keys of the admin port and certificates.
+    /// The entries about keys of the admin port, certificates and restore points.
     acts: Vec<AuditEntry>,
 }
 
@@ -122,10 +125,13 @@ impl Seen {
 }
 
 impl Audit {
-    /// The time from which on another cluster lacks the entries of this one, if it was restored to an earlier time.
-    pub(super) fn lacking_in(&self, other: &Self) -> Option<u64> {
+    /// The time from which on another cluster lacks what this one has done up to the mark, if it was restored to an earlier
+    /// time. Without a restore point, that is the time of the first entry that it lacks.
+    pub(super) fn lacking_in(&self, other: &Self, mark: &Head) -> Option<u64> {
         let lacking = self.entries.iter().rev().take_while(|it| !other.entries.contains(*it));
-        lacking.last().map(|(at, _)| *at)
+        let points = other.acts.iter().filter(|it| it.act == RESTORE_POINT);
+        let points = points.filter(|it| it.at < mark.time && !self.entries.contains(&(it.at, it.id)));
+        lacking.map(|(at, _)| *at).chain(points.map(|it| it.at)).min()
     }
 
     /// Whether another cluster has had a key that this one has, as far as this log tells of its making.
@@ -157,7 +163,7 @@ impl Audit {
             && let Some(entry) = decode::<AuditEntry>(row).filter(|it| !it.act.is_empty())
             && entry.at + AUDITED > mark.time
             && self.entries.insert((entry.at, entry.id))
-            && [ADD_KEY, REMOVE_KEY, REVOKE_CERTIFICATE].contains(&entry.act.as_str())
+            && [ADD_KEY, REMOVE_KEY, REVOKE_CERTIFICATE, RESTORE_POINT].contains(&entry.act.as_str())
         {
             self.acts.push(entry);
         }

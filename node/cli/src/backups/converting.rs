@@ -81,6 +81,7 @@ impl Wanted<'_> {
         let mut later = later.filter(|_| self.repeats_later).unwrap_or_default();
         let revoking = stream::iter([Ok(std::mem::take(&mut later.writes))]);
         let prepare = async |scratch: &Scratch| {
+            scratch.note_restore_point(&mark).await?;
             if self.at.is_some() {
                 let paused = scratch.pause(self.domain).await?;
                 (converted.paused_devices, converted.paused_rollouts) = (paused.devices, paused.rollouts);
