@@ -37,8 +37,8 @@ pub struct Erasure {
     /// in rows of older versions.
     #[prost(uint64, optional, tag = "5")]
     pub created: Option<u64>,
-    /// When the next account of that name was made: only earlier values are erased. Only the temporary node of a restore
-    /// is asked so, and it is never stored.
+    /// Only values before this time are erased, and the account that has the name stays. Only the temporary node of a
+    /// restore is asked so, and it is never stored.
     #[prost(uint64, optional, tag = "6")]
     pub before: Option<u64>,
 }

@@ -227,7 +227,7 @@ impl AdminService {
     }
 
     /// Leads all shards through all steps.
-    async fn erase_values(&self, row: &erasure::Erasure) -> Result<ErasedCounts, Status> {
+    pub(crate) async fn erase_values(&self, row: &erasure::Erasure) -> Result<ErasedCounts, Status> {
         let mut removed = ErasedCounts::default();
         for round in Step::ROUNDS {
             self.settle().await?;

@@ -8,6 +8,7 @@ use heronry_node_admin::{
     erasures::{Erased, ErasedCounts, NewErasure, check_filters},
     things::rollouts::OfDomain,
 };
+use heronry_node_backup::Later;
 use heronry_node_config::Config;
 use serde_json::json;
 
@@ -17,7 +18,7 @@ use super::{
     note,
     operate::utc,
     output::{Form, Preview, counted},
-    printable, say,
+    printable, quoted, say,
     thing::table,
     user,
 };
@@ -108,6 +109,16 @@ pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
         say(format!("  {}", printable(place)));
     }
     Ok(())
+}
+
+/// A sentence for each erasure that a restore does not repeat, with the command that would.
+pub(super) fn not_repeated(later: &Later) -> Vec<String> {
+    let all = later.not_repeated().into_iter().map(|(clause, erasure)| {
+        let topics = String::from_iter(erasure.topics.iter().map(|it| [" --topics ", &quoted(it)].concat()));
+        let account = quoted(&erasure.account);
+        format!("{clause}: if it is the same person, run `heronry user erase {account}{topics}`")
+    });
+    all.collect()
 }
 
 /// The end of a sentence about an erasure: its filters, and with `counts` how much it would remove now.

@@ -625,6 +625,11 @@ fn shares_buckets_and_archives_are_taken_as_they_are() {
     crate::web::checks("../backups/stores.py", 5);
 }
 
+#[test]
+fn erasures_of_namesakes_are_repeated_only_for_values() {
+    crate::web::checks("../backups/namesakes.py", 1);
+}
+
 /// Under this name it runs wherever the seeds of other simulations do.
 mod simulation {
     #[test]

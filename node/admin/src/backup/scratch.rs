@@ -78,6 +78,12 @@ impl Scratch {
             .try_collect::<()>()
             .await?;
         let is_served = |address: &str| domains.iter().any(|domain| address.split('@').nth(1) == Some(domain));
+        for erasure in later.foreign_erasures.iter().filter(|it| is_served(&it.account)) {
+            self.0.erase_values(erasure).await?;
+        }
+        for erasure in later.successor_erasures.into_iter().filter(|it| is_served(&it.account)) {
+            self.0.repeat_erasure(erasure).await?;
+        }
         for withdrawal in later.withdrawals {
             let (by, reason) = (Asking::default(), Some("repeated after a restore".to_owned()));
             match withdrawal {

@@ -10,6 +10,7 @@ use heronry_broker::{
 use heronry_cluster::{Key, Value};
 
 use super::{
+    Later,
     history::Branch,
     witness::{Witness, copy, decode},
 };
@@ -63,16 +64,18 @@ impl Erasures {
         acts.map(|it| account_of(&it.erasure))
     }
 
-    /// `former` has the last account of each name up to the mark.
-    pub(super) fn to_repeat(&self, former: &BTreeMap<Key, Value>, branches: &[Branch]) -> Vec<Erasure> {
-        let repeated = self.0.values().filter_map(|Known { erasure, branch }| {
-            let branch = &branches[(*branch)?];
-            match former.get(&account_of(erasure)).and_then(decode::<AccountRow>) {
-                Some(holder) => fit(erasure.clone(), holder.created(), branch),
-                None => Some(erasure.clone()),
-            }
-        });
-        repeated.collect()
+    /// Adds what each erasure means at the mark. `former` has the last account of each name up to then.
+    pub(super) fn add_to(&self, later: &mut Later, former: &BTreeMap<Key, Value>, branches: &[Branch]) {
+        for Known { erasure, branch } in self.0.values() {
+            let Some(branch) = branch else { continue };
+            let holder = former.get(&account_of(erasure)).and_then(decode::<AccountRow>);
+            fit(
+                erasure.clone(),
+                holder.map(|it| it.created()),
+                &branches[*branch],
+                later,
+            );
+        }
     }
 
     /// What is known of an erasure's origin stays.
@@ -93,28 +96,26 @@ impl Erasures {
     }
 }
 
-/// What an erasure means at the mark, where the last account of its name was made at `holder`: all, only what came before
-/// that account, or nothing.
-fn fit(mut erasure: Erasure, holder: u64, branch: &Branch) -> Option<Erasure> {
+/// Adds an erasure to the list of its kind. The last account of its name up to the mark was made at `holder`.
+fn fit(mut erasure: Erasure, holder: Option<u64>, branch: &Branch, later: &mut Later) {
+    let is_before_fork = |created: &u64| branch.forked_at.is_none_or(|fork| *created < fork);
+    let shared_holder = holder.filter(is_before_fork);
     // If the row does not say, it was about the last account that its cluster had by then.
     let key = account_of(&erasure);
-    let last_made = branch
-        .now
-        .seen
-        .made
-        .range((key.clone(), 0)..=(key, erasure.at))
-        .next_back();
-    let had_holder = holder <= erasure.at && branch.forked_at.is_none_or(|fork| holder < fork);
-    let inferred = last_made
-        .map(|(_, created)| *created)
-        .or_else(|| had_holder.then_some(holder));
+    let mut made = branch.now.seen.made.range((key.clone(), 0)..=(key, erasure.at));
+    let last_made = made.next_back().map(|(_, created)| *created);
+    let inferred = last_made.or_else(|| shared_holder.filter(|holder| *holder <= erasure.at));
     erasure.created = erasure.created.or(inferred);
-    match erasure.created {
-        Some(created) if created > holder => return None,
-        Some(created) if created == holder => {}
-        _ => erasure.before = Some(holder),
-    }
-    Some(erasure)
+    let is_shared = shared_holder.is_some() || erasure.created.as_ref().is_some_and(is_before_fork);
+    let (list, before) = match (erasure.created, holder) {
+        (Some(created), Some(holder)) if created == holder => (&mut later.erasures, None),
+        _ if branch.forked_at.is_some() && !is_shared => (&mut later.foreign_erasures, branch.forked_at),
+        (Some(created), Some(holder)) if created > holder => {
+            (&mut later.successor_erasures, branch.forked_at.or(Some(erasure.at)))
+        }
+        _ => (&mut later.erasures, holder),
+    };
+    list.push(Erasure { before, ..erasure });
 }
 
 fn account_of(erasure: &Erasure) -> Key {

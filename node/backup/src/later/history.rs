@@ -145,9 +145,9 @@ impl<'a> History<'a> {
         let mut later = Later {
             keys: keys.map(|(_, key)| key).collect(),
             withdrawals: withdrawals.difference(&self.then.seen.withdrawals).cloned().collect(),
-            erasures: self.erasures.to_repeat(&former, &self.branches),
             ..Later::default()
         };
+        self.erasures.add_to(&mut later, &former, &self.branches);
         let is_same = |key: &Key, secret: &str| {
             let row = former.get(key).and_then(decode::<RegistrationKey>);
             row.is_none_or(|row| row.secret == secret && !row.revoked)

@@ -36,6 +36,11 @@ pub struct Later {
     pub withdrawals: Vec<Withdrawal>,
     /// Accounts with what they have published. Where another account has the name at the mark, `before` is set.
     pub erasures: Vec<Erasure>,
+    /// Erasures of a later account of a name. The account of the mark stays, but they have destroyed its values up to `before`.
+    pub successor_erasures: Vec<Erasure>,
+    /// Erasures in a cluster that was restored to the time `before`, and lacked the account. They have destroyed only earlier
+    /// values, and do not count as repeated.
+    pub foreign_erasures: Vec<Erasure>,
     /// The writes that revoke registration keys and tokens of gateways. They follow those of the mark.
     pub writes: Vec<Write>,
     /// Whether the backup has a gap since, which hides the revocations of accounts that were removed in it.
@@ -72,6 +77,8 @@ impl Later {
 
     /// Drops what concerns only other domains.
     pub fn keep_only(&mut self, domain: &str) {
+        self.successor_erasures.retain(|erasure| erasure.domain() == domain);
+        self.foreign_erasures.retain(|erasure| erasure.domain() == domain);
         self.keys.retain(|key| key.domain == domain);
         self.writes
             .retain(|write| split(write.key()).0.split('@').nth(1) == Some(domain));
@@ -85,11 +92,41 @@ impl Later {
         );
     }
 
-    /// A clause for each.
+    /// The erasures that are not carried out for the account of the mark, each with a clause that says why.
+    pub fn not_repeated(&self) -> Vec<(String, &Erasure)> {
+        let is_done = |erasure: &Erasure| {
+            self.erasures
+                .iter()
+                .any(|it| it.before.is_none() && it.includes(erasure))
+        };
+        let successors = self.successor_erasures.iter().filter(|it| !is_done(it)).map(|it| {
+            let (account, at) = (&it.account, written(it.at));
+            (
+                format!("{account} was erased at {at}, but that was a later account of this name"),
+                it,
+            )
+        });
+        let foreign = self.foreign_erasures.iter().map(|it| {
+            let (account, at, fork) = (&it.account, written(it.at), written(it.before.unwrap_or(it.at)));
+            let cluster = format!("a cluster that did not have this account or any value from after {fork}");
+            (format!("{account} was erased at {at} in {cluster}"), it)
+        });
+        successors.chain(foreign).collect()
+    }
+
+    /// A clause for each that is repeated.
     pub fn in_words(&self) -> Vec<String> {
         let mut all = Vec::from_iter(self.erasures.iter().map(|it| {
             let former = it.before.map_or("", |_| "a former ");
             format!("{former}{} was erased at {}", it.account, written(it.at))
+        }));
+        all.extend(self.successor_erasures.iter().map(|it| {
+            let fork = it.before.filter(|before| *before < it.at);
+            let part = fork
+                .map(|fork| format!(" from before {}", written(fork)))
+                .unwrap_or_default();
+            let (account, at) = (&it.account, written(it.at));
+            format!("the values of {account}{part} were erased at {at}, with a later account of this name")
         }));
         all.extend(
             self.certificates

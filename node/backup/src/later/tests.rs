@@ -70,6 +70,15 @@ impl Path {
         let words = Later::find(&self.store, &self.mark).await.unwrap().in_words();
         Vec::from_iter(words.iter().map(|it| it.split(" at ").next().unwrap().to_owned()))
     }
+
+    /// The hours before which values are erased although the account stays: with a successor, and in a cluster that lacked it.
+    async fn only_values(&self) -> [Vec<u64>; 2] {
+        let later = Later::find(&self.store, &self.mark).await.unwrap();
+        let lists = [&later.successor_erasures, &later.foreign_erasures];
+        assert_eq!(later.not_repeated().len(), lists[0].len() + lists[1].len());
+        assert_eq!(later.erasures, []);
+        lists.map(|list| Vec::from_iter(list.iter().map(|it| it.before.unwrap() / HOUR)))
+    }
 }
 
 const NOTHING: [&str; 0] = [];
@@ -153,12 +162,40 @@ async fn an_unfinished_erasure_is_repeated_only_for_its_own_account() {
 }
 
 #[tokio::test]
-async fn the_erasure_of_a_successor_leaves_the_account_of_the_mark() {
+async fn the_erasure_of_a_successor_takes_the_values_but_not_the_account_of_the_mark() {
     for (first, second) in [(Some(1), Some(12)), (None, None)] {
         let path = Path::with(&[anna(1)]).await.log(&erasure(11, first)).await;
         assert_eq!(path.later().await, ["anna@x was erased"]);
         let path = Path::with(&[anna(1)]).await.log(&[delete(&anna(1)), anna(12)]).await;
-        assert_eq!(path.log(&erasure(13, second)).await.later().await, NOTHING);
+        let path = path.log(&erasure(13, second)).await;
+        assert_eq!(path.later().await, ["the values of anna@x were erased"]);
+        assert_eq!(path.only_values().await, [vec![13], vec![]]);
+    }
+}
+
+#[tokio::test]
+async fn no_command_is_proposed_for_an_account_that_is_erased_anyway() {
+    let path = Path::with(&[anna(1)]).await.log(&erasure(11, Some(1))).await;
+    let path = path.log(&erasure(13, Some(12))).await;
+    let later = Later::find(&path.store, &path.mark).await.unwrap();
+    assert_eq!((later.in_words().len(), later.not_repeated().len()), (2, 0));
+}
+
+#[tokio::test]
+async fn an_erasure_in_another_branch_takes_only_the_values_that_it_had() {
+    for (rows, restored, created, expected) in [
+        (vec![anna(3)], 5, Some(11), [vec![5], vec![]]),
+        (vec![anna(3)], MARK, Some(11), [vec![12], vec![]]),
+        (vec![anna(3)], 2, Some(11), [vec![], vec![2]]),
+        (vec![anna(3)], 2, None, [vec![], vec![2]]),
+        (vec![], 2, None, [vec![], vec![2]]),
+        // The mark's own cluster was restored to a still earlier time.
+        (vec![audit(1, RESTORE_POINT, "z"), anna(3)], 5, None, [vec![], vec![1]]),
+    ] {
+        let path = Path::with(&rows).await;
+        let path = path.base("b", &[audit(restored, RESTORE_POINT, "a")]).await;
+        let path = path.log(&erasure(12, created)).await;
+        assert_eq!(path.only_values().await, expected, "{restored} {created:?}");
     }
 }
 
@@ -179,15 +216,16 @@ async fn an_erasure_that_a_restore_has_repeated_is_no_later_one() {
 #[tokio::test]
 async fn an_erasure_in_another_branch_counts_for_the_account_that_it_had() {
     let added = |at| audit(at, "add-account", ANNA);
-    for created in [Some(1), None] {
+    for (created, of_next) in [(Some(1), &["a former anna@x was erased"][..]), (None, &[])] {
         let other = [added(0), erased(11, created)];
         let same = Path::with(&[added(0), anna(1), audit(5, "ban-address", "")]).await;
         assert_eq!(same.base("b", &other).await.later().await, ["anna@x was erased"]);
         let next = Path::with(&[added(0), added(2), anna(3)]).await;
-        assert_eq!(
-            next.base("b", &other).await.later().await,
-            ["a former anna@x was erased"]
-        );
+        let next = next.base("b", &other).await;
+        assert_eq!(next.later().await, of_next);
+        if created.is_none() {
+            assert_eq!(next.only_values().await, [vec![], vec![2]]);
+        }
     }
 }
 

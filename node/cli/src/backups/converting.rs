@@ -31,6 +31,9 @@ pub(super) struct Converted {
     pub(super) at: String,
     /// The later revocations and erasures; `None` if they could not be read.
     pub(super) later: Option<Vec<String>>,
+    /// The later erasures that were about another account of the name, each with the command that erases the restored one.
+    #[serde(default)]
+    pub(super) not_repeated: Vec<String>,
     /// The time up to which they are known.
     pub(super) later_until: Option<String>,
     pub(super) paused_devices: u64,
@@ -70,6 +73,7 @@ impl Wanted<'_> {
         let mut converted = Converted {
             at: written(mark.time),
             later: later.as_ref().map(Later::in_words),
+            not_repeated: later.iter().flat_map(crate::erasure::not_repeated).collect(),
             later_until: self.at.and(later.as_ref()).map(|later| written(later.until)),
             ..Converted::default()
         };

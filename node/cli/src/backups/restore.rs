@@ -322,6 +322,12 @@ fn report_later(converted: &Converted, is_left: bool) {
             "the backup knows of revocations and erasures up to {time}"
         ));
     }
+    if !converted.not_repeated.is_empty() {
+        say("erasures that are NOT repeated for the restored account:");
+        for erasure in &converted.not_repeated {
+            say(format_args!("  {}", printable(erasure)));
+        }
+    }
     if converted.paused_devices > 0 {
         say(format_args!(
             "paused until `heronry command resume`: the commands of {}",

@@ -41,29 +41,33 @@ class State:
 
 
 class Model:
-    """A restore gives the state after a step, without the accounts and keys that anybody has erased or removed since."""
+    """A restore gives the state after a step, without the accounts, values and keys that anybody has erased or removed since."""
 
     def __init__(self):
         self.names = {}  # of all accounts that ever existed
         self.removals = []  # (step, account or key)
+        self.destroyed = []  # (step, the values of a name that the erasing cluster had)
         self.moments = {}  # step: (time, State)
 
     def restored(self, step, repeats_later, applied):
-        """The expected state, and the values that may be missing: those that an erased account's predecessors have left."""
+        """The expected state, and the values that may be missing: those that an erased account's predecessors have left,
+        and those that another branch had destroyed before that step."""
         state = copy.deepcopy(self.moments[step][1])
-        gone = set()
+        gone, destroyed = set(), set()
         if repeats_later:
             gone = state.unfinished | {what for when, what in self.removals if when > step}
+            destroyed = {it for when, values in self.destroyed if when > step for it in values}
             state.unfinished = set()
         erased_names = {self.names.get(it) for it in gone}
         optional = {it for it in state.values - gone if self.names[it] in erased_names} - set(state.accounts.values())
+        optional |= {it for _, values in self.destroyed for it in values if self.names[it] in erased_names} - gone
         state.accounts = {name: it for name, it in state.accounts.items() if it not in gone}
-        state.values -= gone
+        state.values -= gone | destroyed
         state.key = None if state.key in gone else state.key
         if applied:
             state.rules = state.rules or applied
             state.schemas.add(applied)
-        return state, optional
+        return state, optional - destroyed
 
 
 class History:
@@ -119,9 +123,15 @@ class History:
         self.site.command("user", "erase", name, "--yes")
         self.model.removals.append((self.step, self.state.accounts.pop(name, None) or self.deleted[name]))
         self.deleted.pop(name, None)
-        of_name = {it for it, other in self.model.names.items() if other == name}
+        of_name = self.note_destroyed(name)
         self.state.values -= of_name
         self.state.unfinished -= of_name
+
+    def note_destroyed(self, name):
+        """An erasure takes the values of all accounts of a name, which this returns."""
+        of_name = {it for it, other in self.model.names.items() if other == name}
+        self.model.destroyed.append((self.step, self.state.values & of_name))
+        return of_name
 
     def replace(self, name):
         self.erase(name)
@@ -141,6 +151,7 @@ class History:
             assert not erasing.poll(), "the erasure has failed"
         erasing.kill()
         self.site.kill()
+        self.note_destroyed(name)
         seen = self.observe(self.site.up())
         self.state.accounts, self.state.values = seen.accounts, seen.values
         self.state.unfinished.add(account)
