@@ -153,6 +153,21 @@ impl AdminService {
         Ok(())
     }
 
+    /// Waits until all shards have forgotten these removed accounts.
+    pub(crate) async fn await_removals(&self, accounts: impl Iterator<Item = String>) -> Result<(), Status> {
+        self.settle().await?;
+        for account in accounts {
+            let row = erasure::Erasure {
+                account,
+                ..erasure::Erasure::default()
+            };
+            let take = |shard: ShardOfMap| self.take_erasure_step(shard.into(), &row, Step::Await);
+            self.on_all_shards(|all| try_join_all(all.into_iter().map(take)))
+                .await?;
+        }
+        Ok(())
+    }
+
     /// A page of a domain's erasures, in the order of their accounts.
     pub(crate) async fn list_erasures(&self, of: OfDomain, paging: Paging) -> Result<Page<Erasure>, Status> {
         let mut request = Erasing {

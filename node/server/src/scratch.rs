@@ -18,7 +18,7 @@ static BEGUN: OnceLock<(SystemTime, Instant)> = OnceLock::new();
 
 impl Node {
     /// Starts an empty node that could follow the cluster of a mark. It has no socket and runs no sink, and its clock begins at that
-    /// mark, so nothing expires. Of `own` only the services and the limits count. A process can have one.
+    /// mark, so nothing expires. Of `own` only the services and the limits count. All of a process share the clock of the first.
     ///
     /// # Errors
     /// As [`Self::start`].

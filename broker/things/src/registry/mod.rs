@@ -7,6 +7,7 @@ mod record;
 pub(super) mod search;
 pub(super) mod teds;
 
+pub use record::thing_in;
 pub(super) use record::{RecordRow, owner_term};
 
 use super::bridge::twin::TwinRow;

@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 use crate::evaluation::Evaluation;
 use crate::geo::area::Position;
 use crate::index::{By, IndexTerm};
-use crate::row::{Row, node_key};
+use crate::row::{Row, home_of, node_key};
 use crate::{Limits, Result, notices};
 use heronry_broker_engine::browse::{Tag, Thing, ThingName};
 use heronry_broker_engine::rows::Quota;
@@ -189,6 +189,15 @@ impl RecordRow {
             .filter(|record| record.owner == owner.as_str())
             .ok_or_else(StanzaError::item_not_found)
     }
+}
+
+/// The thing whose record a row of a backup is, without its twin.
+pub fn thing_in(key: &[u8], row: &[u8]) -> Option<Thing> {
+    if Table::of_key(key)? != RecordRow::TABLE {
+        return None;
+    }
+    let record: RecordRow = prost::Message::decode(row).ok()?;
+    Some(record.to_thing(&home_of(key).ok()?))
 }
 
 fn is_blank(value: &TagValue) -> bool {

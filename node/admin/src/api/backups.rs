@@ -156,7 +156,15 @@ async fn bring_back(
         let mut client = client(admin);
         let (mut outcome, mut conflicts) = (RestoreOutcome::Checked, Vec::new());
         if !how.check {
+            let finding = backup::outsiders::Outsiders::find(&mut client, &folder.path, (&manifest, &contents));
+            let outsiders = Handle::current().block_on(finding)?;
+            if outsiders.has_gone() {
+                let refusal = "the domain names accounts that this cluster no longer has: restore it with \
+                               `heronry restore --domain`, which leaves their rights out";
+                return Err(tonic::Status::failed_precondition(refusal).into());
+            }
             conflicts = Handle::current().block_on(setup::conflicts(&mut client, &contents));
+            conflicts.extend(outsiders.lines);
             let restoring = restore::restore(&mut client, &folder.path, (&manifest, &contents), how.rehearsal, &bar);
             outcome = Handle::current().block_on(restoring)?;
         }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use heronry_broker::shard::ShardMap;
+use heronry_node_backup::Head;
 use heronry_xmpp::hex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -182,6 +183,15 @@ impl Manifest {
     pub fn id(&self) -> u128 {
         // Checked by the sum; another's would be refused by the broker.
         u128::from_str_radix(&self.backup, 16).unwrap_or_default()
+    }
+
+    /// What a scratch node needs to know of its cluster.
+    pub fn as_mark(&self) -> Head {
+        let mut mark = Head::default();
+        (mark.cluster, mark.name, mark.domains) = (self.cluster.clone(), self.name.clone(), self.domains.clone());
+        mark.founded = self.shards_founded.unwrap_or(self.shards.len() as u32);
+        mark.time = self.shards.iter().map(|shard| shard.at).max().unwrap_or_default();
+        mark
     }
 
     /// Bytes, rows, accounts.

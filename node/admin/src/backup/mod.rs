@@ -8,6 +8,7 @@ pub mod continuous;
 pub mod file;
 pub mod manifest;
 mod options;
+pub mod outsiders;
 mod removals;
 pub mod restore;
 pub mod scratch;

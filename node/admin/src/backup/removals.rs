@@ -114,7 +114,7 @@ pub(super) fn effects(removed: &BTreeSet<String>, domain: Option<&str>) -> Vec<S
 }
 
 /// The bare address behind a key's slot and table.
-fn account_in(key: &[u8]) -> &str {
+pub(super) fn account_in(key: &[u8]) -> &str {
     let mut parts = key.get(3..).unwrap_or_default().split(|byte| matches!(byte, 0 | b'/'));
     str::from_utf8(parts.next().unwrap_or_default()).unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! What a command does at a scratch node, which has the rows of another cluster, before they become a single backup.
 
-use std::{path::Path, sync::Arc};
+use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use heronry_broker::{
@@ -15,13 +15,23 @@ use heronry_node_backup::{Head, Later, RESTORE_POINT};
 use heronry_node_clock::unix_micros;
 use heronry_node_config::Config;
 use heronry_node_control::{DynBroker, patiently};
-use heronry_xmpp::xep::trust::requests::{Compromised, End, Obsolete};
+use heronry_xmpp::{
+    jid::BareJid,
+    xep::trust::requests::{Compromised, End, Obsolete},
+};
 use indicatif::ProgressBar;
 use tonic::{Code, Status};
 
-use super::{BackupError, Making, manifest::Manifest, unwritable};
+use super::{
+    BackupError, Making,
+    manifest::Manifest,
+    outsiders::{Outsiders, disowned, domain_of},
+    restore::{check, restore},
+    unwritable,
+};
 use crate::{
     Paging,
+    browsing::Wanted,
     service::AdminService,
     things::rollouts::{OfDomain, RolloutName},
     trust::Asking,
@@ -29,6 +39,9 @@ use crate::{
 
 /// Accounts that are changed at a time.
 const AT_ONCE: usize = 64;
+
+/// Things that are read at a time.
+const THINGS: usize = 256;
 
 /// The Admin service of a scratch node.
 pub struct Scratch(AdminService);
@@ -101,6 +114,60 @@ impl Scratch {
             self.0.repeat_erasure(erasure).await?;
         }
         Ok(())
+    }
+
+    /// A line for each thing that [`Self::repeat`] is going to leave without its owner, in one domain or in all.
+    ///
+    /// # Errors
+    /// When the things cannot be listed.
+    pub async fn disowned_by(&self, later: &Later, only: Option<&str>) -> Result<Vec<String>, Status> {
+        let erased = later.erasures.iter().filter(|it| it.before.is_none());
+        let erased = BTreeSet::from_iter(erased.map(|it| &it.account));
+        let mut lines = Vec::new();
+        let mut next = (self.0.config().things.enabled && !erased.is_empty()).then_some(None);
+        while let Some(from) = next {
+            let (things, more) = self.0.things(&Wanted::default(), from, THINGS).await?;
+            for thing in things.iter().filter(|it| erased.contains(&it.owner)) {
+                let address = &thing.name.address;
+                if !erased.contains(address) && only.is_none_or(|only| only == domain_of(address)) {
+                    lines.push(disowned(thing));
+                }
+            }
+            next = more.map(Some);
+        }
+        lines.sort();
+        Ok(lines)
+    }
+
+    /// Restores a single backup into this empty node, removes the outsiders that are gone, and writes the result into a
+    /// directory. The copy has the id of the original, so that a restore that broke off goes on with another one.
+    ///
+    /// # Errors
+    /// As [`restore`] and [`Self::write`].
+    pub async fn copy_without(
+        &self,
+        outsiders: &Outsiders,
+        (source, original): (&Path, &Manifest),
+        directory: &Path,
+        bar: &ProgressBar,
+    ) -> Result<Manifest, BackupError> {
+        let (mut client, all) = (super::client(self.0.clone()), check(source, original, None, bar)?);
+        restore(&mut client, source, (original, &all), false, bar).await?;
+        // The restore has repeated the removals that were under way.
+        let present = outsiders.gone.iter().filter(|(_, created)| created.is_some());
+        let accounts = Vec::from_iter(present.filter_map(|(account, _)| BareJid::parse(account).ok()));
+        let broker = self.0.broker();
+        stream::iter(&accounts)
+            .map(|account| patiently(|| broker.user_delete(account.clone())))
+            .buffer_unordered(AT_ONCE)
+            .map(if_found)
+            .try_collect::<()>()
+            .await?;
+        self.0.await_removals(outsiders.gone.keys().cloned()).await?;
+        let mut copy = self.write(&original.as_mark(), directory, bar).await?;
+        copy.backup.clone_from(&original.backup);
+        copy.write(directory).map_err(|error| unwritable(directory, &error))?;
+        Ok(copy)
     }
 
     /// Pauses the rollouts that run and the commands that are open, of one domain or of all.

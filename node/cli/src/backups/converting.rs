@@ -11,6 +11,7 @@ use heronry_node_admin::backup::{BackupError, manifest::Manifest, scratch::Scrat
 use heronry_node_backup::{Error, Head, Later, Mirror, Store, written};
 use heronry_node_config::Config;
 use heronry_node_server::Node;
+use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 
 use super::work::Work;
@@ -38,6 +39,9 @@ pub(super) struct Converted {
     pub(super) later_until: Option<String>,
     pub(super) paused_devices: u64,
     pub(super) paused_rollouts: Vec<String>,
+    /// A line for each thing whose owner was erased again.
+    #[serde(default)]
+    pub(super) disowned: Vec<String>,
 }
 
 impl Wanted<'_> {
@@ -90,6 +94,7 @@ impl Wanted<'_> {
                 let paused = scratch.pause(self.domain).await?;
                 (converted.paused_devices, converted.paused_rollouts) = (paused.devices, paused.rollouts);
             }
+            converted.disowned = scratch.disowned_by(&later, self.domain).await?;
             Ok(scratch.repeat(later).await?)
         };
         let writes = store.replay(&mark).chain(revoking).boxed_local();
@@ -106,15 +111,25 @@ pub(super) async fn through_scratch(
     work: &Work,
     directory: &Path,
 ) -> Result<Manifest, Failure> {
-    let node = Node::scratch(config, mark, &work.empty("node")?).await?;
-    let bar = progress::bar(None).with_message("reading");
-    let written = async {
+    let load_and_write = async |node: &Node, bar: &ProgressBar| {
         Mirror::load(&node.scratch_cluster(), mark, writes.inspect(|_| bar.tick())).await?;
         let scratch = Scratch::new(node.config(), node.dyn_broker());
         prepare(&scratch).await?;
-        Ok(scratch.write(mark, directory, &bar).await?)
+        Ok(scratch.write(mark, directory, bar).await?)
     };
-    let written = written.await;
+    with_scratch(mark, config, work, load_and_write).await
+}
+
+/// Starts an empty scratch node for the cluster of a mark, has `write` make a backup with it, and stops it.
+pub(super) async fn with_scratch(
+    mark: &Head,
+    config: &Config,
+    work: &Work,
+    write: impl AsyncFnOnce(&Node, &ProgressBar) -> Result<Manifest, Failure>,
+) -> Result<Manifest, Failure> {
+    let node = Node::scratch(config, mark, &work.empty("node")?).await?;
+    let bar = progress::bar(None).with_message("reading");
+    let written = write(&node, &bar).await;
     bar.finish_and_clear();
     node.shutdown().await;
     drop(node);

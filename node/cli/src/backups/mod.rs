@@ -6,6 +6,7 @@
 pub(crate) mod backup;
 mod converting;
 mod list;
+mod outsiders;
 pub(crate) mod restore;
 mod settings;
 mod source;

@@ -11,6 +11,7 @@ use clap::Args;
 use heronry_node_admin::backup::{
     RestoreOutcome, Restoring, left_out,
     manifest::Manifest,
+    outsiders::Outsiders,
     restore::{Contents, check, prepared, read_manifest, restore},
     setup::conflicts,
 };
@@ -22,6 +23,7 @@ use serde_json::json;
 use super::{
     backup::note_left_out,
     converting::{Converted, Wanted},
+    outsiders::Cleaned,
     settings,
     source::{self, Source},
     standby, with_store,
@@ -203,10 +205,20 @@ fn from_directory(
         );
         return Ok(());
     }
+    let outsiders = client::ask_within(config, None, async |admin| {
+        Outsiders::find(admin, directory, (&manifest, &contents)).await
+    })?;
+    let (domain, folder) = (args.how.domain.as_deref(), args.work.as_deref());
+    let clean = || Cleaned::make((directory, &manifest), &outsiders, domain, folder, config);
+    let cleaned = outsiders.has_gone().then(clean).transpose()?;
+    let (directory, backup) = match &cleaned {
+        Some(it) => (it.directory.as_path(), (&it.manifest, &it.contents)),
+        None => (directory, (&manifest, &contents)),
+    };
     let bar = progress::bar(Some(0));
     let restored = client::ask_within(config, None, async |admin| {
-        let conflicts = conflicts(admin, &contents).await;
-        let outcome = restore(admin, directory, (&manifest, &contents), args.how.rehearsal, &bar).await;
+        let conflicts = [conflicts(admin, &contents).await, outsiders.lines].concat();
+        let outcome = restore(admin, directory, backup, args.how.rehearsal, &bar).await;
         outcome.map(|outcome| (outcome, conflicts))
     });
     bar.finish_and_clear();
@@ -317,6 +329,7 @@ fn report_later(converted: &Converted, is_left: bool) {
             }
         }
     }
+    converted.disowned.iter().for_each(|it| say(printable(it)));
     if let Some(time) = &converted.later_until {
         say(format_args!(
             "the backup knows of revocations and erasures up to {time}"

@@ -169,6 +169,51 @@ def check_a_removed_domain_comes_back_alone(bench):
     has_all(site, "other.example")
 
 
+def owners(site):
+    return {thing["address"]: thing["owner"] or None for thing in site.json("thing", "list")}
+
+
+def check_a_restored_domain_gives_nothing_to_the_next_account_of_a_name(bench):
+    (site, folder), single = shipping(bench), str(bench.directory / "monday")
+    site.command("domain", "add", "acme.example")
+    site.add("anna", "carl", "dora", "zoe@acme.example", "gw", *(f"{name}@acme.example" for name in ("annas", "carls", "doras")))
+    for thing, owner in [("gw", "zoe@acme.example"), *((f"{name}s@acme.example", f"{name}@localhost") for name in ("anna", "carl", "dora"))]:
+        site.command("thing", "add", thing, f"SN={thing}", "KEY=7f3a9c1e55d2", "--owner", owner)
+    site.command("thing", "rule", "doras@acme.example", "allow", "read", "anna@localhost")
+    site.command("backup", single)
+    before = site.reached()
+    site.command("domain", "remove", "acme.example", "--yes")
+    site.command("user", "erase", "anna@localhost", "--yes")
+    site.command("user", "delete", "carl@localhost")
+    site.command("user", "passwd", "dora@localhost", "--password", "another")
+    site.add("anna")
+    for source in ([single], [folder, "--at", before]):
+        said = site.json("restore", *source, "--domain", "acme.example")["conflicts"]
+        assert [line.split(": ")[1].split(";")[0] for line in said] == [
+            "the thing gw@localhost of zoe@acme.example",
+            *(f"the rights of {name}@localhost in acme.example" for name in ("anna", "carl")),
+            *(f"the thing {name}s@acme.example of {name}@localhost" for name in ("anna", "carl")),
+        ]
+        assert owners(site) == {"gw@localhost": None, "annas@acme.example": None, "carls@acme.example": None, "doras@acme.example": "dora@localhost"}
+        assert "anna" not in site.command("thing", "rules", "doras@acme.example")
+        site.command("domain", "remove", "acme.example", "--yes")
+
+
+def check_a_repeated_erasure_names_the_things_that_it_disowns(bench):
+    old, folder = shipping(bench)
+    for name in ("anna", "dora"):
+        old.add(name, f"{name}s").command("thing", "add", f"{name}s", f"SN={name}", "KEY=7f3a9c1e55d2", "--owner", name)
+    before = old.reached()
+    old.command("thing", "disown", "annas")
+    old.command("user", "erase", "anna", "--yes")
+    old.reached()
+    old.kill()
+    new = Site(bench, 1).up()
+    [line] = new.json("restore", folder, "--at", before)["continuous"]["disowned"]
+    assert "the thing annas@localhost of anna@localhost; import it again" in line
+    assert owners(new) == {"annas@localhost": None, "doras@localhost": "dora@localhost"}
+
+
 def check_devices_of_an_added_domain_try_later_until_the_restore(bench):
     old, folder = shipping(bench)
     old.command("domain", "add", "acme.example")
