@@ -122,11 +122,20 @@ pub(super) fn report_unrestored(engine: &mut Engine, transaction: &mut Transacti
 }
 
 /// Whether a row is a message of the things service that its client must no longer be sent. `is_old`: it was queued before
-/// the client's connection began.
+/// the client's connection began. `is_open`: it has QoS 2 and may have been sent, so no new message can replace it.
 #[inline]
-pub(super) fn is_outdated(engine: &Engine, name: &str, row: &QueueRow, is_old: bool, io: &Io<'_>) -> bool {
+pub(super) fn is_outdated(
+    engine: &Engine,
+    name: &str,
+    row: &QueueRow,
+    is_old: bool,
+    is_open: bool,
+    io: &Io<'_>,
+) -> bool {
     match Attempt::of(&row.commands) {
-        Some(attempt) if attempt.sent.is_some() => why_withheld(engine, name, attempt, io).is_some(),
+        Some(attempt) if attempt.sent.is_some() => {
+            why_withheld(engine, name, attempt, is_old && !is_open, io).is_some()
+        }
         _ => is_old && is_momentary(row) && row.commands.iter().all(|command| command.until <= io.now.0),
     }
 }

@@ -367,7 +367,9 @@ impl MqttService<'_> {
             let dup = position.seq <= queue.sent_before;
             // A row without a message stands for a PUBREL.
             let has_message = row.message.is_some();
-            let is_outdated = is_outdated(self.engine, name, &row, position.seq < client.connection, io);
+            let is_open = dup && row.message.as_ref().is_some_and(|message| message.qos == 2);
+            let is_old = position.seq < client.connection;
+            let is_outdated = is_outdated(self.engine, name, &row, is_old, is_open, io);
             let ask = || {
                 client
                     .may_get_row(self.engine, (name, position), (&row, Some(position)), Asking::Again, io)
@@ -375,10 +377,14 @@ impl MqttService<'_> {
             };
             let permit = (has_message && !is_outdated).then(ask).flatten();
             if has_message && permit.is_none() {
-                let is_open = dup && row.message.as_ref().is_some_and(|message| message.qos == 2);
                 let row = std::mem::take(&mut row);
                 hands_on |= row.share.is_some() && !is_open;
-                withheld.push(Withheld { position, row, is_open });
+                withheld.push(Withheld {
+                    position,
+                    row,
+                    is_old,
+                    is_open,
+                });
                 if !is_open {
                     queue.cursor = position;
                     continue;

@@ -452,9 +452,16 @@ impl MqttService<'_> {
     /// members get those of a group. A row that is left without a message stands for a PUBREL.
     pub(super) fn withhold(&mut self, name: &str, rows: Vec<Withheld>, io: &mut Io<'_>) {
         let mut batch = Batch::new();
-        for Withheld { position, row, is_open } in rows {
+        for Withheld {
+            position,
+            row,
+            is_old,
+            is_open,
+        } in rows
+        {
             if let Some(attempt) = Attempt::of(&row.commands) {
-                let outcome = why_withheld(self.engine, name, attempt, io).unwrap_or(Outcome::Denied);
+                let outcome =
+                    why_withheld(self.engine, name, attempt, is_old && !is_open, io).unwrap_or(Outcome::Denied);
                 send_receipt(self.engine, &mut batch.transaction, (name, &row.commands), outcome, io);
             }
             let key = position.key(self.engine, name);
@@ -473,6 +480,8 @@ impl MqttService<'_> {
 pub(super) struct Withheld {
     pub(super) position: Position,
     pub(super) row: QueueRow,
+    /// It was queued before the client's connection began.
+    pub(super) is_old: bool,
     /// It has QoS 2 and may have been sent, so its packet identifier has to be released (§4.3.3).
     pub(super) is_open: bool,
 }

@@ -150,7 +150,6 @@ pub(crate) fn fetch(cx: &mut Evaluation<'_>) -> Result<Option<Json>> {
 
 /// The row with its next receiver, if the message may go to that one now.
 fn admit(cx: &mut Evaluation<'_>, row: CommandRow, receiver: Vec<u8>) -> Result<Option<CommandRow>> {
-    let is_first = row.command.attempts == 0;
     let is_repeat = row
         .repeats_at
         .is_some_and(|at| at <= cx.now || row.receiver != receiver);
@@ -158,7 +157,7 @@ fn admit(cx: &mut Evaluation<'_>, row: CommandRow, receiver: Vec<u8>) -> Result<
     if !is_due || row.command.expires <= cx.now {
         return Ok(None);
     }
-    if is_first && !row.command.rollout.is_empty() && !jobs::may_send(cx, &row.command)? {
+    if row.asked.is_none() && !row.command.rollout.is_empty() && !jobs::may_send(cx, &row.command)? {
         return Ok(None);
     }
     Ok(Some(CommandRow { receiver, ..row }))

@@ -298,7 +298,7 @@ pub(super) fn follow(cx: &mut Evaluation<'_>, row: &CommandRow) -> Result<()> {
         at: command.created.max(order.not_before),
         asked: row.asked,
         repeats_at: row.repeats_at,
-        stands_aside: !is_sent && !command.rollout.is_empty(),
+        stands_aside: row.asked.is_none() && !command.rollout.is_empty(),
         account: order.account.clone(),
         holds_until: if row.holds_line() {
             row.deadline

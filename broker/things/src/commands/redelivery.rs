@@ -35,11 +35,17 @@ pub(super) fn await_sessions(cx: &mut Evaluation<'_>, row: &mut CommandRow, sess
 }
 
 /// Why a message must not leave the queue of an MQTT client now, if there is a reason.
-pub(crate) fn why_withheld(cx: &Evaluation<'_>, client: &str, attempt: &Attempt) -> Result<Option<Outcome>> {
+pub(crate) fn why_withheld(
+    cx: &Evaluation<'_>,
+    client: &str,
+    attempt: &Attempt,
+    may_wait: bool,
+) -> Result<Option<Outcome>> {
     Ok(match awaiting(cx, client, attempt)? {
         None => Some(Outcome::Outdated),
         Some(row) if row.command.expires <= cx.now => Some(Outcome::Outdated),
         Some(_) if line::is_paused(cx)? => Some(Outcome::Paused),
+        Some(row) if may_wait && acknowledgements::needs_check(cx, &row.command)? => Some(Outcome::Unchecked),
         Some(row) => (!is_allowed(cx, &row)?).then_some(Outcome::Denied),
     })
 }
@@ -66,6 +72,7 @@ pub(crate) fn take_receipt(cx: &mut Evaluation<'_>, receipt: &CommandReceipt) ->
     }
     let row = match awaiting(cx, &receipt.client, &receipt.attempt)? {
         Some(row) if outcome == Outcome::Denied => rights::confirm(cx, row, "")?,
+        Some(row) if outcome == Outcome::Unchecked && row.command.acknowledged == 0 => return recall(cx, row),
         row => row,
     };
     let Some(mut row) = row else { return Ok(()) };
@@ -172,6 +179,16 @@ fn give_up(cx: &mut Evaluation<'_>, mut row: CommandRow, outcome: Outcome) -> Re
         true => time_out(cx, row),
         false => row.store(cx),
     }
+}
+
+/// Takes a rollout's message back from all sessions. It is sent anew when its job has had another turn.
+fn recall(cx: &mut Evaluation<'_>, mut row: CommandRow) -> Result<()> {
+    row.command.unacknowledged.clear();
+    (row.asked, row.repeats_at, row.deadline) = (None, None, row.command.expires);
+    row.command.detail = "the device has not acknowledged it, and it waits for its rollout".to_owned();
+    row.store(cx)?;
+    acknowledgements::recall(cx, &row.command)?;
+    stir(cx)
 }
 
 /// The message of an attempt, if that is its last and the client has yet to acknowledge it.

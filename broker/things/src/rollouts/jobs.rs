@@ -61,7 +61,7 @@ pub(crate) struct JobRow {
     /// When it has had its turn, or 0. As the following, not below feature level 23.
     #[prost(uint64, tag = "6")]
     pub(super) began: u64,
-    /// Its document waits behind another command.
+    /// Its document waits behind another command, or for its check.
     #[prost(bool, tag = "7")]
     is_held: bool,
     /// The id of its command, if it has one.
@@ -107,6 +107,9 @@ pub(crate) struct JobRow {
     /// It is kept, and was a document, which the thing may still answer.
     #[prost(bool, tag = "22")]
     pub(super) takes_answer: bool,
+    /// How often it was sent, not acknowledged, and then [checked again](acknowledgements).
+    #[prost(uint32, tag = "23")]
+    pub(super) rechecks: u32,
 }
 
 impl Row for JobRow {
@@ -171,6 +174,11 @@ impl JobRow {
     /// Otherwise the thing was asleep at its turn, and the rollout wants to know when it returns.
     pub(super) const fn has_turn(&self) -> bool {
         self.began > 0 || self.document.is_some()
+    }
+
+    /// It has its turn, or has given that up for another check. The device may have got it all the same.
+    pub(super) const fn has_begun(&self) -> bool {
+        self.has_turn() || self.rechecks > 0
     }
 
     pub(super) const fn was_sent(&self) -> bool {
@@ -260,10 +268,7 @@ impl JobRow {
 
     /// The device meets the conditions of a success.
     pub(super) fn succeed(&self, cx: &mut Evaluation<'_>) -> Result<()> {
-        let (phase, detail) = match self.was_sent() && !self.is_need_unknown {
-            true => (Phase::Succeeded, String::new()),
-            false => self.needless(),
-        };
+        let (phase, detail) = self.achievement();
         self.report(cx, phase, &detail)
     }
 
@@ -350,7 +355,7 @@ impl JobRow {
         } else {
             commands::withdraw(cx, &self.command)?;
         }
-        if self.has_turn() {
+        if self.has_begun() {
             self.release_others(cx)
         } else {
             Ok(())
@@ -399,7 +404,7 @@ pub(super) fn timed_out(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64)
 /// The thing leaves the registry. Jobs without a turn end first, so that none of them asks for one.
 pub(crate) fn cancel_all(cx: &mut Evaluation<'_>) -> Result<()> {
     let mut jobs = JobRow::all(cx)?;
-    jobs.sort_by_key(JobRow::has_turn);
+    jobs.sort_by_key(JobRow::has_begun);
     results::forget(cx)?;
     jobs.iter().try_for_each(|job| job.report(cx, Phase::Cancelled, LEFT))
 }
@@ -441,6 +446,9 @@ pub(crate) fn commands(cx: &Evaluation<'_>) -> Result<Vec<Command>> {
 /// No other command holds a document: the thing gets it if it has not yet, or again if it has returned.
 pub(crate) fn offer(cx: &mut Evaluation<'_>, rollout: &str, has_returned: bool) -> Result<()> {
     let mut job = JobRow::named(cx, rollout)?.filter(|job| job.document.is_some() && (job.is_held || has_returned));
+    if let Some(job) = job.as_mut().filter(|job| job.is_unacknowledged && !job.is_held) {
+        (job.is_held, job.rechecks) = (true, job.rechecks.saturating_add(1));
+    }
     let is_due = match &mut job {
         Some(job) => is_awake(cx)? && (!job.is_held || job.confirm(cx)?),
         None => false,
@@ -531,7 +539,7 @@ fn tell(cx: &mut Evaluation<'_>, rollout: &str, state: &str, detail: &str) -> Re
     {
         return late.amend(cx, phase, detail);
     }
-    let job = job.filter(|job| job.document.is_some() && !job.is_held);
+    let job = job.filter(|job| job.document.is_some() && (!job.is_held || job.rechecks > 0));
     let job = job.ok_or_else(|| StanzaError::item_not_found().with_text("the thing has no such job, or it is over"))?;
     let phase = if phase == Phase::Succeeded {
         job.when_done(cx)?
@@ -540,6 +548,7 @@ fn tell(cx: &mut Evaluation<'_>, rollout: &str, state: &str, detail: &str) -> Re
     };
     JobRow {
         is_running: true,
+        is_held: false,
         is_unacknowledged: false,
         ..job
     }

@@ -291,7 +291,8 @@ impl RolloutRow {
         match (member.phase(), report.phase()) {
             // It has cost no download, so another thing may have its turn.
             (Phase::Offered, Phase::Asleep) => self.due = self.due.saturating_sub(self.interval()),
-            (Phase::Asleep, Phase::Woken) => {}
+            // The second: its unacknowledged job has given up its turn.
+            (Phase::Asleep, Phase::Woken) | (Phase::Asleep | Phase::Sent | Phase::Running, Phase::Asleep) => {}
             (old, new) if new >= old.max(Phase::Sent) => {}
             _ => return Ok(()),
         }

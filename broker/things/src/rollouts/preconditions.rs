@@ -78,7 +78,7 @@ impl JobRow {
             return Ok(None);
         }
         let mut others = Self::all(cx)?.into_iter().filter(|job| job.rollout != self.rollout);
-        Ok(others.find(Self::has_turn).map(|job| job.rollout))
+        Ok(others.find(Self::has_begun).map(|job| job.rollout))
     }
 
     /// Whether it waits for a report, since the device may have been updated while it was offline. The wait counts from the
@@ -105,7 +105,7 @@ impl JobRow {
     /// Why the device is not sent the job, as its result.
     pub(super) fn objection(&self, cx: &Evaluation<'_>) -> Result<Option<(Phase, String)>> {
         if self.is_achieved(cx)? {
-            return Ok(Some(self.needless()));
+            return Ok(Some(self.achievement()));
         }
         let newer = conditions(&self.success)?.newer_versions();
         if !newer.is_empty() && find::meets(cx, &newer)? {
@@ -126,13 +126,20 @@ impl JobRow {
         })
     }
 
-    /// The result of a device that meets the conditions of a success without this job. To count it as one would speed the
-    /// rollout up, and hide its failures.
-    pub(super) fn needless(&self) -> (Phase, String) {
-        match self.is_retry {
-            true => (Phase::Succeeded, String::new()),
-            false => (Phase::Cancelled, NEEDLESS.to_owned()),
-        }
+    /// The result of a device that meets the conditions of a success. To count one that was never sent this job would speed
+    /// the rollout up, and hide its failures.
+    pub(super) fn achievement(&self) -> (Phase, String) {
+        let (phase, detail) = if self.is_retry || (self.was_sent() && !self.is_need_unknown) {
+            (Phase::Succeeded, "")
+        } else if self.rechecks > 0 {
+            (
+                Phase::Succeeded,
+                "it is as wanted, so its unacknowledged job was not resent",
+            )
+        } else {
+            (Phase::Cancelled, NEEDLESS)
+        };
+        (phase, detail.to_owned())
     }
 
     /// The last check of a job that has had its turn, and is about to be sent. Unless it passes, the job is stored or ended.

@@ -147,7 +147,7 @@ impl JobRow {
         });
     }
 
-    fn of_command(cx: &Evaluation<'_>, command: &Command) -> Result<Option<Self>> {
+    pub(super) fn of_command(cx: &Evaluation<'_>, command: &Command) -> Result<Option<Self>> {
         Ok(Self::named(cx, &command.rollout)?.filter(|job| job.command == command.id))
     }
 }
@@ -178,8 +178,10 @@ pub(crate) fn is_interim(cx: &mut Evaluation<'_>, command: &Command, answer: &[u
     if !credited.is_judged_by_answer(cx)? {
         return Ok(false);
     }
-    job.report(cx, Phase::Running, &String::from_utf8_lossy(answer))
-        .map(|()| true)
+    if job.was_sent() {
+        job.report(cx, Phase::Running, &String::from_utf8_lossy(answer))?;
+    }
+    Ok(true)
 }
 
 /// A rollout's command was sent, or has ended.
@@ -190,6 +192,10 @@ pub(crate) fn command_changed(cx: &mut Evaluation<'_>, command: &Command) -> Res
     match command.state() {
         State::Answered => {
             let answer = command.answer.as_deref().unwrap_or_default();
+            if job.rechecks > 0 && !job.was_sent() {
+                // Only its acknowledgement was lost, so it needs no further turn.
+                (job.began, job.is_unsent) = (cx.now, false);
+            }
             if job.is_judged_by_answer(cx)? {
                 job.credit(cx.now, answer);
             }
@@ -198,7 +204,7 @@ pub(crate) fn command_changed(cx: &mut Evaluation<'_>, command: &Command) -> Res
         }
         State::Failed | State::Refused => job.report(cx, Phase::Failed, &command.detail),
         State::Cancelled => job.report(cx, Phase::Cancelled, "its command was cancelled"),
-        State::Expired if !job.has_turn() => {
+        State::Expired | State::Unanswered if !job.has_turn() => {
             job.command.clear();
             job.ask_for_turn(cx)
         }
@@ -229,7 +235,7 @@ pub(crate) fn follow(cx: &mut Evaluation<'_>) -> Result<()> {
         };
         if job.result.is_some() {
             job.review(cx)?;
-        } else if job.has_turn() && job.is_achieved(cx)? {
+        } else if (job.has_turn() || (job.has_begun() && !job.has_woken)) && job.is_achieved(cx)? {
             job.succeed(cx)?;
         } else if job.waits_until.is_some() && job.has_current_values(cx, job.stale_before)? {
             (job.waits_until, job.waits) = (None, 0);

@@ -202,13 +202,16 @@ pub fn attempts_awaited(engine: &Engine, client: &str, io: &Io<'_>) -> Vec<Attem
     line.map_or_else(Vec::new, |line| line.into_attempts(client))
 }
 
-/// Why a message in the queue of a client of this shard must not be sent now, if there is a reason.
-pub fn why_withheld(engine: &Engine, client: &str, attempt: &Attempt, io: &Io<'_>) -> Option<Outcome> {
+/// Why a message in the queue of a client of this shard must not be sent now, if there is a reason. It
+/// `may_wait` if it is left from an earlier connection, and a new message could replace it.
+pub fn why_withheld(engine: &Engine, client: &str, attempt: &Attempt, may_wait: bool, io: &Io<'_>) -> Option<Outcome> {
     let Ok(device) = BareJid::parse(account_of(client)) else {
         return Some(Outcome::Outdated);
     };
-    look_at_home(engine, device, io, |cx| redelivery::why_withheld(cx, client, attempt))
-        .unwrap_or(Some(Outcome::Denied))
+    look_at_home(engine, device, io, |cx| {
+        redelivery::why_withheld(cx, client, attempt, may_wait)
+    })
+    .unwrap_or(Some(Outcome::Denied))
 }
 
 /// Whether a stanza that has waited for an XMPP session is the iq of a message that must no longer be sent.

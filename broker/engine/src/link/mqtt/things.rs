@@ -92,6 +92,8 @@ pub enum Outcome {
     TooLarge = 6,
     /// A backup has the command, but neither its row in the queue nor its receipt.
     NotRestored = 7,
+    /// It is a rollout's job, which is checked again before a new connection gets it.
+    Unchecked = 8,
 }
 
 /// A client of an account has subscribed to what waits for a thing, or has returned with such a subscription.

@@ -209,3 +209,42 @@ fn an_open_rollout_for_connected_devices_takes_one_that_woke_between_two_searche
     assert_eq!(after(&mut world, 1), "running: 1 sent");
     assert_eq!(world.got(bob), JOB);
 }
+
+#[test]
+fn an_unacknowledged_job_is_checked_again_before_it_is_resent() {
+    for is_document in [false, true] {
+        for (version, jobs, progress) in [(Some("3.0"), 0, "finished: 1 succeeded"), (None, 1, "running: 1 sent")] {
+            let (mut world, bob) = sent_into_dead_link(is_document, false);
+            come_back(&mut world, bob);
+            assert_eq!(jobs_within(&mut world, bob, 2), 0);
+            if let Some(version) = version {
+                report(&mut world, bob, version);
+            }
+            assert_eq!(jobs_within(&mut world, bob, 5), jobs, "{is_document}");
+            assert_eq!(after(&mut world, 0), progress);
+        }
+    }
+}
+
+#[test]
+fn a_paused_rollout_holds_an_unacknowledged_command_without_using_its_time_out() {
+    let (mut world, bob) = sent_into_dead_link(false, false);
+    change(&mut world, State::Paused);
+    assert_eq!(jobs_on_return(&mut world, bob), 0);
+    assert_eq!(after(&mut world, 40), "paused: 1 queued");
+    change(&mut world, State::Running);
+    assert_eq!(jobs_within(&mut world, bob, 25), 1);
+    report(&mut world, bob, "2.10");
+    assert_eq!(after(&mut world, 1), "finished: 1 succeeded");
+}
+
+#[test]
+fn a_device_that_never_stays_for_the_check_gets_its_command_with_its_session() {
+    let (mut world, bob) = sent_into_dead_link(false, false);
+    for jobs in [0, 0, 0, 1] {
+        come_back(&mut world, bob);
+        assert_eq!(jobs_within(&mut world, bob, 0), jobs);
+        world.clients[bob].is_stalled = true;
+        after(&mut world, 8);
+    }
+}

@@ -150,11 +150,21 @@ fn sent_into_dead_link(is_document: bool, is_at_most_once: bool) -> (World, usiz
     (world, bob)
 }
 
-/// How many jobs he gets when he connects again.
-fn jobs_on_return(world: &mut World, bob: usize) -> usize {
+fn come_back(world: &mut World, bob: usize) {
     world.got(bob);
     world.clients[bob].is_stalled = false;
     world.reconnect(bob);
+}
+
+/// How many jobs he gets when he connects again, and reports his old version.
+fn jobs_on_return(world: &mut World, bob: usize) -> usize {
+    come_back(world, bob);
+    report(world, bob, "1.0");
+    jobs_within(world, bob, 2)
+}
+
+fn jobs_within(world: &mut World, bob: usize, seconds: u32) -> usize {
+    after(world, seconds);
     let is_job = |got: &&String| *got == JOB[0] || got.contains(r#""job""#);
     world.got(bob).iter().filter(is_job).count()
 }
