@@ -161,7 +161,7 @@ impl Operand {
     }
 }
 
-fn version_in(value: &Value) -> Option<Version> {
+pub(crate) fn version_in(value: &Value) -> Option<Version> {
     match value {
         Value::Text(text) => Version::of_value(text),
         Value::Number(number) => Version::of_number(*number),

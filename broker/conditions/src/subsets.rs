@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
-use crate::operand::Operand;
-use crate::{Condition, Conditions, Field, Operator};
+use crate::operand::{Operand, version_in};
+use crate::{Condition, Conditions, Field, Operator, Value};
 
 const AT_LEAST: Operator = Operator::Not(Ordering::Less);
 const ABOVE: Operator = Operator::Is(Ordering::Greater);
@@ -54,6 +54,22 @@ impl Conditions {
             Operator::Is(Ordering::Equal) => Some(AT_LEAST),
             _ => [AT_LEAST, ABOVE].contains(&operator).then_some(operator),
         })
+    }
+
+    /// Conditions that a device fails if it is newer than a version that these name with `=`, `>=` or `>`.
+    #[must_use]
+    pub fn highest_versions(&self) -> Self {
+        self.lowest_versions()
+            .of_versions(|_| Some(Operator::Not(Ordering::Greater)))
+    }
+
+    /// The condition that a field is not older than a value; `None` if that is not a version.
+    pub fn not_older_than(field: &Field, value: &Value) -> Option<Self> {
+        Some(Self(vec![Condition {
+            field: field.clone(),
+            operator: AT_LEAST,
+            operand: Operand::Version(version_in(value)?),
+        }]))
     }
 
     /// Those on versions for which `change` has an operator. XEP-0347 §5.2 defines the tag `V` as a version.

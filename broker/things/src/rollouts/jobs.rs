@@ -110,6 +110,9 @@ pub(crate) struct JobRow {
     /// How often it was sent, not acknowledged, and then [checked again](acknowledgements).
     #[prost(uint32, tag = "23")]
     pub(super) rechecks: u32,
+    /// What the device has reported since it was sent the job, and must not [fall below](super::downgrades).
+    #[prost(message, optional, tag = "24")]
+    pub(super) newer: Option<super::downgrades::NewerVersion>,
 }
 
 impl Row for JobRow {
@@ -233,6 +236,7 @@ impl JobRow {
                 return self.report(cx, phase, &detail);
             }
             results::forget(cx)?;
+            self.newer = None;
             match task.command {
                 Some(_) => self.is_unsent = are_enabled(cx),
                 None if document.is_empty() => job_state::desire(cx, &self.desired)?,
@@ -268,7 +272,7 @@ impl JobRow {
 
     /// The device meets the conditions of a success.
     pub(super) fn succeed(&self, cx: &mut Evaluation<'_>) -> Result<()> {
-        let (phase, detail) = self.achievement();
+        let (phase, detail) = self.achievement(cx)?;
         self.report(cx, phase, &detail)
     }
 
@@ -373,9 +377,15 @@ pub(super) fn is_awake(cx: &Evaluation<'_>) -> Result<bool> {
 
 /// The thing's turn has come. A job that cannot begin, as with a full line or twin, has failed.
 pub(super) fn offered(cx: &mut Evaluation<'_>, (rollout, created): (&str, u64), assignment: &Assignment) -> Result<()> {
-    let known = JobRow::named(cx, rollout)?.filter(|job| job.created == created && job.result.is_none());
     let task = &assignment.task;
-    let job = known.unwrap_or_else(|| JobRow::new((rollout, created), &task.desired, &task.success));
+    let job = match JobRow::named(cx, rollout)?.filter(|job| job.created == created) {
+        Some(job) if job.result.is_none() => job,
+        // A retry must not turn a downgrade into a success.
+        kept => JobRow {
+            newer: kept.and_then(|kept| kept.newer),
+            ..JobRow::new((rollout, created), &task.desired, &task.success)
+        },
+    };
     job.clone().begin(cx, assignment).or_else(|error| {
         cx.start_over();
         job.report(

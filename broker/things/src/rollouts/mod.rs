@@ -4,9 +4,10 @@
 //! A rollout and a row for each of its `members` are at the service's home, which alone decides who gets the job. The
 //! `search` and the `jobs` of things are in other shards, and speak with it in durable effects. `tasks` are the jobs
 //! of devices that cannot be changed, and `requests` are those of operators. A job is sent only if its `preconditions`
-//! hold, and its `results` can change afterwards.
+//! hold, and its `results` can change afterwards, also by `downgrades`.
 
 pub(super) mod acknowledgements;
+mod downgrades;
 pub(super) mod jobs;
 pub(super) mod members;
 mod preconditions;

@@ -105,7 +105,7 @@ impl JobRow {
     /// Why the device is not sent the job, as its result.
     pub(super) fn objection(&self, cx: &Evaluation<'_>) -> Result<Option<(Phase, String)>> {
         if self.is_achieved(cx)? {
-            return Ok(Some(self.achievement()));
+            return Ok(Some(self.achievement(cx)?));
         }
         let newer = conditions(&self.success)?.newer_versions();
         if !newer.is_empty() && find::meets(cx, &newer)? {
@@ -128,7 +128,10 @@ impl JobRow {
 
     /// The result of a device that meets the conditions of a success. To count one that was never sent this job would speed
     /// the rollout up, and hide its failures.
-    pub(super) fn achievement(&self) -> (Phase, String) {
+    pub(super) fn achievement(&self, cx: &Evaluation<'_>) -> Result<(Phase, String)> {
+        if let Some(detail) = self.downgrade(cx)? {
+            return Ok((Phase::Failed, detail));
+        }
         let (phase, detail) = if self.is_retry || (self.was_sent() && !self.is_need_unknown) {
             (Phase::Succeeded, "")
         } else if self.rechecks > 0 {
@@ -139,7 +142,7 @@ impl JobRow {
         } else {
             (Phase::Cancelled, NEEDLESS)
         };
-        (phase, detail.to_owned())
+        Ok((phase, detail.to_owned()))
     }
 
     /// The last check of a job that has had its turn, and is about to be sent. Unless it passes, the job is stored or ended.
@@ -205,7 +208,7 @@ impl JobRow {
 
     /// The conditions of its target that are checked again. A device must be connected to get its job, whatever the search
     /// asked of its presence.
-    fn lasting_target(&self) -> Result<Conditions> {
+    pub(super) fn lasting_target(&self) -> Result<Conditions> {
         Ok(tasks::target(&self.target)?.without_presence())
     }
 }

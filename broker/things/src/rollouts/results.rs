@@ -48,6 +48,7 @@ impl JobRow {
             _ if !are_enabled(cx) => false,
             Phase::Succeeded => !conditions(&self.success)?.lowest_versions().is_empty() && is_thing(cx)?,
             Phase::TimedOut => self.was_sent() && (takes_answer || self.is_judged_by_state()),
+            Phase::Failed => self.newer.is_some(),
             _ => false,
         };
         if !can_change {
@@ -55,13 +56,21 @@ impl JobRow {
         }
         let mut kept = Self::new((&self.rollout, self.created), &self.desired, &self.success);
         (kept.result, kept.takes_answer) = (Some(result.into()), takes_answer);
+        kept.newer.clone_from(&self.newer);
         kept.looks_at = Some(cx.after(KEPT_FOR));
         cx.store(&self.rollout, &kept)
     }
 
     /// Changes a kept result if the device's state contradicts it. A version that is missing contradicts nothing.
-    pub(super) fn review(self, cx: &mut Evaluation<'_>) -> Result<()> {
+    pub(super) fn review(mut self, cx: &mut Evaluation<'_>) -> Result<()> {
+        if let Some(detail) = self.downgrade(cx)? {
+            return match self.result() {
+                Phase::Succeeded => self.amend(cx, Phase::Failed, &detail),
+                _ => Ok(()),
+            };
+        }
         if self.result() != Phase::Succeeded {
+            self.note_newer_version(cx)?;
             return match self.is_achieved(cx)? {
                 true => self.amend(cx, Phase::Succeeded, ""),
                 false => Ok(()),

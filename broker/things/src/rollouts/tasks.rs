@@ -233,6 +233,9 @@ pub(crate) fn follow(cx: &mut Evaluation<'_>) -> Result<()> {
         let Some(mut job) = cx.get::<JobRow>(&key)? else {
             continue;
         };
+        if job.was_sent() || job.rechecks > 0 {
+            job.note_newer_version(cx)?;
+        }
         if job.result.is_some() {
             job.review(cx)?;
         } else if (job.has_turn() || (job.has_begun() && !job.has_woken)) && job.is_achieved(cx)? {

@@ -248,3 +248,37 @@ fn a_device_that_never_stays_for_the_check_gets_its_command_with_its_session() {
         after(&mut world, 8);
     }
 }
+
+#[test]
+fn a_newer_version_and_then_that_of_the_job_is_a_failure_that_no_retry_hides() {
+    for success in [UPDATED, "reported.version=v2.10"] {
+        for (plan, _) in kinds(OLD, &[success]) {
+            let mut world = world();
+            let bob = thing(&mut world, "bob", "1.0");
+            world.subscribe(bob, "$things/events", options(1));
+            create(&mut world, plan);
+            assert_eq!(after(&mut world, 2), "running: 1 sent");
+            report(&mut world, bob, "3.0");
+            report(&mut world, bob, "2.10");
+            for _ in 0..2 {
+                assert_eq!(after(&mut world, 2), "failed: 1 failed", "{success}");
+                has(
+                    &detail(&mut world),
+                    r#"from reported.version "3.0" to reported.version "2.10""#,
+                );
+                request(&mut world, NAME, What::Retry(())).unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn a_job_that_is_meant_to_take_a_device_back_succeeds() {
+    let mut world = world();
+    let bob = thing(&mut world, "bob", "3.0");
+    create(&mut world, command("name=bob", "", &["reported.version=v2.10"]));
+    assert_eq!(after(&mut world, 2), "running: 1 sent");
+    report(&mut world, bob, "3.0");
+    report(&mut world, bob, "2.10");
+    assert_eq!(after(&mut world, 1), "finished: 1 succeeded");
+}
