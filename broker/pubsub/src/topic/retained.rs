@@ -16,7 +16,7 @@ use heronry_broker_engine::policy::Owners;
 use crate::PubsubService;
 use crate::topic::rows::{RetainedRow, retained_key, topic_of_retained};
 use heronry_broker_engine::link::mqtt::peer::Sequencer;
-use heronry_broker_engine::link::mqtt::peer::{PeerBody, Read, Reply, Version, transaction_of_topic};
+use heronry_broker_engine::link::mqtt::peer::{PeerBody, Read, Reply, Version, account_of, transaction_of_topic};
 use heronry_broker_engine::topic_index::{is_wild, literal_prefix, seek_after, unqualified};
 use heronry_mqtt::{Reason, topic};
 use heronry_rows::{Key, Rows as _, Value};
@@ -132,19 +132,37 @@ impl PubsubService<'_> {
         }
     }
 
-    /// A retained value, unless it has expired or another account has published it.
+    /// A retained value, unless it has expired or another account has published it. If the topic knows a later publish by
+    /// the account, that takes its place.
     fn value_of_thing(&self, account: &str, topic: &str, row: &RetainedRow, io: &Io<'_>) -> Option<RetainedValue> {
         let is_imported = row.id == super::import::ITEM && row.item.publisher == account.split_once('@')?.1;
         if !is_imported && row.item.publisher != account {
             return None;
         }
-        let mut message = self.look_at_topic(topic, account, io, |it| it.retained_message(&it.node().ok()?, row))?;
-        message.label_by_default(Some(&*row.item.label).filter(|label| !label.is_empty()));
-        Some(RetainedValue {
-            message,
-            at: row.item.at,
-            is_imported,
-        })
+        let mut value = self.look_at_topic(topic, account, io, |it| {
+            let node = it.node().ok()?;
+            let items = it.newest_items(&node, ROWS).ok()?.into_iter().map(|(_, item)| item);
+            let later = items.filter(|item| item.publisher == account && item.at > row.item.at);
+            let later = later.max_by_key(|item| item.at).map(|item| RetainedRow {
+                item,
+                ..RetainedRow::default()
+            });
+            let newest = later.as_ref().unwrap_or(row);
+            let mut message = it.retained_message(&node, newest)?;
+            message.label_by_default(Some(&*newest.item.label).filter(|label| !label.is_empty()));
+            Some(RetainedValue {
+                message,
+                at: newest.item.at,
+                is_imported: is_imported && later.is_none(),
+            })
+        })?;
+        if let Some((publish, at)) = self.pubsub.topics.cache.unstored(topic)
+            && account_of(&publish.publisher) == account
+            && at.0 > value.at
+        {
+            (value.message, value.at, value.is_imported) = (publish.message.clone(), at.0, false);
+        }
+        Some(value)
     }
 
     /// Adds as many topics as a page reads to the index for a filter, if one is being made.

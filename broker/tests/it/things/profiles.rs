@@ -133,6 +133,23 @@ fn a_new_profile_reads_what_its_thing_has_retained_and_nothing_of_others() {
 }
 
 #[test]
+fn a_new_profile_prefers_a_later_publish_of_its_thing_to_the_retained_value() {
+    for qos in [0, 1] {
+        let mut world = with_profiles(world_of(Topology::Apart, 1));
+        conversation::play(&desks(), &mut world).unwrap();
+        let device = world.client("ann/device");
+        world.publish(device, retained("stat/ann/POWER", "ON"));
+        world.sleep(1);
+        world.publish(device, message("stat/ann/POWER", "OFF", qos));
+        world.sleep(1);
+        has(&world.stanza("ann", &iq("set", SERVICE, REGISTER)), "type='result'");
+        has(&world.stanza("ann", &bridge("profile='tasmota'")), "type='result'");
+        let (mut world, _) = claim((world, device));
+        assert_eq!(read(&mut world, ""), ["On false"], "QoS {qos}");
+    }
+}
+
+#[test]
 fn tasmota_is_read_and_switched_and_its_publishes_stay_ordinary_ones() {
     for (topology, qos) in [
         (Topology::Apart, 0),
