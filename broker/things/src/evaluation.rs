@@ -77,7 +77,7 @@ pub(super) struct Caused {
     pub(super) counted: Vec<Activity>,
     /// Durable effects for the homes that they name.
     pub(super) rollouts: Vec<RolloutEffect>,
-    /// Filters whose retained values go into the home's twin.
+    /// Filters whose retained values go into the home's twin, or to its job.
     pub(super) retained: Vec<String>,
     /// Whether the home's line of commands may move.
     pub(super) stirs: bool,

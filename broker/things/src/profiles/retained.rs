@@ -37,17 +37,18 @@ pub(super) fn filters(profile: &Profile, name: &str) -> Vec<String> {
 }
 
 /// Puts a value into the home's twin as of the time when it was published, so it replaces no later report. One from the
-/// time of a previous account or owner is left out.
+/// time of a previous account or owner is left out. Without a profile, a rollout has asked for it.
 pub(crate) fn read(cx: &mut Evaluation<'_>, value: &RetainedValue) -> Result<()> {
     let (message, at) = (&value.message, value.at.min(cx.now));
-    let (Some((profile, name)), Some(account)) =
-        (of_thing(cx)?, cx.rows.read::<AccountRow>(&management::key(&cx.home))?)
-    else {
+    let Some(account) = cx.rows.read::<AccountRow>(&management::key(&cx.home))? else {
         return Ok(());
     };
     if at < cx.device()?.changed_hands || (at < account.created() && !value.is_imported) {
         return Ok(());
     }
+    let Some((profile, name)) = of_thing(cx)? else {
+        return crate::rollouts::retained::check(cx, message);
+    };
     let reader = cx.engine.config().reader_at(cx.home.domain(), &message.topic);
     let mut heard = Heard {
         timestamp: date_time(at),

@@ -62,6 +62,7 @@ pub(crate) fn recall(cx: &mut Evaluation<'_>, command: &Command) -> Result<()> {
     };
     (job.began, job.has_woken, job.looks_at) = (0, false, None);
     job.rechecks += 1;
+    job.asked_topic.clear();
     job.report(cx, Phase::Asleep, UNACKNOWLEDGED)
 }
 

@@ -113,6 +113,9 @@ pub(crate) struct JobRow {
     /// What the device has reported since it was sent the job, and must not [fall below](super::downgrades).
     #[prost(message, optional, tag = "24")]
     pub(super) newer: Option<super::downgrades::NewerVersion>,
+    /// The answer topic whose [retained value](super::retained) it has asked for in this turn; empty if it has not.
+    #[prost(string, tag = "25")]
+    pub(super) asked_topic: String,
 }
 
 impl Row for JobRow {

@@ -13,6 +13,7 @@ pub(super) mod members;
 mod preconditions;
 pub(super) mod requests;
 mod results;
+pub(super) mod retained;
 mod search;
 mod tasks;
 

@@ -122,7 +122,7 @@ impl JobRow {
     }
 
     /// An account that is no thing has no twin: what it reports is in its answer.
-    fn is_judged_by_answer(&self, cx: &Evaluation<'_>) -> Result<bool> {
+    pub(super) fn is_judged_by_answer(&self, cx: &Evaluation<'_>) -> Result<bool> {
         let needs_report = conditions(&self.success)?
             .fields()
             .any(|field| matches!(field, Field::Reported(_)));
@@ -130,7 +130,7 @@ impl JobRow {
     }
 
     /// Drops the conditions that the members of an answer in JSON meet.
-    fn credit(&mut self, now: u64, answer: &[u8]) {
+    pub(super) fn credit(&mut self, now: u64, answer: &[u8]) {
         let answer = heronry_payload::Document::json(answer)
             .map(|it| it.to_value())
             .unwrap_or_default();
@@ -157,6 +157,9 @@ impl JobRow {
 pub(crate) fn may_send(cx: &mut Evaluation<'_>, command: &Command) -> Result<bool> {
     match JobRow::of_command(cx, command)? {
         Some(mut job) if job.has_turn() => {
+            if job.awaits_retained(cx, &command.order)? {
+                return cx.store(&job.rollout, &job).map(|()| false);
+            }
             if !job.confirm(cx)? {
                 return Ok(false);
             }

@@ -282,3 +282,23 @@ fn a_job_that_is_meant_to_take_a_device_back_succeeds() {
     report(&mut world, bob, "2.10");
     assert_eq!(after(&mut world, 1), "finished: 1 succeeded");
 }
+
+#[test]
+fn a_plain_account_gets_no_job_if_its_retained_answer_meets_the_conditions() {
+    for (publisher, version, jobs, progress) in [
+        ("bob/sensor", "3.0", 0, "failed: 1 cancelled"),
+        ("bob/sensor", "1.0", 1, "running: 1 sent"),
+        ("cy/other", "3.0", 1, "running: 1 sent"),
+    ] {
+        let mut world = world();
+        let publisher = world.client(publisher);
+        world.publish(
+            publisher,
+            retained("bob/state", &json!({"version": version}).to_string()),
+        );
+        let bob = world.subscriber("bob/pump", "bob/do", 1);
+        create(&mut world, command("name=bob", "${name}/state", &[UPDATED]));
+        assert_eq!(jobs_within(&mut world, bob, 3), jobs);
+        assert_eq!(after(&mut world, 0), progress);
+    }
+}
