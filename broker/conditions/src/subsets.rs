@@ -26,6 +26,13 @@ impl Conditions {
         self
     }
 
+    /// Without those on a field.
+    #[must_use]
+    pub fn without(mut self, field: &Field) -> Self {
+        self.0.retain(|it| it.field != *field);
+        self
+    }
+
     /// With `state=online` also met by a device that was connected at any moment since this time.
     #[must_use]
     pub fn with_online_since(mut self, time: u64) -> Self {

@@ -101,7 +101,7 @@ pub struct Found {
     /// Where the search goes on, unless it has ended.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub next: Option<Bytes>,
-    /// The things whose version cannot be compared. Older programs neither set nor read it.
+    /// The things whose version is missing or cannot be compared, with their phase. Older programs neither set nor read it.
     #[prost(message, repeated, tag = "3")]
     pub skipped: Vec<Report>,
 }
@@ -146,8 +146,8 @@ pub enum Phase {
     TimedOut = 8,
     /// The job has been withdrawn.
     Cancelled = 9,
-    /// It no longer met the target at its turn. As the next, it joins again when a search finds it, and is not below
-    /// feature level 29.
+    /// It no longer met the target at its turn, or lacks a value that this compares. As the next, it joins again when a
+    /// search finds it, and is not below feature level 29.
     Unmatched = 10,
     /// Its version cannot be compared with that in a condition.
     Skipped = 11,

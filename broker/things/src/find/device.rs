@@ -271,7 +271,7 @@ impl<'a> Device<'a> {
     }
 }
 
-fn record_key(account: &str) -> Key {
+pub(super) fn record_key(account: &str) -> Key {
     account_key(Table::ThingRecord, account, &node_key(&NodeRef::default()))
 }
 

@@ -10,7 +10,7 @@ use heronry_broker_engine::tables::{Table, account_key};
 use heronry_rows::{Key, Rows as _, Value};
 use heronry_xmpp::jid::BareJid;
 
-use self::device::{Device, session_prefixes};
+use self::device::{Device, record_key, session_prefixes};
 pub use self::search::search_devices;
 use crate::Result;
 use crate::evaluation::Evaluation;
@@ -61,6 +61,12 @@ pub(crate) fn judge(cx: &Evaluation<'_>, account: &BareJid, conditions: &Conditi
         }
     }
     Ok(verdict)
+}
+
+/// Whether an account of this shard is in the registry.
+pub(crate) fn is_thing(cx: &Evaluation<'_>, account: &BareJid) -> Result<bool> {
+    let record = cx.rows.view().row(&record_key(account.as_str()));
+    Ok(record.map_err(unreadable)?.is_some())
 }
 
 /// When the home's newest connection began; `None` while it is offline.

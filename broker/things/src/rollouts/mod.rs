@@ -212,9 +212,9 @@ impl RolloutRow {
         for thing in &found.things {
             self.admit(cx, thing, Phase::Found, "")?;
         }
-        let skipped = preconditions::left_out(cx, Phase::Skipped);
         for report in &found.skipped {
-            self.admit(cx, &report.thing, skipped, &report.detail)?;
+            let phase = preconditions::left_out(cx, report.phase());
+            self.admit(cx, &report.thing, phase, &report.detail)?;
         }
         (self.search, self.is_asked) = (found.next.clone(), false);
         if self.is_open() && self.search.is_none() {

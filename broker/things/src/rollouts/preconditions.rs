@@ -52,6 +52,27 @@ pub(super) fn select(
     })
 }
 
+/// Whether a thing that has no value in a field would meet a target but for missing values that this compares by order.
+/// Other accounts have neither reports nor tags.
+pub(super) fn lacks_only_values(
+    cx: &Evaluation<'_>,
+    account: &BareJid,
+    target: &Conditions,
+    field: &Field,
+) -> Result<bool> {
+    let is_compared =
+        matches!(field, Field::Reported(_) | Field::Tag(_)) && target.ordered_fields().any(|it| it == field);
+    if !is_compared || !are_enabled(cx) || !find::is_thing(cx, account)? {
+        return Ok(false);
+    }
+    let rest = target.clone().without(field);
+    match find::judge(cx, account, &rest)? {
+        Verdict::Met | Verdict::Incomparable(..) => Ok(true),
+        Verdict::Unmet(other, None) => lacks_only_values(cx, account, &rest, &other),
+        Verdict::Unmet(_, Some(_)) => Ok(false),
+    }
+}
+
 /// The detail of a device that is skipped.
 pub(super) fn incomparable(field: &Field, value: &Value) -> String {
     format!(

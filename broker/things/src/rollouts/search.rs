@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use heronry_xmpp::xep::gateway_store::SERVICE_ACCOUNT;
 
-use super::preconditions::{incomparable, select};
+use super::preconditions::{incomparable, lacks_only_values, select};
 use super::{SLICE, SLICE_MAX, tasks};
 use crate::evaluation::Evaluation;
 use crate::index::after;
@@ -13,7 +13,7 @@ use crate::route::domain_of;
 use crate::row::{home_of, stored_element};
 use crate::{Limits, Result};
 use heronry_broker_engine::devices::conditions::Verdict;
-use heronry_broker_engine::link::rollouts::{Found, Report, Search, slot_of};
+use heronry_broker_engine::link::rollouts::{Found, Phase, Report, Search, slot_of};
 use heronry_broker_engine::rows::decode;
 use heronry_broker_engine::tables::{SHARD_SLOTS, Table, key};
 
@@ -27,7 +27,7 @@ const TESTED: usize = 4;
 const FOUND_BYTES: usize = 16 << 10;
 
 /// The devices of the home's domain in the next records of this shard that meet all conditions, and those whose
-/// version cannot be compared.
+/// version is missing or cannot be compared.
 pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
     let domain = domain_of(&cx.home);
     // The limit held when the rollout was made, and may have been lowered.
@@ -78,18 +78,24 @@ pub(super) fn slice(cx: &Evaluation<'_>, search: &Search) -> Result<Found> {
             if thing.domain() != domain || thing.local() == Some(SERVICE_ACCOUNT) || !record.is_none_or(fits) {
                 continue;
             }
-            match select(cx, &thing, &target, &newer)? {
-                Verdict::Met => found.things.push(thing.to_string()),
-                Verdict::Incomparable(field, value) => {
-                    let detail = incomparable(&field, &value);
-                    bytes += detail.len();
-                    found.skipped.push(Report {
-                        thing: thing.to_string(),
-                        detail,
-                        ..Report::default()
-                    });
+            let left_out = match select(cx, &thing, &target, &newer)? {
+                Verdict::Met => None,
+                Verdict::Incomparable(field, value) => Some((Phase::Skipped, incomparable(&field, &value))),
+                Verdict::Unmet(field, None) if lacks_only_values(cx, &thing, &target, &field)? => {
+                    Some((Phase::Unmatched, format!("its {field} is unknown")))
                 }
                 Verdict::Unmet(..) => continue,
+            };
+            if let Some((phase, detail)) = left_out {
+                bytes += detail.len();
+                found.skipped.push(Report {
+                    thing: thing.to_string(),
+                    phase: phase.into(),
+                    detail,
+                    ..Report::default()
+                });
+            } else {
+                found.things.push(thing.to_string());
             }
             bytes += thing.as_str().len();
         }

@@ -449,6 +449,11 @@ fn described(rollout: &Rollout, domain: &str) -> String {
             "skipped: their versions cannot be compared; `heronry rollout things {which} --state skipped` lists them"
         ));
     }
+    if jobs_in(rollout, &["cancelled"]) > 0 && rollout.state != "cancelled" {
+        lines.push(format!(
+            "cancelled: `heronry rollout things {which} --state cancelled` says why, such as an unknown version"
+        ));
+    }
     Vec::from_iter(lines.iter().map(|line| printable(line))).join("\n")
 }
 

@@ -302,3 +302,27 @@ fn a_plain_account_gets_no_job_if_its_retained_answer_meets_the_conditions() {
         assert_eq!(after(&mut world, 0), progress);
     }
 }
+
+#[test]
+fn a_thing_whose_version_is_unknown_is_listed_if_it_meets_the_other_conditions() {
+    for (others, progress) in [
+        ("name=*", "running: 1 sent, 1 cancelled"),
+        ("name=cy", "running: 1 sent"),
+    ] {
+        let mut world = world();
+        let bob = world.subscriber("bob/pump", "bob/do", 1);
+        world.tell(bob, "$things/register", REGISTER);
+        thing(&mut world, "cy", "1.0");
+        let mut plan = persistent(command(OLD, "", &[UPDATED]), true, 0);
+        plan.target.push(others.to_owned());
+        plan.pace.timeout_seconds = 600;
+        create(&mut world, plan);
+        assert_eq!(after(&mut world, 2), progress);
+        if others == "name=*" {
+            let listed = devices(&mut world, Some(DeviceState::Cancelled));
+            assert_eq!(listed[0].1, "its reported.version is unknown");
+            report(&mut world, bob, "1.0");
+            assert_eq!(after(&mut world, 65), "running: 2 sent");
+        }
+    }
+}
