@@ -264,9 +264,12 @@ impl JobRow {
             return Ok(Some(format!("it has the job of the rollout {other}")));
         }
         if !is_awake {
-            let closed = order.map(|order| commands::closed_to(cx, order)).transpose()?.flatten();
-            let why = closed.filter(|why| *why == commands::UNSUBSCRIBED);
-            return Ok(Some(why.unwrap_or("asleep").to_owned()));
+            let why = match order.map(|order| commands::closed_to(cx, order)).transpose()? {
+                Some(None) => "it is behind another command: see `heronry command list`",
+                Some(Some(commands::UNSUBSCRIBED)) => commands::UNSUBSCRIBED,
+                _ => "asleep",
+            };
+            return Ok(Some(why.to_owned()));
         }
         Ok(self
             .awaits_report(cx, false)?

@@ -204,6 +204,12 @@ pub(crate) fn run(command: RolloutCommand, config: &Config) -> Result<(), Failur
                 );
                 announce(&new.name, &warning, args.yes)?;
             }
+            if new.command.is_some() && new.success.is_empty() && new.target.iter().any(|it| it.contains('<')) {
+                note(
+                    "without --success, any answer counts as a success, even \"accepted\", and the device may get \
+                     the job of another rollout while it still installs this one",
+                );
+            }
             (calls::add_rollout(&args.rollout.output.of(), &new), args.rollout)
         }
         RolloutCommand::Show(named) => (calls::show_rollout(&named.which()), named),

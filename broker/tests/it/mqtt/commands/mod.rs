@@ -58,7 +58,7 @@ fn try_send(world: &mut World, order: Order) -> Result<Command, String> {
     Ok(ask(world, "bob", What::Send(Box::new(order)))?.commands.remove(0))
 }
 
-fn send(world: &mut World, order: Order) -> Command {
+pub(super) fn send(world: &mut World, order: Order) -> Command {
     try_send(world, order).unwrap()
 }
 

@@ -326,3 +326,18 @@ fn a_thing_whose_version_is_unknown_is_listed_if_it_meets_the_other_conditions()
         }
     }
 }
+
+#[test]
+fn a_connected_device_whose_job_is_behind_another_command_is_not_called_asleep() {
+    let mut world = world();
+    world.subscriber("bob/pump", "bob/do", 1);
+    let order = Order {
+        topic: "bob/mistyped".to_owned(),
+        payload: "reboot".into(),
+        ..Order::default()
+    };
+    crate::mqtt::commands::send(&mut world, order);
+    create(&mut world, command("name=bob", "", &[]));
+    assert_eq!(after(&mut world, 2), "running: 1 queued");
+    has(&detail(&mut world), "behind another command");
+}
