@@ -169,6 +169,7 @@ impl AdminService {
                 delay: will.delay,
             }),
             queued_messages: found.queued,
+            oldest_unconfirmed: found.oldest_unconfirmed,
             expiry: found.expiry,
             ..SessionDetails::default()
         };

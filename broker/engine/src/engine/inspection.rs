@@ -150,6 +150,9 @@ pub struct Findings {
     /// The other end of the session's last connection.
     #[prost(message, optional, boxed, tag = "214")]
     pub remote: Option<Box<Remote>>,
+    /// A number for the oldest delivery that the session has not confirmed. It stays the same until that is confirmed.
+    #[prost(uint64, optional, tag = "215")]
+    pub oldest_unconfirmed: Option<u64>,
 }
 
 /// An account without its secrets. Times are the shard's microseconds.
@@ -216,6 +219,7 @@ impl<H: Hooks> Router<'_, H> {
                     let index = self.engine.sessions.of_resource(full.bare_str(), full.resource());
                     let session = index.and_then(|index| self.engine.sessions.get(index));
                     findings.conn = session.filter(|found| found.is_attached()).map(|found| found.conn.0);
+                    findings.oldest_unconfirmed = session.and_then(|found| found.outbound.oldest()).map(|at| at.0);
                     findings.identity = session.and_then(|found| found.identity.as_deref().cloned());
                     findings.lost_by_account = self.engine.losses_of(full.bare_str(), io);
                     let login: Option<LastLoginRow> = self.engine.row_or_log(&last_login::key(&full.bare()), io);

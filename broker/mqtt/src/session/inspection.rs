@@ -38,7 +38,9 @@ impl MqttService<'_> {
             qos: row.options.qos,
             ..Subscription::default()
         });
+        let oldest = client.queue.as_ref().and_then(|queue| queue.in_flight.front());
         Some(Findings {
+            oldest_unconfirmed: oldest.map(|open| open.position.seq),
             conn: client.has_connection().then_some(client.conn.0),
             subscriptions: subscriptions.collect(),
             will: row.will.map(|will| Will {

@@ -240,3 +240,23 @@ fn a_refusal_names_its_topic_and_the_offending_size() {
         "{reported:?}"
     );
 }
+
+#[test]
+fn the_oldest_unacknowledged_message_is_known_until_it_is_acknowledged() {
+    let mut world = world();
+    let (ann, bob) = (world.client("ann/a"), world.subscriber("bob/b", "t", 1));
+    let oldest_after_a_publish = |world: &mut World| {
+        world.publish(ann, message("t", "x", 1));
+        world.drain();
+        let (shard, question) = (
+            world.shard_of(&desk("bob").bare()),
+            Inspect::Client("bob@example.org/b".to_owned()),
+        );
+        world.findings(shard, question).oldest_unconfirmed
+    };
+    assert_eq!(oldest_after_a_publish(&mut world), None);
+    world.clients[bob].is_stalled = true;
+    let first = oldest_after_a_publish(&mut world);
+    assert!(first.is_some());
+    assert_eq!(oldest_after_a_publish(&mut world), first);
+}

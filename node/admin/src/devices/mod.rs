@@ -10,6 +10,7 @@ mod explanation;
 mod export;
 mod scan;
 mod search;
+mod stalls;
 mod trace;
 mod verdict;
 mod why_not;

@@ -79,6 +79,7 @@ impl AdminService {
         reply.set_outcome(outcome);
         reply.verdict = sentence;
         self.note_commands(&mut reply, &address.to_bare(), now).await;
+        self.note_stall(&mut reply, &address).await?;
         Ok(reply)
     }
 
