@@ -88,6 +88,7 @@ causes! {
     DeniedRequest = "denied-request", "the recipient refuses requests from the sender";
     Blocked = "blocked", "a block, an access list or isolation separates the two addresses";
     DeniedByOwner = "denied-by-owner", "the thing's owner did not allow it";
+    Unreadable = "unreadable", "its profile could not read the message";
 }
 
 impl Cause {

@@ -128,12 +128,17 @@ impl Incident {
     /// A service's refusal of a request about a topic, which the error itself does not name. `None` as in
     /// [`Self::of_error`].
     pub fn of_service_error(topic: &str, error: &StanzaError) -> Option<Self> {
+        (!is_ordinary(error)).then(|| Self::of_any_service_error(topic, error))
+    }
+
+    /// The same for any error, where even an ordinary one keeps messages from flowing.
+    pub fn of_any_service_error(topic: &str, error: &StanzaError) -> Self {
         let mut detail = error.condition.name().to_owned();
         let specific = error.application.iter().map(|it| it.name());
         for more in specific.chain(error.text.as_deref()) {
             detail = format!("{detail}: {more}");
         }
-        (!is_ordinary(error)).then(|| Self::of_answer(topic, &detail))
+        Self::of_answer(topic, &detail)
     }
 
     /// A refusal as its client is told it. Operators see it unless the same refusal is on record with its cause.

@@ -15,7 +15,7 @@ use crate::{
     Action, Evaluation, Listing, Merging, NodeEffect, PubsubService, Question, Refusal, Verdict, chaining, event_key,
     is_get_pending, leftover_key, pending_asked, subscriber_key,
 };
-use heronry_broker_engine::devices::Incident;
+use heronry_broker_engine::devices::{Incident, Protocol};
 use heronry_broker_engine::engine::account::disco;
 use heronry_broker_engine::engine::account::roster::relation::RosterRelation;
 use heronry_broker_engine::engine::rights::Party;
@@ -29,6 +29,7 @@ use heronry_broker_engine::topic_index::unqualified;
 use heronry_rows::{Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
+use heronry_xmpp::xep::pubsub::NS;
 use heronry_xmpp::xml::Element;
 
 impl PubsubService<'_> {
@@ -167,7 +168,7 @@ impl PubsubService<'_> {
             Ok(_) => None,
             Err(Refusal::Error(error)) => {
                 if address.service.local().is_none()
-                    && let Some(incident) = Incident::of_service_error(unqualified(address.entity()), &error)
+                    && let Some(incident) = incident_of(&stanza, unqualified(address.entity()), &error)
                 {
                     io.report(incident.of(origin.as_str()));
                 }
@@ -529,4 +530,18 @@ impl Subject for Listing {
     fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, _: &mut Io<'_>) {
         engine.defer(PubsubTask::Listed(Box::new((receipt, request, *self))));
     }
+}
+
+/// The incident of a refused request about a topic. A refused subscription or publish is one whatever its error, except
+/// that of a gateway, which goes on to create a missing node.
+#[cold]
+fn incident_of(request: &Stanza, topic: &str, error: &StanzaError) -> Option<Incident> {
+    let resource = request.from.as_ref().and_then(Jid::resource).unwrap_or_default();
+    let is_for_messages =
+        |query: Element| query.child("subscribe", NS).is_some() || query.child("publish", NS).is_some();
+    if matches!(Protocol::of_resource(resource), Protocol::Xmpp) && request.payload_element().is_ok_and(is_for_messages)
+    {
+        return Some(Incident::of_any_service_error(topic, error));
+    }
+    Incident::of_service_error(topic, error)
 }

@@ -260,3 +260,13 @@ fn the_oldest_unacknowledged_message_is_known_until_it_is_acknowledged() {
     assert!(first.is_some());
     assert_eq!(oldest_after_a_publish(&mut world), first);
 }
+
+#[test]
+fn a_missing_node_is_an_incident_of_a_subscriber_but_not_of_a_reader() {
+    let mut world = world();
+    world.reported_in_detail();
+    world.pubsub("ann", "get", "<items node='none'/>");
+    assert_eq!(world.reported_in_detail(), [""; 0]);
+    world.pubsub("ann", "set", "<subscribe node='none' jid='ann@example.org'/>");
+    assert_eq!(world.reported_in_detail(), ["ann/desk error none: item-not-found"]);
+}

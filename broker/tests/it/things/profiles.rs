@@ -275,6 +275,9 @@ fn what_cannot_be_read_is_counted_and_shown_and_leaves_no_former_value() {
     let sensor = |payload: &str| message("tele/Lamp/SENSOR", payload, 1);
     world.publish(lamp, sensor("\u{feff}{\"ENERGY\":{\"Power\":\"21.5\"}}\0"));
     world.publish(lamp, sensor(r#"{"ENERGY":{"Power":"21,5","Voltage":230}}"#));
+    world.drain();
+    let reported = world.incidents.iter().filter(|it| it.cause.name() == "unreadable");
+    assert_eq!(Vec::from_iter(reported.map(|it| &*it.topic)), ["tele/Lamp/SENSOR"]);
     let shown = "LastUnreadable tele/Lamp/SENSOR: `Power` is `21,5`, whose comma is ambiguous";
     assert_eq!(
         read(&mut world, ""),

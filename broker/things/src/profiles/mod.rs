@@ -20,6 +20,7 @@ use super::bridge::twin;
 use super::evaluation::{Evaluation, Reply};
 use super::registry::{self, RecordRow};
 use super::{Result, notices, provisioning};
+use heronry_broker_engine::devices::{Cause, Incident, IncidentKind};
 use heronry_broker_engine::engine::Activity;
 use heronry_broker_engine::engine::account::management;
 use heronry_broker_engine::engine::account::management::AccountRow;
@@ -198,6 +199,10 @@ pub(super) fn digest(bytes: &[u8]) -> u64 {
 pub(super) fn note_unreadable(cx: &mut Evaluation<'_>, topic: &str, problems: &[String]) -> Result<()> {
     let Some(last) = problems.last() else { return Ok(()) };
     problems.iter().for_each(|_| cx.count(Activity::Profile("unreadable")));
+    // The problem may quote the payload, which an incident must not.
+    let incident = Incident::new(IncidentKind::Warning, Cause::Unreadable).of(cx.home.as_str());
+    let incident = incident.with_detail("see `LastUnreadable` in `heronry thing show`");
+    cx.caused.incidents.push(incident.about(topic));
     let before = twin::entries(cx, &[NodeRef::default()], |name| name == UNREADABLE)?.pop();
     let before = before.and_then(|entry| entry.field.value.text.parse::<i64>().ok());
     let count = before.unwrap_or_default().saturating_add(problems.len() as i64);

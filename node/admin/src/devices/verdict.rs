@@ -49,6 +49,9 @@ pub(super) fn verdict(found: &WhyNotReply, now: u64) -> (Outcome, String) {
         let sentence = format!("{name} is connected, but lately {}.", sentence(incident));
         return (Outcome::Troubled, sentence);
     }
+    if let Some(clause) = undelivered(found, device) {
+        return (Outcome::Troubled, format!("{name} is connected, but {clause}."));
+    }
     let (topic, mut own) = (&found.topic, own_subscriptions(found, device));
     let Some(first) = own.clone().next() else {
         let sentence = format!("{name} is connected, and nothing has gone wrong for it lately.");
@@ -184,9 +187,10 @@ fn denial(found: &WhyNotReply, device: &Device) -> Option<(Outcome, String)> {
     }
 }
 
-/// A recent payload that did not fit its topic. A device that only publishes needs no subscription, so this comes first.
+/// A recent payload that did not fit its topic or profile. A device that only publishes needs no subscription, so this comes first.
 fn invalid_payload(found: &WhyNotReply, now: u64) -> Option<(Outcome, String)> {
-    let is_invalid = |it: &&Incident| it.cause == Cause::InvalidPayload.name() && !it.topic.is_empty();
+    let causes = [Cause::InvalidPayload, Cause::Unreadable].map(Cause::name);
+    let is_invalid = |it: &&Incident| causes.contains(&&*it.cause) && !it.topic.is_empty();
     // Without a topic, a warning must not hide why the device is offline.
     let matters =
         |it: &&Incident| (it.kind() == Kind::Refusal || !found.topic.is_empty()) && is_trouble(it, found, now);
@@ -216,6 +220,24 @@ fn no_subscription(found: &WhyNotReply, device: &Device) -> Option<(Outcome, Str
     Some((Outcome::NotSubscribed, sentence))
 }
 
+/// Why messages to the account do not reach a connected device, as a clause.
+fn undelivered(found: &WhyNotReply, device: &Device) -> Option<String> {
+    let stored = device.account.as_ref().map_or(0, |it| it.stored_messages);
+    let mut connected = device.sessions.iter().filter(|it| it.detached_since.is_none());
+    // RFC 6121 §8.5.2: what is sent to a bare JID goes only to available resources, and not to a negative priority.
+    let is_unavailable = connected.all(|it| it.protocol == "xmpp" && it.priority.is_none_or(|priority| priority < 0));
+    let is_for_account = own_subscriptions(found, device).all(|it| split(&it.address).1.is_empty());
+    let absent = "it has sent no presence, or a negative priority, so it gets no messages that are sent to its account";
+    match (is_unavailable && is_for_account, stored) {
+        (true, 0) => Some(absent.to_owned()),
+        (true, _) => Some(format!("{absent} (stored: {stored})")),
+        (false, 1..) if found.topic.is_empty() => Some(format!(
+            "messages to its account have not been delivered (stored: {stored})"
+        )),
+        (false, _) => None,
+    }
+}
+
 /// Whether an incident may explain why a connected device misses messages.
 fn is_trouble(incident: &Incident, found: &WhyNotReply, now: u64) -> bool {
     let is_denial = [Cause::DeniedPublish, Cause::DeniedSubscribe, Cause::DeniedDelivery].map(Cause::name);
@@ -231,8 +253,10 @@ fn is_trouble(incident: &Incident, found: &WhyNotReply, now: u64) -> bool {
         // What rules say now is known.
         (asked, filter) => topic::matches(filter, asked) && !is_denial.contains(&&*incident.cause),
     };
+    let is_fault = [Cause::ProtocolError, Cause::InvalidTopic].map(Cause::name);
     let counts = match incident.kind() {
         Kind::Login => false,
+        Kind::Disconnect if is_fault.contains(&&*incident.cause) => true,
         Kind::Disconnect => incident.count > 1 && incident.cause != Cause::Closed.name(),
         Kind::Refusal | Kind::Loss | Kind::Delay | Kind::Warning => true,
     };
@@ -385,6 +409,10 @@ mod tests {
             with(incident(Kind::Disconnect, Cause::TakenOver, "", 2)),
             Outcome::Troubled
         );
+        assert_eq!(
+            with(incident(Kind::Disconnect, Cause::InvalidTopic, "", 1)),
+            Outcome::Troubled
+        );
         for harmless in [
             Incident { last: LATELY, ..full },
             incident(Kind::Loss, Cause::TooLarge, "other", 1),
@@ -395,5 +423,27 @@ mod tests {
         ] {
             assert_eq!(with(harmless), Outcome::Fine);
         }
+    }
+
+    #[test]
+    fn an_xmpp_client_needs_presence_for_what_is_sent_to_its_account() {
+        for (priority, subscribed, outcome) in [
+            (None, "a@x", Outcome::Troubled),
+            (Some(-1), "a@x", Outcome::Troubled),
+            (Some(0), "a@x", Outcome::Fine),
+            (None, "a@x/c", Outcome::Fine),
+        ] {
+            let verdict = judged(|found, device| {
+                found.subscribers = vec![subscriber(subscribed, "t")];
+                device.address = subscribed.to_owned();
+                (device.sessions[0].protocol, device.sessions[0].priority) = ("xmpp".to_owned(), priority);
+            });
+            assert_eq!(verdict.0, outcome, "{priority:?} {subscribed}");
+        }
+        let stored = judged(|found, device| {
+            (found.topic, found.subscribers) = Default::default();
+            device.account.as_mut().unwrap().stored_messages = 2;
+        });
+        assert!(stored.1.ends_with("have not been delivered (stored: 2)."), "{stored:?}");
     }
 }
