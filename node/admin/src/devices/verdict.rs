@@ -143,13 +143,20 @@ fn own_subscriptions<'a>(
 
 fn offline(found: &WhyNotReply, device: &Device) -> String {
     let name = &device.address;
-    // Other clients of the account may have been refused, too, so its own incidents come first.
+    // Other clients may share its account or its IP address, so its own incidents come first.
     let is_reason = |it: &&Incident| matches!(it.kind(), Kind::Login | Kind::Disconnect);
     let mut reasons = found.incidents.iter().filter(is_reason);
-    let own = reasons
+    let mut named = reasons.clone().filter(|it| it.device.contains('@'));
+    let own = named
         .clone()
         .find(|it| it.device != split(name).0 || it.device == *name);
-    let state = match own.or_else(|| reasons.next()) {
+    let newest = reasons.next();
+    let state = match own.or_else(|| named.next()).or(newest) {
+        // A device that cannot come back, because of a ban or its TLS handshake, leaves only its address.
+        Some(incident) if incident.kind() == Kind::Disconnect && newest.is_some_and(|it| !it.device.contains('@')) => {
+            let (ended, refused) = (sentence(incident), newest.map(sentence).unwrap_or_default());
+            format!("{name} is not connected: {ended}; later {refused}, but that may have been another client")
+        }
         Some(incident) => format!("{name} is not connected: {}", sentence(incident)),
         None if device.account.as_ref().is_some_and(|it| it.last_login == 0) => format!("{name} has never logged in"),
         None => format!("{name} is not connected"),
@@ -445,5 +452,32 @@ mod tests {
             device.account.as_mut().unwrap().stored_messages = 2;
         });
         assert!(stored.1.ends_with("have not been delivered (stored: 2)."), "{stored:?}");
+    }
+
+    #[test]
+    fn an_incident_of_the_device_wins_over_a_newer_one_of_its_address() {
+        let after = |own: Option<Incident>| {
+            let neighbour = Incident {
+                device: "192.0.2.7".to_owned(),
+                ..incident(Kind::Login, Cause::ProtocolError, "", 1)
+            };
+            let verdict = judged(|found, device| {
+                device.sessions.clear();
+                found.incidents = [neighbour].into_iter().chain(own).collect();
+            });
+            verdict.1.replace("a@x/c is not connected: ", "")
+        };
+        let refused = "a connection from 192.0.2.7 was refused because it broke the protocol";
+        assert_eq!(after(None), format!("{refused}."));
+        assert_eq!(
+            after(Some(incident(Kind::Login, Cause::WrongPassword, "", 1))),
+            "its login was refused because the password was wrong."
+        );
+        assert_eq!(
+            after(Some(incident(Kind::Disconnect, Cause::Closed, "", 1))),
+            format!(
+                "its connection ended because it said goodbye; later {refused}, but that may have been another client."
+            )
+        );
     }
 }
