@@ -115,6 +115,8 @@ impl AdminService {
                     exists: found.exists,
                     ..further
                 };
+            } else {
+                found.exemption = further.exemption;
             }
         }
         // One reason is named, and that of the rules comes first.
@@ -139,6 +141,7 @@ impl AdminService {
             owner_rule: found.owner_rule,
             label_denial: found.label_denial,
             denial: found.denial,
+            exemption: found.exemption,
             roles: found.identity.roles,
             attributes: found.identity.attributes,
         })

@@ -89,6 +89,9 @@ pub struct Explanation {
     /// The slots of the shards that have further facts. The attempt is allowed only if each of them allows it too.
     #[prost(uint32, repeated, tag = "202")]
     pub further_slots: Vec<u32>,
+    /// Why a request needs no rule, as a clause. Only the recipient's shard knows that.
+    #[prost(string, tag = "203")]
+    pub exemption: String,
 }
 
 /// A step of a dry run. A shard keeps the rules for as long as steps keep coming, and answers each with its new counts.

@@ -108,6 +108,35 @@ fn an_explanation_says_what_happens() {
 }
 
 #[test]
+fn an_explanation_names_the_directed_presence_that_admits_a_request() {
+    let mut world = world();
+    world.stanza("bob", "<presence to='cy@example.org/desk'/>");
+    world.stanza("bob", "<presence to='dan@example.org'/>");
+    assert!(arrives(&mut world, "cy", "bob", WAKE));
+    let to_client = Some("cy@example.org/desk, which admits only that client");
+    for (subject, presence_to) in [
+        ("cy@example.org", to_client),
+        ("cy@example.org/desk", to_client),
+        ("cy@example.org/other", None),
+        ("dan@example.org/other", Some("dan@example.org")),
+    ] {
+        let question = Question {
+            subject: subject.to_owned(),
+            action: Action::Request.into(),
+            target: "bob@example.org".to_owned(),
+            ..Question::default()
+        };
+        let shard = world.shard_of(&desk("bob").bare());
+        let found = ask(&mut world, shard, RulesQuery::Explain(question))
+            .unwrap()
+            .explanation
+            .unwrap();
+        let expected = presence_to.map(|to| format!("bob@example.org/desk has sent directed presence to {to}"));
+        assert_eq!(found.permits.then_some(found.exemption), expected, "{subject}");
+    }
+}
+
+#[test]
 fn a_dry_run_counts_the_requests_that_would_lose_their_rule() {
     let mut world = admitting("allow request who=ann,cy to=bob");
     let shard = world.shard_of(&desk("bob").bare());

@@ -91,6 +91,7 @@ pub(super) fn run(args: ExplainArgs, config: &Config) -> Result<ExitCode, Failur
 
 fn reason(reply: &PolicyExplainReply) -> String {
     match (reply.allowed, reply.line) {
+        (true, 0) if !reply.exemption.is_empty() => format!("it needs no rule, because {}", reply.exemption),
         (true, 0) if reply.action == Action::Request.name() => "it needs no rule".to_owned(),
         (true, 0) => "no rule governs it".to_owned(),
         (true, line) => format!("the rule in line {line} allows it"),

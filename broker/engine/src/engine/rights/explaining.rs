@@ -40,10 +40,12 @@ impl<H: Hooks> Router<'_, H> {
         };
         let party = Party::named(&question.subject, Some(&identity)).blocking(self.engine.has_block_list(&account, io));
         let (findings, mut further_slots) = (Findings::default(), Vec::new());
+        let mut exemption = String::new();
         let decision = match (question.action(), Jid::parse(&question.target)) {
             (Action::Message | Action::Request, Ok(to)) => {
                 further_slots.push(jid::slot(to.bare_str()));
                 self.explain_message((&party, &to), domain, question, &findings, io)
+                    .map(|clause| exemption = clause)
             }
             (Action::Message | Action::Request, Err(_)) => return Administered::Unknown,
             _ => self.explain_topic(&party, domain, question, (&findings, &mut further_slots), io),
@@ -60,6 +62,7 @@ impl<H: Hooks> Router<'_, H> {
             permits: matches!(denial, None | Some(Denial::Label(_))),
             label_denial: clause(|denial| matches!(denial, Denial::Label(_))),
             denial: clause(|denial| !matches!(denial, Denial::Label(_) | Denial::Rule(_))),
+            exemption,
             line: verdict.line(),
             action: verdict.action_for(question.action()).into(),
             exists: row.is_some(),
@@ -74,6 +77,7 @@ impl<H: Hooks> Router<'_, H> {
         }))
     }
 
+    /// Returns why a request needs no rule, as a clause that may be empty.
     fn explain_message(
         &self,
         (from, to): (&Party<'_, '_>, &Jid),
@@ -81,7 +85,7 @@ impl<H: Hooks> Router<'_, H> {
         question: &Question,
         findings: &Findings,
         io: &Io<'_>,
-    ) -> Result<(), Denial> {
+    ) -> Result<String, Denial> {
         let facts = self.explained_facts(findings, io);
         let catalogue = facts
             .config
@@ -104,10 +108,11 @@ impl<H: Hooks> Router<'_, H> {
         drop(may_write(&facts, from, (), &arriving)?);
         if question.action() == Action::Request {
             let to = Subject::at(to.as_str(), question.recipient.as_ref());
-            let verdict = from.as_subject(|from| self.engine.explain_request(from, &to, io))?;
+            let (verdict, exemption) = from.as_subject(|from| self.engine.explain_request(from, &to, io))?;
             findings.verdict.set(Some(verdict));
+            return Ok(exemption);
         }
-        Ok(())
+        Ok(String::new())
     }
 
     fn explain_topic(

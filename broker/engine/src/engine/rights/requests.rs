@@ -57,27 +57,51 @@ impl Engine {
     }
 
     /// The same for an operator, about any session of an account. Only the recipient's shard knows its contacts, so
-    /// another one refuses nothing.
+    /// another one refuses nothing. The clause says why the request needs no rule, and may be empty.
     ///
     /// # Errors
     /// [`Denial::Stranger`].
-    pub(super) fn explain_request(&self, from: &Subject<'_>, to: &Subject<'_>, io: &Io<'_>) -> Result<Verdict, Denial> {
+    pub(super) fn explain_request(
+        &self,
+        from: &Subject<'_>,
+        to: &Subject<'_>,
+        io: &Io<'_>,
+    ) -> Result<(Verdict, String), Denial> {
         let verdict = self.config.policies.verdict_on_request(from, to);
         if verdict.permits() {
-            return Ok(verdict);
+            return Ok((verdict, String::new()));
         }
         let parsed = |address: &str| Jid::parse(address).map_err(|_| Denial::Stranger);
         let (sender, recipient) = (parsed(&from.address())?, parsed(to.account)?);
-        let mut sessions = self.sessions.of_account(to.account).iter();
-        let needs_no_rule = !self.config.is_account(&recipient)
-            || self.config.shard_of(to.account) != self.id
-            || self.config.iq_from_strangers == IqFromStrangers::Deliver
-            || self.is_seen_by(&recipient.to_bare(), Some(&sender), io)
-            || sessions.any(|index| self.shares_presence(*index, &sender, io));
-        if needs_no_rule {
-            Ok(Verdict::Ungoverned)
+        let exemption = if !self.config.is_account(&recipient) || self.config.shard_of(to.account) != self.id {
+            String::new()
+        } else if sender.bare_str() == to.account {
+            "the clients of one account may send requests to each other".to_owned()
+        } else if self.is_seen_by(&recipient.to_bare(), Some(&sender), io) {
+            "the recipient shares its presence with the account".to_owned()
+        } else if self.config.iq_from_strangers == IqFromStrangers::Deliver {
+            "`delivery.iq_from_strangers` is `deliver`".to_owned()
         } else {
-            Err(Denial::Stranger)
-        }
+            self.explain_directed_presence(&sender, to.account)
+                .ok_or(Denial::Stranger)?
+        };
+        Ok((Verdict::Ungoverned, exemption))
+    }
+
+    /// The directed presence (RFC 6121 §4.6) by which a session of an account admits a sender, as a clause. A bare JID
+    /// stands for any of its clients.
+    fn explain_directed_presence(&self, sender: &Jid, account: &str) -> Option<String> {
+        let is_sender =
+            |to: &&Jid| to.bare_str() == sender.bare_str() && (to.is_bare() || sender.is_bare() || *to == sender);
+        self.sessions.of_account(account).iter().find_map(|index| {
+            let session = self.sessions.get(*index)?;
+            let to = session.flags.as_ref()?.directed.iter().find(is_sender)?;
+            let whose = if to.is_bare() {
+                ""
+            } else {
+                ", which admits only that client"
+            };
+            Some(format!("{} has sent directed presence to {to}{whose}", session.full))
+        })
     }
 }

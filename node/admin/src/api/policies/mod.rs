@@ -138,6 +138,9 @@ struct Explanation {
     /// What else than rules or a label denies it, as a clause: isolation, a block, or the topic's node.
     #[serde(skip_serializing_if = "Option::is_none")]
     denial: Option<String>,
+    /// Why a request needs no rule, as a clause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    exemption: Option<String>,
     /// The action that has decided: retaining needs `publish` too.
     action: String,
     /// The address, or `anonymous`.
@@ -312,6 +315,7 @@ async fn explain(
         owner_rule: non_empty(found.owner_rule),
         label_denial: non_empty(found.label_denial),
         denial: non_empty(found.denial),
+        exemption: non_empty(found.exemption),
         action: found.action,
         account: found.account,
         account_missing: found.is_missing,
