@@ -113,11 +113,11 @@ impl Evaluation<'_> {
                 at: self.now.0,
                 place: place(number, position),
             };
-            if let Some(bound) = self
+            if let Some((bytes, bound)) = self
                 .exceeded_by(node, &row.payload)
                 .filter(|_| self.waiver != Waiver::All)
             {
-                return Err(errors::payload_too_big().with_text(bound.to_string()));
+                return Err(errors::payload_too_big().with_text(format!("{bytes} bytes, but {bound}")));
             }
             let id = match &item.id {
                 Some(id) => id.clone(),
@@ -145,7 +145,7 @@ impl Evaluation<'_> {
     }
 
     /// The bound that an item exceeds with its XML or, if it is a `<payload/>`, with its content.
-    fn exceeded_by(&self, node: &Node, xml: &str) -> Option<Bound> {
+    fn exceeded_by(&self, node: &Node, xml: &str) -> Option<(usize, Bound)> {
         let content = Bound::payload(self.config.limits.mqtt.payload_bytes_max);
         let bytes_in = |xml| {
             Some(
@@ -154,10 +154,13 @@ impl Evaluation<'_> {
                     .len(),
             )
         };
-        if xml.len() > content.bytes && bytes_in(xml).is_some_and(|bytes| bytes > content.bytes) {
-            return Some(content);
+        if xml.len() > content.bytes
+            && let Some(bytes) = bytes_in(xml).filter(|bytes| *bytes > content.bytes)
+        {
+            return Some((bytes, content));
         }
-        Some(node.config.payload_bound(self.limits(), self.feature_level)).filter(|item| xml.len() > item.bytes)
+        let item = node.config.payload_bound(self.limits(), self.feature_level);
+        (xml.len() > item.bytes).then_some((xml.len(), item))
     }
 
     /// The node, created if it does not exist (§7.1.4, §7.1.5), and the publisher's affiliation.

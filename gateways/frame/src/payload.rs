@@ -79,7 +79,11 @@ impl Payload {
 
     pub(crate) fn to_element(&self, retain: bool, expiry: Option<Duration>, limits: &Limits) -> Result<Element, Error> {
         if self.bytes.len() > limits.payload_bytes_max {
-            return Err(Error::payload_too_large(limits.payload_bytes_max));
+            let bound = Error::payload_too_large(limits.payload_bytes_max).text;
+            return Err(Error::new(
+                ErrorKind::TooLarge,
+                format!("{} bytes, but {bound}", self.bytes.len()),
+            ));
         }
         let mut element = payload::Payload {
             retain,
@@ -120,7 +124,7 @@ pub(crate) fn expiry(element: &Element) -> Option<Duration> {
 pub(crate) fn check_size(xml_bytes: usize, stanza_bytes_max: usize) -> Result<(), Error> {
     let max = stanza_bytes_max.saturating_sub(ENVELOPE_BYTES);
     if xml_bytes > max {
-        let text = format!("a payload as XML has at most {max} bytes (limits.stanza_bytes_max)");
+        let text = format!("{xml_bytes} bytes, but a payload as XML has at most {max} bytes (limits.stanza_bytes_max)");
         return Err(Error::new(ErrorKind::TooLarge, text));
     }
     Ok(())

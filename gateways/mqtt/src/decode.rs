@@ -31,12 +31,25 @@ impl Packet {
     /// # Errors
     /// The packet is malformed or breaks a rule, which includes invalid topic names and filters.
     pub fn decode(frame: Frame, version: Version) -> Result<Self, Error> {
+        Self::decode_noting(frame, version, &mut None)
+    }
+
+    /// As [`Self::decode`]. If a topic name or filter is the reason of the error, it is put into `invalid`.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    pub fn decode_noting(frame: Frame, version: Version, invalid: &mut Option<Text>) -> Result<Self, Error> {
         let Frame { header, body: input } = frame;
         let kind = header >> 4;
         if kind != kind::PUBLISH && header != kind::header(kind) {
             return Err(RESERVED_BITS);
         }
-        let mut body = Decoder { input, version, kind };
+        let mut body = Decoder {
+            input,
+            version,
+            kind,
+            invalid,
+        };
         let packet = match kind {
             kind::CONNECT => Self::Connect(Box::new(body.connect()?)),
             kind::CONNACK => Self::ConnAck(body.connack()?),
@@ -71,13 +84,14 @@ impl Packet {
 }
 
 /// The unread part of a packet.
-struct Decoder {
+struct Decoder<'a> {
     input: Bytes,
     version: Version,
     kind: u8,
+    invalid: &'a mut Option<Text>,
 }
 
-impl Decoder {
+impl Decoder<'_> {
     fn connect(&mut self) -> Result<Connect, Error> {
         let (version, dialect) = read_protocol(&mut self.input)?;
         self.version = version;
@@ -112,7 +126,11 @@ impl Decoder {
             topic: self.read()?,
             payload: self.read()?,
         };
-        topic::is_name(will.topic.as_str()).then_some(will).ok_or(INVALID_NAME)
+        if !topic::is_name(will.topic.as_str()) {
+            *self.invalid = Some(will.topic);
+            return Err(INVALID_NAME);
+        }
+        Ok(will)
     }
 
     fn connack(&mut self) -> Result<ConnAck, Error> {
@@ -141,6 +159,7 @@ impl Decoder {
             return Err(Error::malformed("DUP is set with QoS 0"));
         }
         if topic::has_wildcard(publish.topic.bytes()) {
+            *self.invalid = Some(publish.topic);
             return Err(INVALID_NAME);
         }
         let is_alias = |property| matches!(property, Property::TopicAlias(_));
@@ -194,6 +213,7 @@ impl Decoder {
     fn filter(&mut self) -> Result<Text, Error> {
         let filter: Text = self.read()?;
         if !topic::is_filter(filter.as_str()) {
+            *self.invalid = Some(filter);
             return Err(Error::new(Reason::TOPIC_FILTER_INVALID, "a topic filter is invalid"));
         }
         Ok(filter)

@@ -75,7 +75,7 @@ impl Login {
         // Clients of other versions understand the refusal of 3.1.1.
         cx.writer.begin(Version::of_connect(&frame).unwrap_or(Version::V3_1_1));
         cx.writer.dialect = Dialect::of_connect(&frame);
-        let Packet::Connect(mut connect) = Packet::decode(frame, cx.writer.version)? else {
+        let Packet::Connect(mut connect) = cx.decode(frame)? else {
             return Err(Error::protocol("the first packet is not CONNECT"));
         };
         if self.listener.is_by_certificate {

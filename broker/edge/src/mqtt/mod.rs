@@ -132,6 +132,23 @@ impl Context<'_, '_> {
         self.writer.write(packet, self.io);
     }
 
+    #[inline]
+    fn decode(&mut self, frame: Frame) -> Result<Packet, Error> {
+        let mut invalid = None;
+        Packet::decode_noting(frame, self.writer.version, &mut invalid).inspect_err(|error| {
+            if let Some(topic) = &invalid {
+                self.fail_at(*error, &format!("{:?}", Incident::shortened(topic.as_str())));
+            }
+        })
+    }
+
+    /// Closes the connection with an error whose text is followed by the offending value.
+    #[cold]
+    fn fail_at(&mut self, error: Error, value: &str) {
+        self.writer
+            .fail(error.reason, Some(&format!("{}: {value}", error.text)), self.io);
+    }
+
     fn count(&mut self, event: Event) {
         self.io.out.push(Output::Mqtt(event));
     }
@@ -295,10 +312,7 @@ impl Client {
                 Err(error) if error.reason == Reason::PACKET_TOO_LARGE => {
                     Err(session.beyond_limit(error, &cx.config.packet_bound().to_string(), cx))
                 }
-                frame => session.packet(
-                    Packet::decode(cx.writer.dialect.normalize(frame?), cx.writer.version)?,
-                    cx,
-                ),
+                frame => session.packet(cx.decode(cx.writer.dialect.normalize(frame?))?, cx),
             },
             Phase::Over => Ok(()),
         });
@@ -422,6 +436,11 @@ impl Client {
             // The next leader will find the connection gone.
             _ => return self.forget(io),
         };
+        if error.reason == Reason::KEEP_ALIVE_TIMEOUT
+            && let (Phase::Session(session), mut cx) = self.parts(io)
+        {
+            cx.fail_at(error, &format!("{} s", session.keep_alive()));
+        }
         self.end(error.reason, Some(error.text), io);
     }
 

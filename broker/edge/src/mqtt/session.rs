@@ -209,12 +209,9 @@ impl Session {
                 return Ok(());
             }
             let may_resend = self.is_persistent && aliases::are_for_resumable(self.aliases_max, limits);
-            aliases.resolve(
-                alias,
-                &mut message.topic,
-                is_duplicate && !may_resend,
-                limits.topic_aliases_max,
-            )?;
+            let (is_doubtful, max) = (is_duplicate && !may_resend, limits.topic_aliases_max);
+            let resolved = aliases.resolve(alias, &mut message.topic, is_doubtful, max);
+            resolved.inspect_err(|error| cx.fail_at(*error, &format!("alias {alias} of at most {max}")))?;
         }
         if qos == QoS::AtMostOnce
             && let Some(bound) = cx.config.bound_exceeded_by(&message)

@@ -562,3 +562,44 @@ fn a_reason_string_above_the_clients_limit_is_emptied_or_left_out() {
         assert_eq!(rig.bytes, expected);
     }
 }
+
+#[test]
+fn the_incident_of_a_disconnect_has_the_offending_value() {
+    let detail = |rig: Rig| {
+        let incident = rig.out.into_iter().find_map(|output| match output {
+            Output::Incident(incident) => Some(incident),
+            _ => None,
+        });
+        incident.unwrap().detail
+    };
+    let publish = |topic: &str, properties: &[Property]| {
+        Packet::Publish(Publish {
+            topic: topic.into(),
+            properties: properties.iter().cloned().collect(),
+            ..Publish::default()
+        })
+    };
+    let subscribe = Packet::Subscribe(heronry_mqtt::Subscribe {
+        id: 1,
+        filters: vec![("a/#/b".into(), heronry_mqtt::SubscriptionOptions::default())],
+        ..heronry_mqtt::Subscribe::default()
+    });
+    for (packet, value) in [
+        (publish("t/+/bad", &[]), "wildcard: \"t/+/bad\""),
+        (subscribe, "invalid: \"a/#/b\""),
+        (publish("t", &[Property::TopicAlias(999)]), "alias 999 of at most 32"),
+        (
+            publish("", &[Property::TopicAlias(7)]),
+            "not set: alias 7 of at most 32",
+        ),
+    ] {
+        let mut rig = Rig::connected(Version::V5, &[]);
+        rig.client_sends(&packet);
+        let detail = detail(rig);
+        assert!(detail.ends_with(value), "{detail}");
+    }
+    let mut rig = Rig::connected(Version::V5, &[]);
+    rig.now = Duration::from_secs(16);
+    rig.step(Connection::tick);
+    assert_eq!(&*detail(rig), "nothing came within the keep-alive: 10 s");
+}

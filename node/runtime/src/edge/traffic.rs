@@ -131,6 +131,24 @@ impl Traffic {
         })
     }
 
+    /// The keys and values that bound the bucket which [`Taken::Empty`] names.
+    #[cold]
+    pub(super) fn limit_of(&self, whose: &str) -> String {
+        let flow = match whose {
+            "connection" => self.limits.connection,
+            "account" => self.limits.account,
+            "address" => self.limits.block,
+            _ => {
+                let stanzas = self.limits.all.map_or(0, |flow| flow.stanzas);
+                return format!("limits.rate.stanzas_per_minute: {stanzas}");
+            }
+        };
+        let (stanzas, bytes) = flow.map_or((0, 0), |flow| (flow.stanzas, flow.bytes));
+        format!(
+            "limits.rate.stanzas_per_{whose}_per_minute: {stanzas}, limits.rate.bytes_per_{whose}_per_minute: {bytes}"
+        )
+    }
+
     /// Takes the share of a stanza of so many bytes.
     pub(super) fn take(&self, allowance: &mut Allowance, bytes: usize, now: Duration) -> Taken {
         let at = now.as_nanos() as u64;
@@ -319,5 +337,20 @@ mod tests {
     #[test]
     fn what_a_million_connections_have_is_small() {
         assert!(size_of::<Allowance>() <= 24);
+    }
+
+    #[test]
+    fn an_empty_bucket_is_named_by_its_keys_and_values() {
+        let traffic = Traffic::new(TrafficLimits {
+            block: flow(6, 600),
+            ..TrafficLimits::default()
+        });
+        let (_, Taken::Empty(whose)) = said(&traffic, &mut Allowance::default(), 1, NOW) else {
+            panic!("no bucket is empty");
+        };
+        assert_eq!(
+            traffic.limit_of(whose),
+            "limits.rate.stanzas_per_address_per_minute: 6, limits.rate.bytes_per_address_per_minute: 600"
+        );
     }
 }

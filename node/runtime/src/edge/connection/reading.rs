@@ -218,7 +218,7 @@ impl Task {
             traffic::Taken::More => {}
             traffic::Taken::Empty(whose) => {
                 metrics::delayed(whose);
-                self.record_delay(Cause::RateLimit, "limits.rate");
+                self.record_delay(Cause::RateLimit, &self.edge.traffic_at(self.begins).limit_of(whose));
                 self.waits = true;
             }
             traffic::Taken::TooLong => metrics::pressed_too_long(),
