@@ -559,7 +559,8 @@ impl Engine {
         count.bytes += row.size();
         if !has_room(&count) {
             io.count_refusal(RefusalReason::StoreFull);
-            self.report_loss(super::Loss::StoreFull, account.as_str(), 1, io);
+            let loss = super::Loss::StoreFull;
+            self.report_loss((loss, loss.bound()), account.as_str(), 1, io);
             return false;
         }
         transaction.replace(key, &count);

@@ -40,7 +40,7 @@ impl Engine {
     }
 
     /// Reports lost messages with the bound that was reached, and its value if that is configured.
-    pub(super) fn report_loss(&self, loss: Loss, address: &str, messages: u64, io: &mut Io<'_>) {
+    pub(super) fn report_loss(&self, (loss, bound): (Loss, &str), address: &str, messages: u64, io: &mut Io<'_>) {
         let limits = &self.config.limits;
         let value = match loss {
             Loss::MqttQueueFull => format!(": {} bytes", limits.mqtt.queue_bytes_max),
@@ -53,7 +53,7 @@ impl Engine {
         let incident = Incident::new(IncidentKind::Loss, loss.into()).of(address);
         io.report(Incident {
             count: messages,
-            ..incident.with_detail(&format!("{}{value}", loss.bound()))
+            ..incident.with_detail(&format!("{bound}{value}"))
         });
     }
 }

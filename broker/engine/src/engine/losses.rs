@@ -139,7 +139,9 @@ impl Loss {
             Self::MqttTooLarge => "Maximum Packet Size",
             Self::MqttSessionExpired => "limits.mqtt.session_expiry_max",
             Self::MqttSharedMember => "limits.mqtt.session_expiry_max, Session Expiry Interval",
-            Self::MqttSessionEnded => "Session Expiry Interval",
+            Self::MqttSessionEnded => {
+                "a clean start, an operator, or the disconnect of a session that is not persistent"
+            }
             Self::MqttSharedGroups => "96 KiB of members",
             Self::MqttTopicReplaced => "the owner of the topic",
             Self::StoreFull => "limits.shard.stored_messages_max, limits.shard.stored_bytes_max",
@@ -166,13 +168,18 @@ impl Loss {
 impl Engine {
     /// Counts the loss of acknowledged messages for or from this address.
     pub fn count_loss(&mut self, loss: Loss, address: &str, messages: u64, io: &mut Io<'_>) {
+        self.count_loss_at((loss, loss.bound()), address, messages, io);
+    }
+
+    /// The same where the caller knows the bound better than [`Loss::bound`] does.
+    pub fn count_loss_at(&mut self, (loss, bound): (Loss, &str), address: &str, messages: u64, io: &mut Io<'_>) {
         if messages == 0 {
             return;
         }
         io.out.push(Output::Count(Event::Lost(loss, messages)));
         // The store reports all that it refuses, also what was not acknowledged. An edge knows the topic and the size.
         if !matches!(loss, Loss::StoreFull | Loss::MqttTooLarge) {
-            self.report_loss(loss, address, messages, io);
+            self.report_loss((loss, bound), address, messages, io);
         }
         self.trace_loss(loss, address, messages, io.now);
         let losses = &mut self.losses;
@@ -180,8 +187,7 @@ impl Engine {
             (losses.logged, losses.logged_since) = (BTreeSet::new(), io.elapsed);
         }
         if losses.logged.len() < LOGGED_MAX && losses.logged.insert((address.into(), loss)) {
-            let (cause, bound) = (loss.name(), loss.bound());
-            let jid = address;
+            let (cause, jid) = (loss.name(), address);
             tracing::warn!(target: "loss", parent: None, cause, jid, messages, bound, "acknowledged messages are lost");
         }
         self.note_loss(loss, address, messages);

@@ -111,8 +111,15 @@ impl MqttService<'_> {
             (false, 0) => Loss::MqttSessionEnded,
             (false, _) => Loss::MqttSessionExpired,
         };
-        if !name.split_once('/').is_some_and(|(_, id)| id.starts_with(LIVE_READER)) {
-            self.engine.count_loss(loss, name, self.queue_length(name, io), io);
+        let messages = self.queue_length(name, io);
+        if messages > 0 && !name.split_once('/').is_some_and(|(_, id)| id.starts_with(LIVE_READER)) {
+            let max = self.engine.config().limits.mqtt.session_expiry_max;
+            let bound = match expiry {
+                0 => Loss::MqttSessionEnded.bound().to_owned(),
+                _ if expiry < max => format!("its Session Expiry Interval: {expiry} s"),
+                _ => format!("{}: {expiry} s", Loss::MqttSessionExpired.bound()),
+            };
+            self.engine.count_loss_at((loss, &bound), name, messages, io);
         }
         self.engine.forget_losses(transaction, name, io);
     }

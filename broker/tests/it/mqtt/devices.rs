@@ -270,3 +270,31 @@ fn a_missing_node_is_an_incident_of_a_subscriber_but_not_of_a_reader() {
     world.pubsub("ann", "set", "<subscribe node='none' jid='ann@example.org'/>");
     assert_eq!(world.reported_in_detail(), ["ann/desk error none: item-not-found"]);
 }
+
+#[test]
+fn a_lost_queue_names_what_has_ended_its_session() {
+    for (expiry, expected) in [
+        (2, "session-expired: its Session Expiry Interval: 2 s"),
+        (1000, "session-expired: limits.mqtt.session_expiry_max: 5 s"),
+        (4, "session-ended: a clean start,"),
+    ] {
+        let mut world = world();
+        world.configure(|config| config.limits.mqtt.session_expiry_max = 5);
+        let (ann, bob) = (world.client("ann/a"), world.client_with("bob/b", lasting(expiry)));
+        world.subscribe(bob, "t", options(1));
+        world.leave_silently(bob);
+        world.publish(ann, message("t", "x", 1));
+        if expected.contains("clean start") {
+            world.client_with(
+                "bob/b",
+                Connect {
+                    clean_start: true,
+                    ..Connect::default()
+                },
+            );
+        }
+        world.sleep(10);
+        let reported = world.reported_in_detail();
+        assert!(reported.iter().any(|it| it.contains(expected)), "{reported:?}");
+    }
+}

@@ -17,6 +17,8 @@ pub(super) struct Claim {
     device: Box<str>,
     /// Why it will fail, unless that is a wrong password.
     failure: Option<(Cause, Box<str>)>,
+    /// The last failure of a SASL exchange under this name that has been recorded.
+    recorded: Option<(Condition, Option<Cause>)>,
 }
 
 impl Task {
@@ -55,8 +57,15 @@ impl Task {
         self.record(Incident::new(IncidentKind::Delay, cause).with_detail(limit));
     }
 
-    /// Records the failure of a SASL exchange.
-    pub(super) fn record_sasl_failure(&self, condition: Condition) {
+    /// Records the failure of a SASL exchange. A client that fails alike with one mechanism after another counts once.
+    pub(super) fn record_sasl_failure(&mut self, condition: Condition) {
+        if let Some(negotiation) = &mut self.negotiation {
+            let claim = &mut negotiation.claim;
+            let failure = (condition, claim.failure.as_ref().map(|(cause, _)| *cause));
+            if claim.recorded.replace(failure) == Some(failure) {
+                return;
+            }
+        }
         self.record(match condition {
             Condition::NotAuthorized => Incident::new(IncidentKind::Login, Cause::WrongPassword),
             Condition::TemporaryAuthFailure => Incident::new(IncidentKind::Login, Cause::Unavailable),
@@ -87,12 +96,20 @@ impl Task {
     /// A login begins under these names.
     pub(super) fn claim(&mut self, account: &str, client: &str) {
         if let Some(negotiation) = &mut self.negotiation {
-            let device = match (account.contains('@') && !account.contains('/'), client) {
+            let device: Box<str> = match (account.contains('@') && !account.contains('/'), client) {
                 (false, _) => Box::default(),
                 (true, "") => account.into(),
                 (true, client) => [account, "/", client].concat().into(),
             };
-            negotiation.claim = Claim { device, failure: None };
+            let recorded = negotiation
+                .claim
+                .recorded
+                .filter(|_| negotiation.claim.device == device);
+            negotiation.claim = Claim {
+                device,
+                failure: None,
+                recorded,
+            };
         }
     }
 
