@@ -282,3 +282,21 @@ fn a_policy_is_refused_below_its_feature_level() {
     assert_eq!(refused.code, Some(12), "{refused:?}");
     assert!(refused.stderr.contains("needs feature level 11"), "{refused:?}");
 }
+
+#[test]
+fn applying_an_empty_policy_says_what_is_removed() {
+    let place = Place::new();
+    let _broker = place.start();
+    let apply = |text: &str| place.run(&["policy", "apply", &saved(&place, text.as_bytes())]).ok();
+    apply("[[rule]]\nwho = [\"*\"]\nallow = [\"request\"]\nto = [\"*\"]\n");
+    let emptied = apply("# none\n");
+    assert_eq!(
+        emptied.stdout,
+        "policy of localhost applied: no rules and no topic filters\n"
+    );
+    assert!(
+        emptied.stderr.contains("all rules that allow `request` are removed"),
+        "{}",
+        emptied.stderr
+    );
+}

@@ -236,6 +236,7 @@ pub(super) fn name(file: &Path) -> String {
 
 fn entries(rules: u64, topics: u64) -> String {
     match (rules, topics) {
+        (0, 0) => "no rules and no topic filters".to_owned(),
         (0, _) => counted(topics, "topic filter"),
         (_, 0) => counted(rules, "rule"),
         _ => format!("{}, {}", counted(rules, "rule"), counted(topics, "topic filter")),
