@@ -149,26 +149,37 @@ pub(super) fn send_receipt(
     outcome: Outcome,
     io: &mut Io<'_>,
 ) {
+    enqueue_receipt(engine, transaction, (name, 0, commands), outcome, io);
+}
+
+/// As [`send_receipt`], for the row of a queue that has this key, and that this connection has been sent.
+#[cold]
+pub(super) fn send_receipt_for_row(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    (name, connection, key): (&str, u64, &Key),
+    outcome: Outcome,
+    io: &mut Io<'_>,
+) {
+    let row: QueueRow = engine.row_or_log(key, io).unwrap_or_default();
+    enqueue_receipt(engine, transaction, (name, connection, &row.commands), outcome, io);
+}
+
+fn enqueue_receipt(
+    engine: &mut Engine,
+    transaction: &mut Transaction,
+    (name, connection, commands): (&str, u64, &[Commanded]),
+    outcome: Outcome,
+    io: &mut Io<'_>,
+) {
     if let Some(attempt) = Attempt::of(commands).filter(|_| outcome != Outcome::Outdated) {
         let receipt = EffectBody::Receipt(CommandReceipt {
             client: name.to_owned(),
             attempt: attempt.clone(),
             outcome: outcome.into(),
+            connection,
         });
         let home = engine.config().shard_of(account_of(name));
         engine.enqueue_effect(transaction, home, receipt.into(), io);
     }
-}
-
-/// As [`send_receipt`], for the row of a queue that has this key.
-#[cold]
-pub(super) fn send_receipt_for_row(
-    engine: &mut Engine,
-    transaction: &mut Transaction,
-    (name, key): (&str, &Key),
-    outcome: Outcome,
-    io: &mut Io<'_>,
-) {
-    let row: QueueRow = engine.row_or_log(key, io).unwrap_or_default();
-    send_receipt(engine, transaction, (name, &row.commands), outcome, io);
 }

@@ -460,7 +460,8 @@ impl MqttService<'_> {
         };
         let (mut transaction, key) = (transaction_of(name), position.key(self.engine, name));
         if needs_receipt {
-            send_receipt_for_row(self.engine, &mut transaction, (name, &key), Outcome::Acknowledged, io);
+            let row = (name, client.connection, &key);
+            send_receipt_for_row(self.engine, &mut transaction, row, Outcome::Acknowledged, io);
         }
         transaction.put(key, &QueueRow::default());
         transaction.cause(client.notice(Notice::Deliver(release)));
@@ -494,7 +495,8 @@ impl MqttService<'_> {
                             } else {
                                 Outcome::Acknowledged
                             };
-                            send_receipt_for_row(self.engine, &mut transaction, (name, &key), outcome, io);
+                            let row = (name, client.connection, &key);
+                            send_receipt_for_row(self.engine, &mut transaction, row, outcome, io);
                         }
                         transaction.delete(key);
                     }

@@ -1,5 +1,8 @@
 //! Answers to messages. Each is evaluated at the home of the account that has sent it, so no device answers for another.
 //! One that comes twice, late or before its command was sent changes nothing.
+//!
+//! A publish that does not name its command may be a routine report that has crossed it. It proves nothing until the device has
+//! acknowledged the command, but many clients answer before they acknowledge, so it is kept as a [`Provisional`] answer.
 
 use std::cmp::Reverse;
 
@@ -18,6 +21,22 @@ use heronry_mqtt::topic;
 use heronry_xmpp::stanza::{ErrorType, Stanza};
 use heronry_xmpp::xep::iot::malformed;
 use heronry_xmpp::xep::payload::Payload;
+
+/// A publish that answers a message if the acknowledgement follows without a redelivery.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Provisional {
+    /// The full JID of its publisher.
+    #[prost(string, tag = "1")]
+    pub(super) client: String,
+    /// A connection that has begun after this time was redelivered the message.
+    #[prost(uint64, tag = "2")]
+    pub(super) at: u64,
+    #[prost(string, tag = "3")]
+    topic: String,
+    /// Of a long one, enough to see that it is cut.
+    #[prost(bytes = "bytes", tag = "4")]
+    payload: Bytes,
+}
 
 /// A publish to the Response Topic of the message with this id.
 pub(crate) fn at_response_topic(cx: &mut Evaluation<'_>, id: &str, payload: &[u8]) -> Result<()> {
@@ -48,10 +67,15 @@ pub(crate) fn at_answer_topic(cx: &mut Evaluation<'_>, publish: &Publish, is_lab
             if publish.frame != 0 {
                 cx.change_device(|it| (it.answer_connection, it.answer_frame) = (publish.connection, publish.frame))?;
             }
-            return accept(cx, row, &message.topic, &message.payload);
+            return take_publish(cx, row, publish);
         }
     }
     Ok(())
+}
+
+/// The message with this id is acknowledged, so its provisional answer counts.
+pub(super) fn confirm(cx: &mut Evaluation<'_>, id: &str, answer: &Provisional) -> Result<()> {
+    awaiting(cx, id)?.map_or(Ok(()), |row| record(cx, row, &answer.topic, &answer.payload))
 }
 
 /// The result or the error for the iq with a message. After an error of the type `wait` a repeatable one stays open.
@@ -109,8 +133,40 @@ fn is_about(cx: &Evaluation<'_>, message: &Message, Command { id, order, .. }: &
         && (order.answer_pointer.is_empty() || has_id())
 }
 
+/// Takes a publish that [is about](is_about) a message as its answer, or as its provisional one.
+fn take_publish(cx: &mut Evaluation<'_>, mut row: CommandRow, publish: &Publish) -> Result<()> {
+    let (Message { topic, payload, .. }, command) = (&publish.message, &row.command);
+    if row.has_own_answer_topic
+        || !command.order.answer_pointer.is_empty()
+        || publish.message.to_payload().correlation.is_some()
+    {
+        return accept(cx, row, topic, payload);
+    }
+    let is_keeper = command.unacknowledged.contains(&publish.publisher);
+    let may_have_it = row.attempted.is_none() || (row.is_passed && !is_keeper);
+    if may_have_it || (!command.rollout.is_empty() && jobs::proves_success(cx, command, payload)?) {
+        return record(cx, row, topic, payload);
+    }
+    row.provisional = Some(Provisional {
+        client: publish.publisher.clone(),
+        at: if is_keeper { publish.connection } else { cx.now },
+        topic: topic.clone(),
+        payload: payload.slice(..payload.len().min(ANSWER_BYTES_MAX + 1)),
+    });
+    row.store(cx)
+}
+
+/// Records an answer that names its message, and so proves that the device has that.
+fn accept(cx: &mut Evaluation<'_>, mut row: CommandRow, topic: &str, answer: &[u8]) -> Result<()> {
+    if row.attempted.is_some() && !row.command.unacknowledged.is_empty() {
+        // The answer has overtaken the receipt.
+        row.command.acknowledged = cx.now;
+    }
+    record(cx, row, topic, answer)
+}
+
 /// The `topic` is empty unless it is an ordinary one.
-fn accept(cx: &mut Evaluation<'_>, row: CommandRow, topic: &str, answer: &[u8]) -> Result<()> {
+fn record(cx: &mut Evaluation<'_>, row: CommandRow, topic: &str, answer: &[u8]) -> Result<()> {
     let Some(mut row) = rights::confirm(cx, row, topic)? else {
         return Ok(());
     };
@@ -119,10 +175,6 @@ fn accept(cx: &mut Evaluation<'_>, row: CommandRow, topic: &str, answer: &[u8]) 
             true => Ok(()),
             false => redelivery::acknowledge(cx, row, Vec::new()),
         };
-    }
-    if row.attempted.is_some() && !row.command.unacknowledged.is_empty() {
-        // The answer has overtaken the receipt.
-        row.command.acknowledged = cx.now;
     }
     let mut kept = &answer[..answer.len().min(ANSWER_BYTES_MAX)];
     row.command.is_answer_cut = kept.len() < answer.len();

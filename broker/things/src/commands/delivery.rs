@@ -98,6 +98,7 @@ pub(super) fn offer(cx: &mut Evaluation<'_>, id: &str) -> Result<()> {
     let Some(mut row) = admit(cx, row, receiver)? else {
         return Ok(());
     };
+    (row.is_left_behind, row.provisional) = (false, None);
     let mut keepers = Vec::new();
     match way {
         Way::Mqtt(
@@ -119,7 +120,10 @@ pub(super) fn offer(cx: &mut Evaluation<'_>, id: &str) -> Result<()> {
                 publish(cx, &row.command, &topic, others, None);
             }
         }
-        Way::Xmpp(session) => cx.send(&session.full, iq(&row.command)?),
+        Way::Xmpp(session) => {
+            row.attempted = None;
+            cx.send(&session.full, iq(&row.command)?);
+        }
         _ => {
             gateway::nudge(cx);
             return Ok(());

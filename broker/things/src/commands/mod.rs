@@ -66,9 +66,18 @@ pub(super) struct CommandRow {
     /// When it was last sent to such MQTT sessions, which names that attempt.
     #[prost(uint64, optional, tag = "8")]
     attempted: Option<u64>,
-    /// Another client than those has it or listens, so the line does not wait for their acknowledgements.
+    /// Another client than those has it, so the line does not wait for their acknowledgements.
     #[prost(bool, tag = "9")]
     is_passed: bool,
+    /// Nor does it if another client listens, which has not been sent it.
+    #[prost(bool, tag = "10")]
+    is_left_behind: bool,
+    /// Its answer topic has its id.
+    #[prost(bool, tag = "11")]
+    has_own_answer_topic: bool,
+    /// The last publish that may be its answer, while it is not acknowledged.
+    #[prost(message, optional, tag = "12")]
+    provisional: Option<answers::Provisional>,
 }
 
 impl Row for CommandRow {
@@ -125,7 +134,8 @@ impl CommandRow {
 
     /// Whether later commands, and its own repeats, wait until it is acknowledged.
     const fn holds_line(&self) -> bool {
-        !(self.command.unacknowledged.is_empty() || self.is_passed || self.command.order.needs_no_answer)
+        let is_released = self.is_passed || self.is_left_behind || self.command.order.needs_no_answer;
+        !is_released && !self.command.unacknowledged.is_empty()
     }
 
     /// Writes the row, and its place in the line.
@@ -163,6 +173,7 @@ impl CommandRow {
         }
         self.enter(cx, state);
         self.command.unacknowledged.clear();
+        self.provisional = None;
         (self.command.ended, self.command.detail) = (cx.now, crate::profiles::clipped(detail));
         self.deadline = cx.after(cx.limits.lifetime_max);
         self.store(cx)?;

@@ -94,6 +94,8 @@ pub(crate) fn send(cx: &mut Evaluation<'_>, order: &Order, rollout: &str) -> Res
     if let Some(known) = with_same_key(cx, order)? {
         return Ok(known);
     }
+    let is_redelivered = !order.is_at_most_once && cx.engine.feature_level() >= levels::REDELIVERED_COMMANDS;
+    let has_own_answer_topic = is_redelivered && order.answer_topic.contains("${id}");
     let number = cx.device()?.next_number();
     let order = filled(cx, order, number)?;
     check_order(&order, cx.limits)?;
@@ -102,7 +104,8 @@ pub(crate) fn send(cx: &mut Evaluation<'_>, order: &Order, rollout: &str) -> Res
     let expires = later(cx.now.max(order.not_before), order.lifetime_millis);
     let row = CommandRow {
         number,
-        is_redelivered: !order.is_at_most_once && cx.engine.feature_level() >= levels::REDELIVERED_COMMANDS,
+        is_redelivered,
+        has_own_answer_topic,
         command: Command {
             device: cx.home.to_string(),
             id: number.to_string(),

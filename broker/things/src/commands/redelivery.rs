@@ -5,7 +5,7 @@
 
 use super::delivery::{IQ_ID, Way, start_timeout, way};
 use super::line::{self, LineRow};
-use super::{CommandRow, JOB, later, rights, stir};
+use super::{CommandRow, JOB, answers, later, rights, stir};
 use crate::Result;
 use crate::evaluation::Evaluation;
 use crate::rollouts::acknowledgements;
@@ -79,8 +79,12 @@ pub(crate) fn take_receipt(cx: &mut Evaluation<'_>, receipt: &CommandReceipt) ->
     let mut others = row.command.unacknowledged.clone();
     others.retain(|client| *client != receipt.client);
     if outcome == Outcome::Acknowledged {
-        return acknowledge(cx, row, others);
+        let answer = row.provisional.take_if(|answer| !others.contains(&answer.client));
+        acknowledge(cx, row, others)?;
+        let answer = answer.filter(|answer| receipt.connection <= answer.at);
+        return answer.map_or(Ok(()), |answer| answers::confirm(cx, &receipt.attempt.id, &answer));
     }
+    row.provisional.take_if(|answer| answer.client == receipt.client);
     await_sessions(cx, &mut row, others)?;
     match row.command.unacknowledged.is_empty() {
         true => give_up(cx, row, outcome).and_then(|()| stir(cx)),
@@ -111,14 +115,14 @@ pub(crate) fn release_line(cx: &mut Evaluation<'_>) -> Result<()> {
         let Some(mut row) = CommandRow::find(cx, &place.id)? else {
             continue;
         };
-        row.is_passed = match way(cx, &row.command.order.topic)? {
+        row.is_left_behind = match way(cx, &row.command.order.topic)? {
             Way::Mqtt(_, receivers) => {
                 (receivers.members.iter()).any(|member| !row.command.unacknowledged.contains(&member.client))
             }
             Way::Xmpp(_) | Way::Gateway => true,
             Way::Denied(_) | Way::Closed(_) => false,
         };
-        if row.is_passed {
+        if row.is_left_behind {
             row.store(cx)?;
         }
     }

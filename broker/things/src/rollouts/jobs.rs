@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value as Json, json};
 
-pub(crate) use super::tasks::{command_changed, follow, is_interim, may_send};
+pub(crate) use super::tasks::{command_changed, follow, is_interim, may_send, proves_success};
 use super::{acknowledgements, send, tasks};
 use crate::bridge::json::announce;
 use crate::bridge::{gateway, job_state};

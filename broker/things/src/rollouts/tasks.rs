@@ -187,6 +187,16 @@ pub(crate) fn is_interim(cx: &mut Evaluation<'_>, command: &Command, answer: &[u
     Ok(true)
 }
 
+/// Whether a publish has the values that a job wants, so that it counts whether or not the device has got the command.
+pub(crate) fn proves_success(cx: &Evaluation<'_>, command: &Command, payload: &[u8]) -> Result<bool> {
+    let Some(mut job) = JobRow::of_command(cx, command)? else {
+        return Ok(false);
+    };
+    let needs_values = job.is_judged_by_answer(cx)?;
+    job.credit(cx.now, payload);
+    Ok(needs_values && !job.is_judged_by_answer(cx)?)
+}
+
 /// A rollout's command was sent, or has ended.
 pub(crate) fn command_changed(cx: &mut Evaluation<'_>, command: &Command) -> Result<()> {
     let Some(mut job) = JobRow::of_command(cx, command)? else {

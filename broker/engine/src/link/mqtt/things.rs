@@ -71,6 +71,9 @@ pub struct CommandReceipt {
     /// Why it has.
     #[prost(enumeration = "Outcome", tag = "3")]
     pub outcome: i32,
+    /// When the connection began that has acknowledged it; otherwise 0.
+    #[prost(uint64, tag = "4")]
+    pub connection: u64,
 }
 
 /// What has become of an [`Attempt`] in a session.

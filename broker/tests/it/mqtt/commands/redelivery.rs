@@ -126,6 +126,83 @@ fn a_command_that_is_answered_cancelled_or_expired_is_not_resent() {
     }
 }
 
+/// As for Tasmota, whose answer is its ordinary state.
+fn switch_off() -> Order {
+    order_with("off", |it| it.answer_topic = "state".into())
+}
+
+#[test]
+fn a_report_that_crosses_a_command_does_not_answer_it() {
+    for qos in [1, 2] {
+        let mut world = world_of(Topology::Apart, 1);
+        let bob = sleeper(&mut world, qos);
+        send(&mut world, switch_off());
+        world.tell(bob, "state", "on");
+        let command = first(&mut world);
+        assert_eq!((command.state(), command.acknowledged), (State::Sent, 0));
+        assert_eq!(wake(&mut world, bob), ["do/it off"]);
+        assert_eq!(states(&mut world), ["sent"]);
+        world.tell(bob, "state", "off");
+        assert_eq!(states(&mut world), ["answered off"]);
+    }
+}
+
+#[test]
+fn nor_does_a_report_from_a_session_that_has_not_been_sent_it() {
+    for name in ["bob/c", "bob/new"] {
+        let mut world = world_of(Topology::Apart, 1);
+        let old = sleeper(&mut world, 1);
+        send(&mut world, switch_off());
+        world.leave_silently(old);
+        let clean = Connect {
+            clean_start: true,
+            ..Connect::default()
+        };
+        let new = world.client_with(name, clean);
+        world.subscribe(new, "do/#", options(1));
+        world.tell(new, "state", "on");
+        assert_eq!(states(&mut world), ["sent"]);
+    }
+}
+
+#[test]
+fn the_last_publish_before_the_acknowledgement_on_one_connection_is_the_answer() {
+    for (has_second_client, leader_changes) in [(false, false), (false, true), (true, false)] {
+        let mut world = world_of(Topology::Apart, 1);
+        let bob = sleeper(&mut world, 1);
+        send(&mut world, switch_off());
+        let publisher = if has_second_client {
+            world.client("bob/second")
+        } else {
+            bob
+        };
+        world.tell(publisher, "state", "on");
+        world.tell(publisher, "state", "off");
+        if leader_changes {
+            world.replace_all_leaders();
+            world.calm();
+        }
+        let id = world.clients[bob].messages[0].id;
+        world.mqtt_send(bob, Packet::PubAck(Ack::new(id)));
+        assert_eq!(states(&mut world), ["answered off"]);
+    }
+}
+
+#[test]
+fn a_publish_that_names_its_command_needs_no_acknowledgement() {
+    for (filter, pointer, topic) in [("done/${id}", "", "done/1"), ("done", "/id", "done")] {
+        let mut world = world_of(Topology::Apart, 1);
+        let bob = sleeper(&mut world, 1);
+        let named = order_with("a", |it| {
+            (it.answer_topic, it.answer_pointer) = (filter.into(), pointer.into());
+        });
+        send(&mut world, named);
+        world.tell(bob, topic, r#"{"id":1}"#);
+        assert_eq!(wake(&mut world, bob), NOTHING);
+        assert_eq!(states(&mut world), [r#"answered {"id":1}"#]);
+    }
+}
+
 #[test]
 fn commands_that_need_no_answer_end_when_they_are_acknowledged() {
     let mut world = world_of(Topology::Apart, 1);

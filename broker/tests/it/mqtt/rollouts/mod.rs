@@ -188,6 +188,20 @@ fn an_unacknowledged_job_waits_for_the_device_and_its_time_out_begins_when_that_
 }
 
 #[test]
+fn a_report_that_crosses_a_job_ends_it_only_if_it_has_the_wanted_version() {
+    for (version, jobs, result) in [("1.0", 1, "running: 1 sent"), ("2.10", 0, "finished: 1 succeeded")] {
+        let mut world = world();
+        let bob = world.subscriber("bob/pump", "+/do", 1);
+        world.clients[bob].is_stalled = true;
+        create(&mut world, command("name=bob", "${name}/state", &[UPDATED]));
+        after(&mut world, 2);
+        world.tell(bob, "bob/state", &json!({"version": version}).to_string());
+        assert_eq!(jobs_on_return(&mut world, bob), jobs);
+        assert_eq!(after(&mut world, 1), result);
+    }
+}
+
+#[test]
 fn an_unacknowledged_job_is_not_resent_once_its_rollout_is_cancelled() {
     for (is_document, away) in [(false, 0), (false, 40), (true, 0)] {
         let (mut world, bob) = sent_into_dead_link(is_document, false);
