@@ -373,6 +373,26 @@ fn control_that_may_wait_and_needs_no_confirmation_outlives_a_dead_link_until_it
 }
 
 #[test]
+fn control_that_may_wait_outlives_a_dead_link_whatever_the_device_has_reported_before() {
+    for reported in ["ON", "OFF"] {
+        let (mut world, lamp) = tasmota();
+        world.publish(
+            lamp,
+            message("stat/Lamp/RESULT", &format!(r#"{{"POWER":"{reported}"}}"#), 0),
+        );
+        world.clients[lamp].is_stalled = true;
+        set(
+            &mut world,
+            &format!("{ON}<wait xmlns='urn:heronry:things:0' seconds='600'/>"),
+        );
+        assert_eq!(world.got(lamp), ["cmnd/Lamp/POWER ON"]);
+        world.sleep(40);
+        world.reconnect(lamp);
+        assert_eq!(world.got(lamp), ["cmnd/Lamp/POWER ON"]);
+    }
+}
+
+#[test]
 fn a_device_that_returns_to_its_session_gets_what_is_desired() {
     let (mut world, lamp) = tasmota();
     world.leave_silently(lamp);

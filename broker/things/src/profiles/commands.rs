@@ -40,8 +40,9 @@ pub(crate) fn actuate(
         };
     }
     call.store_sent(cx, BRIDGE.as_bytes())?;
-    // Control that may wait and needs no confirmation ends now, and is not offered to the thing when it returns.
-    let ends_now = call.replied && orders.iter().all(|(.., command)| command.awaited.is_none());
+    // Control that needs no confirmation ends now, and so does control that an earlier report confirms, which may be outdated.
+    // Neither is offered to the thing when it returns.
+    let ends_now = call.replied && !is_delta(cx, request) && are_set(cx, &orders)?;
     let until = Some(call.deadline).filter(|_| ends_now);
     for (node, name, command) in &orders {
         send(cx, command)?;
@@ -117,7 +118,8 @@ pub(super) fn confirm(cx: &mut Evaluation<'_>) -> Result<()> {
     Ok(())
 }
 
-fn end_if_set(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, orders: &[Order]) -> Result<()> {
+/// Whether the twin confirms all commands that need that.
+fn are_set(cx: &Evaluation<'_>, orders: &[Order]) -> Result<bool> {
     for of_node in orders.chunk_by(|one, other| one.0 == other.0) {
         let is_ordered = |field: &str| of_node.iter().any(|(_, name, _)| name == field);
         let entries = twin::entries(cx, std::slice::from_ref(&of_node[0].0), is_ordered)?;
@@ -128,8 +130,15 @@ fn end_if_set(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, orders
             command.awaited.is_none() || entry.is_some_and(|entry| command.is_confirmed_by(&entry.field.value))
         };
         if !of_node.iter().all(is_set) {
-            return Ok(());
+            return Ok(false);
         }
+    }
+    Ok(true)
+}
+
+fn end_if_set(cx: &mut Evaluation<'_>, call: &CallRow, request: &Request, orders: &[Order]) -> Result<()> {
+    if !are_set(cx, orders)? {
+        return Ok(());
     }
     let set = Selection {
         nodes: call.nodes.clone(),
