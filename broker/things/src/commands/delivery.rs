@@ -172,6 +172,7 @@ fn note_sent(cx: &mut Evaluation<'_>, mut row: CommandRow, keepers: Vec<String>)
     row.enter(cx, State::Sent);
     if row.command.attempts == 0 {
         row.command.sent = cx.now;
+        redelivery::overtake(cx)?;
     }
     row.command.attempts = row.command.attempts.saturating_add(1);
     redelivery::await_sessions(cx, &mut row, keepers)?;

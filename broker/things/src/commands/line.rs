@@ -76,7 +76,7 @@ pub(crate) struct Place {
     pub(super) is_paused: bool,
     /// This and the next two are as in [`CommandRow`]. Not below feature level 29.
     #[prost(string, repeated, tag = "12")]
-    unacknowledged: Vec<String>,
+    pub(super) unacknowledged: Vec<String>,
     #[prost(uint64, optional, tag = "13")]
     attempted: Option<u64>,
     #[prost(bool, tag = "14")]

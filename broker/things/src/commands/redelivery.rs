@@ -17,17 +17,23 @@ use heronry_xmpp::stanza::{Condition, StanzaError};
 /// The detail of a message or a job that a session keeps.
 pub(crate) const UNACKNOWLEDGED: &str = "the device has not acknowledged it";
 
-/// Whether sessions keep the message with this id.
-pub(crate) fn is_unacknowledged(cx: &Evaluation<'_>, id: &str) -> Result<bool> {
-    Ok(CommandRow::find(cx, id)?.is_some_and(|row| !row.command.unacknowledged.is_empty()))
+impl CommandRow {
+    /// Whether sessions keep it, and no other MQTT client has it.
+    const fn is_unacknowledged(&self) -> bool {
+        !(self.command.unacknowledged.is_empty() || (self.is_passed && self.attempted.is_some()))
+    }
 }
 
-/// Sets the sessions that keep a message. Its rollout hears when there are first some, and then none.
+/// Whether the message with this id [is unacknowledged](CommandRow::is_unacknowledged).
+pub(crate) fn is_unacknowledged(cx: &Evaluation<'_>, id: &str) -> Result<bool> {
+    Ok(CommandRow::find(cx, id)?.is_some_and(|row| row.is_unacknowledged()))
+}
+
+/// Sets the sessions that keep a message. Its rollout hears when it begins or ceases to be unacknowledged.
 pub(super) fn await_sessions(cx: &mut Evaluation<'_>, row: &mut CommandRow, sessions: Vec<String>) -> Result<()> {
-    let has_changed = sessions.is_empty() != row.command.unacknowledged.is_empty();
     row.command.detail = String::from(if sessions.is_empty() { "" } else { UNACKNOWLEDGED });
     row.command.unacknowledged = sessions;
-    if has_changed && !row.command.rollout.is_empty() {
+    if !row.command.rollout.is_empty() && row.is_unacknowledged() != is_unacknowledged(cx, &row.command.id)? {
         row.store(cx)?;
         acknowledgements::of_command(cx, &row.command)?;
     }
@@ -94,8 +100,8 @@ pub(crate) fn take_receipt(cx: &mut Evaluation<'_>, receipt: &CommandReceipt) ->
 
 /// The device has a message, so the time for its answer begins. The `others` are the sessions that still keep it.
 pub(super) fn acknowledge(cx: &mut Evaluation<'_>, mut row: CommandRow, others: Vec<String>) -> Result<()> {
-    await_sessions(cx, &mut row, others)?;
     (row.command.acknowledged, row.is_passed) = (cx.now, true);
+    await_sessions(cx, &mut row, others)?;
     if row.command.attempts == 1 || !row.command.order.is_repeatable {
         row.asked = None;
     }
@@ -108,25 +114,61 @@ pub(super) fn acknowledge(cx: &mut Evaluation<'_>, mut row: CommandRow, others: 
 }
 
 /// Lets later commands pass an unacknowledged message if the device listens elsewhere. It may have come back with another
-/// client identifier, and never resume that session.
+/// client identifier, and never resume that session. A job is given up at once, so that its rollout can retry it.
 pub(crate) fn release_line(cx: &mut Evaluation<'_>) -> Result<()> {
-    let places = LineRow::of(cx)?.unwrap_or_default().places;
-    for place in places.iter().filter(|place| place.holds_line) {
-        let Some(mut row) = CommandRow::find(cx, &place.id)? else {
-            continue;
-        };
-        row.is_left_behind = match way(cx, &row.command.order.topic)? {
-            Way::Mqtt(_, receivers) => {
-                (receivers.members.iter()).any(|member| !row.command.unacknowledged.contains(&member.client))
+    for id in kept(cx)? {
+        let is_awaited = |row: &CommandRow| !row.is_passed && !row.is_left_behind;
+        if let Some(mut row) = CommandRow::find(cx, &id)?.filter(is_awaited)
+            && listens_elsewhere(cx, &row)?
+        {
+            row.is_left_behind = true;
+            match row.command.rollout.is_empty() {
+                true => row.store(cx)?,
+                false => abandon(cx, row)?,
             }
-            Way::Xmpp(_) | Way::Gateway => true,
-            Way::Denied(_) | Way::Closed(_) => false,
-        };
-        if row.is_left_behind {
-            row.store(cx)?;
         }
     }
     Ok(())
+}
+
+/// A command is being sent. Earlier messages that would come after it, from a session that the device has left, are given up.
+pub(crate) fn overtake(cx: &mut Evaluation<'_>) -> Result<()> {
+    for id in kept(cx)? {
+        if let Some(row) = CommandRow::find(cx, &id)?.filter(|row| !row.command.order.is_repeatable)
+            && listens_elsewhere(cx, &row)?
+        {
+            abandon(cx, row)?;
+        }
+    }
+    Ok(())
+}
+
+/// The ids of the messages that sessions keep.
+fn kept(cx: &Evaluation<'_>) -> Result<Vec<String>> {
+    let places = LineRow::of(cx)?.unwrap_or_default().places.into_iter();
+    Ok(places
+        .filter(|place| !place.unacknowledged.is_empty())
+        .map(|place| place.id)
+        .collect())
+}
+
+/// Whether the topic of a message now leads to a session that has not been sent it, or to none of those that keep it.
+fn listens_elsewhere(cx: &Evaluation<'_>, row: &CommandRow) -> Result<bool> {
+    let keeps = |session: &str| row.command.unacknowledged.iter().any(|it| it == session);
+    Ok(match way(cx, &row.command.order.topic)? {
+        Way::Mqtt(_, receivers) if row.is_passed => !receivers.members.iter().any(|member| keeps(&member.client)),
+        Way::Mqtt(_, receivers) => !receivers.members.iter().all(|member| keeps(&member.client)),
+        Way::Xmpp(session) => !keeps(session.full.as_str()),
+        Way::Gateway => true,
+        Way::Denied(_) | Way::Closed(_) => false,
+    })
+}
+
+/// The sessions that keep a message will not send it again.
+fn abandon(cx: &mut Evaluation<'_>, mut row: CommandRow) -> Result<()> {
+    row.receiver.clear();
+    await_sessions(cx, &mut row, Vec::new())?;
+    give_up(cx, row, Outcome::Outdated)
 }
 
 /// The deadline of a message that was sent has come. An XMPP session that can be resumed gets another time-out while it
@@ -173,6 +215,9 @@ fn give_up(cx: &mut Evaluation<'_>, mut row: CommandRow, outcome: Outcome) -> Re
         }
         Outcome::SessionEnded if row.command.acknowledged == 0 => {
             "its session has ended before the device acknowledged it"
+        }
+        Outcome::Outdated if row.command.acknowledged == 0 => {
+            "the device has not acknowledged it, and listens in another session"
         }
         Outcome::NotRestored => "the backup does not show whether the device has got it",
         _ => "",

@@ -5,6 +5,7 @@ use crate::Result;
 use crate::bridge::{asleep, commanded, control, twin};
 use crate::calls;
 use crate::calls::{CallRow, Purpose};
+use crate::commands::redelivery;
 use crate::evaluation::Evaluation;
 use crate::provisioning::CommandPermit;
 use crate::route::{Request, service_of};
@@ -40,6 +41,7 @@ pub(crate) fn actuate(
         };
     }
     call.store_sent(cx, BRIDGE.as_bytes())?;
+    redelivery::overtake(cx)?;
     // Control that needs no confirmation ends now, and so does control that an earlier report confirms, which may be outdated.
     // Neither is offered to the thing when it returns.
     let ends_now = call.replied && !is_delta(cx, request) && are_set(cx, &orders)?;

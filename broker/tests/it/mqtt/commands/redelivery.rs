@@ -287,7 +287,33 @@ fn a_session_that_is_left_behind_does_not_hold_the_line_for_another_client() {
     world.sleep(40);
     let new = world.subscriber("bob/new", "do/#", 1);
     assert_eq!(world.got(new), ["do/it b"]);
-    assert_eq!(wake(&mut world, old), ["do/it a"]);
+    assert_eq!(wake(&mut world, old), NOTHING);
+    assert_eq!(states(&mut world), ["unanswered", "sent"]);
+}
+
+#[test]
+fn a_session_that_is_left_behind_redelivers_a_command_unless_a_later_one_has_passed_it() {
+    for (needs_no_answer, is_cut, is_passed) in (0..8).map(|bits| (bits & 1 > 0, bits & 2 > 0, bits & 4 > 0)) {
+        let mut world = world_of(Topology::Apart, 1);
+        let old = sleeper(&mut world, 1);
+        send(&mut world, order_with("on", |it| it.needs_no_answer = needs_no_answer));
+        if is_cut {
+            world.leave_silently(old);
+        }
+        let new = world.subscriber("bob/new", "do/#", 1);
+        world.sleep(40);
+        if is_passed {
+            send(&mut world, order("off"));
+            assert_eq!(world.got(new), ["do/it off"]);
+            answer(&mut world, new, 2, "done");
+            assert_eq!(states(&mut world), ["unanswered", "answered done"]);
+            has(&first(&mut world).detail, "listens in another session");
+        }
+        assert_eq!(
+            wake(&mut world, old),
+            Vec::from_iter((!is_passed).then_some("do/it on"))
+        );
+    }
 }
 
 #[test]

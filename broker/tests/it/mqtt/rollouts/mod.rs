@@ -213,6 +213,25 @@ fn an_unacknowledged_job_is_not_resent_once_its_rollout_is_cancelled() {
 }
 
 #[test]
+fn an_unacknowledged_job_times_out_and_is_retried_when_the_device_listens_in_another_session() {
+    for (away, is_there_from_the_start) in [(0, false), (40, false), (0, true)] {
+        let mut world = world();
+        let old = thing(&mut world, "bob", "1.0");
+        world.clients[old].is_stalled = true;
+        let early = is_there_from_the_start.then(|| world.subscriber("bob/new", "+/do", 1));
+        create(&mut world, persistent(command("name=bob", "", &[UPDATED]), false, 1));
+        after(&mut world, 2 + away);
+        world.leave_silently(old);
+        let new = early.unwrap_or_else(|| world.subscriber("bob/new", "+/do", 1));
+        assert_eq!(after(&mut world, 20), "running: 1 sent");
+        assert_eq!(world.got(new).len(), usize::from(is_there_from_the_start));
+        after(&mut world, 30);
+        assert_eq!(world.got(new), JOB);
+        assert_eq!(jobs_on_return(&mut world, old), 0);
+    }
+}
+
+#[test]
 fn a_job_times_out_if_it_is_sent_at_most_once_or_its_session_ends() {
     for is_at_most_once in [true, false] {
         let (mut world, bob) = sent_into_dead_link(false, is_at_most_once);
