@@ -186,7 +186,7 @@ pub(super) fn start_timeout(cx: &mut Evaluation<'_>, mut row: CommandRow) -> Res
     let command = &row.command;
     let (timeout, is_delivered) = (command.order.timeout_millis, command.unacknowledged.is_empty());
     if command.order.needs_no_answer && is_delivered {
-        return row.end(cx, State::Sent, "");
+        return row.end_as_sent(cx);
     }
     row.deadline = later(cx.now, timeout);
     row.asked = row

@@ -167,6 +167,15 @@ impl CommandRow {
         self.tell_rollout(cx)
     }
 
+    /// Ends one that needs no answer. Its state is that of an open one, so its detail tells them apart.
+    fn end_as_sent(self, cx: &mut Evaluation<'_>) -> Result<()> {
+        let detail = match self.command.acknowledged {
+            0 => "it needs no answer",
+            _ => "it was acknowledged and needs no answer",
+        };
+        self.end(cx, State::Sent, detail)
+    }
+
     fn close(&mut self, cx: &mut Evaluation<'_>, state: State, detail: &str) -> Result<()> {
         if cx.counted::<Self>(&[])? >= cx.limits.commands_kept_max as u64 {
             delete_oldest(cx)?;

@@ -208,7 +208,7 @@ fn give_up(cx: &mut Evaluation<'_>, mut row: CommandRow, outcome: Outcome) -> Re
         }
         Outcome::Denied if !row.is_passed => return row.refuse(cx, Cause::DeniedDelivery, &StanzaError::forbidden()),
         _ if order.is_repeatable => return row.store(cx),
-        _ if row.is_passed && order.needs_no_answer => return row.end(cx, State::Sent, ""),
+        _ if row.is_passed && order.needs_no_answer => return row.end_as_sent(cx),
         Outcome::QueueFull if !row.is_passed => return row.end(cx, State::Failed, "the queue of the device is full"),
         Outcome::TooLarge if !row.is_passed => {
             return row.end(cx, State::Failed, "it exceeds the device's Maximum Packet Size");

@@ -216,6 +216,7 @@ fn commands_that_need_no_answer_end_when_they_are_acknowledged() {
             .iter()
             .all(|it| it.state() == State::Sent && it.ended != 0)
     );
+    assert_eq!(first(&mut world).detail, "it was acknowledged and needs no answer");
 }
 
 #[test]
