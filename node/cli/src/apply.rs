@@ -14,7 +14,9 @@ use heronry_proto::admin::{ApplyChange, ApplyReply, ApplyRequest};
 use serde_json::{Value, json};
 
 use super::{
-    Failure, client, failure, note,
+    Failure, client,
+    domain::announce_losses,
+    failure, note,
     output::{Form, counted},
     policy::{invalid, name, read, refusal_of},
     printable, say,
@@ -45,6 +47,9 @@ pub(super) struct ApplyArgs {
     /// has records; may be repeated
     #[arg(long, value_name = "DOMAIN", requires = "prune")]
     allow_removal: Vec<String>,
+    /// Do not ask on a terminal before stored values are deleted or a protection is removed
+    #[arg(long, short = 'y')]
+    yes: bool,
     /// Try for so long while the broker is starting or cannot answer
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
     wait: Duration,
@@ -57,15 +62,23 @@ pub(super) fn run(args: &ApplyArgs, config: &Config) -> Result<ExitCode, Failure
     let text = with_schemas(&args.file, &read(&args.file)?)?;
     if args.check {
         let outcome = apply::check(&text, config).map_err(|problem| invalid(&args.file, problem))?;
-        warn(&outcome.into());
+        warn(&outcome.into(), &[]);
         Form { json: args.json }.print(json!({ "valid": true }), format_args!("{} is valid", name(&args.file)));
         return Ok(ExitCode::SUCCESS);
     }
-    let reply = ask_patiently(args, &text, config).map_err(|failure| match failure.code {
+    let began = Instant::now();
+    let mut reply = ask_patiently(args, &text, true, began, config).map_err(|failure| match failure.code {
         DIFFERS if args.dry_run => Failure::usage(failure.sentence),
         _ => failure,
     })?;
-    warn(&reply);
+    let mut announced = Vec::new();
+    if !args.dry_run {
+        let file = name(&args.file);
+        announced = apply::losses(&reply);
+        announce_losses(&file, &format!("this applies {file}"), &announced, args.yes)?;
+        reply = ask_patiently(args, &text, false, began, config)?;
+    }
+    warn(&reply, &announced);
     match args.json {
         true => say(to_json(&reply)),
         false => print(&reply.changes, args.dry_run),
@@ -76,10 +89,15 @@ pub(super) fn run(args: &ApplyArgs, config: &Config) -> Result<ExitCode, Failure
     })
 }
 
-fn ask_patiently(args: &ApplyArgs, text: &str, config: &Config) -> Result<ApplyReply, Failure> {
-    let began = Instant::now();
+fn ask_patiently(
+    args: &ApplyArgs,
+    text: &str,
+    is_dry_run: bool,
+    began: Instant,
+    config: &Config,
+) -> Result<ApplyReply, Failure> {
     loop {
-        match ask(args, text, config) {
+        match ask(args, text, is_dry_run, config) {
             // During an upgrade, a node of the former version may not know the request.
             Err(Failure {
                 code: failure::UNREACHABLE | 1,
@@ -90,14 +108,14 @@ fn ask_patiently(args: &ApplyArgs, text: &str, config: &Config) -> Result<ApplyR
     }
 }
 
-fn ask(args: &ApplyArgs, text: &str, config: &Config) -> Result<ApplyReply, Failure> {
+fn ask(args: &ApplyArgs, text: &str, is_dry_run: bool, config: &Config) -> Result<ApplyReply, Failure> {
     let request = ApplyRequest {
         text: text.to_owned(),
         prune: args.prune,
         allow_removal: args.allow_removal.clone(),
     };
     let reply = client::ask_within(config, None, async |admin| {
-        let reply = match args.dry_run {
+        let reply = match is_dry_run {
             true => admin.apply_diff(request).await,
             false => admin.apply(request).await,
         };
@@ -106,8 +124,8 @@ fn ask(args: &ApplyArgs, text: &str, config: &Config) -> Result<ApplyReply, Fail
     Ok(reply.into_inner())
 }
 
-fn warn(reply: &ApplyReply) {
-    for warning in &reply.warnings {
+fn warn(reply: &ApplyReply, announced: &[String]) {
+    for warning in reply.warnings.iter().filter(|it| !announced.contains(it)) {
         note(format_args!("warning: {}", printable(warning)));
     }
 }

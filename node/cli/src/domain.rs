@@ -224,6 +224,15 @@ pub(super) fn announce(name: &str, warning: &str, is_confirmed: bool) -> Result<
     Ok(())
 }
 
+/// As [`announce`], for an `act` that has any number of `losses`.
+pub(super) fn announce_losses(name: &str, act: &str, losses: &[String], is_confirmed: bool) -> Result<(), Failure> {
+    super::identity::warn(losses);
+    match !losses.is_empty() && !is_confirmed && io::stdin().is_terminal() {
+        true => confirm(name, act),
+        false => Ok(()),
+    }
+}
+
 /// Refuses the `--domain` of a list if the broker tells that it has no such domain. Lists of accounts and keys ask only
 /// when they are empty, because those outlast a domain that the configuration no longer names.
 pub(super) fn check_filter(name: &str, config: &Config) -> Result<(), Failure> {

@@ -123,6 +123,14 @@ pub fn check(text: &str, config: &Config) -> Result<Outcome, String> {
     Ok(Outcome::new(plan.changes, declared.warnings))
 }
 
+/// Those warnings of a reply that tell what its changes delete, or which protection they remove. Only they begin with
+/// a domain that is changed.
+pub fn losses(reply: &ApplyReply) -> Vec<String> {
+    let is_changed = |domain: &str| reply.changes.iter().any(|change| change.domain == domain);
+    let is_loss = |warning: &&String| warning.split_once(": ").is_some_and(|(domain, _)| is_changed(domain));
+    reply.warnings.iter().filter(is_loss).cloned().collect()
+}
+
 impl AdminService {
     /// What [`apply_file`](Self::apply_file) would change, or its refusal.
     pub(super) async fn diff_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
@@ -141,14 +149,15 @@ impl AdminService {
 
     /// Makes domains, policies and streams what a file says. A refusal comes before the first change.
     pub(super) async fn apply_file(&self, request: &ApplyRequest) -> Result<Outcome, Status> {
-        let (plan, streams, mut outcome, _) = self.plan(request).await?;
+        let (plan, streams, mut outcome, effects) = self.plan(request).await?;
         let service = self.clone();
-        let warnings = to_the_end(async move { service.carry_out(plan, streams).await }).await?;
-        outcome.warnings.splice(..0, warnings);
+        let mut warnings = to_the_end(async move { service.carry_out(plan, streams).await }).await?;
+        warnings.retain(|warning| !effects.iter().any(|effect| effect.ends_with(warning.as_str())));
+        outcome.warnings.splice(..0, effects.into_iter().chain(warnings));
         Ok(outcome)
     }
 
-    /// Also returns what the steps would remove or delete although no entry is removed.
+    /// Also returns what the steps would remove or delete although no entry is removed: the [`losses`].
     async fn plan(&self, request: &ApplyRequest) -> Result<(Plan, Vec<StreamPlan>, Outcome, Vec<String>), Status> {
         let declared = file::parse(&request.text, self.config()).map_err(Status::invalid_argument)?;
         let held = self.held(&declared, request.prune).await?;
@@ -156,12 +165,10 @@ impl AdminService {
         let mut effects = Vec::new();
         for step in &plan.policies {
             let outlook = self.preview_policy(&step.domain, &step.change).await?;
-            effects.extend(
-                outlook
-                    .effects
-                    .iter()
-                    .map(|effect| format!("{}: {effect}", step.domain)),
-            );
+            // A domain that the file adds has nothing to lose.
+            if self.serves(&step.domain)? {
+                effects.extend(outlook.effects.iter().map(|it| format!("{}: {it}", step.domain)));
+            }
         }
         for row in &plan.removals {
             self.check_removal(row, &request.allow_removal).await?;

@@ -4,7 +4,7 @@ mod dry_run;
 mod explain;
 
 use std::{
-    io::{self, IsTerminal as _, Write as _},
+    io::{self, Write as _},
     path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, UNIX_EPOCH},
@@ -15,7 +15,7 @@ use heronry_node_admin::policy_file::{self, FILE_BYTES_MAX};
 use heronry_node_config::{Config, text_file};
 
 use heronry_broker::policy::PolicyRow;
-use heronry_proto::admin::{PolicyApplyRequest, PolicyShowRequest};
+use heronry_proto::admin::{PolicyApplyRequest, PolicyShowReply, PolicyShowRequest};
 use heronry_xmpp::jid::BareJid;
 use serde_json::json;
 use tonic::{Code, Status};
@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 use super::{
     Failure,
     client::{self, Client, Interruption},
-    domain::confirm,
+    domain::announce_losses,
     note,
     output::{Form, counted},
     printable, say,
@@ -48,7 +48,7 @@ pub(super) enum PolicyCommand {
         #[arg(long = "for", value_name = "TIME", default_value = "10s", requires = "dry_run")]
         #[arg(value_parser = humantime::parse_duration)]
         time: Duration,
-        /// Do not ask on a terminal before all access rules are removed
+        /// Do not ask on a terminal before stored values are deleted or a protection is removed
         #[arg(long, short = 'y')]
         yes: bool,
         /// Print a JSON object
@@ -128,17 +128,16 @@ fn check(file: &Path, domain: Option<String>, form: Form, config: &Config) -> Re
 fn apply(file: &Path, domain: String, is_confirmed: bool, form: Form, config: &Config) -> Result<(), Failure> {
     let text = read(file)?;
     let policy = policy_file::parse(&text, u32::MAX);
-    if let Ok(policy) = &policy
-        && !is_confirmed
-        && io::stdin().is_terminal()
-    {
-        confirm_effects(policy, domain.clone(), config)?;
-    }
+    let announced = match &policy {
+        Ok(policy) => announce_effects(policy, domain.clone(), is_confirmed, config)?,
+        Err(_) => Vec::new(),
+    };
     let reply = client::ask_within(config, None, async |admin| {
         let reply = admin.policy_apply(PolicyApplyRequest { domain, text }).await;
         reply.map_err(|status| refusal_of(file, status))
     })?;
-    let reply = reply.into_inner();
+    let mut reply = reply.into_inner();
+    reply.warnings.retain(|warning| !announced.contains(warning));
     if let Ok(policy) = &policy {
         warn(file, policy, &reply.domain, config);
     }
@@ -151,23 +150,26 @@ fn apply(file: &Path, domain: String, is_confirmed: bool, form: Form, config: &C
     Ok(())
 }
 
-/// Prints what is lost with the policy in force, and asks if that is all access rules.
-fn confirm_effects(new: &PolicyRow, domain: String, config: &Config) -> Result<(), Failure> {
-    let held = client::call(config, Client::policy_show, PolicyShowRequest { domain })?;
-    let (former, domain) = (
-        policy_file::parse(&held.text, u32::MAX).unwrap_or_default(),
-        held.domain,
-    );
-    super::identity::warn(&policy_file::effects(
-        &former,
-        new,
+/// Prints what is lost with the policy in force, asks on a terminal, and returns those warnings.
+fn announce_effects(
+    new: &PolicyRow,
+    domain: String,
+    is_confirmed: bool,
+    config: &Config,
+) -> Result<Vec<String>, Failure> {
+    let held = client::ask_for_long(config, async |admin| {
+        admin.policy_show(PolicyShowRequest { domain }).await
+    })?;
+    let PolicyShowReply { domain, text, .. } = held.into_inner();
+    let former = policy_file::parse(&text, u32::MAX).unwrap_or_default();
+    let effects = policy_file::effects(&former, new, &domain, config.limits.pubsub.default_items);
+    announce_losses(
         &domain,
-        config.limits.pubsub.default_items,
-    ));
-    match policy_file::opening(&former, new, &domain) {
-        Some(_) => confirm(&domain, &format!("this removes all access rules of {domain}")),
-        None => Ok(()),
-    }
+        &format!("this replaces the policy of {domain}"),
+        &effects,
+        is_confirmed,
+    )?;
+    Ok(effects)
 }
 
 /// Prints the warnings about a valid policy of this domain.

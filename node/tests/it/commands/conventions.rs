@@ -194,6 +194,30 @@ fn a_dry_run_of_a_policy_foretells_its_refusal_and_a_terminal_is_asked_before_to
 }
 
 #[test]
+fn a_policy_that_deletes_values_is_announced_once_by_every_way_to_it() {
+    let place = Place::new();
+    let _broker = place.start();
+    for (command, dry_run) in [("policy apply", "--dry-run --for 0s"), ("apply", "--dry-run")] {
+        for (setting, loss) in [
+            ("keep = 1", "a lower `keep`"),
+            ("expire_after = '1d'", "shorter `expire_after`"),
+        ] {
+            let policy = format!("topics = [{{ filter = 'pumps/#', {setting} }}]");
+            let declared = format!("[[domain]]\nname = 'localhost'\npolicy = \"{policy}\"\n");
+            write(&place, "new.toml", if command == "apply" { &declared } else { &policy });
+            let line = format!("{command} new.toml");
+            assert_eq!(on_terminal(&place, &line, "no\n").code, Some(12), "{line}");
+            for line in [&format!("{line} {dry_run}"), &line] {
+                let said = run(&place, line).stderr;
+                assert_eq!(said.matches(loss).count(), 1, "{line}: {said}");
+            }
+            // The file is in force now, so nothing more is lost.
+            on_terminal(&place, &line, "no\n").ok();
+        }
+    }
+}
+
+#[test]
 fn a_dry_run_of_apply_warns_of_the_clearances_that_its_labels_lack() {
     let place = Place::new();
     let _broker = place.start();
