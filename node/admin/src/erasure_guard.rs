@@ -10,9 +10,9 @@ use heronry_broker::{browse::Publication, identity::account_of};
 use heronry_mqtt::topic;
 use heronry_node_control::{BrokerError, patiently};
 use heronry_xmpp::jid::BareJid;
-use tonic::{Code, Status};
+use tonic::Status;
 
-use crate::{Paging, policy_file::shortened, service::AdminService, things::OfOwner};
+use crate::{erasure_preview::NAMED_MAX, policy_file::shortened, service::AdminService};
 
 /// The most topics with values of others that a filter may have.
 const TOPICS_MAX: usize = 100;
@@ -20,8 +20,8 @@ const TOPICS_MAX: usize = 100;
 /// Levels of those topics that are looked up as accounts.
 const NAMES_MAX: usize = 1024;
 
-/// Pages of things that count as the account's.
-const THING_PAGES_MAX: usize = 100;
+/// The most things that count as the account's.
+const THINGS_MAX: usize = 100_000;
 
 /// The values of others that the filters of one erasure take.
 pub(crate) struct Guard {
@@ -29,6 +29,8 @@ pub(crate) struct Guard {
     /// The account and its things.
     own: BTreeSet<String>,
     filters: Vec<Reach>,
+    /// The first accounts whose values are taken, one more than a preview names. Its own things are marked, and come last.
+    publishers: BTreeSet<(bool, String)>,
 }
 
 /// What one filter takes from others. Each set stops growing when it makes the filter broad, or is full.
@@ -54,7 +56,13 @@ impl Guard {
             domain: domain.to_owned(),
             own,
             filters,
+            publishers: BTreeSet::new(),
         }
+    }
+
+    /// The first accounts whose values the erasure would take.
+    pub(crate) fn publishers(&self) -> Vec<String> {
+        self.publishers.iter().map(|(_, account)| account.clone()).collect()
     }
 
     /// Whether any filter could be broad. One that names the account or one of its things cannot.
@@ -64,7 +72,18 @@ impl Guard {
 
     /// Notes a value that the erasure would take.
     pub(crate) fn note(&mut self, Publication { topic, publisher, .. }: &Publication) {
-        let Self { domain, own, filters } = self;
+        let Self {
+            domain,
+            own,
+            filters,
+            publishers,
+        } = self;
+        if publisher.contains('@') {
+            publishers.insert((own.contains(publisher), publisher.clone()));
+            if publishers.len() > NAMED_MAX + 1 {
+                publishers.pop_last();
+            }
+        }
         if filters.is_empty() || own.contains(publisher) {
             return;
         }
@@ -103,26 +122,11 @@ impl Reach {
 impl AdminService {
     /// The guard for the filters of an account's erasure.
     pub(crate) async fn erasure_guard(&self, account: &BareJid, filters: &[String]) -> Result<Guard, Status> {
-        let (mut own, mut cursor) = (BTreeSet::from([account.to_string()]), None);
-        let pages = if filters.is_empty() { 0 } else { THING_PAGES_MAX };
-        for _ in 0..pages {
-            let of = OfOwner {
-                owner: account.to_string(),
-                domain: String::new(),
-            };
-            let page = match self.list_owned_things(of, Paging::largest(cursor)).await {
-                Ok(page) => page,
-                Err(error) if error.code() == Code::Unavailable => return Err(error),
-                // There may be no account, or no things service.
-                Err(_) => break,
-            };
+        let mut own = BTreeSet::from([account.to_string()]);
+        if !filters.is_empty() {
+            let things = self.things_in_all_domains(account, THINGS_MAX).await?;
             // A concentrator does not belong to the owner of one of its nodes.
-            let devices = page.items.into_iter().filter(|it| it.name.node.is_none());
-            own.extend(devices.map(|it| it.name.address));
-            cursor = page.next;
-            if cursor.is_none() {
-                break;
-            }
+            own.extend(things.into_iter().filter(|it| it.node.is_none()).map(|it| it.address));
         }
         Ok(Guard::new(account.domain(), own, filters))
     }
@@ -206,6 +210,20 @@ mod tests {
         assert!(!is_broad("Anna/#", &[("a", "Anna/hp-2"), ("b", "Anna/b")]));
         let bills = [("billing", "customers/4711/bill"), ("hp-1", "customers/4711/state")];
         assert!(!is_broad("customers/4711/#", &bills));
+    }
+
+    #[test]
+    fn the_things_of_the_account_do_not_hide_another_publisher() {
+        let own = BTreeSet::from_iter((0..2 * NAMED_MAX).map(|serial| format!("hp-{serial}@example.org")));
+        let mut guard = Guard::new("example.org", own.clone(), &["pumps/#".to_owned()]);
+        for publisher in own.into_iter().chain(["zoe@example.org".to_owned()]) {
+            guard.note(&Publication {
+                publisher,
+                ..Publication::default()
+            });
+        }
+        let named = guard.publishers();
+        assert_eq!((named.len(), named[0].as_str()), (NAMED_MAX + 1, "zoe@example.org"));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use heronry_broker::{
 };
 use heronry_node_clock::unix_micros;
 use heronry_node_control::{ShardOfMap, Target};
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::{jid::BareJid, xep::iot::NodeRef};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
@@ -20,6 +20,9 @@ use crate::{
     erasures::{ErasedCounts, NewErasure, check_filters},
     service::AdminService,
 };
+
+/// The most things, and the most publishers, that an answer names.
+pub(crate) const NAMED_MAX: usize = 20;
 
 /// Takes the topic and the publisher of a value that only a filter erases.
 type Note<'a> = dyn Fn(&Publication) + Sync + 'a;
@@ -33,13 +36,51 @@ pub struct ErasurePreview {
     pub of_others: u64,
     /// The filters that would erase the data of other accounts, and so need `allow_broad`.
     pub broad_topics: Vec<String>,
+    /// The other accounts that have published these values, each with its owner if it is a claimed thing.
+    #[serde(default)]
+    pub publishers: FirstNames,
+    /// The things of the account, in all domains that the caller sees. They lose owner, tags, rules and twin.
+    #[serde(default)]
+    pub things: FirstNames,
+}
+
+/// The beginning of a list of names.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub struct FirstNames {
+    /// At most 20.
+    pub names: Vec<String>,
+    /// Whether there are more.
+    pub more: bool,
+}
+
+impl FirstNames {
+    fn new(mut names: Vec<String>) -> Self {
+        let more = names.len() > NAMED_MAX;
+        names.truncate(NAMED_MAX);
+        Self { names, more }
+    }
+
+    /// The names for a sentence; `None` without any.
+    pub fn listed(&self) -> Option<String> {
+        let more = if self.more { " and more" } else { "" };
+        (!self.names.is_empty()).then(|| self.names.join(", ") + more)
+    }
 }
 
 impl AdminService {
     /// Counts what [`Self::erase_account`] would remove, or refuses as that would.
     pub(crate) async fn preview_erasure(&self, new: NewErasure) -> Result<ErasurePreview, Status> {
         let (account, guard) = self.check_erasure(&new).await?;
-        let (removed, broad_topics) = self.judge_erasure(&account, &new, guard).await?;
+        let (removed, guard) = self.judge_erasure(&account, &new, guard).await?;
+        let mut publishers = FirstNames::new(guard.publishers());
+        let broad_topics = self.broad_filters(guard, new.allow_broad).await?;
+        for name in &mut publishers.names {
+            // Most accounts are no claimed thing.
+            let thing = self.thing(name, NodeRef::default()).await;
+            if let Some(owner) = thing.ok().map(|it| it.owner).filter(|it| !it.is_empty()) {
+                *name = format!("{name} (owned by {owner})");
+            }
+        }
         let own = match new.topics.is_empty() {
             true => removed.total(),
             false => self.count_erasure(&account, &[], &|_| ()).await?.total(),
@@ -48,14 +89,27 @@ impl AdminService {
             of_others: removed.total().saturating_sub(own),
             removed,
             broad_topics,
+            publishers,
+            things: self.first_things(&account).await?,
         })
+    }
+
+    /// The things that lose their owner with an account. It may be one itself, which does not count.
+    pub(crate) async fn first_things(&self, account: &BareJid) -> Result<FirstNames, Status> {
+        let things = self.things_in_all_domains(account, NAMED_MAX + 2).await?;
+        let others = things
+            .iter()
+            .map(ToString::to_string)
+            .filter(|it| it != account.as_str());
+        Ok(FirstNames::new(others.collect()))
     }
 
     /// The account of an erasure, unless that is refused. It searches only if a filter may be refused.
     pub(crate) async fn admit_erasure(&self, new: &NewErasure) -> Result<BareJid, Status> {
         let (account, guard) = self.check_erasure(new).await?;
         if guard.has_doubts() && !new.allow_broad {
-            self.judge_erasure(&account, new, guard).await?;
+            let (_, guard) = self.judge_erasure(&account, new, guard).await?;
+            self.broad_filters(guard, false).await?;
         }
         Ok(account)
     }
@@ -68,18 +122,17 @@ impl AdminService {
         Ok((account, guard))
     }
 
-    /// What an erasure would remove, and its broad filters if it allows them.
+    /// What an erasure would remove, and the guard that has seen it.
     async fn judge_erasure(
         &self,
         account: &BareJid,
         new: &NewErasure,
         guard: Guard,
-    ) -> Result<(ErasedCounts, Vec<String>), Status> {
+    ) -> Result<(ErasedCounts, Guard), Status> {
         let guard = Mutex::new(guard);
         let note = |value: &Publication| guard.lock().unwrap_or_else(PoisonError::into_inner).note(value);
         let removed = self.count_erasure(account, &new.topics, &note).await?;
-        let guard = guard.into_inner().unwrap_or_else(PoisonError::into_inner);
-        Ok((removed, self.broad_filters(guard, new.allow_broad).await?))
+        Ok((removed, guard.into_inner().unwrap_or_else(PoisonError::into_inner)))
     }
 
     async fn count_erasure(

@@ -22,18 +22,12 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use crate::{
-    Page, Paging, Role, Time,
-    errands::unreadable,
-    policy_file::shortened,
-    service::AdminService,
-    things::{OfOwner, rollouts::OfDomain},
+    Page, Paging, Role, Time, errands::unreadable, policy_file::shortened, service::AdminService,
+    things::rollouts::OfDomain,
 };
 
 /// Filters of one erasure.
 const TOPICS_MAX: usize = 16;
-
-/// Things of the account that the answer names.
-const THINGS_MAX: usize = 20;
 
 /// The pause between two looks at a shard that still forgets the account, and how long that may take.
 const AWAIT: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(600));
@@ -318,23 +312,10 @@ impl AdminService {
                 .iter()
                 .map(|it| format!("the target of the sink {}, with records of {}", it.name, it.stream)),
         );
-        let of = OfOwner {
-            owner: account.to_string(),
-            domain: String::new(),
-        };
-        let owned = match self.list_owned_things(of, Paging::at("", THINGS_MAX)).await {
-            Err(error) if error.code() == tonic::Code::Unavailable => return Err(error),
-            // There may be no account, or no things service.
-            owned => owned.ok(),
-        };
         let mut things =
             "what things that it has owned have published or reported, outside of the erased topics".to_owned();
-        if let Some(Page { items, next }) =
-            owned.filter(|it| it.items.iter().any(|it| it.name.address != account.as_str()))
-        {
-            let names = Vec::from_iter(items.iter().map(|it| it.name.to_string())).join(", ");
-            let more = if next.is_some() { " and more" } else { "" };
-            things = format!("{things}: {names}{more}");
+        if let Some(names) = self.first_things(account).await?.listed() {
+            things = format!("{things}: {names}");
         }
         all.push(things);
         all.extend(OUT_OF_REACH.map(str::to_owned));

@@ -75,7 +75,6 @@ pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
             None => format!("all that {}, which is no account now, has published", new.account),
         };
         Form { json: args.json }.would(format_args!("erase {subject}{}", extent(&new, true, config)?));
-        note(DISOWNED);
         return Ok(());
     }
     if !args.yes {
@@ -83,7 +82,10 @@ pub(super) fn erase(args: EraseArgs, config: &Config) -> Result<(), Failure> {
         let (account, extent) = (&new.account, extent(&new, io::stdin().is_terminal(), config)?);
         confirm(
             account,
-            &format!("this erases {account} for good, with {OF_ITS_THINGS}, and all that it has published{extent}"),
+            &format!(
+                "this erases {account} for good, with all that it has published{}",
+                printable(&extent)
+            ),
         )?;
     }
     let erased = client::operate_for_long(config, calls::erase_account(&new))?;
@@ -126,12 +128,17 @@ fn extent(new: &NewErasure, counts: bool, config: &Config) -> Result<String, Fai
     let filters = new.topics.iter();
     let mut text =
         String::from_iter(filters.map(|filter| [", and all that anybody has published to ", filter].concat()));
-    if counts {
-        let preview = client::operate_for_long(config, calls::preview_erasure(new))?;
-        text += &format!(": {}", listed(&preview.removed));
-        if preview.of_others > 0 {
-            text += &format!(", {} of them published by others", preview.of_others);
-        }
+    if !counts {
+        return Ok(format!("{text}, and {OF_ITS_THINGS}"));
+    }
+    let preview = client::operate_for_long(config, calls::preview_erasure(new))?;
+    text += &format!(": {}", listed(&preview.removed));
+    if preview.of_others > 0 {
+        let publishers = preview.publishers.listed().unwrap_or_else(|| "others".to_owned());
+        text += &format!(", {} of them published by {publishers}", preview.of_others);
+    }
+    if let Some(things) = preview.things.listed() {
+        text += &format!("; these things lose owner, tags, rules and twin: {things}");
     }
     Ok(text)
 }

@@ -12,7 +12,7 @@ use heronry_xmpp::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{Acting, TagMap, ThingName, ThingRef, checked_tags, tag_map, tag_name};
 use crate::{
@@ -20,6 +20,9 @@ use crate::{
     errands::{refused, service_of, unreadable},
     service::AdminService,
 };
+
+/// The most pages that [`AdminService::things_in_all_domains`] reads in one domain.
+const PAGES_MAX: usize = 100;
 
 /// A claim. It has either `label` or `tags`.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
@@ -125,6 +128,36 @@ impl AdminService {
         let request = self.generation().element(Interface::Rules, "getDevices");
         self.page_of_list(&owner, &of.domain, &paging, request, found_things)
             .await
+    }
+
+    /// The first `max` things of an owner, in all domains that the caller sees.
+    pub(crate) async fn things_in_all_domains(&self, owner: &BareJid, max: usize) -> Result<Vec<ThingName>, Status> {
+        let mut things = Vec::new();
+        for domain in self.domain_names() {
+            let mut cursor = None;
+            for _ in 0..PAGES_MAX {
+                let of = OfOwner {
+                    owner: owner.to_string(),
+                    domain: domain.clone(),
+                };
+                let page = match self.list_owned_things(of, Paging::largest(cursor)).await {
+                    Ok(page) => page,
+                    Err(error) if error.code() == Code::Unavailable => return Err(error),
+                    // There may be no account, or no things service that it reaches.
+                    Err(_) => break,
+                };
+                things.extend(page.items.into_iter().map(|it| it.name));
+                if things.len() >= max {
+                    things.truncate(max);
+                    return Ok(things);
+                }
+                cursor = page.next;
+                if cursor.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(things)
     }
 
     /// Takes a thing out of searches.

@@ -88,10 +88,10 @@ fn an_erasure_is_confirmed_follows_a_deletion_and_says_what_it_does_not_reach() 
             "",
             "1 retained value, 1 value of history, 1 record and 0 dead letters\n",
         ),
-        (" --topics t/romeo/#", "2 of them published by others\n"),
+        (" --topics t/romeo/#", "2 of them published by romeo@localhost\n"),
         (
             " --topics t/+ --allow-broad",
-            "2 records and 0 dead letters, 2 of them published by others\n",
+            "2 records and 0 dead letters, 2 of them published by romeo@localhost\n",
         ),
     ] {
         let would = run(&place, &format!("user erase juliet --dry-run{flags}")).ok().stdout;
@@ -121,4 +121,30 @@ fn an_erasure_is_confirmed_follows_a_deletion_and_says_what_it_does_not_reach() 
         json!([all[0]["account"], all[0]["off_disks_by"].is_string(), all[1]]),
         json!(["juliet@localhost", true, null])
     );
+}
+
+#[test]
+fn an_erasure_names_beforehand_the_things_of_all_domains_and_the_other_publishers() {
+    let (place, _broker) = start(place());
+    add_users(&place, &["anna", "hp-2"]);
+    for line in [
+        "domain add b.example",
+        "thing add hp-1@localhost --owner anna@localhost",
+        "thing add hp-2@localhost --owner romeo@localhost",
+        "thing add hp-3@b.example --owner anna@localhost",
+    ] {
+        run(&place, line).ok();
+    }
+    mosquitto(&place, "mosquitto_pub", "hp-2", "-q 1 -r -t pumps/hp-2/state -m on").ok();
+    let would = |flags: &str| run(&place, &format!("user erase {flags} --dry-run")).ok();
+    let of_anna = would("anna@localhost --topics pumps/hp-2/#").stdout;
+    assert!(
+        of_anna.contains("published by hp-2@localhost (owned by romeo@localhost); ")
+            && of_anna.ends_with("and twin: hp-1@localhost, hp-3@b.example\n"),
+        "{of_anna}"
+    );
+    let of_juliet = would("juliet@localhost");
+    assert!(!format!("{of_juliet:?}").contains("things"), "{of_juliet:?}");
+    let erased = run(&place, "user erase anna@localhost --yes").ok().stdout;
+    assert!(erased.contains("hp-1@localhost, hp-3@b.example"), "{erased}");
 }
