@@ -243,6 +243,26 @@ pub(super) fn check_filter(name: &str, config: &Config) -> Result<(), Failure> {
     }
 }
 
+/// Warns that a list without `--domain` covers one domain, if there are several.
+pub(super) fn warn_of_other_domains(named: &str, config: &Config) {
+    // The first release cannot list its domains.
+    if named.is_empty()
+        && let Ok(names) = names(config)
+        && names.len() > 1
+    {
+        note(format_args!(
+            "this lists only one of {} domains: add --all-domains for all",
+            names.len()
+        ));
+    }
+}
+
+/// The domains that the caller sees, without those that are being removed.
+pub(super) fn names(config: &Config) -> Result<Vec<String>, Failure> {
+    let served = all(config)?.into_iter().filter(|domain| !domain.removing);
+    Ok(served.map(|domain| domain.name).collect())
+}
+
 fn all(config: &Config) -> Result<Vec<Domain>, Failure> {
     let reply = client::ask_for_long(config, async |admin| admin.domain_list(DomainListRequest {}).await)?;
     Ok(reply.into_inner().domains)

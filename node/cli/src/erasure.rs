@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::{
     Failure, client,
-    domain::confirm,
+    domain::{self, confirm, warn_of_other_domains},
     note,
     operate::utc,
     output::{Form, Preview, counted},
@@ -49,6 +49,9 @@ pub(super) struct ErasuresArgs {
     /// The domain [default: the first]
     #[arg(long, default_value = "", hide_default_value = true)]
     domain: String,
+    /// List those of all domains
+    #[arg(long, conflicts_with = "domain")]
+    all_domains: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -153,11 +156,18 @@ fn listed(counts: &ErasedCounts) -> String {
     )
 }
 
-pub(super) fn list(ErasuresArgs { domain, json }: ErasuresArgs, config: &Config) -> Result<(), Failure> {
-    let of = OfDomain { domain };
-    let mut all = client::list(config, |page| calls::list_erasures(&of, page))?;
+pub(super) fn list(args: ErasuresArgs, config: &Config) -> Result<(), Failure> {
+    let domains = match args.all_domains {
+        true => domain::names(config)?,
+        false => vec![args.domain.clone()],
+    };
+    let mut all = Vec::new();
+    for of in domains.into_iter().map(|domain| OfDomain { domain }) {
+        all.extend(client::list(config, |page| calls::list_erasures(&of, page))?);
+        warn_of_other_domains(&of.domain, config);
+    }
     all.sort_by_key(|erasure| erasure.erased_at);
-    if json {
+    if args.json {
         say(json!(all));
         return Ok(());
     }

@@ -3,13 +3,19 @@
 use clap::Args;
 use heronry_node_admin::{
     calls,
-    things::{FoundThing, OfOwner, TagMap, TagSearch, Thing, ThingSearch},
+    things::{FoundThing, OfOwner, TagMap, TagSearch, Thing, ThingName, ThingSearch},
 };
 use heronry_node_config::Config;
+use heronry_proto::admin::UserShowRequest;
 use serde_json::{Value, json};
 
 use super::table;
-use crate::{Failure, browse, client, say};
+use crate::{
+    Failure, browse,
+    client::{self, Client},
+    domain::warn_of_other_domains,
+    say,
+};
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
@@ -18,6 +24,9 @@ pub(crate) struct ListArgs {
     /// Only those of this account, in its domain unless --domain names another
     #[arg(long, value_name = "JID", conflicts_with = "text")]
     owner: Option<String>,
+    /// List the owner's things in all domains
+    #[arg(long, requires = "owner", conflicts_with = "domain")]
+    all_domains: bool,
 }
 
 #[derive(Debug, Args)]
@@ -33,16 +42,28 @@ pub(crate) struct SearchArgs {
     json: bool,
 }
 
-pub(super) fn list(ListArgs { search, owner }: ListArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn list(
+    ListArgs {
+        search,
+        owner,
+        all_domains,
+    }: ListArgs,
+    config: &Config,
+) -> Result<(), Failure> {
     let Some(owner) = owner else {
         return list_all(search, config);
     };
+    if all_domains {
+        print(owned_in_all_domains(owner, config)?, search.json);
+        return Ok(());
+    }
     let of = OfOwner {
         owner,
         domain: search.domain,
     };
     let things = client::list(config, |page| calls::list_owned_things(&of, page))?;
     print(things, search.json);
+    warn_of_other_domains(&of.domain, config);
     Ok(())
 }
 
@@ -91,6 +112,39 @@ fn list_all(args: browse::SearchArgs, config: &Config) -> Result<(), Failure> {
         false => say(table("thing owner public tags", things.iter().map(row))),
     }
     Ok(())
+}
+
+/// Reads all things, because the things service of an isolated domain does not answer an owner from outside.
+fn owned_in_all_domains(jid: String, config: &Config) -> Result<Vec<FoundThing>, Failure> {
+    let account = client::call(config, Client::user_show, UserShowRequest { jid })?.jid;
+    let all = ThingSearch {
+        search: String::new(),
+        positioned: false,
+        domain: String::new(),
+    };
+    let mut things = Vec::new();
+    let take = |it: Thing| {
+        if it.owner.as_ref() == Some(&account) {
+            let Thing {
+                address,
+                node,
+                source,
+                partition,
+                owner,
+                tags,
+                ..
+            } = it;
+            let name = ThingName {
+                address,
+                node,
+                source,
+                partition,
+            };
+            things.push(FoundThing { name, owner, tags });
+        }
+    };
+    client::each(config, |page| calls::list_things(&all, page), take)?;
+    Ok(things)
 }
 
 fn print(mut things: Vec<FoundThing>, json: bool) {

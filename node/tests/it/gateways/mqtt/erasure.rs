@@ -148,3 +148,30 @@ fn an_erasure_names_beforehand_the_things_of_all_domains_and_the_other_publisher
     let erased = run(&place, "user erase anna@localhost --yes").ok().stdout;
     assert!(erased.contains("hp-1@localhost, hp-3@b.example"), "{erased}");
 }
+
+#[test]
+fn the_lists_around_an_erasure_cover_all_domains_or_say_that_they_do_not() {
+    let (place, _broker) = start(place());
+    for line in [
+        "domain add b.example",
+        "thing add hp-1@localhost --owner juliet@localhost",
+        "thing add hp-2@b.example --owner juliet@localhost",
+        "thing add hp-3@b.example --owner romeo@localhost",
+        "user erase anna@localhost --yes",
+        "user erase bob@b.example --yes",
+    ] {
+        run(&place, line).ok();
+    }
+    for list in ["thing list --owner juliet@localhost", "user erasures"] {
+        for (flag, count, is_warned) in [
+            ("", 1, true),
+            (" --domain b.example", 1, false),
+            (" --all-domains", 2, false),
+        ] {
+            let ended = run(&place, &format!("{list} --json{flag}")).ok();
+            let items: Vec<Value> = serde_json::from_str(&ended.stdout).unwrap();
+            let found = (items.len(), ended.stderr.contains("only one of 2 domains"));
+            assert_eq!(found, (count, is_warned), "{list}{flag}: {ended:?}");
+        }
+    }
+}
