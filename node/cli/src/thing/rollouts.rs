@@ -3,7 +3,10 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{ArgGroup, Args, Subcommand};
-use heronry_broker::rollouts::DeviceState;
+use heronry_broker::{
+    devices::conditions::{Conditions, Field},
+    rollouts::DeviceState,
+};
 use heronry_node_admin::{
     calls,
     things::rollouts::{
@@ -197,9 +200,13 @@ pub(crate) fn run(command: RolloutCommand, config: &Config) -> Result<(), Failur
         RolloutCommand::Remove { named, preview } => return remove(&named, preview, config),
         RolloutCommand::Add(args) => {
             let new = args.new_rollout()?;
-            if args.all && new.command.is_some() && !new.paused {
+            if new.command.is_some() && !new.paused && new.target.iter().all(|it| admits_anyone(it)) {
+                let which = match new.target.is_empty() {
+                    true => String::new(),
+                    false => format!(" with {}", printable(&new.target.join(" "))),
+                };
                 let warning = format!(
-                    "{} sends its command to every account, people and services included; --paused lists them",
+                    "{} sends its command to every account{which}, people and services included; --paused lists them",
                     new.name
                 );
                 announce(&new.name, &warning, args.yes)?;
@@ -303,6 +310,38 @@ impl AddArgs {
             .or_else(|| self.document.clone());
         text.as_deref().map(object).transpose()
     }
+}
+
+/// Whether a condition picks no particular accounts, as `name=*` and `state=online` do.
+fn admits_anyone(condition: &str) -> bool {
+    // The broker refuses what is no condition.
+    let Ok(parsed) = Conditions::parse_target(&[condition]) else {
+        return false;
+    };
+    let domain = condition
+        .rsplit('@')
+        .next()
+        .unwrap_or_default()
+        .trim_matches(['"', '\'', ' ']);
+    // Two names that have nothing in common are matched only by a pattern that matches any.
+    let admits_strangers = || {
+        ["q0q", "z-9"].into_iter().all(|name| {
+            parsed.hold(0, |field| match field {
+                Field::Name | Field::Client => vec![name.into()],
+                Field::Account => vec![format!("{name}@{domain}").as_str().into()],
+                _ => Vec::new(),
+            })
+        })
+    };
+    parsed.fields().all(|field| match field {
+        Field::State
+        | Field::Disabled
+        | Field::OfflineFor
+        | Field::OnlineFor
+        | Field::LastContact
+        | Field::Protocol => true,
+        _ => admits_strangers(),
+    })
 }
 
 fn object(text: &str) -> Result<Map<String, Value>, Failure> {
@@ -507,6 +546,32 @@ fn percentage(text: &str) -> Result<u32, String> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_condition_that_picks_no_particular_accounts_is_recognized() {
+        for broad in [
+            "name=*",
+            "name!=anna",
+            "account=*",
+            "account=*@example.org",
+            "client=*",
+            "state=online",
+            "offline_for<1d",
+        ] {
+            assert!(super::admits_anyone(broad), "{broad}");
+        }
+        for narrow in [
+            "name=hp-*",
+            "name=q*",
+            "account=anna@example.org",
+            "MODEL=*",
+            "role=pump",
+            "reported.version<2",
+            "name",
+        ] {
+            assert!(!super::admits_anyone(narrow), "{narrow}");
+        }
+    }
+
     #[test]
     fn a_rollout_succeeds_only_below_the_share_of_failures_that_stops_it() {
         for (succeeded, failed, percent, is_success) in [

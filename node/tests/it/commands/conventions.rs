@@ -353,6 +353,14 @@ fn a_rollout_to_all_says_first_that_its_command_reaches_every_account() {
         "{added:?}"
     );
     assert!(run(&place, "rollout list").ok().stdout.contains("every account"));
+    for (name, condition, is_warned) in [("any", "name=*", true), ("pumps", "name=hp-*", false)] {
+        let added = run(
+            &place,
+            &format!("rollout add {name} {condition} --topic do --payload reboot"),
+        )
+        .ok();
+        assert_eq!(added.stderr.contains("to every account"), is_warned, "{added:?}");
+    }
     let added = run(&place, "rollout add update --all --document {}").ok();
     assert!(
         added.stderr.is_empty() && added.stdout.contains("target: every thing"),
