@@ -616,6 +616,11 @@ fn times_domains_and_disks_are_restored_for_a_strangers_clients() {
 }
 
 #[test]
+fn a_restore_that_broke_off_lets_nobody_back_in() {
+    crate::web::checks("../backups/resumed.py", 1);
+}
+
+#[test]
 fn standbys_take_over_a_strangers_clients() {
     crate::web::checks("../backups/standbys.py", 3);
 }

@@ -252,7 +252,7 @@ impl Scratch {
     }
 }
 
-fn if_found<T>(result: Result<T, impl Into<Status>>) -> Result<(), Status> {
+pub(super) fn if_found<T>(result: Result<T, impl Into<Status>>) -> Result<(), Status> {
     match result.map_err(Into::into) {
         Err(status) if status.code() != Code::NotFound => Err(status),
         _ => Ok(()),

@@ -7,7 +7,7 @@ use futures::{
     stream::{self, LocalBoxStream},
 };
 use heronry_cluster::Write;
-use heronry_node_admin::backup::{BackupError, manifest::Manifest, scratch::Scratch};
+use heronry_node_admin::backup::{BackupError, manifest::Manifest, missed::Missed, scratch::Scratch};
 use heronry_node_backup::{Error, Head, Later, Mirror, Store, written};
 use heronry_node_config::Config;
 use heronry_node_server::Node;
@@ -28,6 +28,9 @@ pub(super) struct Wanted<'a> {
 /// What an operator is told of a conversion.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Converted {
+    /// What the copy lacks, if an earlier attempt has made it.
+    #[serde(skip)]
+    pub(super) missed: Option<Missed>,
     /// The time of the mark.
     pub(super) at: String,
     /// The later revocations and erasures; `None` if they could not be read.

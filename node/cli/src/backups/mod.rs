@@ -8,6 +8,7 @@ mod converting;
 mod list;
 mod outsiders;
 pub(crate) mod restore;
+mod resuming;
 mod settings;
 mod source;
 pub(crate) mod standby;

@@ -1,7 +1,6 @@
 //! `heronry restore BACKUP`.
 
 use std::{
-    fs,
     io::{self, Write as _},
     path::{Path, PathBuf},
     time::{Duration, Instant},
@@ -27,14 +26,12 @@ use super::{
     settings,
     source::{self, Source},
     standby, with_store,
-    work::{Work, unusable},
+    work::Work,
 };
 use crate::{
     Failure,
     client::{self, Client},
-    failure,
     moment::exact_moment_back,
-    note,
     output::counted,
     printable, progress, say,
 };
@@ -121,24 +118,17 @@ pub(crate) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
     )?;
     let converted = with_store(&url, config, async |store| match has_single {
         true => Ok(store.download(&work.empty("backup")?).await.map(|()| None)?),
-        false => convert_once(&wanted, store, &settings, &work).await.map(Some),
+        false if args.how.check => wanted
+            .convert(store, &settings, &work, &work.empty("backup")?)
+            .await
+            .map(Some),
+        false => super::resuming::convert_once(&wanted, store, &settings, &mut work)
+            .await
+            .map(Some),
     })?;
     let restored = from_directory(args, config, &work.path("backup"), converted.as_ref(), began);
-    let has_broken_off = |failure: &Failure| matches!(failure.code, 1 | failure::UNREACHABLE);
-    work.is_kept = !has_single && restored.as_ref().is_err_and(has_broken_off);
+    work.is_kept = !has_single && restored.as_ref().is_err_and(super::resuming::has_broken_off);
     restored
-}
-
-/// Two conversions of a mark differ in their stamps, so a restore that has broken off goes on with its first one.
-async fn convert_once(wanted: &Wanted<'_>, store: &Store, config: &Config, work: &Work) -> Result<Converted, Failure> {
-    let path = work.path("converted.json");
-    if let Some(converted) = fs::read(&path).ok().and_then(|text| serde_json::from_slice(&text).ok()) {
-        note("going on with the copy of an attempt that broke off");
-        return Ok(converted);
-    }
-    let converted = wanted.convert(store, config, work, &work.empty("backup")?).await?;
-    fs::write(&path, json!(converted).to_string()).map_err(|error| unusable(&path, &error))?;
-    Ok(converted)
 }
 
 async fn list_times(store: &Store, is_json: bool) -> Result<(), Failure> {
@@ -222,7 +212,11 @@ fn from_directory(
         outcome.map(|outcome| (outcome, conflicts))
     });
     bar.finish_and_clear();
-    report(args, (&manifest, &contents), converted, restored?, began.elapsed());
+    let restored = restored?;
+    if let Some(missed) = converted.and_then(|it| it.missed.as_ref()) {
+        super::resuming::repeat(missed, &manifest, config)?;
+    }
+    report(args, (&manifest, &contents), converted, restored, began.elapsed());
     Ok(())
 }
 
