@@ -88,6 +88,22 @@ impl Cluster {
         Ok(())
     }
 
+    /// Whether any shard has begun a restore and not finished it.
+    pub(crate) async fn is_restoring(&self) -> Result<bool> {
+        // Names of backups are random, so any restore is another than this one.
+        let (request, until) = (
+            Administer::Restore(Restore::Look { backup: 0 }),
+            Instant::now() + UNAVAILABLE_MAX,
+        );
+        for shard in self.shards()? {
+            let ask = || self.broker.ask_shard(Target::from(shard), request.clone());
+            if matches!(patiently_until(until, ask).await?, Administered::OtherRestore) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Whether no shard has an account or restores a backup.
     pub(crate) async fn is_empty(&self) -> Result<bool> {
         let answers = try_join_all(self.shards()?.into_iter().map(|shard| self.step(shard, None))).await?;

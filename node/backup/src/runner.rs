@@ -171,6 +171,9 @@ impl Cluster {
             {
                 return Ok(false);
             }
+            _ if takes_over && self.is_restoring().await? => {
+                "a restore is unfinished here: run the same `heronry restore` again first"
+            }
             _ if takes_over && first.awaits_restore => "this cluster has nothing yet: restore a backup first",
             _ if takes_over && self.backups.config.backup.to.is_some() => return Ok(true),
             _ => "this cluster is no standby: `heronry restore URL --follow` makes one of a new cluster",

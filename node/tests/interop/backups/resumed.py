@@ -43,6 +43,7 @@ def check_a_restore_that_broke_off_repeats_what_was_revoked_meanwhile_or_refuses
     latest, earlier = breaking_once(bench, new, b"state/erased"), breaking_once(bench, other, b"state/erased")
     assert "goes on" in latest.attempt("restore", folder).stderr
     assert "goes on" in earlier.attempt("restore", folder, "--at", before).stderr
+    new.refuses(12, "a restore is unfinished", "cluster", "promote", "--force")
     for line in ("user erase erased --yes", "user disable disabled", "user passwd robbed --password another", "api-key remove leaked",
                  "api-key remove both", f"certificate revoke --id {'ab' * 16}"):
         old.command(*line.split())
