@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use heronry_broker::{
     admin_access::Credential,
-    domains::DomainRow,
+    domains::{DomainRow, DomainState},
     link::streams::{Change, Changing, Consumer},
     policy::PolicyRow,
     tables::Table,
@@ -55,6 +55,19 @@ pub async fn conflicts(admin: &mut AdminClient<impl Transport>, contents: &Conte
     all
 }
 
+/// A line for each thing that a cluster is going to lose as a standby. Its API keys stay.
+pub async fn lost_as_standby(admin: &mut AdminClient<impl Transport>) -> Vec<String> {
+    let own = Setup::of_cluster(admin).await;
+    let all = own.map_or_else(
+        || vec!["whatever this cluster had, which could not be read".to_owned()],
+        |own| own.in_words(),
+    );
+    Vec::from_iter(
+        all.iter()
+            .map(|it| format!("removed, because a standby has only what its original has: {it}")),
+    )
+}
+
 impl Setup {
     /// Notes a row of the first shard, if it is one of these.
     pub(super) fn take(&mut self, key: &[u8], row: &[u8]) -> Option<()> {
@@ -99,6 +112,32 @@ impl Setup {
             }
         }
         Some(setup)
+    }
+
+    /// All but the API keys.
+    fn in_words(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        for (domain, row) in self.domains.iter().filter(|(_, row)| !row.is_blank()) {
+            all.push(match row.state() {
+                DomainState::NotAdded => format!("the settings of {domain}"),
+                DomainState::Added | DomainState::Removing => format!("the domain {domain}"),
+            });
+        }
+        for (domain, row) in &self.policies {
+            all.extend((!row.text.is_empty()).then(|| format!("the policy of {domain}")));
+            let schemas = row.payloads.iter().flat_map(|it| &it.schemas);
+            all.extend(schemas.map(|it| format!("the schema {} of {domain}", it.name)));
+        }
+        all.extend(
+            self.streams
+                .keys()
+                .map(|(domain, name)| format!("the stream {name} of {domain}")),
+        );
+        for ((domain, _, name), consumer) in &self.consumers {
+            let kind = if consumer.is_sink { "sink" } else { "consumer" };
+            all.push(format!("the {kind} {name} of {domain}"));
+        }
+        all
     }
 
     fn conflicts_with(&self, backup: &Self) -> Vec<String> {

@@ -4,15 +4,25 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use heronry_node_admin::{
-    backup::continuous::{BackupRole, ContinuousBackup, NewStandby, Promoted, Promoting},
+    backup::{
+        continuous::{BackupRole, ContinuousBackup, NewStandby, Promoted, Promoting},
+        setup::lost_as_standby,
+    },
     calls,
 };
 use heronry_node_backup::written;
 use heronry_node_config::Config;
+use heronry_proto::admin::ApiKeyListRequest;
 use serde_json::json;
 
 use super::url_of;
-use crate::{Failure, client, failure, note, output::Form, printable, progress, say};
+use crate::{
+    Failure,
+    client::{self, Client},
+    failure, note,
+    output::Form,
+    printable, progress, say,
+};
 
 /// How often the cluster is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -29,13 +39,32 @@ pub(crate) struct PromoteArgs {
     json: bool,
 }
 
-/// Makes the cluster a standby, and waits until it has its first mark.
+/// Makes the cluster a standby, and waits until it has its first mark. It lists what the cluster loses by that.
 pub(super) fn follow(url: String, is_json: bool, config: &Config) -> Result<(), Failure> {
+    let keys = || client::call(config, Client::api_key_list, ApiKeyListRequest::default()).map(|it| it.keys);
+    let (mut conflicts, mut own_keys) = (Vec::new(), Vec::new());
+    if status(config).is_none_or(|it| !matches!(it.role, BackupRole::Standby | BackupRole::Promoting)) {
+        conflicts = client::ask(config, async |admin| Ok(lost_as_standby(admin).await))?;
+        own_keys = keys()?;
+    }
     let status = client::operate_for_long(config, calls::follow_backup(&NewStandby { url }))?;
+    // The wait may be long, or fail.
+    let tell = |lines: &[String]| lines.iter().filter(|_| !is_json).for_each(|it| say(printable(it)));
+    tell(&conflicts);
     let status = wait(status, config, |it| it.reaches.is_some(), "the cluster goes on trying")?;
+    let present = keys();
+    own_keys.retain(|key| present.as_ref().is_ok_and(|present| !present.contains(key)));
+    let replaced = Vec::from_iter(
+        own_keys
+            .iter()
+            .map(|key| format!("replaced by the original's: the API key {}", key.name)),
+    );
+    tell(&replaced);
     status.warnings.iter().for_each(note);
     say(if is_json {
-        json!(status).to_string()
+        let mut all = json!(status);
+        all["conflicts"] = json!([conflicts, replaced].concat());
+        all.to_string()
     } else {
         described(&status)
     });

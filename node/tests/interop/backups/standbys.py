@@ -71,9 +71,16 @@ def check_a_standby_without_its_store_is_promoted_only_by_force(bench):
     folder = bench.directory / "backup"
     original, standby = Site(bench, 0, f"backup.to={folder}").up(), Site(bench, 1).up()
     populate(original)
+    original.command("api-key", "add", "both", "--role", "reader")
     original.reached()
     original.kill()
-    standby.command("restore", str(folder), "--follow")
+    standby.command("domain", "add", "new.example")
+    standby.command("stream", "add", "early", "--topics", "early/#")
+    for name in ("both", "own"):
+        standby.command("api-key", "add", name, "--role", "reader")
+    lost = [line.split(": ")[1] for line in standby.json("restore", str(folder), "--follow")["conflicts"]]
+    assert lost == ["the domain new.example", "the stream early of localhost", "the API key both"], lost
+    assert standby.json("restore", str(folder), "--follow")["conflicts"] == []
     folder.rename(bench.directory / "gone")
     folder.touch()
     standby.refuses(12, "--force", "cluster", "promote")
