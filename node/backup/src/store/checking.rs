@@ -4,9 +4,10 @@ use std::ops::RangeInclusive;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use heronry_cluster::decode_batches;
+use object_store::path::Path;
 
 use super::{
-    FOLDER_SEGMENTS, Head, LOG, Object, Store, base_folder, log_folder, part_name, reading::AHEAD, segment_name,
+    Base, FOLDER_SEGMENTS, Head, LOG, Object, Store, base_folder, log_folder, part_name, reading::AHEAD, segment_name,
 };
 use crate::{Error, Result, written};
 
@@ -27,6 +28,8 @@ struct Check {
     found: Checked,
     /// The first that was met.
     damage: Option<String>,
+    /// Whether damage follows a time that can be restored.
+    has_time_before_damage: bool,
     /// The lowest number of a base that nothing damaged follows.
     whole_from: u64,
     /// The last segment and the last mark since then.
@@ -38,10 +41,16 @@ impl Store {
     /// Reads every object that is kept, and calls `count` for each.
     ///
     /// # Errors
-    /// For the first that is missing or damaged, with the times that are left.
+    /// For the first that is missing or damaged, with the times that are left. A lost base that the cluster has
+    /// replaced is a gap like any other.
     pub async fn check(&self, count: impl Fn()) -> Result<Checked> {
         loop {
-            let Check { found, damage, .. } = self.read_all(&count).await?;
+            let Check {
+                found,
+                damage,
+                has_time_before_damage,
+                ..
+            } = self.read_all(&count).await?;
             let Some(damage) = damage else { return Ok(found) };
             // Retention may have passed the reading.
             if !self.last().await.is_ok_and(|last| last.floor > found.last.floor) {
@@ -51,6 +60,7 @@ impl Store {
                     .map(|it| format!("{} to {}", written(*it.start()), written(*it.end())));
                 return Err(Error::Damaged(match Vec::from_iter(times).join(", ") {
                     none if none.is_empty() => damage,
+                    times if !has_time_before_damage => format!("{damage}; {times} can be restored"),
                     times => {
                         format!("{damage}; {times} can be restored, a time before the damage with --without-later")
                     }
@@ -64,14 +74,17 @@ impl Store {
         let Some(base) = last.base else { return Ok(None) };
         let first = base.after / FOLDER_SEGMENTS;
         let from = (first + turn % (last.number / FOLDER_SEGMENTS - first + 1)) * FOLDER_SEGMENTS;
-        let absent =
-            |listed: Vec<(u64, _)>| move |number: &u64| listed.binary_search_by_key(number, |it| it.0).is_err();
-        let part = (0..base.parts).find(absent(self.numbered(&base_folder(base.after).into()).await?));
+        let part = self.lacking_part(base).await?;
         let mut needed = from.max(base.after + 1)..=last.number.min(from + FOLDER_SEGMENTS - 1);
         let segment = needed.find(absent(self.numbered(&log_folder(from).into()).await?));
         Ok(part
             .map(|part| part_name(base.after, part))
             .or_else(|| segment.map(segment_name)))
+    }
+
+    /// The first part of a base that is gone.
+    pub(super) async fn lacking_part(&self, base: Base) -> Result<Option<u64>> {
+        Ok((0..base.parts).find(absent(self.numbered(&base_folder(base.after).into()).await?)))
     }
 
     async fn read_all(&self, count: &impl Fn()) -> Result<Check> {
@@ -106,8 +119,17 @@ impl Check {
             return Err(error);
         };
         self.damage.get_or_insert(damage);
+        self.has_time_before_damage |= !self.found.times.is_empty();
         (self.whole_from, self.before, self.mark) = (number, None, Head::default());
         Ok(())
+    }
+
+    /// Whether the cluster has declared all times of a base a gap and has closed that, and no earlier time needs the base.
+    fn is_in_gap(&self, head: &Head, base: Base) -> bool {
+        let Checked { last, times, .. } = &self.found;
+        (last.gap_from..last.gap_until).contains(&base.time)
+            && head.number < last.series
+            && (times.is_empty() || head.is_of_series(&self.mark))
     }
 
     async fn take(&mut self, store: &Store, segment: Result<Object>, count: &impl Fn()) -> Result<()> {
@@ -121,6 +143,10 @@ impl Check {
             .filter(|base| head.reach == head.number && base.after >= self.whole_from)
         {
             if self.mark.base != head.base {
+                if self.is_in_gap(&head, base) && store.lacking_part(base).await?.is_some() {
+                    (self.whole_from, self.before, self.mark) = (head.number, Some(head), Head::default());
+                    return Ok(());
+                }
                 let mut parts = store.writes((0..base.parts).map(|part| part_name(base.after, part)), &head);
                 while parts.try_next().await?.is_some() {
                     count();
@@ -136,4 +162,9 @@ impl Check {
         count();
         Ok(())
     }
+}
+
+/// Tells whether a number is not in a sorted list.
+fn absent(listed: Vec<(u64, Path)>) -> impl Fn(&u64) -> bool {
+    move |number| listed.binary_search_by_key(number, |it| it.0).is_err()
 }

@@ -7,6 +7,18 @@ use object_store::prefix::PrefixStore;
 use super::{Head, Store};
 use crate::{Error, Result};
 
+/// The marks that are restored from one base.
+struct Period {
+    /// The time of the first.
+    from: u64,
+    /// The last.
+    end: Head,
+    /// The number of the mark before the first.
+    earlier: u64,
+    /// Whether the store has all parts of the base.
+    has_base: bool,
+}
+
 impl Store {
     /// The stores in the folders directly below it, sorted by name. They are only for reading.
     ///
@@ -29,50 +41,58 @@ impl Store {
         Ok(below.collect())
     }
 
-    /// The newest head and the times that it covers, the oldest first; `None` if it has no continuous backup.
+    /// The newest head and the times whose bases are there, the oldest first; `None` if it has no continuous backup.
     ///
     /// # Errors
-    /// When the newest series cannot be read.
+    /// When the newest marks cannot be read.
     pub async fn outline(&self) -> Result<Option<(Head, Vec<RangeInclusive<u64>>)>> {
         let last = match self.last_number().await? {
             0 => return Ok(None),
             number => self.segment(number).await?.head,
         };
-        let (mut times, mut mark) = (Vec::new(), last.reach);
+        let (mut times, mut mark) = (Vec::<RangeInclusive<u64>>::new(), last.reach);
+        // The end of the period that follows, if that can be restored.
+        let mut next: Option<Head> = None;
         while mark >= last.floor.max(1) {
-            match self.series_until(mark, last.floor).await {
-                Ok(Some((series, earlier))) => {
-                    times.push(series);
-                    mark = earlier.min(mark - 1);
-                }
+            let period = match self.period_until(mark, last.floor).await {
+                Ok(Some(period)) => period,
                 Ok(None) => break,
                 // The store has lost what came before a gap.
-                Err(Error::Damaged(_)) if !times.is_empty() => break,
+                Err(Error::Damaged(_)) if mark < last.reach => break,
                 Err(error) => return Err(error),
+            };
+            if period.has_base {
+                let sequel = times.pop_if(|_| next.as_ref().is_some_and(|it| it.is_of_series(&period.end)));
+                times.push(period.from..=sequel.map_or(period.end.time, |it| *it.end()));
             }
+            mark = period.earlier.min(mark - 1);
+            next = period.has_base.then_some(period.end);
         }
         times.reverse();
         Ok(Some((last, times)))
     }
 
-    /// The times of the series that ends with a mark, and the last mark before them. `None`: its bases are not kept.
-    async fn series_until(&self, mark: u64, floor: u64) -> Result<Option<(RangeInclusive<u64>, u64)>> {
-        let has_base = |head: &Head| head.base.is_some_and(|base| base.after >= floor);
+    /// The period that ends with a mark. `None`: its base is not kept.
+    async fn period_until(&self, mark: u64, floor: u64) -> Result<Option<Period>> {
         let end = self.segment(mark).await?.head;
-        if !has_base(&end) {
+        let Some(base) = end.base.filter(|base| base.after >= floor) else {
             return Ok(None);
-        }
-        let start = end.series.max(floor);
-        // A binary search for the first mark with a base that is kept.
-        let (mut low, mut high, mut from) = (start + 1, mark, end.time);
+        };
+        // A binary search for the first mark with this base.
+        let (mut low, mut high, mut from) = (base.after + 1, mark, end.time);
         while low < high {
             let middle = low.midpoint(high);
             let head = self.segment(middle).await?.head;
-            match has_base(&head) {
+            match head.base == end.base {
                 true => (high, from) = (middle, head.time),
                 false => low = middle + 1,
             }
         }
-        Ok(Some((from..=end.time, self.segment(start).await?.head.reach)))
+        Ok(Some(Period {
+            from,
+            end,
+            earlier: self.segment(high - 1).await?.head.reach,
+            has_base: self.lacking_part(base).await?.is_none(),
+        }))
     }
 }

@@ -156,6 +156,34 @@ async fn each_bad_object_is_named_and_no_time_gives_another_row() {
 }
 
 #[tokio::test]
+async fn the_times_of_a_lost_base_are_not_listed_and_advice_fits_the_damage() {
+    for (after, times, has_earlier) in [
+        (1, [(14, 16), (31, 32)].as_slice(), false),
+        (4, &[(11, 13), (31, 32)], true),
+        (8, &[(11, 16)], true),
+    ] {
+        let written = Written::new("one").await;
+        fs::remove_file(written.path(&part_name(after, 0))).unwrap();
+        let listed = written.store.outline().await.unwrap().unwrap().1;
+        assert_eq!(
+            Vec::from_iter(listed.iter().map(|it| (it.start() / SECOND, it.end() / SECOND))),
+            times
+        );
+        let problem = written.times().await.unwrap_err().to_string();
+        assert_eq!(problem.contains("--without-later"), has_earlier, "{problem}");
+    }
+}
+
+#[tokio::test]
+async fn a_lost_base_is_no_damage_once_the_cluster_has_replaced_it() {
+    let mut written = Written::new("one").await;
+    fs::remove_file(written.path(&part_name(4, 0))).unwrap();
+    (written.head.gap_from, written.head.gap_until) = (0, 31 * SECOND);
+    written.add(33).await;
+    assert_eq!(written.times().await.unwrap(), [(11, 13), (31, 33)]);
+}
+
+#[tokio::test]
 async fn retention_leaves_the_kept_times_the_last_base_and_files_of_others() {
     let mut written = Written::new("one").await;
     fs::write(written.path("log/000000000/notes.txt"), "").unwrap();

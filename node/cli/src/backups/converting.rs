@@ -57,7 +57,9 @@ impl Wanted<'_> {
         let mut later = match Later::find(store, &mark).await {
             Err(Error::Damaged(_)) if !self.repeats_later => None,
             Err(Error::Damaged(problem)) => {
-                return Err(Error::Damaged(format!("{problem}: --check tells what can be restored")).into());
+                return Err(
+                    Error::Damaged(format!("{problem}: --check without --at tells what can be restored")).into(),
+                );
             }
             later => Some(later?),
         };

@@ -143,7 +143,7 @@ impl Entry {
     fn as_line(&self, width: usize) -> String {
         let times = Vec::from_iter(self.times.iter().map(Span::as_text)).join(", ");
         let details = match &self.cluster {
-            Some(cluster) if times.is_empty() => format!("{cluster}  its first base is not finished"),
+            Some(cluster) if times.is_empty() => format!("{cluster}  it has no whole base"),
             Some(cluster) => format!("{cluster}  {times}"),
             None => self.problem.clone().unwrap_or_default(),
         };
