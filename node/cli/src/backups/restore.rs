@@ -217,6 +217,7 @@ fn from_directory(
         super::resuming::repeat(missed, &manifest, config)?;
     }
     report(args, (&manifest, &contents), converted, restored, began.elapsed());
+    standby::until_not_awaiting(config);
     Ok(())
 }
 

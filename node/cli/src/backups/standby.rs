@@ -30,6 +30,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// How long it may have a problem that could pass, or not answer.
 const PROBLEM_MAX: Duration = Duration::from_secs(20);
 
+/// How long it may take to notice that it is restored.
+const NOTICE_MAX: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArgs {
     #[command(flatten)]
@@ -119,6 +122,14 @@ pub(super) fn until_shipped(url: &str, config: &Config) -> Result<(), Failure> {
         status = wait(status, config, |it| reach(it) > known, advice)?;
     }
     Ok(())
+}
+
+/// Waits a moment until the cluster's status has noticed a restore, which takes it a second.
+pub(super) fn until_not_awaiting(config: &Config) {
+    let began = Instant::now();
+    while began.elapsed() < NOTICE_MAX && status(config).is_some_and(|it| it.role == BackupRole::Awaiting) {
+        std::thread::sleep(LOOK_EVERY);
+    }
 }
 
 /// `heronry backup status`.

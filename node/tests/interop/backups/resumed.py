@@ -51,7 +51,7 @@ def check_a_restore_that_broke_off_repeats_what_was_revoked_meanwhile_or_refuses
 
     done = latest.attempt("restore", folder)
     assert done.returncode == 0 and "erased@localhost was erased" in done.stdout and "the backup now reaches" in done.stderr, done
-    assert not {"erased@localhost", "later@localhost"} & new.accounts()
+    assert new.backup()["role"] != "awaiting" and not {"erased@localhost", "later@localhost"} & new.accounts()
     assert "Success" not in (new.login("disabled"), new.login("robbed")) and new.login("robbed", "another") == "Success"
     keys = new.command("api-key", "list")
     assert "both" in keys and "leaked" not in keys and "ab" * 16 in new.command("certificate", "list")
