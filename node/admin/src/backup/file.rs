@@ -31,6 +31,11 @@ pub(crate) fn name(shard: u32) -> String {
     format!("shard-{shard:05}{ENDING}")
 }
 
+/// Whether a backup was begun in a directory.
+pub fn is_begun_in(directory: &Path) -> bool {
+    directory.join(name(0)).is_file()
+}
+
 /// Whether a file can be a part of a backup that was not finished.
 pub(super) fn is_ours(name: &str) -> bool {
     name == MANIFEST_UNFINISHED || name == BANS || (name.starts_with("shard-") && name.ends_with(ENDING))

@@ -185,7 +185,18 @@ impl Store {
 
     /// Whether a directory has a continuous backup, or a copy of a single one from S3.
     pub fn is_in(directory: &std::path::Path) -> bool {
-        directory.join(LOG).is_dir() || directory.join(BASES).is_dir() || directory.join(single::INDEX).is_file()
+        // Other programs have folders of these names too, but not numbered ones like ours in them.
+        let has = |folder: &str, name_of: fn(u64) -> String| {
+            let entries = std::fs::read_dir(directory.join(folder))
+                .into_iter()
+                .flatten()
+                .flatten();
+            let mut numbers = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u64>().ok());
+            numbers.any(|number| directory.join(name_of(number)).is_dir())
+        };
+        has(LOG, |number| log_folder(number.saturating_mul(FOLDER_SEGMENTS)))
+            || has(BASES, base_folder)
+            || directory.join(single::INDEX).is_file()
     }
 
     /// The error for a store that `ignores` or `refuses` conditional writes.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use futures::{StreamExt as _, stream};
 use heronry_node_admin::backup::{
+    file::is_begun_in,
     manifest::{MANIFEST, Manifest},
     restore::read_manifest,
 };
@@ -70,7 +71,7 @@ fn entries_at(place: &Path, config: &Config) -> Result<Vec<Entry>, Failure> {
     match Source::of(place) {
         Source::Store(url) => with_store(&url, config, async |store| Ok(in_store(store).await?)),
         Source::Archive(file) => Ok(vec![Entry::of_kind("archive", &file.to_string_lossy())]),
-        Source::Directory(path) if source::has_manifest(&path) => {
+        Source::Directory(path) if source::has_manifest(&path) || is_begun_in(&path) => {
             Ok(vec![Entry::single(&path.to_string_lossy(), &read_manifest(&path)?)])
         }
         Source::Directory(folder) => {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use flate2::read::MultiGzDecoder;
-use heronry_node_admin::backup::{manifest::MANIFEST, tar};
+use heronry_node_admin::backup::{file::is_begun_in, manifest::MANIFEST, tar};
 use heronry_node_backup::Store;
 use heronry_storage::RocksStore;
 
@@ -53,7 +53,7 @@ pub(super) fn has_manifest(directory: &Path) -> bool {
     directory.join(MANIFEST).is_file()
 }
 
-/// The backups directly in a folder, sorted by name.
+/// The backups directly in a folder, also unfinished ones, sorted by name.
 pub(super) fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let paths = fs::read_dir(folder)?.map(|entry| entry.map(|it| it.path()));
     let mut paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
@@ -63,7 +63,7 @@ pub(super) fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
         let is_sidecar = path
             .file_name()
             .is_some_and(|it| it.as_encoded_bytes().starts_with(b"._"));
-        has_manifest(path) || Store::is_in(path) || (is_archive && !is_sidecar && path.is_file())
+        has_manifest(path) || is_begun_in(path) || Store::is_in(path) || (is_archive && !is_sidecar && path.is_file())
     });
     paths.sort();
     Ok(paths)
@@ -141,6 +141,19 @@ fn has_magic(mut content: Box<dyn Read>, (offset, magic): (usize, &[u8])) -> io:
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unfinished_backup_is_found_and_a_folder_of_logs_is_not() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in ["a/log/000000001", "b/base/000000000003", "c", "d/log/2030", "d/base"] {
+            fs::create_dir_all(folder.path().join(name)).unwrap();
+        }
+        fs::write(folder.path().join("c/shard-00000.rows"), "").unwrap();
+        assert_eq!(
+            backups_in(folder.path()).unwrap(),
+            ["a", "b", "c"].map(|it| folder.path().join(it))
+        );
+    }
 
     #[test]
     fn the_sidecar_of_an_archive_is_not_a_backup() {
