@@ -43,7 +43,7 @@ pub struct Later {
     pub foreign_erasures: Vec<Erasure>,
     /// The writes that revoke registration keys and tokens of gateways. They follow those of the mark.
     pub writes: Vec<Write>,
-    /// Whether the backup has a gap since, which hides the revocations of accounts that were removed in it.
+    /// Whether a cluster has had a gap since, other than at its takeover. That hides the revocations of accounts that were removed in it.
     pub has_gap: bool,
     /// The end of the backup, in microseconds since 1970.
     pub until: u64,
@@ -57,7 +57,7 @@ impl Later {
     pub async fn find(store: &Store, mark: &Head) -> Result<Self> {
         let last = store.last().await?;
         let (mut history, mut series) = (History::after(store, mark).await?, mark.clone());
-        let mut segments = store.segments(mark.number + 1..=last.number);
+        let (mut has_gap, mut segments) = (false, store.segments(mark.number + 1..=last.number));
         while let Some(segment) = segments.try_next().await? {
             let head = segment.head.clone();
             let is_after_gap = !head.is_of_series(&series);
@@ -65,11 +65,12 @@ impl Later {
             if is_after_gap && head.base.is_some() {
                 // Only a base has what was done in a gap.
                 history.take_base(&head).await?;
+                has_gap |= head.cluster == series.cluster;
                 series = head;
             }
         }
         Ok(Self {
-            has_gap: series.number != mark.number,
+            has_gap,
             until: last.reach_time,
             ..history.into_later().await?
         })

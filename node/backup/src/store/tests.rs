@@ -256,6 +256,11 @@ async fn a_token_that_went_in_a_gap_is_revoked_unless_its_account_went_too() {
     written.add_series(after).await;
     let later = crate::Later::find(&written.store, &mark).await.unwrap();
     assert_eq!(later.in_words(), ["the token t of revoked@x was revoked"]);
+    assert!(later.has_gap);
+    let mark = written.head.clone();
+    written.head.cluster = "successor".to_owned();
+    written.add_series(Vec::new()).await;
+    assert!(!crate::Later::find(&written.store, &mark).await.unwrap().has_gap);
 }
 
 #[tokio::test]

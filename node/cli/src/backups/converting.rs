@@ -88,7 +88,7 @@ impl Wanted<'_> {
         };
         if later.as_ref().is_some_and(|later| later.has_gap) {
             note(
-                "the backup has a gap since then: an account that was removed in it returns without the revocations of that time",
+                "the backup has a gap after that time: if you removed accounts during the gap, remove them again, since they return with their earlier passwords and tokens",
             );
         }
         let mut later = later.filter(|_| self.repeats_later).unwrap_or_default();
