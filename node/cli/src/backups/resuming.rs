@@ -79,6 +79,11 @@ async fn resume(wanted: &Wanted<'_>, store: &Store, mut converted: Converted) ->
         ..*wanted
     };
     let later = of_copy.find(store).await?.1.unwrap_or_default();
+    let mut unreported = crate::erasure::not_repeated(&later);
+    unreported.retain(|it| !converted.not_repeated.contains(it));
+    if let Some(erasure) = unreported.first() {
+        return Err(Failure::refused(format!("since it began, {}", printable(erasure))));
+    }
     let (all, until, repeated) = (later.in_words(), later.until, converted.later.get_or_insert_default());
     let missed = Missed::of(later, repeated).map_err(|rest| {
         let named = printable(&rest[..rest.len().min(NAMED_MAX)].join(", "));
