@@ -194,22 +194,17 @@ pub(super) fn listed(account: Listed) -> ListedUser {
     }
 }
 
-/// The keys of an account, as requests and replies have them.
-pub(crate) fn wire_keys(keys: &[heronry_xmpp::sasl::ScramKeys]) -> ScramKeySet {
-    let keys = keys.iter().map(|keys| WireKeys {
+fn exported(account: &Listed) -> ExportedUser {
+    let keys = account.keys.iter().map(|keys| WireKeys {
         hash: wire_hash(keys.hash()).into(),
         iterations: keys.iterations(),
         salt: keys.salt().to_vec().into(),
         stored_key: keys.stored_key().to_vec().into(),
         server_key: keys.server_key().to_vec().into(),
     });
-    ScramKeySet { keys: keys.collect() }
-}
-
-fn exported(account: &Listed) -> ExportedUser {
     ExportedUser {
         jid: credentials::spelled(&account.jid, &account.identity.name),
-        keys: Some(wire_keys(&account.keys)),
+        keys: Some(ScramKeySet { keys: keys.collect() }),
         old_hash: account.old_hash.as_ref().map_or("", OldHash::expose).to_owned(),
         roles: account.identity.roles.clone(),
         attributes: account.identity.attributes.clone(),

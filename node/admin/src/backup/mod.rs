@@ -7,7 +7,6 @@ mod bans;
 pub mod continuous;
 pub mod file;
 pub mod manifest;
-pub mod missed;
 mod options;
 pub mod outsiders;
 mod removals;

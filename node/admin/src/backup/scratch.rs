@@ -252,7 +252,7 @@ impl Scratch {
     }
 }
 
-pub(super) fn if_found<T>(result: Result<T, impl Into<Status>>) -> Result<(), Status> {
+fn if_found<T>(result: Result<T, impl Into<Status>>) -> Result<(), Status> {
     match result.map_err(Into::into) {
         Err(status) if status.code() != Code::NotFound => Err(status),
         _ => Ok(()),

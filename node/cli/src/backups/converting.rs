@@ -1,13 +1,13 @@
 //! A mark of a continuous backup, or the disks of stopped nodes, become a single backup by way of a scratch node.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use futures::{
     StreamExt as _,
     stream::{self, LocalBoxStream},
 };
 use heronry_cluster::Write;
-use heronry_node_admin::backup::{BackupError, manifest::Manifest, missed::Missed, scratch::Scratch};
+use heronry_node_admin::backup::{BackupError, manifest::Manifest, scratch::Scratch};
 use heronry_node_backup::{Error, Head, Later, Mirror, Store, written};
 use heronry_node_config::Config;
 use heronry_node_server::Node;
@@ -28,9 +28,6 @@ pub(super) struct Wanted<'a> {
 /// What an operator is told of a conversion.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Converted {
-    /// What the copy lacks, if an earlier attempt has made it.
-    #[serde(skip)]
-    pub(super) missed: Option<Missed>,
     /// The time of the mark.
     pub(super) at: String,
     /// The later revocations and erasures; `None` if they could not be read.
@@ -38,6 +35,9 @@ pub(super) struct Converted {
     /// The later erasures that were about another account of the name, each with the command that erases the restored one.
     #[serde(default)]
     pub(super) not_repeated: Vec<String>,
+    /// The salts of the later passwords, by which a resumed restore tells one change of a password from the next.
+    #[serde(default)]
+    pub(super) salts: BTreeSet<String>,
     /// The time up to which they are known.
     pub(super) later_until: Option<String>,
     pub(super) paused_devices: u64,
@@ -83,6 +83,11 @@ impl Wanted<'_> {
             at: written(mark.time),
             later: later.as_ref().map(Later::in_words),
             not_repeated: later.iter().flat_map(crate::erasure::not_repeated).collect(),
+            salts: later
+                .iter()
+                .flat_map(|it| &it.passwords)
+                .map(|(_, keys)| super::resuming::salt_of(keys))
+                .collect(),
             later_until: self.at.and(later.as_ref()).map(|later| written(later.until)),
             ..Converted::default()
         };

@@ -212,11 +212,7 @@ fn from_directory(
         outcome.map(|outcome| (outcome, conflicts))
     });
     bar.finish_and_clear();
-    let restored = restored?;
-    if let Some(missed) = converted.and_then(|it| it.missed.as_ref()) {
-        super::resuming::repeat(missed, &manifest, config)?;
-    }
-    report(args, (&manifest, &contents), converted, restored, began.elapsed());
+    report(args, (&manifest, &contents), converted, restored?, began.elapsed());
     standby::until_not_awaiting(config);
     Ok(())
 }

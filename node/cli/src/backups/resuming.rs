@@ -1,18 +1,19 @@
 //! Resuming a restore from a continuous backup. Two conversions of a mark differ in their stamps, so a restore that has
-//! broken off goes on with its first one, and repeats what was revoked or erased since.
+//! broken off goes on with its first one. It refuses if something was revoked or erased since: a shard changes no account
+//! while it restores, and afterwards logins are open.
 
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
-use heronry_node_admin::backup::{manifest::Manifest, missed::Missed};
-use heronry_node_backup::{Store, written};
+use heronry_node_backup::{Later, Store, written};
 use heronry_node_config::Config;
+use heronry_xmpp::{hex, sasl::ScramKeys};
 use serde_json::json;
 
 use super::{
     converting::{Converted, Wanted},
     work::{Work, unusable},
 };
-use crate::{Failure, client, failure, moment::exact_moment_back, note, printable};
+use crate::{Failure, failure, moment::exact_moment_back, note, printable};
 
 /// The file in the work folder that describes a finished copy.
 const CONVERTED: &str = "converted.json";
@@ -48,23 +49,12 @@ pub(super) async fn convert_once(
     Ok(converted)
 }
 
-/// Repeats what the copy lacks. After any failure the copy is kept, so that the same command tries again.
-pub(super) fn repeat(missed: &Missed, manifest: &Manifest, config: &Config) -> Result<(), Failure> {
-    client::ask_for_long(config, async |admin| missed.repeat(admin, manifest).await).map_err(|failure| {
-        let problem = "the data is restored, but not all later revocations and erasures are repeated";
-        Failure::new(
-            1,
-            format!("{problem} ({}): run the same command again", failure.sentence),
-        )
-    })
-}
-
 /// Whether the same command may get further.
 pub(super) fn has_broken_off(failure: &Failure) -> bool {
     matches!(failure.code, 1 | failure::UNREACHABLE)
 }
 
-/// Adds what the backup has got since the copy was made.
+/// Checks the copy against what the backup has got since.
 async fn resume(wanted: &Wanted<'_>, store: &Store, mut converted: Converted) -> Result<Converted, Failure> {
     let time = exact_moment_back(&converted.at).map_err(Failure::usage)?;
     note(format_args!(
@@ -79,27 +69,44 @@ async fn resume(wanted: &Wanted<'_>, store: &Store, mut converted: Converted) ->
         ..*wanted
     };
     let later = of_copy.find(store).await?.1.unwrap_or_default();
-    let mut unreported = crate::erasure::not_repeated(&later);
-    unreported.retain(|it| !converted.not_repeated.contains(it));
-    if let Some(erasure) = unreported.first() {
-        return Err(Failure::refused(format!("since it began, {}", printable(erasure))));
+    let (until, missed) = (later.until, missed_by(&converted, later));
+    if !missed.is_empty() {
+        let named = printable(&missed[..missed.len().min(NAMED_MAX)].join(", "));
+        return Err(Failure::refused(format!(
+            "since it began, {named}, which only a new restore can repeat"
+        )));
     }
-    let (all, until, repeated) = (later.in_words(), later.until, converted.later.get_or_insert_default());
-    let missed = Missed::of(later, repeated).map_err(|rest| {
-        let named = printable(&rest[..rest.len().min(NAMED_MAX)].join(", "));
-        Failure::refused(format!("since it began, {named}, which only a new restore can repeat"))
-    })?;
-    let new = Vec::from_iter(all.into_iter().filter(|it| !repeated.contains(it)));
-    repeated.extend(new);
-    (converted.missed, converted.later_until) = (Some(missed), Some(written(until)));
+    converted.later_until = Some(written(until));
     if wanted.at.is_none() && until > time {
         note(format_args!(
-            "the backup now reaches {}, but of those later changes only revocations and erasures are restored; to get all, {}",
+            "the backup now reaches {}, but those later changes are not restored; to get them, {}",
             written(until),
             starting_over(wanted)
         ));
     }
     Ok(converted)
+}
+
+/// A clause for each revocation or erasure that a copy does not know.
+fn missed_by(copy: &Converted, mut later: Later) -> Vec<String> {
+    let mut passwords = std::mem::take(&mut later.passwords);
+    passwords.retain(|(_, keys)| !copy.salts.contains(&salt_of(keys)));
+    let known: BTreeSet<_> = copy.later.iter().flatten().chain(&copy.not_repeated).collect();
+    let mut missed = [later.in_words(), crate::erasure::not_repeated(&later)].concat();
+    missed.retain(|clause| !known.contains(clause));
+    missed.extend(
+        Later {
+            passwords,
+            ..Later::default()
+        }
+        .in_words(),
+    );
+    missed
+}
+
+/// Names one password of an account, and tells nothing about it.
+pub(super) fn salt_of(keys: &[ScramKeys]) -> String {
+    keys.iter().map(|it| hex::encode(it.salt())).collect()
 }
 
 const fn starting_over(wanted: &Wanted<'_>) -> &'static str {

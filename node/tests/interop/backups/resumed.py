@@ -29,41 +29,35 @@ def breaking_once(bench, site, marker):
     return Site(bench, site.number, "admin.listen={}:{}".format(*relay.server_address))
 
 
-def check_a_restore_that_broke_off_repeats_what_was_revoked_meanwhile_or_refuses(bench):
-    old, folder = shipping(bench, "registration.signed=true")
-    old.add("erased", "disabled", "robbed", "reader").command("key", "add", "batch", "--quota", "5")
-    for name in ("leaked", "both"):
-        old.command("api-key", "add", name, "--role", "reader")
+def check_a_restore_that_broke_off_goes_on_unless_something_was_revoked_meanwhile(bench):
+    old, folder = shipping(bench)
+    old.add("erased", "robbed").command("api-key", "add", "leaked", "--role", "reader")
     with Device(old, "erased") as erased:
         erased.publish("state/erased", "private", retain=True)
     before = old.reached()
-    old.add("between").reached()
-    new, other = Site(bench, 1, f"backup.to={folder}").up(), Site(bench, 2).up()
-    new.command("api-key", "add", "both", "--role", "reader")
-    latest, earlier = breaking_once(bench, new, b"state/erased"), breaking_once(bench, other, b"state/erased")
-    assert "goes on" in latest.attempt("restore", folder).stderr
-    assert "goes on" in earlier.attempt("restore", folder, "--at", before).stderr
-    new.refuses(12, "a restore is unfinished", "cluster", "promote", "--force")
-    for line in ("user erase erased --yes", "user disable disabled", "user passwd robbed --password another", "api-key remove leaked",
-                 "api-key remove both", f"certificate revoke --id {'ab' * 16}"):
-        old.command(*line.split())
-    old.add("later").reached()
-
-    done = latest.attempt("restore", folder)
-    assert done.returncode == 0 and "erased@localhost was erased" in done.stdout and "the backup now reaches" in done.stderr, done
-    assert new.backup()["role"] != "awaiting" and not {"erased@localhost", "later@localhost"} & new.accounts()
-    assert "Success" not in (new.login("disabled"), new.login("robbed")) and new.login("robbed", "another") == "Success"
-    keys = new.command("api-key", "list")
-    assert "both" in keys and "leaked" not in keys and "ab" * 16 in new.command("certificate", "list")
-    with Device(new, "reader") as reader:
-        reader.subscribe("state/#")
-        reader.publish("state/reader", "nothing before")
-        assert reader.take(1) == ["nothing before"]
-
-    old.command("key", "revoke", "batch")
+    old.command("user", "passwd", "robbed", "--password", "second")
     old.reached()
-    earlier.refuses(12, "was revoked, which only a new restore can repeat", "restore", folder, "--at", before)
-    assert other.login("reader") == TRY_LATER
+    sites = [Site(bench, 1, f"backup.to={folder}").up(), Site(bench, 2).up(), Site(bench, 3).up()]
+    latest, earlier, outdated = (breaking_once(bench, site, b"state/erased") for site in sites)
+    assert "goes on" in latest.attempt("restore", folder).stderr
+    for site in (earlier, outdated):
+        assert "goes on" in site.attempt("restore", folder, "--at", before).stderr
+    sites[0].refuses(12, "a restore is unfinished", "cluster", "promote", "--force")
+
+    old.add("later").reached()
+    done = latest.attempt("restore", folder)
+    assert done.returncode == 0 and "the backup now reaches" in done.stderr, done
+    assert sites[0].backup()["role"] != "awaiting" and "later@localhost" not in sites[0].accounts()
+    earlier.command("restore", folder, "--at", before)
+    assert sites[1].login("robbed", "second") == "Success"
+
+    for line in ("user erase erased --yes", "api-key remove leaked", "user passwd robbed --password third"):
+        old.command(*line.split())
+    old.reached()
+    done = outdated.attempt("restore", folder, "--at", before)
+    named = ("erased@localhost was erased", "the key leaked was removed", "robbed@localhost got another password")
+    assert done.returncode == 12 and all(words in done.stderr for words in named), done
+    assert sites[2].login("erased") == TRY_LATER
 
 
 if __name__ == "__main__":
