@@ -37,8 +37,8 @@ pub use heronry_broker_archive as archive;
 pub use heronry_broker_edge as edge;
 pub use heronry_broker_engine::engine::{account, component};
 pub use heronry_broker_engine::{
-    actors, admin_access, browse, commands, devices, domains, erasure, feature, identity, levels, link, policy, quotas,
-    rollouts, rows, sizes, split, standby, tables,
+    actors, admin_access, browse, commands, devices, domains, erasure, failure_domains, feature, identity, levels,
+    link, policy, quotas, rollouts, rows, sizes, split, standby, tables,
 };
 pub use heronry_broker_mqtt as mqtt;
 pub use heronry_broker_muc as muc;

@@ -8,7 +8,7 @@
 //! level 7 on and splits shards from level 15 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 29;
+pub const HIGHEST: u32 = 30;
 
 // Level 2
 
@@ -277,3 +277,5 @@ pub const SCHEMA_FORMS: u32 = 29;
 pub const STAGING: u32 = 29;
 /// Access rules that allow `request`.
 pub const REQUEST_RULES: u32 = 29;
+
+// Level 30

@@ -34,6 +34,7 @@ pub mod devices;
 pub mod domains;
 pub mod engine;
 pub mod erasure;
+pub mod failure_domains;
 pub mod feature;
 pub mod federation;
 pub mod identity;

@@ -104,6 +104,11 @@ impl Shard {
         self.engine.set_alone(alone);
     }
 
+    /// Sets which cluster nodes may fail together.
+    pub fn set_failure_domains(&mut self, domains: Arc<crate::failure_domains::FailureDomains>) {
+        self.engine.set_failure_domains(domains);
+    }
+
     /// Raises the cluster's feature level; a lower value is ignored.
     pub fn set_feature_level(&mut self, level: u32) {
         self.engine.set_feature_level(level);

@@ -10,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{future::BoxFuture, stream::BoxStream};
+use heronry_broker::failure_domains::{FailureDomains, Location};
 use heronry_broker::link::{EdgeId, NodeId, ShardId};
 use heronry_cluster::{
     PeerId,
@@ -332,6 +333,20 @@ async fn count(weak: WeakMember, registry: Arc<ConnectionRegistry>, edge: Arc<Ed
     }
 }
 
+/// The failure domains of the members, as the node `own` sees them.
+fn failure_domains(own: NodeId, map: &ClusterMap) -> FailureDomains {
+    let present = map.nodes.iter().filter(|(_, member)| member.state.is_present());
+    let locations = present.map(|(node, member)| {
+        let location = Location {
+            zone: member.zone.clone(),
+            machine: String::new(),
+            is_core: member.roles.core,
+        };
+        (NodeId(node.0), location)
+    });
+    FailureDomains::new(own, locations)
+}
+
 /// Gives replicas that come to this node their shards, and takes those away that go; for ever.
 async fn follow(weak: WeakMember, peering: Peering) {
     let Some((mut groups, mut map)) = weak.upgrade().map(|member| (member.groups_changed(), member.map())) else {
@@ -341,7 +356,11 @@ async fn follow(weak: WeakMember, peering: Peering) {
     loop {
         let Some(member) = weak.upgrade() else { return };
         groups.borrow_and_update();
-        let (others, level, shards) = match &*map.borrow_and_update() {
+        let known = map.borrow_and_update().clone();
+        if let Some(map) = &known {
+            peering.set_failure_domains(failure_domains(peering.own().node, map));
+        }
+        let (others, level, shards) = match known {
             Some(map) => (Some(map.members().count()), map.feature_level, map.shards_now()),
             None => (None, 0, 0),
         };

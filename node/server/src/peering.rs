@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use heronry_broker::failure_domains::FailureDomains;
 use heronry_broker::link::{EdgeId, ShardId};
 use heronry_cluster::Group;
 use heronry_node_config::StartError;
@@ -46,6 +47,11 @@ impl Peering {
     /// if there are.
     pub fn set_alone(&self, alone: bool) {
         self.router.set_alone(alone);
+    }
+
+    /// Which nodes may fail together.
+    pub fn set_failure_domains(&self, domains: FailureDomains) {
+        self.router.set_failure_domains(domains);
     }
 
     /// The cluster's feature level: what shards write and say that older programs do not know.

@@ -67,7 +67,8 @@ impl Engine {
         let Some((receipt, settled)) = awaited else {
             return self.deliver(transaction, permit, Item { origin, at, stanza }, None, None);
         };
-        let edge_is_elsewhere = session.edge.node != self.config.node;
+        let edge = session.edge.node;
+        let edge_is_elsewhere = !self.fails_with(edge);
         if self.alone && !is_pushed {
             self.deliver(transaction, permit, Item { origin, at, stanza }, None, None);
             transaction.answer(receipt, Vec::new());
@@ -151,11 +152,11 @@ impl Engine {
         awaited: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) -> bool {
-        let (alone, node) = (self.alone, self.config.node);
+        let alone = self.alone;
+        let edge_is_elsewhere = self.sessions.is(index, |session| !self.fails_with(session.edge.node));
         let Some(session) = self.sessions.get_mut(index) else {
             return false;
         };
-        let edge_is_elsewhere = session.edge.node != node;
         if session.was_given(origin) {
             if let Some((receipt, _)) = awaited {
                 transaction.answer(receipt, Vec::new());
@@ -172,7 +173,7 @@ impl Engine {
         } else if edge_is_elsewhere {
             queued.receipt = Some(receipt);
         } else {
-            // A former leader gave the stanza to this node's edge, so no other node has a copy now.
+            // A former leader gave the stanza to an edge that fails with this node, so there is no second copy now.
             let key = queue_key(&full, id, queued.delivery.seq);
             queued.row = Some(key.clone());
             transaction.put(key, &QueueRow::new(&Item::of(&queued.delivery, &full), counted));

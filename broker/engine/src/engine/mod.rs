@@ -118,7 +118,8 @@ use crate::engine::account::capabilities::Capabilities;
 use crate::engine::account::commands::orders::Commands;
 use crate::engine::account::notices::Notices;
 use crate::engine::federation::Queues;
-use crate::link::{SessionId, ShardId, Term};
+use crate::failure_domains::FailureDomains;
+use crate::link::{NodeId, SessionId, ShardId, Term};
 use crate::rows::{Deadlines, View, WorkingRows};
 use attach::CatchingUp;
 use carried_over::CarriedOver;
@@ -243,6 +244,7 @@ pub struct Engine {
     executed_deadlines: Deadlines,
     /// Whether this is the only cluster node.
     alone: bool,
+    failure_domains: Arc<FailureDomains>,
     /// A whole backup is being restored, or the shard is dormant, so logins are refused.
     restoring: bool,
     /// Whether a restore has come to its end.
@@ -294,6 +296,7 @@ impl Engine {
             config,
             services,
             alone,
+            failure_domains: Arc::default(),
             restoring: false,
             is_restored: false,
             standby: standby::Standby::default(),
@@ -381,6 +384,11 @@ impl Engine {
         self.alone = alone;
     }
 
+    /// See `Shard::set_failure_domains`.
+    pub fn set_failure_domains(&mut self, domains: Arc<FailureDomains>) {
+        self.failure_domains = domains;
+    }
+
     /// See `Shard::set_feature_level`.
     pub fn set_feature_level(&mut self, level: u32) {
         self.feature_level = self.feature_level.max(level);
@@ -434,6 +442,12 @@ impl Engine {
     #[inline]
     pub fn is_alone(&self) -> bool {
         self.alone
+    }
+
+    /// Whether one failure may take this node and that one, so that two copies at them count as one.
+    #[inline]
+    pub fn fails_with(&self, node: NodeId) -> bool {
+        node == self.config.node || self.failure_domains.is_close(node)
     }
 
     /// Whether a whole backup is being restored.

@@ -7,6 +7,7 @@ use std::sync::{
 };
 
 use bytes::Bytes;
+use heronry_broker::failure_domains::FailureDomains;
 use heronry_broker::federation::Pair;
 use heronry_broker::link::{EdgeId, NodeId, ShardId, Term, ToEdge, ToPeer, ToReplica};
 
@@ -34,6 +35,7 @@ pub struct Router {
     /// Of each node the process heard of last.
     lives: Mutex<BTreeMap<NodeId, Life>>,
     alone: AtomicBool,
+    failure_domains: Mutex<Arc<FailureDomains>>,
     feature_level: Arc<AtomicU32>,
     /// As if no majority supported this node.
     #[cfg(feature = "simulation")]
@@ -89,6 +91,7 @@ impl Router {
             leaders: ByShard::default(),
             lives: Mutex::default(),
             alone: AtomicBool::new(true),
+            failure_domains: Mutex::default(),
             feature_level: Arc::default(),
             #[cfg(feature = "simulation")]
             withholds_leases: AtomicBool::new(false),
@@ -145,6 +148,20 @@ impl Router {
     pub fn set_alone(&self, alone: bool) {
         if self.alone.swap(alone, Ordering::AcqRel) != alone {
             self.control_all(|| Control::Alone(alone));
+        }
+    }
+
+    /// Which nodes may fail together.
+    pub fn failure_domains(&self) -> Arc<FailureDomains> {
+        Arc::clone(&lock(&self.failure_domains))
+    }
+
+    /// Tells the shards which nodes may fail together, if that has changed.
+    pub fn set_failure_domains(&self, domains: FailureDomains) {
+        let domains = Arc::new(domains);
+        let former = std::mem::replace(&mut *lock(&self.failure_domains), Arc::clone(&domains));
+        if former != domains {
+            self.control_all(|| Control::FailureDomains(Arc::clone(&domains)));
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, atomic::Ordering};
 
 use heronry_broker::{
     actors::Activation,
+    failure_domains::FailureDomains,
     link::{Conn, EdgeId, ShardId, Term, ToPeer, ToReplica, ToShard},
     shard::{Administer, Administered, BatchNo, Scan},
 };
@@ -156,6 +157,8 @@ pub enum Control {
     EdgeDied(EdgeId),
     /// There are other nodes, or there are none.
     Alone(bool),
+    /// These nodes may fail together.
+    FailureDomains(Arc<FailureDomains>),
     /// The cluster's feature level is this one.
     FeatureLevel(u32),
     /// Batches have waited long enough for others to share their entry.

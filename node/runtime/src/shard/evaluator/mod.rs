@@ -110,6 +110,7 @@ impl Evaluator {
         let inboxes = around.router.inboxes();
         let mut shard = Shard::new(id, Arc::clone(&around.config));
         shard.set_alone(around.router.is_alone());
+        shard.set_failure_domains(around.router.failure_domains());
         shard.set_feature_level(around.router.feature_level());
         Self {
             id,
@@ -337,6 +338,7 @@ impl Evaluator {
             Control::Mark(mark) => drop(mark),
             Control::Lingered => self.proposer.lingered(),
             Control::Alone(alone) => self.shard.set_alone(alone),
+            Control::FailureDomains(domains) => self.shard.set_failure_domains(domains),
             Control::FeatureLevel(level) => {
                 self.drop_forecast();
                 self.shard.set_feature_level(level);
