@@ -138,6 +138,7 @@ impl Cluster {
                     roles: Roles { edge: true, core: true },
                     address: address(node).to_string(),
                     zone: String::new(),
+                    machine: String::new(),
                     feature_level: 1,
                     version: "benchmark".to_owned(),
                     services: Services::new(),

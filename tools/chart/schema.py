@@ -40,6 +40,7 @@ OURS = {
     "peer.insecure",
     "peer.key",
     "peer.listen",
+    "peer.machine",
     "peer.seeds",
     "peer.settings",
     "peer.zone",

@@ -5,7 +5,7 @@
 //!
 //! Two crates cannot depend on this one and have constants of their own: the responder of `heronry_xmpp` offers
 //! XEP-0388 from level 3 on and registration keys from level 8 on, and `heronry_cluster` keeps bans as rows from
-//! level 7 on and splits shards from level 15 on.
+//! level 7 on, splits shards from level 15 on and names machines from level 30 on.
 
 /// The highest level that this program knows.
 pub const HIGHEST: u32 = 30;

@@ -28,6 +28,7 @@ fn newcomer(node: u64, core: bool) -> Newcomer {
         roles: Roles { edge: true, core },
         address: format!("node-{node}:5270"),
         zone: String::new(),
+        machine: String::new(),
         feature_level: 1,
         version: "0.1.0".to_owned(),
         services: Services::new(),

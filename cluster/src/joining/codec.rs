@@ -104,6 +104,7 @@ fn about(about: &About) -> proto::About {
         roles,
         address,
         zone,
+        machine,
         feature_level,
         version,
         services,
@@ -115,6 +116,7 @@ fn about(about: &About) -> proto::About {
             core: roles.core,
             address,
             zone,
+            machine,
             feature_level,
             version,
             services,
@@ -156,6 +158,7 @@ fn read_about(about: Option<proto::About>) -> Result<About, MapError> {
             },
             address: node.address,
             zone: node.zone,
+            machine: node.machine,
             feature_level: node.feature_level,
             version: node.version,
             services: read_services(node.services)?,
@@ -172,6 +175,7 @@ fn read_about(about: Option<proto::About>) -> Result<About, MapError> {
     let mut texts = addresses.chain([
         &about.node.address,
         &about.node.zone,
+        &about.node.machine,
         &about.node.version,
         &about.cluster_name,
     ]);

@@ -17,6 +17,7 @@ fn newcomer(node: u64) -> Newcomer {
         roles: Roles { edge: true, core: true },
         address: address(node),
         zone: String::new(),
+        machine: String::new(),
         feature_level: 1,
         version: "0.1.0".to_owned(),
         services: Services::new(),

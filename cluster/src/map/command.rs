@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use heronry_storage::{NodeId, ShardId, Write};
 
 use super::{
-    ClusterMap, MEMBERS_MAX, METADATA, MapError, Member, MemberState, Placement, REPLICAS_MAX, Roles, SERVICES_MAX,
-    Services, SplitCommand, TEXT_BYTES_MAX, rows,
+    ClusterMap, MACHINE_LEVEL, MEMBERS_MAX, METADATA, MapError, Member, MemberState, Placement, REPLICAS_MAX, Roles,
+    SERVICES_MAX, Services, SplitCommand, TEXT_BYTES_MAX, rows,
     settings::{self, SETTINGS_KEPT, SETTINGS_MAX},
 };
 
@@ -69,6 +69,8 @@ pub struct Newcomer {
     pub address: String,
     /// Where it stands; empty when it does not know.
     pub zone: String,
+    /// The machine that it runs on; empty when it does not know.
+    pub machine: String,
     /// The highest feature level its program knows.
     pub feature_level: u32,
     /// The version of its program.
@@ -246,7 +248,11 @@ fn admit(map: &ClusterMap, newcomer: &Newcomer) -> Result<Vec<Write>, Refused> {
         return Err(Refused::HoldsReplicas { node, shards });
     }
     is_address(&newcomer.address)?;
-    for (name, text) in [("its zone", &newcomer.zone), ("its version", &newcomer.version)] {
+    for (name, text) in [
+        ("its zone", &newcomer.zone),
+        ("its machine", &newcomer.machine),
+        ("its version", &newcomer.version),
+    ] {
         if text.len() > TEXT_BYTES_MAX {
             return Err(Refused::Text(name));
         }
@@ -260,7 +266,7 @@ fn admit(map: &ClusterMap, newcomer: &Newcomer) -> Result<Vec<Write>, Refused> {
         MemberState::Left => MemberState::Active,
         state => state,
     });
-    let member = newcomer.member(state);
+    let member = newcomer.member_at(map.feature_level, state);
     if known == Some(&member) {
         return Ok(Vec::new());
     }
@@ -422,11 +428,21 @@ fn changed(node: NodeId, member: &Member, change: impl FnOnce(&mut Member)) -> W
 }
 
 impl Newcomer {
+    /// The member that it is in a map of this feature level.
+    pub(crate) fn member_at(&self, level: u32, state: MemberState) -> Member {
+        let mut member = self.member(state);
+        if level < MACHINE_LEVEL {
+            member.machine.clear();
+        }
+        member
+    }
+
     pub(crate) fn member(&self, state: MemberState) -> Member {
         Member {
             roles: self.roles,
             address: self.address.clone(),
             zone: self.zone.clone(),
+            machine: self.machine.clone(),
             state,
             feature_level: self.feature_level,
             version: self.version.clone(),
@@ -440,6 +456,7 @@ impl Newcomer {
             roles: member.roles,
             address: member.address,
             zone: member.zone,
+            machine: member.machine,
             feature_level: member.feature_level,
             version: member.version,
             services: member.services,

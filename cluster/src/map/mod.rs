@@ -42,7 +42,11 @@ pub(crate) const WITNESSES_MIN: usize = 3;
 /// Most replicas of one shard, learners included.
 pub const REPLICAS_MAX: usize = 16;
 
-/// The longest address, zone, version, name or value of a setting, in bytes.
+/// The feature level from which the map names machines. Older programs drop the name from each map that they pass on,
+/// so two maps of one version would differ.
+pub const MACHINE_LEVEL: u32 = 30;
+
+/// The longest address, zone, machine, version, name or value of a setting, in bytes.
 pub const TEXT_BYTES_MAX: usize = 255;
 
 /// What a member may offer at most.
@@ -80,6 +84,8 @@ pub struct Member {
     pub address: String,
     /// Where it stands; empty when it has not said.
     pub zone: String,
+    /// The machine that it runs on; empty when it has not said, and below [`MACHINE_LEVEL`].
+    pub machine: String,
     /// Whether it stays.
     pub state: MemberState,
     /// The highest feature level its program knows.
@@ -169,7 +175,11 @@ impl ClusterMap {
             name: name.to_owned(),
             version: 0,
             feature_level: founder.feature_level,
-            nodes: [(founder.node, founder.member(MemberState::Active))].into(),
+            nodes: [(
+                founder.node,
+                founder.member_at(founder.feature_level, MemberState::Active),
+            )]
+            .into(),
             shards: all.map(|shard| (shard, alone.clone())).collect(),
             settings: BTreeMap::new(),
             bans: 0,

@@ -11,6 +11,7 @@ fn newcomer(node: u64) -> Newcomer {
         roles: Roles { edge: true, core: true },
         address: format!("node-{node}:5270"),
         zone: String::new(),
+        machine: String::new(),
         feature_level: LEVEL,
         version: "0.1.0".to_owned(),
         services: Services::new(),
@@ -185,6 +186,28 @@ fn who_comes_back_is_who_it_was_at_another_address() {
 }
 
 #[test]
+fn the_map_names_a_machine_once_all_members_can_read_it() {
+    let on = |node, machine: &str| Newcomer {
+        machine: machine.to_owned(),
+        feature_level: MACHINE_LEVEL,
+        ..newcomer(node)
+    };
+    let machine = |map: &ClusterMap| {
+        ClusterMap::decode(&map.encode()).unwrap().nodes[&NodeId(1)]
+            .machine
+            .clone()
+    };
+    let admit = |machine| Command::decode(&Command::Admit(on(1, machine)).encode()).unwrap();
+    let upgraded = founded().after(&admit("a"));
+    assert_eq!(machine(&upgraded), "");
+    assert_eq!(admit("b").evaluate(&upgraded), Ok(Vec::new()));
+    let raised = upgraded.after(&Command::RaiseFeatureLevel(MACHINE_LEVEL));
+    assert_eq!(machine(&raised.after(&admit("a"))), "a");
+    assert_eq!(machine(&raised.after(&admit("a")).after(&admit("b"))), "b");
+    assert_eq!(machine(&ClusterMap::founded(ClusterId(7), "new", &on(1, "a"), 1)), "a");
+}
+
+#[test]
 fn nobody_leaves_with_replicas() {
     let map = founded().after(&admit(2)).after(&set_shard(0, &[2]));
     let draining = map.after(&set_state(2, MemberState::Draining));
@@ -274,6 +297,7 @@ fn command() -> impl Strategy<Value = Command> {
             node,
             roles: Roles { edge, core },
             address,
+            machine: zone.to_uppercase(),
             zone,
             feature_level,
             version: "1".to_owned(),

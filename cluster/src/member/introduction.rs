@@ -1,4 +1,4 @@
-//! A member says what has changed about itself: another program, address, zone or role than the map says.
+//! A member says what has changed about itself: another program, address, zone, machine or role than the map says.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -131,5 +131,6 @@ async fn tell_addresses(inner: &Inner, map: &ClusterMap) -> Result<(), CommandEr
 /// Whether the map says something else of this member. Who has left or was evicted has nothing to say.
 fn differs(map: &ClusterMap, me: &Newcomer) -> bool {
     let known = map.nodes.get(&me.node);
-    map.version > 0 && known.is_some_and(|known| known.state.is_present() && *known != me.member(known.state))
+    map.version > 0
+        && known.is_some_and(|known| known.state.is_present() && *known != me.member_at(map.feature_level, known.state))
 }

@@ -83,6 +83,7 @@ impl Machine {
             roles: Roles { edge: true, core: true },
             address: address.to_string(),
             zone: String::new(),
+            machine: String::new(),
             feature_level: 1,
             version: "0.1.0".to_owned(),
             services: Services::new(),

@@ -57,6 +57,9 @@ spec:
         {{- if and (include "heronry.hasGateways" .root) (ne .role "core") }}
         {{- include "heronry.gatewaySecretVariable" .root | nindent 8 }}
         {{- end }}
+        # Edges and cores on one worker fail together.
+        - name: HERONRY_PEER__MACHINE
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         {{- if ne .role "single" }}
         {{- $field := eq .role "core" | ternary "metadata.name" "status.podIP" }}
         - name: POD

@@ -98,6 +98,10 @@ pub(super) fn values(config: &Config) -> Result<(), Problem> {
     )?;
     sizes(&config.limits)?;
     counts(&config.limits)?;
+    for (key, name) in [("peer.zone", &config.peer.zone), ("peer.machine", &config.peer.machine)] {
+        let fits = name.len() <= heronry_cluster::map::TEXT_BYTES_MAX;
+        require(fits, key, "must have at most 255 bytes")?;
+    }
     for assignment in &config.peer.settings {
         if let Err(error) = heronry_cluster::map::Command::assignment(assignment) {
             return Err(("peer.settings", format!("cannot be used: {error}")));

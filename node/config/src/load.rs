@@ -705,6 +705,14 @@ mod tests {
     }
 
     #[test]
+    fn a_machine_has_a_name_that_fits_the_map() {
+        let named = |bytes| format!("peer.machine={}", "m".repeat(bytes));
+        Loaded::load(&set(&[named(255).as_str()])).unwrap();
+        let sentence = sentence(&set(&[named(256).as_str()]));
+        assert!(sentence.contains("must have at most 255 bytes"), "{sentence}");
+    }
+
+    #[test]
     fn places_that_others_are_told_are_hosts_with_a_port() {
         for key in ["peer.advertise", "edge.advertise", "edge.advertise_tls"] {
             for place in ["a.example:5222", "192.0.2.1:1", "[2001:db8::1]:5222"] {

@@ -14,6 +14,8 @@ pub struct Peer {
     pub cluster: String,
     /// Where this node stands, for example a rack or an availability zone: replicas of a shard are put into different zones, when there are enough.
     pub zone: String,
+    /// The machine that this node runs on. Nodes of one machine fail together, so replicas and the second copy of a session go to different machines. Empty: a name is derived from the kernel's boot id, which the containers of a host share. Set it for virtual machines or sandboxes that share a host.
+    pub machine: String,
     /// Where other cluster nodes connect.
     #[schemars(with = "Option<units::Address>")]
     pub listen: Option<SocketAddr>,
@@ -43,6 +45,7 @@ impl Default for Peer {
         Self {
             cluster: "heronry".to_owned(),
             zone: String::new(),
+            machine: String::new(),
             listen: None,
             advertise: None,
             seeds: Vec::new(),

@@ -15,6 +15,7 @@ mod health;
 mod http;
 mod incidents;
 mod leaving;
+mod machine;
 mod membership;
 mod metrics;
 mod peering;

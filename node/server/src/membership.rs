@@ -145,6 +145,14 @@ fn options<N: Net>(config: &Config, machine: &Platform<N>) -> Result<MemberOptio
     if matches!(security, Security::Plain) && reachable {
         tracing::warn!("links between nodes are neither encrypted nor authenticated, as peer.insecure allows");
     }
+    let name = if peer.machine.is_empty() {
+        &machine.name
+    } else {
+        &peer.machine
+    };
+    if name.is_empty() && peer.listen.is_some() {
+        tracing::warn!("the machine cannot be detected, so this node counts as alone on it: set peer.machine");
+    }
     Ok(MemberOptions {
         me: Newcomer {
             node: machine.store.node_id(),
@@ -155,6 +163,7 @@ fn options<N: Net>(config: &Config, machine: &Platform<N>) -> Result<MemberOptio
             // A node without a port for others has no others; an address is needed all the same.
             address: address.unwrap_or_else(|| "nowhere".to_owned()),
             zone: peer.zone.clone(),
+            machine: name.clone(),
             feature_level: machine.feature_level,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             services: leaving::services(&config.edge),
@@ -339,7 +348,7 @@ fn failure_domains(own: NodeId, map: &ClusterMap) -> FailureDomains {
     let locations = present.map(|(node, member)| {
         let location = Location {
             zone: member.zone.clone(),
-            machine: String::new(),
+            machine: member.machine.clone(),
             is_core: member.roles.core,
         };
         (NodeId(node.0), location)

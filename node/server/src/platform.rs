@@ -21,6 +21,8 @@ pub(super) struct Platform<N> {
     pub(super) threads: Run,
     /// The highest feature level of the program.
     pub(super) feature_level: u32,
+    /// The name of the machine, unless `peer.machine` gives one.
+    pub(super) name: String,
     /// What stands for the store of backups; `None`: URLs are opened.
     pub(super) objects: Option<Arc<dyn heronry_node_backup::ObjectStore>>,
 }
@@ -44,6 +46,7 @@ impl Platform<Tcp> {
             clock: Clock::start(),
             threads: Run::Apart,
             feature_level: feature_level(),
+            name: super::machine::detect(),
             objects: None,
         }
     }

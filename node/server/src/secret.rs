@@ -100,6 +100,7 @@ mod tests {
             roles: Roles { edge: true, core: true },
             address: "nowhere".to_owned(),
             zone: String::new(),
+            machine: String::new(),
             feature_level: 1,
             version: "1".to_owned(),
             services: Services::new(),

@@ -156,6 +156,7 @@ impl Host {
                 clock: Clock::with_wall(|| TIME.with_borrow(|time| time.corrected(wall()))),
                 threads: Run::Together,
                 feature_level: level,
+                name: format!("host-{number}"),
                 objects,
             };
             let started = Arc::new(start::start(config, machine).await.expect("a node starts"));

@@ -32,6 +32,7 @@ impl Colony {
             roles: Roles { edge: true, core: true },
             address: "nowhere".to_owned(),
             zone: String::new(),
+            machine: String::new(),
             feature_level: SPLIT_LEVEL,
             version: String::new(),
             services: Services::new(),
