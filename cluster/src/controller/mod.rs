@@ -391,6 +391,7 @@ fn problem(view: &View<'_>, now: Instant) -> Problem {
         };
         let candidate = Candidate {
             zone: member.zone.clone(),
+            machine: member.machine.clone(),
             holds: member.roles.core && member.state == MemberState::Active && !given_up && !superseded.contains(&node),
             health,
             weight: 1,

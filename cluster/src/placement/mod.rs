@@ -12,6 +12,8 @@
 //!   keeps both all the same: one voter would mean that what was acknowledged lies on one machine only.
 //! * No two voters of a shard are in one zone when there are enough zones; otherwise they are spread as far as there
 //!   are any.
+//! * Within that rule, voters are spread over machines in the same way. While the machines are not known for certain,
+//!   [`Effort::Mend`] moves nothing for their sake.
 //! * [`Effort::Mend`] moves as little as the rules above allow, and balances with what has to move; [`Effort::Balance`]
 //!   balances as far as the rules allow, and moves as little as that takes. Either is an optimum: a minimum-cost flow
 //!   ([`flow`]), not a heuristic.
@@ -50,6 +52,8 @@ pub struct Problem {
 pub struct Candidate {
     /// Where it stands; nodes of one zone may fail together. Without zones: the same for all.
     pub zone: String,
+    /// The machine that it runs on. Empty: unknown, which counts as a machine of its own.
+    pub machine: String,
     /// It can have replicas: it has the role `core`, and is not to lose what it has.
     pub holds: bool,
     /// Whether it can be reached.
@@ -114,6 +118,13 @@ impl Problem {
             live += usize::from(self.health(*voter) > Health::Dead);
         }
         live * 2 > all
+    }
+
+    /// Whether every node that holds replicas has lately named its machine. After an upgrade, or a reboot that changes
+    /// a machine's name, its nodes say so one by one, and meanwhile they seem to be apart.
+    fn knows_machines(&self) -> bool {
+        let mut holding = self.nodes.values().filter(|node| node.holds);
+        holding.all(|node| node.health == Health::Steady && !node.machine.is_empty())
     }
 
     /// Whether a node can have replicas and is not to lose them.

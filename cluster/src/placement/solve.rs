@@ -15,6 +15,12 @@ use super::{
 /// A further voter in a zone: more than everything else.
 const SPREAD: Cost = 1 << 100;
 
+/// A further voter on a machine: more than loads and moves.
+const SHARE: Cost = 1 << 88;
+
+/// The same while no replica is to move for it: less than a move that comes first, and more than loads.
+const SHARE_IN_DOUBT: Cost = 1 << 44;
+
 /// Of loads and moves, what comes second counts in units, what comes first in multiples of this.
 const FIRST: Cost = 1 << 50;
 
@@ -133,6 +139,11 @@ fn place(problem: &Problem, wanted: &[Wanted]) -> Vec<BTreeSet<NodeId>> {
         Effort::Mend => (LOAD, MOVE * FIRST),
         Effort::Balance => (LOAD * FIRST, MOVE),
     };
+    let share_unit = match problem.effort {
+        Effort::Mend if !problem.knows_machines() => SHARE_IN_DOUBT,
+        _ => SHARE,
+    };
+    let shared = shared_machines(problem);
     let mut chosen = Vec::with_capacity(wanted.len());
     for wanted in wanted {
         let shard = flow.vertex();
@@ -143,14 +154,25 @@ fn place(problem: &Problem, wanted: &[Wanted]) -> Vec<BTreeSet<NodeId>> {
             for nth in 0..wanted.count.min(members.len()) {
                 flow.edge(shard, zone, 1, nth as Cost * SPREAD);
             }
+            let mut machines = BTreeMap::new();
             for (node, copies) in members {
+                let from = match problem.nodes[node].machine.as_str() {
+                    name if shared.contains(name) => *machines.entry(name).or_insert_with(|| {
+                        let machine = flow.vertex();
+                        for nth in 0..wanted.count {
+                            flow.edge(zone, machine, 1, nth as Cost * share_unit);
+                        }
+                        machine
+                    }),
+                    _ => zone,
+                };
                 let cost = match copies {
                     Copies::Planned if first_placement => move_unit,
                     Copies::Planned => 0,
                     Copies::Present => move_unit / 2,
                     Copies::Missing => move_unit + 1,
                 };
-                chosen.push((wanted.shard, *node, flow.edge(zone, nodes[node], 1, cost)));
+                chosen.push((wanted.shard, *node, flow.edge(from, nodes[node], 1, cost)));
             }
         }
     }
@@ -169,6 +191,16 @@ fn place(problem: &Problem, wanted: &[Wanted]) -> Vec<BTreeSet<NodeId>> {
     wanted
         .iter()
         .map(|wanted| voters.remove(&wanted.shard).unwrap_or_default())
+        .collect()
+}
+
+/// The machines with several nodes that can have replicas. Only they need a place in the flow.
+fn shared_machines(problem: &Problem) -> BTreeSet<&str> {
+    let mut seen = BTreeSet::new();
+    let holding = problem.nodes.values().filter(|node| node.holds);
+    let machines = holding.map(|node| node.machine.as_str());
+    machines
+        .filter(|name| !name.is_empty() && !seen.insert(*name))
         .collect()
 }
 

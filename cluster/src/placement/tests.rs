@@ -5,6 +5,7 @@ use super::*;
 fn node(zone: &str) -> Candidate {
     Candidate {
         zone: zone.to_owned(),
+        machine: String::new(),
         holds: true,
         health: Health::Steady,
         weight: 1,
@@ -168,6 +169,98 @@ fn a_new_zone_parts_voters_that_shared_one() {
             .values()
             .all(|voters| voters.contains(&NodeId(1)) && voters.contains(&NodeId(4)))
     );
+}
+
+/// Has nodes 1, 2, … run on these machines.
+fn put_on(problem: &mut Problem, machines: &[&str]) {
+    for (node, machine) in problem.nodes.values_mut().zip(machines) {
+        (*machine).clone_into(&mut node.machine);
+    }
+}
+
+/// Sixteen shards that have been placed on nodes on these machines, in one zone.
+fn placed_on(machines: &[&str]) -> (Problem, Plan) {
+    let mut problem = founded(&vec![""; machines.len()], 16);
+    put_on(&mut problem, machines);
+    let plan = solve(&problem, &Plan::new());
+    (settled(&problem, &plan), plan)
+}
+
+/// The shards that have two voters on one machine.
+fn sharing(problem: &Problem, plan: &Plan) -> usize {
+    let shares = |voters: &&Vec<NodeId>| {
+        let machines: BTreeSet<_> = voters.iter().map(|node| &problem.nodes[node].machine).collect();
+        machines.len() < voters.len()
+    };
+    plan.values().filter(shares).count()
+}
+
+#[test]
+fn voters_are_on_different_machines_even_if_that_is_uneven() {
+    let (mut problem, plan) = placed_on(&["a", "a", "b", "c"]);
+    assert_eq!(loads(&problem, &plan).into_values().collect::<Vec<_>>(), [8, 8, 16, 16]);
+    assert_eq!(sharing(&problem, &plan), 0);
+    problem.effort = Effort::Balance;
+    assert_eq!(solve(&problem, &plan), plan);
+}
+
+#[test]
+fn zones_come_before_machines() {
+    let mut problem = founded(&["x", "x", "x", "x", "y", "y"], 16);
+    put_on(&mut problem, &["a", "a", "b", "c", "d", "d"]);
+    let plan = solve(&problem, &Plan::new());
+    assert_eq!(sharing(&problem, &plan), 0);
+    let loads = loads(&problem, &plan);
+    assert_eq!(loads[&NodeId(5)] + loads[&NodeId(6)], 16);
+    put_on(&mut problem, &["a", "b", "c", "e"]);
+    for present in problem.shards.values_mut() {
+        present.wished = 5;
+    }
+    assert_eq!(sharing(&problem, &solve(&problem, &Plan::new())), 16);
+}
+
+#[test]
+fn one_machine_for_all_nodes_changes_no_plan() {
+    let (mut problem, plan) = placed_on(&[""; 5]);
+    put_on(&mut problem, &["a"; 5]);
+    assert_eq!(solve(&problem, &plan), plan);
+    let (problem, plan) = placed_on(&["a"; 5]);
+    assert_eq!(spread(&loads(&problem, &plan)), 1);
+}
+
+#[test]
+fn after_an_upgrade_voters_part_once_all_nodes_have_named_their_machines() {
+    let (mut problem, before) = placed_on(&[""; 4]);
+    put_on(&mut problem, &["a", "a", "b", ""]);
+    assert_eq!(solve(&problem, &before), before);
+    put_on(&mut problem, &["a", "a", "b", "c"]);
+    let after = solve(&problem, &before);
+    assert_eq!((sharing(&problem, &before), moves(&before, &after)), (8, 8));
+    assert_eq!(sharing(&problem, &after), 0);
+}
+
+#[test]
+fn a_reboot_that_renames_a_machine_moves_nothing() {
+    let (mut problem, plan) = placed_on(&["a", "a", "b", "b"]);
+    put_on(&mut problem, &["rebooted"]);
+    problem.nodes.get_mut(&NodeId(2)).unwrap().health = Health::Dead;
+    assert_eq!(moves(&plan, &solve(&problem, &plan)), 0);
+    put_on(&mut problem, &["rebooted", "rebooted"]);
+    problem.nodes.get_mut(&NodeId(2)).unwrap().health = Health::Steady;
+    assert_eq!(moves(&plan, &solve(&problem, &plan)), 0);
+}
+
+#[test]
+fn what_must_move_avoids_a_shared_machine_although_a_node_is_dead() {
+    let (mut problem, before) = placed_on(&["a", "b", "c"]);
+    for added in 4..=7 {
+        problem.nodes.insert(NodeId(added), node(""));
+    }
+    put_on(&mut problem, &["a", "b", "c", "a", "b", "d", "e"]);
+    problem.nodes.get_mut(&NodeId(3)).unwrap().holds = false;
+    problem.nodes.get_mut(&NodeId(7)).unwrap().health = Health::Dead;
+    let after = solve(&problem, &before);
+    assert_eq!(loads(&problem, &after)[&NodeId(6)], 16);
 }
 
 #[test]
