@@ -105,7 +105,8 @@ impl<'f> Scope<'f> {
 }
 
 impl MqttService<'_> {
-    /// SUBSCRIBE. It is answered when the routes are in place: messages published after the SUBACK are delivered.
+    /// SUBSCRIBE. It is answered when the routes are in place, however long that takes: messages published after the
+    /// SUBACK are delivered.
     pub(super) fn client_subscribes(
         &mut self,
         frame_ref: FrameRef,
@@ -246,7 +247,8 @@ impl MqttService<'_> {
         let mut steps = 0;
         for (to, query) in scope.shards().map(|to| (to, query)).chain(relay.map(|to| (to, None))) {
             if query.is_some() || !self.engine.has_done(to, self.engine.last_durable(to, io)) {
-                self.call_topic_after_routes(Call::new(to, query.cloned(), frame_ref.clone(), part as u32), io);
+                let call = Call::new(to, query.cloned(), frame_ref.clone(), part as u32);
+                self.call_topic_after_routes(call.lasting(), io);
                 steps += 1;
             }
         }

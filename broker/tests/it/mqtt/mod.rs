@@ -42,6 +42,7 @@ mod topics;
 mod unheard;
 mod usage;
 mod values;
+mod waiting;
 mod wills;
 mod xmpp;
 

@@ -18,7 +18,7 @@ impl World {
     }
 
     /// The shard of ann's clients, another one, and a topic in each.
-    fn near_and_far(&self) -> (usize, String, String) {
+    pub(super) fn near_and_far(&self) -> (usize, String, String) {
         let (topics, near) = (self.topic_of_each_shard(), self.shard_of(&desk("ann").bare()));
         let far = (near + 1) % 3;
         (far, topics[near].clone(), topics[far].clone())

@@ -1,5 +1,6 @@
 //! Calls: queries of sessions that wait for another shard. They are repeated to its next leader, and fail after
-//! `forward_timeout`.
+//! `forward_timeout`. Those of SUBSCRIBE and UNSUBSCRIBE last as long as their connection: a success would be false, and
+//! most clients do not subscribe again after a refusal.
 //!
 //! Their number is bounded by the frames that each connection may have open.
 
@@ -7,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::Sequencer;
+use super::frames::Frames;
 use crate::MqttService;
 use crate::session::FrameRef;
 use heronry_broker_engine::devices::Incident;
@@ -17,6 +19,9 @@ use heronry_mqtt::Reason;
 
 /// The part of a flush that is about no page of retained values.
 pub(super) const NO_PAGE: u32 = u32::MAX;
+
+/// Overdue calls that last which one tick looks at. The next tick goes on behind them.
+const LASTING_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Calls {
@@ -31,6 +36,8 @@ pub(super) struct Calls {
     repeating: BTreeMap<ShardId, u64>,
     /// New queries that wait behind those repeats. They are no repeats, so one with QoS 0 is sent too.
     behind: BTreeMap<u64, PeerBody>,
+    /// The number from which the next tick looks for overdue calls.
+    expire_from: u64,
 }
 
 #[derive(Debug)]
@@ -48,6 +55,8 @@ pub(crate) struct Call {
     frame_ref: FrameRef,
     /// Which filter of the frame it is about, or which page of retained values.
     part: u32,
+    /// It has no time-out while its client can get the answer.
+    is_lasting: bool,
 }
 
 #[derive(Debug)]
@@ -68,7 +77,14 @@ impl Call {
             query,
             frame_ref,
             part,
+            is_lasting: false,
         }
+    }
+
+    /// The same call for a SUBACK or UNSUBACK, which has no time-out.
+    pub(in crate::session) fn lasting(self) -> Self {
+        let is_lasting = true;
+        Self { is_lasting, ..self }
     }
 }
 
@@ -96,17 +112,14 @@ impl Calls {
         frame_ref: FrameRef,
         io: &mut Io<'_>,
     ) -> u64 {
-        let (query, part) = (Query::Publish, 0);
-        let number = self.add(
-            Call {
-                to,
-                query,
-                frame_ref,
-                part,
-            },
-            false,
-            io,
-        );
+        let call = Call {
+            to,
+            query: Query::Publish,
+            frame_ref,
+            part: 0,
+            is_lasting: false,
+        };
+        let number = self.add(call, false, io);
         self.send(engine, to, number, PeerBody::Publish(publish.clone()));
         number
     }
@@ -170,6 +183,12 @@ impl Sequencer {
     pub(in crate::session) fn publisher(&self, number: u64) -> Option<&str> {
         let Call { query, frame_ref, .. } = &self.calls.open.get(&number)?.call;
         matches!(query, Query::Publish).then(|| frame_ref.client())
+    }
+
+    /// Whether a call is for a SUBACK or UNSUBACK that its client can still get.
+    fn lasts(&self, call: &Call) -> bool {
+        let is_open = |frames: &Frames| frames.connection == call.frame_ref.connection && frames.disconnect().is_none();
+        call.is_lasting && self.frames.get(call.frame_ref.client()).is_some_and(is_open)
     }
 
     /// Adds a call that is not sent, and returns its number. It ends by [`MqttService::call_answered`] or in time.
@@ -271,6 +290,7 @@ impl MqttService<'_> {
             query,
             frame_ref,
             part,
+            ..
         } = call;
         match query {
             Query::Publish => {
@@ -289,15 +309,25 @@ impl MqttService<'_> {
 
     pub(crate) fn expire_calls(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
-        while let Some((&number, Pending { call, since, .. })) = self.mqtt.sequencer.calls.open.first_key_value()
+        let (mut from, mut lasting) = (std::mem::take(&mut self.mqtt.sequencer.calls.expire_from), 0);
+        while let Some((&number, Pending { call, since, .. })) = self.mqtt.sequencer.calls.open.range(from..).next()
             && *since < oldest
         {
+            from = number + 1;
+            if self.mqtt.sequencer.lasts(call) {
+                lasting += 1;
+                if lasting == LASTING_MAX {
+                    self.mqtt.sequencer.calls.expire_from = from;
+                    break;
+                }
+                continue;
+            }
             io.count_refusal(RefusalReason::ForwardTimeout);
             let silent = matches!(call.query, Query::Publish).then_some(call.to);
             let reason = match &call.query {
                 Query::Publish => Reason::UNSPECIFIED_ERROR,
                 Query::Other(query) if matches!(**query, PeerBody::Retained(_)) => Reason::UNSPECIFIED_ERROR,
-                // The subscription holds: its route is in the outbox, and rights are checked for each message.
+                // Its connection is over, it has only held back other work, or its record is safe in the outbox.
                 _ => Reason::SUCCESS,
             };
             if reason.is_error() {

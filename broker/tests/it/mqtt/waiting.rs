@@ -1,0 +1,77 @@
+//! Answers that wait for a silent shard: no time-out turns into a success.
+
+use super::*;
+use heronry_mqtt::{RetainHandling, Unsubscribe};
+
+/// Seconds beyond `forward_timeout`, and within the edge's `orphan_timeout`.
+const OVERDUE: u64 = 15;
+
+/// Lets the shards tick through so many seconds.
+fn wait(world: &mut World, seconds: u64) {
+    (0..seconds).for_each(|_| world.sleep(1));
+}
+
+#[test]
+fn suback_waits_for_the_route_however_long_that_takes() {
+    for prefix in ["", "$share/g/", "#"] {
+        let mut world = world();
+        let (far, _, there) = world.near_and_far();
+        let filter = if prefix == "#" {
+            "#".to_owned()
+        } else {
+            format!("{prefix}{there}")
+        };
+        let (client, publisher) = (world.client("ann/sub"), world.client("ann/pub"));
+        world.clients[client].answers.clear();
+        world.stall(Stall::Shard(far));
+        world.send_subscribe(
+            client,
+            &filter,
+            SubscriptionOptions {
+                retain_handling: RetainHandling::Never,
+                ..options(1)
+            },
+            &[],
+        );
+        wait(&mut world, OVERDUE);
+        assert_eq!(world.clients[client].answers, [], "{filter}");
+        world.go_on();
+        assert_eq!(world.reason(client), Reason(1));
+        world.publish(publisher, message(&there, "x", 1));
+        assert_eq!(world.got(client), [format!("{there} x")]);
+    }
+}
+
+#[test]
+fn unsuback_waits_until_no_shard_chooses_the_member() {
+    let mut world = world();
+    let (far, _, there) = world.near_and_far();
+    let filter = format!("$share/g/{there}");
+    let client = world.subscriber("ann/sub", &filter, 1);
+    world.clients[client].answers.clear();
+    world.stall(Stall::Shard(far));
+    let unsubscribe = Unsubscribe {
+        id: 1,
+        properties: Default::default(),
+        filters: vec![filter.as_str().into()],
+    };
+    world.mqtt_send(client, Packet::Unsubscribe(unsubscribe));
+    wait(&mut world, OVERDUE);
+    assert_eq!(world.clients[client].answers, []);
+    world.go_on();
+    assert_eq!(world.reason(client), Reason::SUCCESS);
+}
+
+#[test]
+fn a_connection_ends_although_its_suback_waits() {
+    let mut world = world();
+    let (far, _, there) = world.near_and_far();
+    let client = world.client("ann/sub");
+    world.stall(Stall::Shard(far));
+    world.send_subscribe(client, &there, options(1), &[]);
+    wait(&mut world, OVERDUE);
+    assert_eq!(world.rows_in(Table::MqttSession), 1);
+    world.leave_silently(client);
+    wait(&mut world, 1);
+    assert_eq!(world.rows_in(Table::MqttSession), 0);
+}
