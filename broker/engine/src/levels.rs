@@ -279,3 +279,6 @@ pub const STAGING: u32 = 29;
 pub const REQUEST_RULES: u32 = 29;
 
 // Level 30
+
+/// Packet identifiers that follow from the number of a delivery in its outbox.
+pub const LASTING_PACKET_IDS: u32 = 30;

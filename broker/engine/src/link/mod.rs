@@ -49,6 +49,13 @@ pub struct Term {
     pub round: u32,
 }
 
+impl Term {
+    /// One number that keeps the order of terms, for rows. Rounds beyond 16 million count as one.
+    pub fn ordinal(self) -> u64 {
+        self.term << 24 | u64::from(self.round.min((1 << 24) - 1))
+    }
+}
+
 /// A cluster node, by the random id in its data directory.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);

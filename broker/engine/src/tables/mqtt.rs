@@ -74,6 +74,9 @@ pub struct SessionRow {
     /// Its last contact, if a restore has moved `left_at`; otherwise 0. Older programs neither set nor read it.
     #[prost(uint64, tag = "24")]
     pub contact_at: u64,
+    /// The [term](crate::link::Term::ordinal) in which a connection has last ended. Older programs neither set nor read it.
+    #[prost(uint64, tag = "31")]
+    pub left_in: u64,
 }
 
 impl SessionRow {
@@ -155,6 +158,12 @@ pub struct QueueRow {
     /// As [`Accounts::standing`](crate::engine::rights::Accounts::standing).
     #[prost(fixed32, repeated, tag = "101")]
     pub standing: Vec<u32>,
+    /// Its packet identifier, or 0 for the one in its key. Not below feature level 30.
+    #[prost(uint32, tag = "6")]
+    pub id: u32,
+    /// As [`Deliver::first_sent_in`](crate::link::mqtt::peer::Deliver::first_sent_in), if it has QoS 1.
+    #[prost(uint64, optional, tag = "7")]
+    pub first_sent_in: Option<u64>,
 }
 
 impl QueueRow {

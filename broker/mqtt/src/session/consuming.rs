@@ -361,7 +361,7 @@ impl MqttService<'_> {
             identifier: options.identifier,
             last_id: client.last_id.into(),
         };
-        client.last_id = ((records.last_id + count - 1) % u32::from(u16::MAX) + 1) as u16;
+        client.last_id = super::packet_ids::counted_after(client.last_id, count);
         self.engine.defer(client.notice(Notice::Records(records)));
         Some(())
     }

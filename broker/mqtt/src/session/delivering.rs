@@ -6,6 +6,7 @@ use prost::Message as _;
 
 use super::commands::send_receipt;
 use super::lines::Work;
+use super::packet_ids::lasting_id;
 use super::payloads::{Batch, is_worth_sharing};
 use super::rights::Grounds;
 use super::{Client, Sessions, notice_to};
@@ -382,9 +383,17 @@ impl MqttService<'_> {
                 if matches!(&done, Some(done) if (client, rows) <= (&*done.client, done.rows)) {
                     continue;
                 }
+                // A former leader may have sent it without a row.
+                let first_sent_in = deliver
+                    .first_sent_in
+                    .filter(|_| rows == 1 && recipient.qos.min(message.qos) == 1);
+                let needs_id = |client: &Client| client.needs_lasting_id(self.engine, &deliver);
+                let has_id = first_sent_in.is_some() && self.mqtt.sessions.is(client, needs_id);
                 // An edge takes one delivery for each origin.
                 let row = QueueRow {
                     origin: origin.filter(|_| rows == 1),
+                    id: if has_id { lasting_id(self.engine, source) } else { 0 },
+                    first_sent_in,
                     publisher: self.mqtt.sessions.publisher_for(self.engine, client, &deliver, io),
                     commands: publication.commands.clone(),
                     ..Grounds::of(self.engine, client, &deliver, io).mark(recipient.gets(message))

@@ -245,6 +245,7 @@ impl MqttService<'_> {
             will: connect.will,
             will_delay: connect.will_delay,
             sent: former.map_or(0, |row| row.sent),
+            left_in: former.map_or(0, |row| row.left_in),
             was_present: former.is_some(),
             will_grace: 0,
             asked_at: io.now.0.saturating_sub(connect.age),
@@ -353,6 +354,7 @@ impl MqttService<'_> {
         // Both are set only for a connection that a standby has taken over from its original.
         let is_restored = is_restored || (row.is_restored && row.was_present);
         (row.left_at, row.sent, row.is_restored) = (now, sent, is_restored);
+        row.left_in = self.engine.term().ordinal();
         row.will.take_if(|_| wish.discard_will || ending.wish.discard_will);
         if wish.is_outage && row.will.is_some() {
             row.will_grace = self.will_grace();

@@ -5,6 +5,7 @@
 //! publishes wills. The `sequencer` keeps a connection's `requests` in order and publishes its messages, with QoS 2
 //! `exactly_once`; `subscribing` is for filters. `delivering` finds a message's subscribers,
 //! and `queue` has their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`.
+//! `packet_ids` numbers them.
 //! Actors help with a `fanout` to many, for which later work waits in `lines`, and with a long queue, a `backlog`.
 //! `sharing` hands deliveries on within a group, and `retained` fetches retained values.
 //! `rights` states the facts for every decision. `profiles` is for things that cannot be changed, `commands` for devices
@@ -32,6 +33,7 @@ mod known;
 mod lifecycle;
 mod lines;
 mod messages;
+mod packet_ids;
 pub(crate) mod payloads;
 mod profiles;
 mod queue;
@@ -131,10 +133,11 @@ pub(super) struct Client {
     /// As in [`SessionRow`].
     connection: u64,
     left_at: u64,
+    left_in: u64,
     state: State,
     is_persistent: bool,
     window: u16,
-    /// The last packet identifier in its queue.
+    /// The last counted packet identifier in its queue.
     last_id: u16,
     subscriptions: u32,
     /// Whether it may have shared subscriptions.
@@ -276,7 +279,7 @@ impl Sessions {
         };
         (client.conn, client.connection, client.left_at) = (Conn(row.conn), row.connection, row.left_at);
         client.window = u16::try_from(row.window).unwrap_or(u16::MAX);
-        client.is_persistent = row.expiry > 0;
+        (client.is_persistent, client.left_in) = (row.expiry > 0, row.left_in);
         (client.state, client.is_silent) = (state, false);
         client
     }

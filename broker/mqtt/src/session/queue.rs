@@ -8,6 +8,7 @@ use prost::Message;
 
 use super::backlog::Reading;
 use super::commands::{is_outdated, send_receipt_for_row};
+use super::packet_ids::{counted_after, id_of};
 use super::payloads::{Batch, load_payload};
 use super::rights::Withheld;
 use super::rowless::Rowless;
@@ -55,6 +56,8 @@ pub(super) struct Queue {
 #[derive(Debug)]
 pub(super) struct Open {
     pub(super) position: Position,
+    /// Its packet identifier.
+    pub(super) id: u16,
     pub(super) bytes: usize,
     /// `None` if it has a row.
     pub(super) rowless: Option<Arc<Rowless>>,
@@ -96,8 +99,8 @@ impl Queue {
         }
     }
 
-    fn may_send(&self, position: Position, window: u16) -> bool {
-        self.room(window) > 0 && self.in_flight.iter().all(|open| open.position.id != position.id)
+    fn may_send(&self, id: u16, window: u16) -> bool {
+        self.room(window) > 0 && self.in_flight.iter().all(|open| open.id != id)
     }
 
     fn sends(&mut self, open: Open) {
@@ -167,7 +170,7 @@ impl Client {
                 ..Queue::default()
             })
         });
-        self.last_id = self.last_id.checked_add(1).unwrap_or(1);
+        self.last_id = counted_after(self.last_id, 1);
         let position = Position {
             seq,
             offset: queue.last.offset + bytes as u64,
@@ -185,18 +188,17 @@ impl Client {
         let next = queue
             .rowless
             .front()
-            .filter(|next| queue.may_send(next.position, self.window))?;
+            .filter(|next| queue.may_send(next.id, self.window))?;
         Some((next.position, &next.rowless.as_ref()?.row))
     }
 
     /// Sends [that one](Self::next_rowless).
     pub(super) fn send_rowless<O>(&mut self, permit: &ReadPermit<'_, O>, engine: &mut Engine) {
-        if let Some(queue) = &mut self.queue
-            && let Some(open) = queue.rowless.pop_front()
-        {
+        if let Some(open) = self.queue.as_mut().and_then(|queue| queue.rowless.pop_front()) {
             let delivery = Delivery {
                 seq: open.position.seq,
-                id: open.position.id.into(),
+                id: open.id.into(),
+                dup: open.rowless.as_ref().is_some_and(|it| self.may_have_had(&it.row)),
                 has_no_row: true,
                 ..open
                     .rowless
@@ -205,7 +207,9 @@ impl Client {
                     .unwrap_or_default()
             };
             engine.defer(notice_to(self.edge, self.conn, Notice::Deliver(delivery)));
-            queue.sends(open);
+            if let Some(queue) = &mut self.queue {
+                queue.sends(open);
+            }
         }
     }
 }
@@ -361,10 +365,11 @@ impl MqttService<'_> {
         let (start, mut expired, mut withheld) = (queue.cursor, Vec::new(), Vec::new());
         let mut hands_on = false;
         for (position, mut row) in rows {
-            if position.seq > queue.committed || !queue.may_send(position, client.window) {
+            let id = id_of(position, &row);
+            if position.seq > queue.committed || !queue.may_send(id, client.window) {
                 break;
             }
-            let dup = position.seq <= queue.sent_before;
+            let dup = position.seq <= queue.sent_before || client.may_have_had(&row);
             // A row without a message stands for a PUBREL.
             let has_message = row.message.is_some();
             let is_open = dup && row.message.as_ref().is_some_and(|message| message.qos == 2);
@@ -409,13 +414,14 @@ impl MqttService<'_> {
             }
             queue.sends(Open {
                 position,
+                id,
                 bytes: row.encoded_len(),
                 rowless: None,
                 needs_receipt: Attempt::of(&row.commands).is_some(),
             });
             let delivery = Delivery {
                 seq: position.seq,
-                id: position.id.into(),
+                id: id.into(),
                 dup,
                 ..permit.map(|permit| row.into_delivery(&permit)).unwrap_or_default()
             };
@@ -447,6 +453,7 @@ impl MqttService<'_> {
         let mut in_flight = client.queue.iter().flat_map(|queue| &queue.in_flight);
         let Some(&Open {
             position,
+            id,
             needs_receipt,
             ..
         }) = in_flight.find(|open| open.position.seq == seq)
@@ -455,7 +462,7 @@ impl MqttService<'_> {
         };
         let release = Delivery {
             seq,
-            id: position.id.into(),
+            id: id.into(),
             ..Delivery::default()
         };
         let (mut transaction, key) = (transaction_of(name), position.key(self.engine, name));

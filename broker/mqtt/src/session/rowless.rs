@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::delivering::{Recipient, Whom, origin_of};
+use super::packet_ids::{id_of, lasting_id};
 use super::payloads::{Batch, is_worth_sharing};
 use super::queue::{Open, Queue, Queued, bytes_of};
 use super::rights::Grounds;
@@ -90,9 +91,12 @@ impl MqttService<'_> {
             .into_iter()
             .map(|(name, recipient)| (name.into(), recipient))
             .unzip();
-        let rowless_for = |(recipient, grounds): &(Recipient, Grounds)| {
+        let id = lasting_id(self.engine, source);
+        let rowless_for = |(recipient, grounds, has_id): &(Recipient, Grounds, bool)| {
             let row = QueueRow {
                 origin,
+                id: if *has_id { id } else { 0 },
+                first_sent_in: deliver.first_sent_in,
                 publisher: publisher.clone(),
                 commands: deliver.publication.commands.clone(),
                 ..grounds.mark(recipient.gets(message))
@@ -101,11 +105,14 @@ impl MqttService<'_> {
         };
         let (is_for_one, mut recipients) = (recipients.len() == 1, recipients.into_iter());
         names.retain(|name| {
-            let ask = |client: &Client| client.may_get(self.engine, (name, deliver), Asking::First, io).ok();
-            let Some((recipient, permit)) = recipients.next().zip(self.mqtt.sessions.client(name).and_then(ask)) else {
+            let Some((recipient, client)) = recipients.next().zip(self.mqtt.sessions.client(name)) else {
                 return false;
             };
-            let kind = (recipient, Grounds::of(self.engine, name, deliver, io));
+            let has_id = client.needs_lasting_id(self.engine, deliver);
+            let Ok(permit) = client.may_get(self.engine, (name, deliver), Asking::First, io) else {
+                return false;
+            };
+            let kind = (recipient, Grounds::of(self.engine, name, deliver, io), has_id);
             let rowless = match is_for_one {
                 true => rowless_for(&kind),
                 false => Arc::clone(alike.entry(kind).or_insert_with_key(rowless_for)),
@@ -139,6 +146,7 @@ impl MqttService<'_> {
         let Some(queue) = &mut client.queue else { return };
         queue.rowless.push_back(Open {
             position,
+            id: id_of(position, &rowless.row),
             bytes,
             rowless: Some(rowless),
             needs_receipt: false,

@@ -308,6 +308,8 @@ impl MqttService<'_> {
         filters: &[Filter],
         io: &mut Io<'_>,
     ) -> Running {
+        // §3.10.4: begun deliveries are completed, but a next leader would find no subscription for those without rows.
+        self.keep_in_rows([&*frame_ref.client], io);
         let (mut steps, mut reasons) = (1, Vec::new());
         for Filter { filter, .. } in filters {
             let existed = self.set_subscription(&frame_ref.client, filter, None, io);

@@ -66,6 +66,7 @@ impl PubsubService<'_> {
                 members: audience.members,
                 event: None,
                 is_for_members: false,
+                first_sent_in: None,
             };
             if is_large {
                 let reference = Deliver {
@@ -101,6 +102,7 @@ impl PubsubService<'_> {
             members: audience.members,
             event: None,
             is_for_members: true,
+            first_sent_in: None,
         };
         if deliver.publication.messages.iter().all(|message| message.qos == 0) {
             return self.send_at_most_once(transaction, to, deliver, io);

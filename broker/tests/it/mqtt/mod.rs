@@ -25,6 +25,7 @@ mod owners;
 mod policy;
 mod queues;
 mod quotas;
+mod repeats;
 mod requests;
 mod returning;
 mod rollouts;

@@ -55,8 +55,9 @@ fn a_take_over_gets_what_was_in_flight_as_duplicates() {
     let second = world.client("bob/c");
     assert_eq!(world.reason(first), Reason::SESSION_TAKEN_OVER);
     let got = |client: usize| Vec::from_iter(world.clients[client].messages.iter().map(|got| (got.id, got.dup)));
-    assert_eq!(got(first), [(1, false), (2, false)]);
-    assert_eq!(got(second), [(1, true), (2, true), (3, false)]);
+    let id = got(first)[0].0;
+    assert_eq!(got(first), [(id, false), (id + 1, false)]);
+    assert_eq!(got(second), [(id, true), (id + 1, true), (id + 2, false)]);
 }
 
 #[test]

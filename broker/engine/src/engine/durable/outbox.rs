@@ -12,7 +12,8 @@ use crate::engine::hooks::Clients;
 use crate::engine::peers::Peers;
 use crate::engine::{Engine, Hooks, Pressure, Router, Service};
 use crate::levels;
-use crate::link::{Durable, ShardId, ToPeer};
+use crate::link::mqtt::peer::EffectBody;
+use crate::link::{Durable, ShardId, Term, ToPeer};
 use crate::tables::{OwnSlot, Table, key, shard_key};
 use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::Jid;
@@ -59,6 +60,10 @@ pub(in super::super) struct Outbox {
     removed: u64,
     /// All effects from this number on are deliveries of MQTT.
     deliveries_from: Option<u64>,
+    /// The target's term to which effects are sent.
+    sent_in: Term,
+    /// Effects up to this number may have reached a former leader of the target, in that term at the earliest.
+    repeats: (u64, Term),
 }
 
 impl Outbox {
@@ -309,8 +314,10 @@ impl<H: Hooks> Router<'_, H> {
                 Some((key, _)) => number_of(&key).saturating_sub(1),
                 None => last_number(io.rows, &outbox_last_key(self.engine.own_slot(), shard)),
             };
+            let last = self.engine.last_durable(shard, io);
             let peer = self.engine.peers.entry(shard);
             (peer.outbox.done, peer.outbox.removed) = (done, done);
+            peer.outbox.repeats = (last, Term::default());
             if peer.leads || shard == self.engine.id {
                 self.send_outbox(shard, io);
             }
@@ -319,7 +326,13 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Sends all unacknowledged effects for a shard again.
     pub(in super::super) fn send_outbox(&mut self, to: ShardId, io: &mut Io<'_>) {
+        let term = self.engine.peers.term(to);
         let outbox = &mut self.engine.peers.entry(to).outbox;
+        let ((through, earlier), former) = (outbox.repeats, std::mem::replace(&mut outbox.sent_in, term));
+        outbox.repeats = (
+            through.max(outbox.sent),
+            if outbox.done < through { earlier } else { former },
+        );
         (outbox.sent, outbox.awaited) = (outbox.done, 0);
         self.send_rest(to, io);
     }
@@ -365,10 +378,16 @@ impl<H: Hooks> Router<'_, H> {
     fn send_outbox_row(&mut self, to: ShardId, key: &Key, value: &Bytes, io: &mut Io<'_>) -> usize {
         let number = number_of(key);
         let effect = self.services().effect_in_row(value, io);
-        let Some(effect) = effect.or_else(|| Durable::decode(value.clone())) else {
+        let Some(mut effect) = effect.or_else(|| Durable::decode(value.clone())) else {
             tracing::error!(number, "a durable effect cannot be read");
             return 0;
         };
+        if let Durable::Mqtt(effect) = &mut effect
+            && let Some(EffectBody::Deliver(deliver)) = &mut effect.body
+        {
+            let (through, term) = self.engine.peers.entry(to).outbox.repeats;
+            deliver.first_sent_in = (number <= through).then(|| term.ordinal());
+        }
         let bytes = if to == self.engine.id { 0 } else { effect.encode().len() };
         self.hand_over(to, number, effect, io);
         bytes

@@ -315,6 +315,10 @@ pub struct Deliver {
     /// It is only for `members`: it is [handed on](Self::is_handed_on), or a [command](Self::is_command).
     #[prost(bool, tag = "5")]
     pub is_for_members: bool,
+    /// It is sent again: the [term](crate::link::Term::ordinal) of the receiving shard that may have had it first, or 0
+    /// if that is not known. Older programs neither set nor read it.
+    #[prost(uint64, optional, tag = "6")]
+    pub first_sent_in: Option<u64>,
 }
 
 impl Publication {
