@@ -79,8 +79,8 @@ pub struct Health {
     pub queued_bytes: usize,
     /// New work should wait: too much is queued, or the store is about to delay writes on its own.
     pub pressed: bool,
-    /// How long the write or fsync that is under way has taken so far; zero while idle. A second is a stall: give
-    /// leaderships away.
+    /// How long the disk has held up the write or fsync that is under way; zero while idle. A wait for a processor does not
+    /// count, and the time is right only for a caller that asks twice a second. A second is a stall: give leaderships away.
     pub stalled: Duration,
     /// The disk has so little room left that what is written now may be the last that can be: give leaderships away,
     /// and take nothing more. It ends when there is room again.
@@ -228,6 +228,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// How the store keeps up. Cheap; asked before every proposal.
     fn health(&self) -> Health;
+
+    /// [`Health::stalled`] alone, for a caller that must wait neither for the disk nor for the database.
+    fn stalled(&self) -> Duration {
+        self.health().stalled
+    }
 
     /// Lets a [full](Health::full) store use a quarter of the room that is left, for a minute: deleting takes room before
     /// it gives any. Nothing happens while the store is not full.

@@ -14,6 +14,7 @@ mod scrub;
 mod snapshot;
 mod staging;
 mod sync_mark;
+mod write_time;
 mod writer;
 
 use std::{
@@ -530,6 +531,10 @@ impl Store for RocksStore {
 
     fn scrub(&self, done: Done) {
         self.shared.reclaimer.ask(Job::Scrub(Box::default(), done));
+    }
+
+    fn stalled(&self) -> std::time::Duration {
+        self.shared.pressure.stalled()
     }
 
     fn health(&self) -> Health {

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use super::write_time::{Busy, WriteTime, is_runnable};
 use crate::metrics;
 
 /// How long an answer to "would RocksDB delay a write?" is good.
@@ -17,10 +18,10 @@ const APPLYING_MAX: usize = 8;
 pub(super) struct Pressure {
     since: Instant,
     pub(super) queued_bytes: AtomicUsize,
-    /// When the commit under way began, microseconds after `since`; 0: none is.
-    pub(super) committing: [AtomicU64; 1],
+    /// The commit under way.
+    pub(super) committing: [WriteTime; 1],
     /// As `committing`, of writes of rows. Several shards apply at a time, so each write has a place of its own.
-    pub(super) applying: [AtomicU64; APPLYING_MAX],
+    pub(super) applying: [WriteTime; APPLYING_MAX],
     sampled: AtomicU64,
     delayed: AtomicBool,
     /// When the disk was last asked for its room, doubled, plus one if it was full; 0: never.
@@ -47,27 +48,17 @@ impl Pressure {
             .max(1)
     }
 
-    /// A write that may hang has begun, and is noted in a free one of these places; it ends when the guard is dropped.
-    pub(super) fn busy<'a>(&self, places: &'a [AtomicU64]) -> Busy<'a> {
-        let now = self.now();
-        let free = places.iter().find(|place| {
-            place
-                .compare_exchange(0, now, Ordering::Relaxed, Ordering::Relaxed)
-                .is_ok()
-        });
-        Busy(free)
+    /// A write that may hang has begun on this thread, and is noted in a free one of these places; it ends when the guard
+    /// is dropped.
+    pub(super) fn busy<'a>(&self, places: &'a [WriteTime]) -> Busy<'a> {
+        WriteTime::begin(places, self.now())
     }
 
-    /// How long the oldest write under way has taken so far; zero: none is.
+    /// How long the disk has held up the slowest write under way; zero: none is.
     pub(super) fn stalled(&self) -> Duration {
-        let places = self.committing.iter().chain(&self.applying);
-        let oldest = places
-            .map(|began| began.load(Ordering::Relaxed))
-            .filter(|began| *began > 0)
-            .min();
-        oldest.map_or(Duration::ZERO, |began| {
-            Duration::from_micros(self.now().saturating_sub(began))
-        })
+        let (now, places) = (self.now(), self.committing.iter().chain(&self.applying));
+        let blocked = places.map(|place| place.blocked(now, is_runnable));
+        blocked.max().unwrap_or_default()
     }
 
     /// Whether the disk has too little room, by an answer that is not older than [`PRESSURE_AGE`]. Threads that find none
@@ -104,24 +95,9 @@ impl Pressure {
     }
 }
 
-/// A write under way. `None`: all places were taken.
-pub(super) struct Busy<'a>(Option<&'a AtomicU64>);
-
-impl Drop for Busy<'_> {
-    fn drop(&mut self) {
-        if let Some(place) = self.0 {
-            place.store(0, Ordering::Relaxed);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::thread::sleep;
-
     use super::*;
-
-    const MOMENT: Duration = Duration::from_millis(2);
 
     #[test]
     fn a_full_disk_is_noticed_while_another_thread_asks_about_it() {
@@ -131,21 +107,5 @@ mod tests {
             false
         });
         assert!(first);
-    }
-
-    #[test]
-    fn a_write_that_hangs_is_not_hidden_by_those_that_begin_and_end_after_it() {
-        let pressure = Pressure::new();
-        assert_eq!(pressure.stalled(), Duration::ZERO);
-        let hangs = pressure.busy(&pressure.applying);
-        sleep(MOMENT);
-        let others: Vec<_> = (0..2 * APPLYING_MAX)
-            .map(|_| pressure.busy(&pressure.applying))
-            .collect();
-        assert!(pressure.stalled() >= MOMENT);
-        drop(others);
-        assert!(pressure.stalled() >= MOMENT);
-        drop(hangs);
-        assert_eq!(pressure.stalled(), Duration::ZERO);
     }
 }

@@ -27,7 +27,8 @@ pub struct Group {
     /// Applied entries that a shard keeps in memory for replicas that are a little behind.
     #[serde(with = "units::Bytes")]
     pub tail_bytes_max: usize,
-    /// A write to the disk that takes longer is a stall: stanzas that write get an error of type `wait` until it ends.
+    /// A write to the disk that takes longer is a stall: stanzas that write get an error of type `wait` until it ends. The
+    /// time in which the write waits for a processor does not count.
     #[serde(with = "units::Time")]
     pub stall_after: Duration,
     /// How long a shutdown waits for proposals that are under way.
