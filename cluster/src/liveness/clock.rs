@@ -68,6 +68,11 @@ pub(super) mod tests {
         SUSPENDED.set(SUSPENDED.get() + time);
     }
 
+    /// Has the clock show what a thread has read before the suspensions.
+    pub(in super::super) fn turn_back() {
+        SUSPENDED.set(Duration::ZERO);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn it_is_the_usual_time_unless_the_machine_was_suspended() {
         for clock in [PromiseClock::start(), clock()] {

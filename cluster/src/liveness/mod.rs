@@ -58,6 +58,8 @@ struct Given {
     start: u64,
     epoch: u64,
     until: Instant,
+    /// A vote may rest on its having run out, so no ping continues its epoch, whatever time that ping has read.
+    has_lapsed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -131,11 +133,19 @@ impl Liveness {
         let mut given = lock(&self.given);
         let unbroken = given
             .get(&to.node)
-            .filter(|given| given.start == to.start && now < given.until)
+            .filter(|given| given.start == to.start && now < given.until && !given.has_lapsed)
             .map(|given| given.epoch);
         let epoch = unbroken.unwrap_or_else(|| self.epochs.fetch_add(1, Ordering::Relaxed) + 1);
-        let start = to.start;
-        given.insert(to.node, Given { start, epoch, until });
+        let (start, has_lapsed) = (to.start, false);
+        given.insert(
+            to.node,
+            Given {
+                start,
+                epoch,
+                until,
+                has_lapsed,
+            },
+        );
         Some(self.epoch(epoch))
     }
 
@@ -151,12 +161,15 @@ impl Liveness {
         Some(self.epoch(given.epoch))
     }
 
-    /// A promise made to that process holds now.
+    /// A promise made to that process holds now. Once the answer is no, the next promise is of another epoch.
     pub(crate) fn holds(&self, to: PeerId) -> bool {
         let now = self.now();
-        lock(&self.given)
-            .get(&to.node)
-            .is_some_and(|given| given.start == to.start && now < given.until)
+        let mut given = lock(&self.given);
+        let given = given.get_mut(&to.node).filter(|given| given.start == to.start);
+        given.is_some_and(|given| {
+            given.has_lapsed |= now >= given.until;
+            !given.has_lapsed
+        })
     }
 
     /// A ping that was sent at that [time](Self::now) has been answered.
@@ -302,5 +315,20 @@ mod tests {
         assert_eq!(b.promise(A), None);
         b.silence(false);
         assert!(b.promise(A).is_some());
+    }
+
+    /// The thread that answers a ping reads the clock, and loses its processor while another thread votes.
+    #[tokio::test(start_paused = true)]
+    async fn a_promise_whose_end_has_let_a_vote_through_is_never_continued() {
+        let b = Liveness {
+            clock: clock::tests::clock(),
+            ..of(B)
+        };
+        let first = b.promise(A);
+        clock::tests::suspend(2 * LEASE);
+        assert!(!b.holds(A));
+        clock::tests::turn_back();
+        assert_ne!(b.promise(A), first);
+        assert!(b.holds(A));
     }
 }
