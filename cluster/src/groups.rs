@@ -5,7 +5,7 @@ mod successors;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        Arc, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     time::Duration,
@@ -35,7 +35,8 @@ use crate::{
     liveness::{
         Liveness,
         pings::{self, Pinged},
-        uptime,
+        thread, uptime,
+        vitals::Vitals,
     },
     message::{self, Request},
     metrics,
@@ -44,9 +45,6 @@ use crate::{
 
 /// At every so many beats it is looked whether the store stalls; on a node without groups half as often.
 const STORE_BEATS: u64 = 2;
-
-/// How much longer than `stall_after` the store may take to say how it is.
-const STORE_PATIENCE: Duration = Duration::from_millis(500);
 
 /// How long a node that is not well waits before it tries again to give away what it leads. Then it is another
 /// replica's turn: the first may lack entries that only the other one has, and nobody sends them any more.
@@ -89,8 +87,6 @@ struct Shared {
     closed: Notify,
     /// Whom to ping.
     pinged: watch::Sender<Pinged>,
-    /// When the store last said how it is. On a disk that hangs it may not even say that.
-    store_answered: Mutex<Instant>,
     handle: Handle,
 }
 
@@ -156,6 +152,7 @@ impl Groups {
                 clocks: Default::default(),
                 wire,
                 liveness,
+                vitals: Vitals::new(&store, options.stall_after),
             });
             let shared = Arc::new(Shared {
                 store,
@@ -167,22 +164,16 @@ impl Groups {
                 changes: watch::Sender::new(0),
                 closed: Notify::new(),
                 pinged: watch::Sender::default(),
-                store_answered: Mutex::new(Instant::now()),
                 handle: handle.clone(),
             });
             // Before any group runs, so that no cut overwrites one that has yet to start.
             present.iter().for_each(|shard| shared.peers.cuts.claim(*shard));
             let (stalling, stalled) = watch::channel(false);
             let tasks = vec![
-                handle.spawn(watch_store(Arc::clone(&shared), stalling)),
+                handle.spawn(watch_store(Arc::clone(&shared), stalling, Handle::current())),
                 handle.spawn(watch_groups(Arc::clone(&shared))),
                 handle.spawn(successors::start(Arc::clone(&shared))),
-                handle.spawn(pings::run(
-                    peers,
-                    shared.pinged.subscribe(),
-                    shared.options.lease,
-                    Handle::current(),
-                )),
+                thread::handle().spawn(pings::run(peers, shared.pinged.subscribe(), shared.options.lease)),
             ];
             let groups = Self {
                 shared,
@@ -369,6 +360,11 @@ impl GroupsHandle {
         self.0.peers.liveness.is_alive(node)
     }
 
+    /// Whether this node was itself late within the last lease, so that the silence of others says little.
+    pub(crate) fn was_late(&self) -> bool {
+        self.0.peers.vitals.was_late(self.0.options.lease)
+    }
+
     /// Answers a request of another node that belongs to groups.
     ///
     /// # Errors
@@ -384,8 +380,8 @@ impl GroupsHandle {
                     let group = shard.and_then(|shard| self.0.group(shard));
                     group.inspect(|group| group.note_ping(committed));
                 }
-                if !self.0.store_answers() {
-                    return Err("the disk of this node hangs".to_owned());
+                if self.0.peers.vitals.disk_hangs() || self.0.peers.vitals.is_stuck() {
+                    return Err("the disk or the threads of this node hang".to_owned());
                 }
                 let epoch = self.0.peers.liveness.promise(from).ok_or("this node is not well")?;
                 let epoch = proto::Epoch {
@@ -458,16 +454,6 @@ impl std::fmt::Debug for GroupsHandle {
 }
 
 impl Shared {
-    fn answered(&self) -> MutexGuard<'_, Instant> {
-        self.store_answered.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Whether the store says how it is. Else nothing may be promised: whoever is asked for a promise has other threads
-    /// than those that wait for the disk.
-    fn store_answers(&self) -> bool {
-        self.answered().elapsed() < self.options.stall_after + STORE_PATIENCE
-    }
-
     fn group(&self, shard: ShardId) -> Option<Group> {
         self.groups().get(&shard).cloned()
     }
@@ -544,14 +530,16 @@ async fn watch_groups(shared: Arc<Shared>) {
     }
 }
 
-async fn watch_store(shared: Arc<Shared>, stalled: watch::Sender<bool>) {
+/// Looks at the store, for ever. Each look is a sign of life of these threads, and of those of the `links`.
+async fn watch_store(shared: Arc<Shared>, stalled: watch::Sender<bool>, links: Handle) {
     let (mut full, mut unwell, mut given) = (false, false, None::<Instant>);
-    let mut times = 0;
+    let (mut times, mut turn) = (0, None::<JoinHandle<()>>);
     loop {
         let beats = STORE_BEATS << u32::from(shared.groups().is_empty());
+        let due = shared.peers.beats.next(beats);
         // Both only wait, so they are cancel safe.
         let closed = tokio::select! {
-            () = sleep_until(shared.peers.beats.next(beats)) => false,
+            () = sleep_until(due) => false,
             () = shared.closed.notified() => true,
         };
         if let Some(clocks) = shared.peers.clocks.get() {
@@ -559,7 +547,12 @@ async fn watch_store(shared: Arc<Shared>, stalled: watch::Sender<bool>) {
             clocks.look(suspended, uptime());
         }
         let health = shared.store.health();
-        *shared.answered() = Instant::now();
+        if shared.options.threads == 0 || *shared.pinged.borrow() == Pinged::default() {
+            shared.peers.vitals.turned(due);
+        } else if turn.as_ref().is_none_or(JoinHandle::is_finished) {
+            let peers = Arc::clone(&shared.peers);
+            turn = Some(links.spawn(async move { peers.vitals.turned(due) }));
+        }
         if closed || health.failed {
             shared.peers.liveness.end();
         }

@@ -50,6 +50,7 @@ pub use heronry_storage::{
     SnapshotReader, Store, StoreError, Successor, Timestamp, Value, Write,
 };
 pub use identity::{ClusterId, NoClusterId};
+pub use liveness::thread::start_liveness_thread;
 pub use metrics::METRICS;
 pub use options::Options;
 pub use time_of_day::TimeOfDay;

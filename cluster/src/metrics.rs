@@ -69,6 +69,14 @@ pub const METRICS: &[Metric] = &[
         "`admitted` (also one that is a member already), `refused`, `not_now`, `waiting`",
     )])
     .each(&[&["admitted", "refused", "not_now", "waiting"]]),
+    Metric::histogram(
+        "heronry_cluster_late_seconds",
+        "Delays of this node's own timers, of a quarter of a second or more: it was starved or paused",
+    )
+    .with(&[(
+        "threads",
+        "`liveness` (the thread of pings: leases are at risk), `groups` (the threads of Raft and links: stanzas wait)",
+    )]),
     Metric::counter(
         "heronry_storage_stalls_total",
         "Times a write to the disk took longer than `limits.group.stall_after`",
@@ -118,6 +126,11 @@ pub(crate) fn log_purged() {
 /// A snapshot goes on where it broke off.
 pub(crate) fn snapshot_goes_on() {
     metrics::counter!("heronry_raft_snapshots_resumed_total").increment(1);
+}
+
+/// A timer of these threads has fired so late.
+pub(crate) fn late(threads: &'static str, by: Duration) {
+    metrics::histogram!("heronry_cluster_late_seconds", "threads" => threads).record(by);
 }
 
 /// The store has stalled.

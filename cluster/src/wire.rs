@@ -18,6 +18,11 @@ pub trait Wire: Send + Sync + 'static {
     /// Sends a request; its answer, or why there is none within `timeout`.
     fn call(&self, to: NodeId, request: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, WireError>>;
 
+    /// As [`call`](Self::call), for a ping, which no other request should hold up.
+    fn ping(&self, to: NodeId, request: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, WireError>> {
+        self.call(to, request, timeout)
+    }
+
     /// Sends a header and chunks; the answer to all of it. Dropping the future ends it.
     fn transfer(
         &self,
@@ -55,6 +60,14 @@ impl Wire for Transport {
         let transport = self.clone();
         Box::pin(async move {
             let answer = transport.call(to, request, timeout).await;
+            answer.map_err(|error| WireError(error.to_string()))
+        })
+    }
+
+    fn ping(&self, to: NodeId, request: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, WireError>> {
+        let transport = self.clone();
+        Box::pin(async move {
+            let answer = transport.ping(to, request, timeout).await;
             answer.map_err(|error| WireError(error.to_string()))
         })
     }

@@ -54,6 +54,9 @@ const RESTART_PATIENCE: Duration = Duration::from_secs(3);
 /// How long a node may be waited for that keeps its promises as a leader's while Raft knows of no leader, in leases.
 const UNKNOWN_LEASES: u32 = 2;
 
+/// For how many further pings a node that was itself late waits before it stands.
+const LATE_PINGS: u32 = 3;
+
 /// What is remembered between looks.
 #[derive(Debug, Default)]
 pub(super) struct Election {
@@ -167,7 +170,10 @@ impl Group {
             .liveness
             .quiet_until()
             .max(election.not_before.unwrap_or(now));
-        let since = *election.leaderless.get_or_insert_with(|| now.max(quiet));
+        // A node that was late may have the leader's pings in its socket, or the leader was paused with it.
+        let late = inner.peers.vitals.late_at();
+        let awake = late.map_or(now, |at| at + LATE_PINGS * inner.options.ping_interval);
+        let since = *election.leaderless.get_or_insert_with(|| now.max(quiet).max(awake));
         let save_time = inner.log.vote_save_time();
         if !election.backoff.is_due(since + STEP * rank, now, save_time) {
             return false;

@@ -60,7 +60,12 @@ use self::{
     role::Role,
     type_config::Types,
 };
-use crate::{Options, ProposeError, StartError, Wire, beats::Beats, liveness::Liveness, time_of_day::Clocks};
+use crate::{
+    Options, ProposeError, StartError, Wire,
+    beats::Beats,
+    liveness::{Liveness, vitals::Vitals},
+    time_of_day::Clocks,
+};
 
 /// A number that grows with every change of a shard's leader, and with every start of a node that leads alone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -132,6 +137,7 @@ pub(crate) struct Peers {
     pub(crate) commits: commits::Commits,
     pub(crate) wire: Arc<dyn Wire>,
     pub(crate) liveness: Liveness,
+    pub(crate) vitals: Vitals,
     pub(crate) cuts: Arc<Cuts>,
     /// Only a member of a cluster has them.
     pub(crate) clocks: OnceLock<Arc<Clocks>>,

@@ -149,12 +149,18 @@ impl Group {
                 .state
                 .guard
                 .would_let_through(from.node, term, handed_over, |leader| self.holds(leader))
-            && (handed_over.is_some() || self.gives_way(from.node));
+            && (handed_over.is_some() || (!self.is_late_leader() && self.gives_way(from.node)));
         Ok(proto::Voted {
             vote: Some(convert::vote_to_proto(&mine)),
             granted,
             last: last.as_ref().map(convert::log_id_to_proto),
         })
+    }
+
+    /// Whether this node leads and was late a moment ago, so that its lease is about to return. It does not act without one.
+    fn is_late_leader(&self) -> bool {
+        let inner = &*self.0;
+        inner.state.leading.load(Ordering::Acquire) != 0 && inner.peers.vitals.was_late(inner.options.lease)
     }
 
     /// Whether that candidate is let go first, should this node want to be elected itself.

@@ -6,6 +6,8 @@
 
 mod clock;
 pub(crate) mod pings;
+pub(crate) mod thread;
+pub(crate) mod vitals;
 
 use std::{
     collections::{BTreeSet, HashMap},

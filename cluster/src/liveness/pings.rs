@@ -6,7 +6,7 @@ use futures::future::join_all;
 use heronry_proto::group as proto;
 use heronry_storage::NodeId;
 use prost::Message;
-use tokio::{runtime::Handle, sync::watch, time::sleep_until};
+use tokio::{sync::watch, time::sleep_until};
 
 use super::Epoch;
 use crate::{
@@ -29,9 +29,8 @@ pub(crate) struct Pinged {
     pub(crate) far: BTreeSet<NodeId>,
 }
 
-/// Pings, for ever. The threads of the groups keep the time: should they hang, this node pings nobody, and loses what it
-/// leads. The calls are made on the threads of the links.
-pub(crate) async fn run(peers: Arc<Peers>, mut pinged: watch::Receiver<Pinged>, lease: Duration, links: Handle) {
+/// Pings, for ever. Should the other threads be stuck, this node pings nobody, and loses what it leads.
+pub(crate) async fn run(peers: Arc<Peers>, mut pinged: watch::Receiver<Pinged>, lease: Duration) {
     let mut last_turn = None;
     loop {
         let Pinged { near, far } = pinged.borrow_and_update().clone();
@@ -41,14 +40,19 @@ pub(crate) async fn run(peers: Arc<Peers>, mut pinged: watch::Receiver<Pinged>, 
         let is_ours = |node: NodeId| node < liveness.me().node || !liveness.is_vouched(node, lease / 2);
         let is_due = |node: &NodeId| is_far_due && (turn % CLOCK_TURNS == 0 || is_ours(*node));
         let nodes: Vec<_> = near.iter().copied().chain(far.iter().copied().filter(is_due)).collect();
-        if !nodes.is_empty() && !liveness.has_ended() {
+        if !nodes.is_empty() && !liveness.has_ended() && !peers.vitals.is_stuck() {
             let peers = Arc::clone(&peers);
-            links.spawn(async move { join_all(nodes.into_iter().map(|node| ping(&peers, node, lease))).await });
+            tokio::spawn(async move { join_all(nodes.into_iter().map(|node| ping(&peers, node, lease))).await });
         }
-        if near.is_empty() && far.is_empty() && pinged.changed().await.is_err() {
-            return;
+        if near.is_empty() && far.is_empty() {
+            peers.vitals.pings_at(None);
+            if pinged.changed().await.is_err() {
+                return;
+            }
         }
-        sleep_until(peers.beats.next(if near.is_empty() { FAR_BEATS } else { 1 })).await;
+        let due = peers.beats.next(if near.is_empty() { FAR_BEATS } else { 1 });
+        peers.vitals.pings_at(Some(due));
+        sleep_until(due).await;
     }
 }
 
@@ -60,7 +64,7 @@ async fn ping(peers: &Peers, other: NodeId, lease: Duration) {
         is_answered: !liveness.is_silent() && liveness.promise_of(other).is_some(),
     }));
     let sent = liveness.now();
-    let answer = peers.wire.call(other, request, lease).await;
+    let answer = peers.wire.ping(other, request, lease).await;
     let pong = answer.ok().and_then(|answer| proto::Pong::decode(answer).ok());
     // An answer is stale if this process was stopped meanwhile.
     if let Some((clocks, shown)) = peers.clocks.get().zip(pong.and_then(|pong| pong.wall_clock))

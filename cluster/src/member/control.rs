@@ -24,6 +24,9 @@ use crate::{
 /// How often it is looked what is to be done.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// Looks in a row that decide nothing because a node that lives has not reported in time. Then it counts as dead.
+const SLOW_LOOKS_MAX: u32 = 30;
+
 /// Who is at most so many entries behind has caught up.
 const CAUGHT_UP: u64 = 64;
 
@@ -59,6 +62,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut controlling: Option<(Term, Controller, Since)> = None;
     let (failing, mut failed) = mpsc::channel::<ShardId>(64);
+    let mut slow_looks = 0;
     loop {
         ticks.tick().await;
         let Some(term) = led(&inner) else {
@@ -76,7 +80,15 @@ pub(super) async fn run(inner: Arc<Inner>) {
         while let Ok(shard) = failed.try_recv() {
             controller.failed(shard, now);
         }
-        let Some(seen) = see(&inner, since).await else { continue };
+        let mut seen_since = since.clone();
+        let Some(seen) = see(&inner, &mut seen_since).await else {
+            continue;
+        };
+        if slow_looks < SLOW_LOOKS_MAX && lacks_slow_node(&inner, &seen, since) {
+            slow_looks += 1;
+            continue;
+        }
+        (*since, slow_looks) = (seen_since, 0);
         let now = Instant::now();
         // Placing a thousand shards takes long enough to hold up the links of this thread.
         let mut lent = std::mem::replace(controller, Controller::new(now));
@@ -112,6 +124,16 @@ pub(super) async fn run(inner: Arc<Inner>) {
             });
         }
     }
+}
+
+/// Whether a node has ceased to report although it is linked and lives: it, or this one, is starved or paused.
+fn lacks_slow_node(inner: &Inner, seen: &Seen, before: &Since) -> bool {
+    seen.nodes.iter().any(|(node, report)| {
+        !report.alive
+            && before.get(node).is_none_or(|(was_alive, _)| *was_alive)
+            && inner.transport().is_ok_and(|links| links.can_call(*node))
+            && (inner.groups.is_alive(*node) || inner.is_slow(*node))
+    })
 }
 
 /// Proposes the commands of one look as one entry, so that a new plan is one version of the map.

@@ -566,6 +566,13 @@ impl Wire for Way {
         }
     }
 
+    fn ping(&self, to: NodeId, request: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, WireError>> {
+        match self.transport() {
+            Ok(transport) => Wire::ping(&transport, to, request, timeout),
+            Err(error) => Box::pin(async { Err(error) }),
+        }
+    }
+
     fn transfer(
         &self,
         to: NodeId,

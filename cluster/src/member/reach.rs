@@ -43,6 +43,12 @@ const NAMED_FOR: Duration = Duration::from_secs(2);
 /// How much later than the first of its links the others may come back to a node that was cut off.
 const RECONNECT_SPREAD: Duration = Duration::from_secs(2);
 
+/// The longest time from one look to the next on a node that is not late. What passes beyond it counts against no member.
+const LOOK_GAP_MAX: Duration = Duration::from_secs(1);
+
+/// How long a missed member is waited for whose process is only paused or starved.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
 /// Cores that one node asks. With all of them, one dead node would cost a large cluster a call for each pair and look.
 const WITNESSES_MAX: usize = 8;
 
@@ -64,6 +70,8 @@ pub(super) struct Reach {
     named: BTreeMap<NodeId, (Instant, Vec<Cut>)>,
     /// Since when this node is part of a majority; `None`: it may be the one that is cut off.
     in_majority: Option<Instant>,
+    /// When the last look has ended.
+    looked: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -87,10 +95,13 @@ impl Member {
         !is_member || (!self.0.groups.is_alive(peer.node) && self.0.reach().is_gone(peer, Instant::now()))
     }
 
-    /// Whether a process is worth waiting for: this node or a witness hears it, or this node was cut off until a
-    /// moment ago.
+    /// Whether a process is worth waiting for: this node or a witness hears it, it is paused, or this node was late
+    /// or cut off until a moment ago.
     pub fn may_live(&self, peer: PeerId) -> bool {
-        peer == self.id() || hears(&self.0, peer.node) == Some(peer) || self.0.reach().may_live(peer, Instant::now())
+        let is_linked = self.connected(peer.node) == Some(peer);
+        peer == self.id()
+            || (is_linked && (self.is_alive(peer.node) || self.0.is_slow(peer.node)))
+            || self.0.reach().may_live(peer, Instant::now())
     }
 
     /// The links that are cut, between any two members.
@@ -100,6 +111,12 @@ impl Member {
 }
 
 impl Inner {
+    /// Whether the silence of a linked node is no sign of its death: it is paused, or this node was late itself.
+    pub(super) fn is_slow(&self, node: NodeId) -> bool {
+        let is_paused = self.transport().is_ok_and(|links| links.is_paused(node));
+        self.groups.was_late() || (is_paused && self.reach().missed_for(node, Instant::now()) < PAUSE_MAX)
+    }
+
     pub(super) fn reach(&self) -> MutexGuard<'_, Reach> {
         self.reach.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -111,13 +128,25 @@ impl Reach {
         self.missed.get(&node).is_some_and(|missed| missed.heard.is_some())
     }
 
+    fn missed_for(&self, node: NodeId, now: Instant) -> Duration {
+        self.missed
+            .get(&node)
+            .map_or(Duration::ZERO, |missed| now - missed.since)
+    }
+
+    /// By how much the next look is overdue.
+    fn late_by(&self, now: Instant) -> Duration {
+        self.looked
+            .map_or(Duration::ZERO, |at| (now - at).saturating_sub(LOOK_GAP_MAX))
+    }
+
     fn is_gone(&self, peer: PeerId, now: Instant) -> bool {
         let Some(missed) = self.missed.get(&peer.node) else {
             return false;
         };
         match (missed.heard, self.in_majority) {
             (Some(start), _) => start > peer.start,
-            (None, Some(since)) => now >= since.max(missed.since) + CONFIRMED_AFTER,
+            (None, Some(since)) => self.late_by(now).is_zero() && now >= since.max(missed.since) + CONFIRMED_AFTER,
             (None, None) => false,
         }
     }
@@ -151,10 +180,11 @@ impl Reach {
 
     /// Notes which members are missed now, each with the start of the process that a witness hears, and its relay.
     fn note(&mut self, missed: Vec<(NodeId, Option<u64>, Option<NodeId>)>, is_in_majority: bool, now: Instant) {
-        let before = std::mem::take(&mut self.missed);
+        let (before, late_by) = (std::mem::take(&mut self.missed), self.late_by(now));
+        self.looked = Some(now);
         for (node, heard, relay) in missed {
             let same = before.get(&node).filter(|before| before.heard == heard);
-            let since = same.map_or(now, |before| before.since);
+            let since = same.map_or(now, |before| before.since + late_by);
             self.missed.insert(node, Missed { heard, since, relay });
         }
         self.in_majority = is_in_majority.then(|| self.in_majority.unwrap_or(now));
@@ -329,7 +359,9 @@ mod tests {
         seconds.extend([(None, true); 2]);
         let (reach, now) = after(&seconds);
         assert!(!reach.is_gone(EDGE, now) && reach.may_live(EDGE, now));
-        assert!(reach.is_gone(EDGE, now + Duration::from_secs(2)));
+        seconds.extend([(None, true); 2]);
+        let (reach, now) = after(&seconds);
+        assert!(reach.is_gone(EDGE, now));
     }
 
     #[test]
@@ -341,5 +373,17 @@ mod tests {
         reach.named.insert(three, (now, vec![relayed]));
         assert_eq!(reach.cuts(ME, now), [relayed]);
         assert_eq!(reach.cuts(ME, now + NAMED_FOR), []);
+    }
+
+    #[test]
+    fn the_time_in_which_this_node_was_late_counts_against_nobody() {
+        let (mut reach, mut now) = after(&[(None, true)]);
+        // A node that is always late comes to a verdict all the same.
+        for is_gone in [false, false, true] {
+            now += Duration::from_secs(5);
+            assert!(!reach.is_gone(EDGE, now));
+            reach.note(vec![(EDGE.node, None, None)], true, now);
+            assert_eq!(reach.is_gone(EDGE, now), is_gone);
+        }
     }
 }

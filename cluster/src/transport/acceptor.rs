@@ -17,6 +17,7 @@ use heronry_proto::peer::{
 };
 use heronry_storage::NodeId;
 use tokio::{
+    io::{AsyncBufReadExt as _, BufReader},
     sync::mpsc,
     time::{Instant, sleep, timeout, timeout_at},
 };
@@ -27,13 +28,14 @@ use super::{
     connection::{Broken, Connection, Guarded, is_hang_up},
     dial, hello,
     inner::{Inner, node_name},
-    lane::{Incoming, Kind, Lane},
-    limits::{CONNECTION_WINDOW, STRANGER_BYTES_MAX, STREAM_WINDOW},
+    lane::{Incoming, Kind, Lane, PINGS_MARK},
+    limits::{CONNECTION_WINDOW, HTTP2_PING_TIMEOUT, STRANGER_BYTES_MAX, STREAM_WINDOW},
     metrics,
     net::{AnyStream, Net},
     queue::{Item, Outgoing, Queue},
     relay,
     security::of_certificate,
+    silence,
 };
 
 /// How long to wait when the system gives no connection: it may have no files left.
@@ -87,47 +89,65 @@ impl Handshakes {
     }
 }
 
-/// Serves the listener until the transport stops.
-pub(super) fn open<N: Net>(inner: &Arc<Inner>, listener: N::Listener) {
-    let (shaken, incoming) = mpsc::channel(SHAKEN);
-    inner.spawn(take::<N>(Arc::clone(inner), listener, shaken));
-    serve(inner, incoming);
+/// The way into a server of HTTP/2.
+type Shaken = mpsc::Sender<io::Result<Guarded>>;
+
+/// The two servers of a listener.
+#[derive(Clone)]
+struct Servers {
+    /// On the thread of liveness.
+    pings: Shaken,
+    others: Shaken,
 }
 
-/// The part of [`open`] that is not generic, so that the server of HTTP/2 is compiled in this crate.
+/// Serves the listener until the transport stops.
+pub(super) fn open<N: Net>(inner: &Arc<Inner>, listener: N::Listener) {
+    let (pings, others) = (serve(inner, Kind::Pings), serve(inner, Kind::Ask));
+    inner.spawn(take::<N>(Arc::clone(inner), listener, Servers { pings, others }));
+}
+
+/// Starts a server, whose lanes count as of that kind until their Hello. It is not generic, so that HTTP/2 is compiled in
+/// this crate.
 #[inline(never)]
-fn serve(inner: &Arc<Inner>, incoming: mpsc::Receiver<io::Result<Guarded>>) {
+fn serve(inner: &Arc<Inner>, kind: Kind) -> Shaken {
+    let (shaken, incoming) = mpsc::channel::<io::Result<Guarded>>(SHAKEN);
+    let is_rare = inner.limits.has_rare_links && kind != Kind::Pings;
+    let keep_alive = inner.limits.keep_alive_every(is_rare);
+    let service = LaneService {
+        inner: Arc::clone(inner),
+        kind,
+        keep_alive,
+    };
     let serving = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .http2_keepalive_interval(Some(inner.limits.keep_alive_every(inner.limits.has_rare_links)))
-        .http2_keepalive_timeout(Some(inner.limits.keep_alive_timeout))
+        .http2_keepalive_interval(Some(keep_alive))
+        .http2_keepalive_timeout(Some(HTTP2_PING_TIMEOUT))
         .http2_max_header_list_size(HEADERS_MAX)
         .max_concurrent_streams(1)
-        .add_service(
-            PeerServer::new(LaneService(Arc::clone(inner))).max_decoding_message_size(inner.limits.wire_bytes_max()),
-        )
+        .add_service(PeerServer::new(service).max_decoding_message_size(inner.limits.wire_bytes_max()))
         .serve_with_incoming_shutdown(
             futures::stream::unfold(incoming, |mut incoming: mpsc::Receiver<_>| async {
                 incoming.recv().await.map(|next| (next, incoming))
             }),
             inner.stop.clone().cancelled_owned(),
         );
-    inner.spawn(async move {
+    inner.spawn_for(kind, async move {
         if let Err(error) = serving.await {
             tracing::error!("links of other nodes are no longer taken: {error}");
         }
     });
+    shaken
 }
 
-async fn take<N: Net>(inner: Arc<Inner>, listener: N::Listener, shaken: mpsc::Sender<io::Result<Guarded>>) {
+async fn take<N: Net>(inner: Arc<Inner>, listener: N::Listener, servers: Servers) {
     loop {
         let accepted = tokio::select! {
             () = inner.stop.cancelled() => return,
             accepted = N::accept(&listener) => accepted,
         };
         match accepted {
-            Ok((stream, from)) => greet(&inner, Box::new(stream), from, shaken.clone()),
+            Ok((stream, from)) => greet::<N>(&inner, stream, from, servers.clone()),
             Err(error) => {
                 tracing::debug!("a connection could not be taken: {error}");
                 tokio::select! {
@@ -139,8 +159,8 @@ async fn take<N: Net>(inner: Arc<Inner>, listener: N::Listener, shaken: mpsc::Se
     }
 }
 
-/// Lets a stranger into the anteroom, where it has little time.
-fn greet(inner: &Arc<Inner>, stream: AnyStream, from: SocketAddr, shaken: mpsc::Sender<io::Result<Guarded>>) {
+/// Lets a stranger into the anteroom, where it has little time. Its first byte says which server it is for.
+fn greet<N: Net>(inner: &Arc<Inner>, stream: N::Stream, from: SocketAddr, servers: Servers) {
     let connection = Connection::new(from.ip().to_string(), &inner.stop);
     if let Some(oldest) = inner.strangers.add(&connection) {
         oldest.close(Broken::Crowded);
@@ -152,20 +172,43 @@ fn greet(inner: &Arc<Inner>, stream: AnyStream, from: SocketAddr, shaken: mpsc::
         connection: Arc::clone(&connection),
     };
     inner.spawn(async move {
-        let secure = timeout_at(deadline, transport.security.take(stream));
-        let secure = tokio::select! {
+        // Later reads are larger than this buffer, and pass it by.
+        let mut stream = BufReader::with_capacity(1, stream);
+        let first = async { stream.fill_buf().await.ok()?.first().copied() };
+        let first = tokio::select! {
             _ = connection.closed() => return,
-            secure = secure => secure,
+            first = timeout_at(deadline, first) => first,
         };
-        let stream = match secure {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return left.without_tls(&error),
-            Err(_) => return connection.close(Broken::Silent),
-        };
-        let guarded = Guarded::taken(stream, connection, deadline, Box::new(move || drop(left)));
-        // Nobody takes it: the transport stops.
-        let _ = shaken.send(Ok(guarded)).await;
+        match first {
+            Ok(Some(PINGS_MARK)) => transport.spawn_for(Kind::Pings, async move {
+                match N::adopt(stream.into_inner()) {
+                    Ok(stream) => secure(left, Box::new(stream), deadline, servers.pings).await,
+                    Err(_) => connection.close(Broken::Gone),
+                }
+            }),
+            Ok(Some(_)) => secure(left, Box::new(stream), deadline, servers.others).await,
+            Ok(None) => connection.close(Broken::Gone),
+            Err(_) => connection.close(Broken::Silent),
+        }
     });
+}
+
+/// Begins TLS with a stranger, and passes the connection on to a server.
+async fn secure(left: Left, stream: AnyStream, deadline: Instant, shaken: Shaken) {
+    let (inner, connection) = (Arc::clone(&left.inner), Arc::clone(&left.connection));
+    let secure = timeout_at(deadline, inner.security.take(stream));
+    let secure = tokio::select! {
+        _ = connection.closed() => return,
+        secure = secure => secure,
+    };
+    let stream = match secure {
+        Ok(Ok(stream)) => stream,
+        Ok(Err(error)) => return left.without_tls(&error),
+        Err(_) => return connection.close(Broken::Silent),
+    };
+    let guarded = Guarded::taken(stream, connection, deadline, Box::new(move || drop(left)));
+    // Nobody takes it: the transport stops.
+    let _ = shaken.send(Ok(guarded)).await;
 }
 
 /// A connection has gone. Of one that was never put to use it is said why.
@@ -230,7 +273,11 @@ fn note(inner: &Inner, connection: &Connection, who: &str, refusal: &Refusal) {
 }
 
 /// tonic's service: one call per connection.
-struct LaneService(Arc<Inner>);
+struct LaneService {
+    inner: Arc<Inner>,
+    kind: Kind,
+    keep_alive: Duration,
+}
 
 #[tonic::async_trait]
 impl PeerService for LaneService {
@@ -248,16 +295,18 @@ impl PeerService for LaneService {
         let queue = Queue::new(STRANGER_BYTES_MAX);
         let outgoing = Outgoing(Arc::clone(&queue)).map(Ok);
         let incoming = Incoming::new(request.into_inner());
-        let inner = Arc::clone(&self.0);
-        self.0.spawn(async move {
+        let (inner, kind, keep_alive) = (Arc::clone(&self.inner), self.kind, self.keep_alive);
+        self.inner.spawn_for(kind, async move {
             let lane = Lane {
                 // Until the other side has said what it wants and who it is.
-                kind: Kind::Ask,
+                kind,
                 peer: inner.identity.id,
                 connection,
                 queue,
                 incoming,
                 worked: false,
+                takes_pings: false,
+                keep_alive,
                 channel: None,
             };
             let_in(&inner, lane).await;
@@ -279,7 +328,7 @@ async fn let_in(inner: &Arc<Inner>, mut lane: Lane) {
         // What strangers call themselves is not repeated.
         None => lane.connection.remote.clone(),
     };
-    match check(inner, &hello) {
+    match check(inner, &hello, lane.kind == Kind::Pings) {
         Ok((kind, identity)) => {
             lane.connection.greet();
             welcome(inner, lane, kind, identity, &hello).await;
@@ -291,13 +340,16 @@ async fn let_in(inner: &Arc<Inner>, mut lane: Lane) {
     }
 }
 
-fn check(inner: &Inner, hello: &Hello) -> Result<(Kind, Identity), Refusal> {
+fn check(inner: &Inner, hello: &Hello, is_for_pings: bool) -> Result<(Kind, Identity), Refusal> {
     let unknown = || Refusal::new(RefusalReason::Garbled, "what the connection is for is not known here");
     // Another version is refused as such, whatever else is strange about it.
     let kind = hello::kind(hello)
         .or_else(|| (hello.protocol != hello::PROTOCOL).then_some(Kind::Ask))
         .ok_or_else(unknown)?;
     let identity = inner.check(hello, kind, None)?;
+    if is_for_pings != (kind == Kind::Pings) {
+        return Err(unknown());
+    }
     // Otherwise both would dial, and each would displace the other's connections.
     if !matches!(kind, Kind::Ask | Kind::Relay) && identity.id.node > inner.identity.id.node {
         return Err(Refusal::new(RefusalReason::Garbled, "the node with the lower id dials"));
@@ -355,6 +407,7 @@ async fn welcome(inner: &Arc<Inner>, mut lane: Lane, kind: Kind, identity: Ident
     if let Err(refusal) = peer.hold(kind, identity.id, &lane.connection) {
         return note(inner, &lane.connection, &node_name(node), &refusal);
     }
+    silence::watch(inner, &peer, &lane);
     match kind {
         Kind::Bulk if hello.ticket != 0 => inner.redeem(hello.ticket, lane),
         Kind::Bulk => match Arc::clone(&peer.transfers_in).try_acquire_owned() {
@@ -379,7 +432,7 @@ async fn welcome(inner: &Arc<Inner>, mut lane: Lane, kind: Kind, identity: Ident
                 note(inner, &lane.connection, &node_name(node), &refusal);
             }
         },
-        Kind::Control | Kind::Messages | Kind::Ask => {
+        Kind::Control | Kind::Messages | Kind::Ask | Kind::Pings => {
             inner.strangers.settle(&lane.connection);
             inner.run(&peer, lane).await;
         }

@@ -6,9 +6,10 @@ use std::{
     pin::{Pin, pin},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use heronry_storage::NodeId;
@@ -94,6 +95,11 @@ pub(super) struct Connection {
     used: AtomicBool,
     /// The node that relays it.
     relay: OnceLock<NodeId>,
+    opened: Instant,
+    /// When bytes came last, milliseconds after `opened`.
+    heard: AtomicU64,
+    /// The other end is silent, and its port takes connections.
+    paused: AtomicBool,
 }
 
 impl Connection {
@@ -110,6 +116,9 @@ impl Connection {
             certificate: OnceLock::new(),
             used: AtomicBool::new(false),
             relay: OnceLock::new(),
+            opened: Instant::now(),
+            heard: AtomicU64::new(0),
+            paused: AtomicBool::new(false),
         })
     }
 
@@ -188,6 +197,26 @@ impl Connection {
     /// The node that relays it; `None`: it is direct.
     pub(super) fn relay(&self) -> Option<NodeId> {
         self.relay.get().copied()
+    }
+
+    /// Bytes have come.
+    pub(super) fn hear(&self) {
+        self.heard
+            .store(self.opened.elapsed().as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// When bytes came last.
+    pub(super) fn heard_at(&self) -> Instant {
+        self.opened + Duration::from_millis(self.heard.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_paused(&self, paused: bool) {
+        self.paused.store(paused, Ordering::Relaxed);
+    }
+
+    /// Whether the other end is silent, although its port takes connections.
+    pub(super) fn is_paused(&self) -> bool {
+        self.paused.load(Ordering::Relaxed)
     }
 
     /// Whether this is the first call on it.
@@ -292,7 +321,9 @@ impl AsyncRead for Guarded {
         let read = pin!(&mut self.stream).poll_read(cx, buffer);
         ready!(self.connection.note(read))?;
         let bytes = buffer.filled().len() - before;
-        if bytes == 0 && buffer.remaining() > 0 {
+        if bytes > 0 {
+            self.connection.hear();
+        } else if buffer.remaining() > 0 {
             self.connection.hung_up.store(true, Ordering::Release);
         }
         if let Some(shortage) = &mut self.shortage {

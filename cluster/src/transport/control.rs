@@ -13,15 +13,15 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use heronry_proto::peer::{self, call::What, frame::Body};
 use tokio::{
-    sync::oneshot,
+    sync::{Semaphore, oneshot},
     time::{Instant, timeout},
 };
 
 use super::{
-    CallError, PeerId, TransportLimits,
+    CallError, PeerId,
     connection::{Broken, Connection},
     inner::Inner,
-    lane::Lane,
+    lane::{Kind, Lane},
     metrics,
     peer::Peer,
     queue::{Item, NotQueued, Queue},
@@ -41,19 +41,24 @@ pub(super) struct Calls {
     /// By number; `None` once the connection is gone.
     waiting: Mutex<Option<Waiting>>,
     in_flight_max: usize,
-    /// When the first call has timed out since anything came.
-    unanswered_since: Mutex<Option<Instant>>,
+    /// Requests of the peer that may yet be under way.
+    places: Arc<Semaphore>,
 }
 
 impl Calls {
-    fn new(lane: &Lane, in_flight_max: usize) -> Arc<Self> {
+    fn new(lane: &Lane, peer: &Peer, in_flight_max: usize) -> Arc<Self> {
+        // Requests that pile up on a starved thread leave room for pings.
+        let places = match lane.kind {
+            Kind::Pings => Arc::new(Semaphore::new(in_flight_max)),
+            _ => Arc::clone(&peer.calls_in),
+        };
         Arc::new(Self {
             connection: Arc::clone(&lane.connection),
             queue: Arc::clone(&lane.queue),
             number: AtomicU64::new(1),
             waiting: Mutex::new(Some(Waiting::new())),
             in_flight_max,
-            unanswered_since: Mutex::default(),
+            places,
         })
     }
 
@@ -63,20 +68,6 @@ impl Calls {
         let result = self.ask(what, within).await;
         metrics::called(&result, begun.elapsed());
         result
-    }
-
-    /// Takes the result of a call. Says whether the peer has been silent for as long as ends a link.
-    pub(super) fn is_silent(&self, result: &Result<Bytes, CallError>, limits: &TransportLimits) -> bool {
-        matches!(result, Err(CallError::TimedOut(_)))
-            && self.unanswered_since().get_or_insert_with(Instant::now).elapsed() >= limits.keep_alive_timeout
-    }
-
-    pub(super) fn close(&self) {
-        self.connection.close(Broken::Gone);
-    }
-
-    fn unanswered_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.unanswered_since.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn ask(&self, what: What, within: Duration) -> Result<Bytes, CallError> {
@@ -160,7 +151,7 @@ impl Drop for Forget<'_> {
 
 /// Serves the connection until it ends.
 pub(super) async fn run(inner: &Arc<Inner>, peer: &Arc<Peer>, mut lane: Lane) -> Broken {
-    let calls = Calls::new(&lane, inner.limits.calls_in_flight_max);
+    let calls = Calls::new(&lane, peer, inner.limits.calls_in_flight_max);
     peer.set_calls(&lane.connection, Arc::clone(&calls));
     let process = lane.peer;
     let why = loop {
@@ -169,7 +160,6 @@ pub(super) async fn run(inner: &Arc<Inner>, peer: &Arc<Peer>, mut lane: Lane) ->
             Ok(_) => break Broken::Garbled,
             Err(why) => break why,
         };
-        *calls.unanswered_since() = None;
         let broken = frame
             .calls
             .into_iter()
@@ -198,7 +188,7 @@ fn take(
         What::Request(bytes) | What::Answer(bytes) if bytes.len() > inner.limits.call_bytes_max => {
             return Err(Broken::Oversized);
         }
-        What::Request(request) => serve(inner, peer, process, calls, number, request, within),
+        What::Request(request) => serve(inner, process, calls, number, request, within),
         // The peer dials itself.
         What::OpenBulk(_) if process.node < inner.identity.id.node => return Err(Broken::Garbled),
         What::OpenBulk(ticket) => open_bulk(inner, peer, calls, number, ticket),
@@ -210,17 +200,9 @@ fn take(
 }
 
 /// Has the handler answer, within the time that the peer waits.
-fn serve(
-    inner: &Arc<Inner>,
-    peer: &Arc<Peer>,
-    process: PeerId,
-    calls: &Arc<Calls>,
-    number: u64,
-    request: Bytes,
-    within: Duration,
-) {
+fn serve(inner: &Arc<Inner>, process: PeerId, calls: &Arc<Calls>, number: u64, request: Bytes, within: Duration) {
     metrics::call_received();
-    let Ok(place) = Arc::clone(&peer.calls_in).try_acquire_owned() else {
+    let Ok(place) = Arc::clone(&calls.places).try_acquire_owned() else {
         metrics::call_refused();
         return calls.reply(number, What::Busy(true));
     };
@@ -264,7 +246,7 @@ fn open_bulk(inner: &Arc<Inner>, peer: &Arc<Peer>, calls: &Arc<Calls>, number: u
     let (calls, peer) = (Arc::clone(calls), Arc::clone(peer));
     let transport = Arc::clone(inner);
     inner.spawn(async move {
-        let opened = super::dial::member(&transport, &peer, super::lane::Kind::Bulk, ticket).await;
+        let opened = super::dial::member(&transport, &peer, Kind::Bulk, ticket).await;
         match opened {
             Ok(lane) => {
                 calls.reply(number, What::Answer(Bytes::new()));

@@ -11,10 +11,14 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use heronry_proto::peer::{self, Hello, frame::Body, peer_client::PeerClient};
 use heronry_storage::NodeId;
 use hyper_util::rt::TokioIo;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    io::AsyncWriteExt as _,
+    time::{Instant, sleep, timeout},
+};
 use tonic::{
     codegen::{Service, http::Uri},
     transport::Endpoint,
@@ -24,14 +28,15 @@ use super::{
     Identity, Refusal, RefusalReason,
     connection::{Broken, Connection, Guarded},
     inner::{Inner, node_name},
-    lane::{Incoming, Kind, Lane},
-    limits::{CONNECTION_WINDOW, STREAM_WINDOW},
+    lane::{Incoming, Kind, Lane, PINGS_MARK},
+    limits::{CONNECTION_WINDOW, HTTP2_PING_TIMEOUT, STREAM_WINDOW},
     metrics,
     net::AnyStream,
     peer::Peer,
     queue::{Item, Outgoing, Queue},
     relay,
     security::of_certificate,
+    silence,
 };
 
 /// How long a direct attempt runs alone before a relay is tried beside it.
@@ -75,6 +80,21 @@ pub(super) async fn keep(inner: Arc<Inner>, peer: Arc<Peer>, kind: Kind) {
     }
 }
 
+/// Keeps a connection for pings from the first ping on, as long as that control connection lasts.
+fn keep_pings(inner: Arc<Inner>, peer: Arc<Peer>, control: Arc<Connection>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let dialing = async {
+            peer.wants_pings.notified().await;
+            dial_for_ever(&inner, &peer, Kind::Pings).await;
+        };
+        tokio::select! {
+            biased;
+            _ = control.closed() => {}
+            () = dialing => {}
+        }
+    })
+}
+
 async fn dial_for_ever(inner: &Arc<Inner>, peer: &Arc<Peer>, kind: Kind) {
     let (mut attempts, mut probes) = (0, PROBES);
     let mut moved = peer.address.subscribe();
@@ -82,10 +102,15 @@ async fn dial_for_ever(inner: &Arc<Inner>, peer: &Arc<Peer>, kind: Kind) {
         match member(inner, peer, kind, 0).await {
             Ok(lane) => {
                 let (begun, is_relayed) = (Instant::now(), lane.connection.relay().is_some());
+                // A relay would pass pings on its busy threads.
+                if kind == Kind::Control && lane.takes_pings && !is_relayed {
+                    let control = Arc::clone(&lane.connection);
+                    inner.spawn_for(Kind::Pings, keep_pings(Arc::clone(inner), Arc::clone(peer), control));
+                }
                 // A task of its own: it ends with `down`, also when the peer is no longer wanted.
                 let (transport, member) = (Arc::clone(inner), Arc::clone(peer));
                 let (ended, wait) = tokio::sync::oneshot::channel();
-                inner.spawn(async move {
+                inner.spawn_for(kind, async move {
                     transport.run(&member, lane).await;
                     let _ = ended.send(());
                 });
@@ -157,7 +182,10 @@ fn wait(inner: &Inner, node: NodeId, kind: Kind, attempts: u32) -> Duration {
 
 /// A connection with a member, on which both have said who they are.
 pub(super) async fn member(inner: &Arc<Inner>, peer: &Arc<Peer>, kind: Kind, ticket: u64) -> Result<Lane, NoLane> {
-    let lane = greet_by_any_way(inner, peer, kind, ticket).await?;
+    let lane = match kind {
+        Kind::Pings => greet(inner, peer, None, kind, ticket).await?,
+        _ => greet_by_any_way(inner, peer, kind, ticket).await?,
+    };
     if let Err(refusal) = peer.hold(kind, lane.peer, &lane.connection) {
         return Err(refuse(inner, lane, refusal));
     }
@@ -166,6 +194,7 @@ pub(super) async fn member(inner: &Arc<Inner>, peer: &Arc<Peer>, kind: Kind, tic
         peer.release(&lane.connection);
         return Err(NoLane::Unreachable(gone(&lane.connection.remote)));
     }
+    silence::watch(inner, peer, &lane);
     Ok(lane)
 }
 
@@ -250,13 +279,19 @@ async fn shake_hands(
     greeting: Hello,
 ) -> Result<(Identity, Lane), NoLane> {
     let unreachable = |error: &dyn fmt::Display| NoLane::Unreachable(format!("{address} cannot be reached: {error}"));
-    let stream = match stream {
+    let mut stream = match stream {
         Some(stream) => stream,
         None => Arc::clone(&inner.net)
             .dial(address.to_owned())
             .await
             .map_err(|error| unreachable(&error))?,
     };
+    if kind == Kind::Pings {
+        stream
+            .write_all(&[PINGS_MARK])
+            .await
+            .map_err(|error| unreachable(&error))?;
+    }
     let stream = inner
         .security
         .begin(stream)
@@ -265,7 +300,9 @@ async fn shake_hands(
     let connection = Connection::new(address.to_owned(), &inner.stop);
     let closing = CloseOnDrop(Some(Arc::clone(&connection)));
     let stream = Guarded::dialed(stream, Arc::clone(&connection)).into_io();
-    let channel = endpoint(inner, expected)
+    let is_rare = expected.is_some_and(|to| inner.rarely_used.borrow().contains(&to));
+    let keep_alive = inner.limits.keep_alive_every(is_rare);
+    let channel = endpoint(keep_alive)
         .connect_with_connector(Once(Some(stream)))
         .await
         .map_err(|error| failed(address, connection.certificate_refused(), &error))?;
@@ -284,6 +321,8 @@ async fn shake_hands(
         queue,
         incoming: Incoming::new(response.into_inner()),
         worked: false,
+        takes_pings: false,
+        keep_alive,
         channel: Some(channel),
     };
     closing.keep();
@@ -300,6 +339,7 @@ async fn shake_hands(
     match inner.check(&theirs, kind, expected) {
         Ok(identity) => {
             lane.peer = identity.id;
+            lane.takes_pings = theirs.takes_pings;
             lane.worked = theirs.worked_with == inner.identity.id.start && theirs.worked_with != 0;
             Ok((identity, lane))
         }
@@ -360,20 +400,19 @@ fn chain(error: &(dyn std::error::Error + 'static)) -> String {
 pub(super) fn queue_bytes_max(inner: &Inner, kind: Kind) -> usize {
     match kind {
         Kind::Messages => inner.limits.queue_bytes_max,
-        Kind::Control | Kind::Ask => inner.limits.call_queue_bytes_max,
+        Kind::Control | Kind::Ask | Kind::Pings => inner.limits.call_queue_bytes_max,
         // Kept short by who sends (bulk.rs, relay.rs).
         Kind::Bulk | Kind::Relay => usize::MAX,
     }
 }
 
-fn endpoint(inner: &Inner, to: Option<NodeId>) -> Endpoint {
-    let is_rare = to.is_some_and(|to| inner.rarely_used.borrow().contains(&to));
+fn endpoint(keep_alive: Duration) -> Endpoint {
     // The name is never resolved: the connection is there.
     Endpoint::from_static("http://heronry")
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .http2_keep_alive_interval(inner.limits.keep_alive_every(is_rare))
-        .keep_alive_timeout(inner.limits.keep_alive_timeout)
+        .http2_keep_alive_interval(keep_alive)
+        .keep_alive_timeout(HTTP2_PING_TIMEOUT)
         .keep_alive_while_idle(true)
 }
 

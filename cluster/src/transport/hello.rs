@@ -45,6 +45,7 @@ impl Ourselves<'_> {
             ticket,
             relay_to: 0,
             relayed_by: 0,
+            takes_pings: true,
         }
     }
 
@@ -239,6 +240,7 @@ fn wire(kind: Kind) -> peer::Lane {
         Kind::Bulk => peer::Lane::Bulk,
         Kind::Ask => peer::Lane::Ask,
         Kind::Relay => peer::Lane::Relay,
+        Kind::Pings => peer::Lane::Pings,
     }
 }
 
@@ -251,6 +253,7 @@ pub(super) fn kind(hello: &Hello) -> Option<Kind> {
         peer::Lane::Bulk => Some(Kind::Bulk),
         peer::Lane::Ask => Some(Kind::Ask),
         peer::Lane::Relay => Some(Kind::Relay),
+        peer::Lane::Pings => Some(Kind::Pings),
     }
 }
 
@@ -285,7 +288,14 @@ mod tests {
     #[test]
     fn what_one_says_the_other_accepts() {
         let (one, two) = (identity(1), identity(2));
-        for kind in [Kind::Control, Kind::Messages, Kind::Bulk, Kind::Ask, Kind::Relay] {
+        for kind in [
+            Kind::Control,
+            Kind::Messages,
+            Kind::Bulk,
+            Kind::Ask,
+            Kind::Relay,
+            Kind::Pings,
+        ] {
             let hello = ourselves(&one).hello(kind, 0, 0);
             assert_eq!(super::kind(&hello), Some(kind));
             assert_eq!(ourselves(&two).check(&hello, kind, None, |_| true), Ok(one.clone()));

@@ -53,6 +53,8 @@ pub(super) struct Inner {
     pub(super) stop: CancellationToken,
     tasks: TaskTracker,
     runtime: Handle,
+    /// Serves the lanes of pings.
+    liveness: Handle,
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
     /// The process of each node with which the lane of messages worked last. As many as there have been nodes in the
     /// cluster's map while this process lives.
@@ -88,6 +90,7 @@ impl Inner {
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
             runtime: Handle::current(),
+            liveness: crate::liveness::thread::handle(),
             peers: Mutex::default(),
             worked: Mutex::default(),
             tickets: Mutex::default(),
@@ -99,6 +102,16 @@ impl Inner {
     /// Runs a task that a shutdown waits for.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn_on(task, &self.runtime);
+    }
+
+    /// As [`spawn`](Self::spawn), on the threads that serve lanes of that kind.
+    pub(super) fn spawn_for(&self, kind: Kind, task: impl Future<Output = ()> + Send + 'static) {
+        let runtime = if kind == Kind::Pings {
+            &self.liveness
+        } else {
+            &self.runtime
+        };
+        self.tasks.spawn_on(task, runtime);
     }
 
     /// No task is begun by new connections any more; waits for those that are.
@@ -189,7 +202,7 @@ impl Inner {
         self.refusals.forget(&node_name(peer.node));
         metrics::connected(kind);
         let why = match kind {
-            Kind::Control => control::run(self, peer, lane).await,
+            Kind::Control | Kind::Pings => control::run(self, peer, lane).await,
             Kind::Messages => messages::run(self, peer, lane).await,
             Kind::Bulk | Kind::Ask | Kind::Relay => Broken::Garbled,
         };

@@ -1,6 +1,6 @@
 //! A connection on which both sides have said who they are.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use heronry_proto::peer::{Frame, frame::Body};
 use tonic::{Code, Streaming, transport::Channel};
@@ -25,7 +25,13 @@ pub(super) enum Kind {
     Ask,
     /// The bytes of a connection with a third node.
     Relay,
+    /// Calls that are made and answered on the thread of liveness.
+    Pings,
 }
+
+/// The first byte of a connection for pings, which lets its socket change threads before TLS begins. Neither TLS nor HTTP/2
+/// begins with it.
+pub(super) const PINGS_MARK: u8 = 0;
 
 impl Kind {
     /// The name in metrics.
@@ -36,6 +42,7 @@ impl Kind {
             Self::Bulk => "bulk",
             Self::Ask => "ask",
             Self::Relay => "relay",
+            Self::Pings => "pings",
         }
     }
 }
@@ -87,6 +94,10 @@ pub(super) struct Lane {
     pub(super) incoming: Incoming,
     /// The other side says that messages have passed between these two processes before.
     pub(super) worked: bool,
+    /// The other side, which was dialed, knows the lane of pings.
+    pub(super) takes_pings: bool,
+    /// After what silence this side asks whether the other is there.
+    pub(super) keep_alive: Duration,
     /// As long as it lives, HTTP/2's connection does (of the side that dialed).
     pub(super) channel: Option<Channel>,
 }

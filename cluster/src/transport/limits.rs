@@ -23,6 +23,10 @@ pub(super) const STREAM_WINDOW: u32 = 4 << 20;
 /// The same for a connection.
 pub(super) const CONNECTION_WINDOW: u32 = 8 << 20;
 
+/// How long HTTP/2 waits for the answer to its ping. It would count a pause of this process against the peer, so
+/// `silence.rs` decides long before.
+pub(super) const HTTP2_PING_TIMEOUT: Duration = Duration::from_secs(3600);
+
 /// Bounds of a [`Transport`](super::Transport) and how it behaves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransportLimits {
@@ -61,7 +65,8 @@ pub struct TransportLimits {
     /// Most of this node's links are [rarely used](super::Transport::set_rarely_used). Its side of a connection is set up
     /// before the other side is known, so it treats all that others dial as such. Default `false`.
     pub has_rare_links: bool,
-    /// How long it may take to say so; then the link breaks. Default 4 s.
+    /// How long it may take to say so; then the link breaks. A peer whose port still takes connections is only
+    /// paused, and gets three quarters more. Default 4 s.
     pub keep_alive_timeout: Duration,
     /// The wait before the second attempt to connect; the first is at once. It doubles with every attempt. Default 50
     /// ms.

@@ -121,8 +121,8 @@ pub const METRICS: &[Metric] = &[
     .each(&[&["done", "failed"]]),
 ];
 
-const LANE: (&str, &str) = ("lane", "`control`, `messages`, `bulk`, `ask`");
-const LANES: &[&str] = &["control", "messages", "bulk", "ask"];
+const LANE: (&str, &str) = ("lane", "`control`, `messages`, `bulk`, `ask`, `pings`");
+const LANES: &[&str] = &["control", "messages", "bulk", "ask", "pings"];
 
 /// A connection works.
 pub(super) fn connected(lane: Kind) {

@@ -1,7 +1,7 @@
 //! The links between cluster nodes.
 //!
-//! Each pair of nodes has a *link*: a connection for calls, one for messages, and one for each transfer while it lasts
-//! (*lanes*); the node with the lower id dials. So a snapshot delays no message, and a burst of messages no ping. Both
+//! Each pair of nodes has a *link*: a connection for calls, one for messages, one for pings, and one for each transfer
+//! (*lanes*); the node with the lower id dials. So a snapshot delays no message, and neither of them a ping. Both
 //! sides say Hello before anything else, and what does not fit is refused with a sentence. On the lane of messages
 //! frames arrive in order or the lane breaks; nothing is repeated ([`Handler::up`] says what may be lost).
 //!
@@ -16,6 +16,7 @@
 //! | `hello.rs` | who fits |
 //! | `peer.rs` | which connections with a node are in use |
 //! | `control.rs`, `messages.rs`, `bulk.rs`, `ask.rs` | what a connection carries |
+//! | `silence.rs` | when a connection that carries nothing is given up |
 //! | `relay.rs` | a connection through a third node, while the direct way is cut |
 //! | `queue.rs`, `lane.rs`, `connection.rs` | how: what waits, frames, bytes |
 //! | `net.rs`, `security.rs` | below: TCP or a simulation, TLS |
@@ -40,6 +41,7 @@ mod queue;
 mod refusals;
 mod relay;
 mod security;
+mod silence;
 mod staggered;
 
 use std::{
@@ -193,36 +195,46 @@ impl Transport {
     /// # Errors
     /// When not connected, refused, failed, or not answered in time.
     pub async fn call(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
-        let result = self.call_unmeasured(to, request);
-        match result {
-            Ok((calls, request)) => {
-                let answer = calls.call(What::Request(request), timeout).await;
-                let limits = &self.inner.limits;
-                // Such a node may be slow to ask by itself.
-                if limits.has_rare_links && calls.is_silent(&answer, limits) {
-                    self.end_link(to, &calls);
-                }
-                answer
-            }
+        self.call_over(to, Peer::calls, request, timeout).await
+    }
+
+    /// As [`call`](Self::call), for a request that the peer's handler answers at once. Both sides serve it on the thread of
+    /// liveness, over a connection of its own. It takes the control connection until that one is there, while the link
+    /// is relayed, and with a peer of an earlier release. Without a control connection it fails.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn ping(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+        let calls = |peer: &Peer| {
+            peer.pings().or_else(|| {
+                peer.wants_pings.notify_one();
+                peer.calls()
+            })
+        };
+        self.call_over(to, calls, request, timeout).await
+    }
+
+    async fn call_over(
+        &self,
+        to: NodeId,
+        calls: fn(&Peer) -> Option<Arc<control::Calls>>,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
+        let connected = || {
+            self.inner
+                .peer(to)
+                .and_then(|peer| calls(&peer))
+                .ok_or(CallError::NotConnected)
+        };
+        match self.check_call(&request).and_then(|()| connected()) {
+            Ok(calls) => calls.call(What::Request(request), timeout).await,
             Err(error) => {
                 let failed = Err(error);
                 metrics::called(&failed, Duration::ZERO);
                 failed
             }
         }
-    }
-
-    fn end_link(&self, to: NodeId, calls: &control::Calls) {
-        calls.close();
-        if let Some(peer) = self.inner.peer(to) {
-            let _ = peer.with_messages(|_| ((), Some(connection::Broken::Gone)));
-        }
-    }
-
-    fn call_unmeasured(&self, to: NodeId, request: Bytes) -> Result<(Arc<control::Calls>, Bytes), CallError> {
-        self.check_call(&request)?;
-        let calls = self.inner.peer(to).and_then(|peer| peer.calls());
-        Ok((calls.ok_or(CallError::NotConnected)?, request))
     }
 
     /// A request to whoever is at an address (`host:port`), over a connection of its own that is closed afterwards; who
@@ -332,6 +344,11 @@ impl Transport {
     /// The process that messages to that node go to, while the link works.
     pub fn connected(&self, to: NodeId) -> Option<PeerId> {
         self.inner.peer(to)?.connected()
+    }
+
+    /// Whether that node is linked and silent, although its port takes connections: its process is paused or starved.
+    pub(crate) fn is_paused(&self, to: NodeId) -> bool {
+        self.inner.peer(to).is_some_and(|peer| peer.is_paused())
     }
 
     /// The nodes that reach `to` and may carry connections with it that do not come about directly.

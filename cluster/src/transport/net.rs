@@ -38,6 +38,11 @@ pub trait Net: Clone + Send + Sync + 'static {
     /// The next connection. Cancel safe: nothing is lost when it is dropped.
     fn accept(listener: &Self::Listener) -> impl Future<Output = io::Result<(Self::Stream, SocketAddr)>> + Send;
 
+    /// Has the runtime of the caller serve a connection that another runtime has taken.
+    fn adopt(stream: Self::Stream) -> io::Result<Self::Stream> {
+        Ok(stream)
+    }
+
     /// Where it takes them.
     fn local_address(listener: &Self::Listener) -> io::Result<SocketAddr>;
 
@@ -72,6 +77,10 @@ impl Net for Tcp {
         let (stream, from) = listener.accept().await?;
         prepare(&stream)?;
         Ok((stream, from))
+    }
+
+    fn adopt(stream: TcpStream) -> io::Result<TcpStream> {
+        TcpStream::from_std(stream.into_std()?)
     }
 
     fn local_address(listener: &TcpListener) -> io::Result<SocketAddr> {

@@ -2,12 +2,16 @@
 //!
 //! Of each kind there is one at a time. A connection is *held* from the moment when both sides have said Hello; whoever
 //! comes later from the same process, or from a later one of the node, takes its place, and an earlier process is
-//! refused while a later one is connected.
+//! refused while a later one is connected. The connection for pings is held only beside the one for calls, so that no
+//! lease outlives the way of its entries.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use heronry_storage::NodeId;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -29,6 +33,8 @@ pub(super) struct Peer {
     held: Mutex<Held>,
     /// Whoever has it speaks with the handler: `up`, messages, `down`, and only then the next connection.
     pub(super) turn: tokio::sync::Mutex<()>,
+    /// A ping has found no connection of its own.
+    pub(super) wants_pings: Notify,
     /// Requests of it that may yet be under way.
     pub(super) calls_in: Arc<Semaphore>,
     /// Transfers, to it and of it, that may yet be under way.
@@ -40,6 +46,7 @@ pub(super) struct Peer {
 struct Held {
     control: Option<Link<Arc<Calls>>>,
     messages: Option<Link<Arc<Queue>>>,
+    pings: Option<Link<Arc<Calls>>>,
     /// Nodes that may relay connections with it.
     relays: Vec<NodeId>,
     /// How often one of them was chosen.
@@ -73,6 +80,7 @@ impl Peer {
             unwanted: parent.child_token(),
             held: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
+            wants_pings: Notify::new(),
             calls_in: Arc::new(Semaphore::new(limits.calls_in_flight_max)),
             transfers_out: Arc::new(Semaphore::new(limits.transfers_max)),
             transfers_in: Arc::new(Semaphore::new(limits.transfers_max)),
@@ -94,7 +102,14 @@ impl Peer {
         held.admits(process)?;
         held.close_older(process);
         match kind {
-            Kind::Control => replace(&mut held.control, process, connection),
+            Kind::Control => {
+                held.close_pings();
+                replace(&mut held.control, process, connection);
+            }
+            Kind::Pings if held.control.as_ref().is_some_and(|link| link.peer == process) => {
+                replace(&mut held.pings, process, connection);
+            }
+            Kind::Pings => connection.close(Broken::Done),
             Kind::Messages => replace(&mut held.messages, process, connection),
             Kind::Bulk | Kind::Ask | Kind::Relay => {}
         }
@@ -104,13 +119,18 @@ impl Peer {
     /// Gives the connection's place back.
     pub(super) fn release(&self, connection: &Arc<Connection>) {
         let mut held = self.held();
-        held.control.take_if(|link| link.is(connection));
+        if held.control.take_if(|link| link.is(connection)).is_some() {
+            held.close_pings();
+        }
+        held.pings.take_if(|link| link.is(connection));
         held.messages.take_if(|link| link.is(connection));
     }
 
     /// Calls can be made over the connection, unless it has lost its place.
     pub(super) fn set_calls(&self, connection: &Arc<Connection>, calls: Arc<Calls>) {
-        if let Some(link) = self.held().control.as_mut().filter(|link| link.is(connection)) {
+        let mut held = self.held();
+        let Held { control, pings, .. } = &mut *held;
+        if let Some(link) = control.iter_mut().chain(pings).find(|link| link.is(connection)) {
             link.working = Some(calls);
         }
     }
@@ -128,6 +148,25 @@ impl Peer {
     /// How to ask it.
     pub(super) fn calls(&self) -> Option<Arc<Calls>> {
         self.held().control.as_ref()?.working.clone()
+    }
+
+    /// How to ping it over the connection for pings.
+    pub(super) fn pings(&self) -> Option<Arc<Calls>> {
+        self.held().pings.as_ref()?.working.clone()
+    }
+
+    /// Whether it is silent, although its port takes connections.
+    pub(super) fn is_paused(&self) -> bool {
+        self.held().connections().any(|(_, connection)| connection.is_paused())
+    }
+
+    /// Closes the connections over which nothing has come for so long.
+    pub(super) fn close_silent(&self, time: Duration) {
+        for (_, connection) in self.held().connections() {
+            if connection.heard_at().elapsed() >= time {
+                connection.close(Broken::Silent);
+            }
+        }
     }
 
     /// Does something with the queue of messages. What it answers with closes the connection and takes the queue away.
@@ -170,15 +209,9 @@ impl Peer {
     /// Closes everything: it is no longer wanted.
     pub(super) fn close(&self) {
         self.unwanted.cancel();
-        let held = self.held();
-        let connections = [
-            held.control.as_ref().map(|link| &link.connection),
-            held.messages.as_ref().map(|link| &link.connection),
-        ];
-        connections
-            .into_iter()
-            .flatten()
-            .for_each(|connection| connection.close(Broken::Unwanted));
+        for (_, connection) in self.held().connections() {
+            connection.close(Broken::Unwanted);
+        }
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {
@@ -190,8 +223,10 @@ impl Held {
     fn connections(&self) -> impl Iterator<Item = (PeerId, &Arc<Connection>)> {
         let control = self.control.iter().map(|link| (link.peer, &link.connection));
         let messages = self.messages.iter().map(|link| (link.peer, &link.connection));
+        let pings = self.pings.iter().map(|link| (link.peer, &link.connection));
         control
             .chain(messages)
+            .chain(pings)
             .filter(|(_, connection)| !connection.is_closed())
     }
 
@@ -208,6 +243,12 @@ impl Held {
                     process.node, connected.start, process.start
                 ),
             )),
+        }
+    }
+
+    fn close_pings(&mut self) {
+        if let Some(link) = self.pings.take() {
+            link.connection.close(Broken::Done);
         }
     }
 

@@ -89,6 +89,8 @@ pub(super) fn prepare(args: &RunArgs, loaded: &Loaded) -> Result<Recorded, Failu
     data::make(config.data()).map_err(|error| StartError::data(config.data(), error))?;
     heronry_malloc::return_large_blocks();
     kernel::small_pages();
+    // Before the policy changes: a ping must not wait for a running thread.
+    heronry_cluster::start_liveness_thread();
     kernel::batch_scheduling(config.batch_scheduling);
     Ok(metrics)
 }

@@ -8,8 +8,11 @@ use crate::process::{Broker, Place, through};
 const OTHER: i32 = 0;
 const BATCH: i32 = 3;
 
-/// Policy and nice value of the threads on a stanza's path, in a broker that was started that much nicer than the test.
-fn scheduling(nicer: i32, configured: bool) -> BTreeSet<(i32, i32)> {
+/// The threads on a stanza's path.
+const PATH: &[&str] = &["(edge)", "(shard)", "(raft)", "(log-writer)"];
+
+/// Policy and nice value of these threads, in a broker that was started that much nicer than the test.
+fn scheduling(names: &[&str], nicer: i32, configured: bool) -> BTreeSet<(i32, i32)> {
     let place = Place::new().with(&[&format!("--set=batch_scheduling={configured}")]);
     let mut starter = Command::new("chrt");
     starter.args(["--other", "0", "nice", "-n", &nicer.to_string()]);
@@ -18,8 +21,9 @@ fn scheduling(nicer: i32, configured: bool) -> BTreeSet<(i32, i32)> {
     let stats = threads.filter_map(|thread| fs::read_to_string(thread.unwrap().path().join("stat")).ok());
     let found = stats.filter_map(|stat| {
         let fields: Vec<&str> = stat.split(' ').collect();
-        let is_on_path = ["(edge)", "(shard)", "(raft)", "(log-writer)"].contains(&fields[1]);
-        is_on_path.then(|| (fields[40].parse().unwrap(), fields[18].parse().unwrap()))
+        names
+            .contains(&fields[1])
+            .then(|| (fields[40].parse().unwrap(), fields[18].parse().unwrap()))
     });
     found.collect()
 }
@@ -28,7 +32,8 @@ fn scheduling(nicer: i32, configured: bool) -> BTreeSet<(i32, i32)> {
 fn threads_are_scheduled_in_batches_unless_the_operator_chose_otherwise() {
     let nice = rustix::process::getpriority_process(None).unwrap();
     let policy = if nice == 0 { BATCH } else { OTHER };
-    assert_eq!(scheduling(0, true), [(policy, nice)].into());
-    assert_eq!(scheduling(0, false), [(OTHER, nice)].into());
-    assert_eq!(scheduling(1, true), [(OTHER, (nice + 1).min(19))].into());
+    assert_eq!(scheduling(PATH, 0, true), [(policy, nice)].into());
+    assert_eq!(scheduling(PATH, 0, false), [(OTHER, nice)].into());
+    assert_eq!(scheduling(PATH, 1, true), [(OTHER, (nice + 1).min(19))].into());
+    assert_eq!(scheduling(&["(liveness)"], 0, true), [(OTHER, nice)].into());
 }

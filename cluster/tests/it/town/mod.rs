@@ -3,6 +3,7 @@
 
 mod cost;
 mod cuts;
+mod pauses;
 mod replicated;
 mod slow_disks;
 mod storm;
@@ -33,6 +34,8 @@ struct Streets {
     nodes: BTreeMap<NodeId, Node>,
     /// What is sent from the first to the second does not arrive.
     cut: BTreeSet<(NodeId, NodeId)>,
+    /// Pings do not arrive; other calls do.
+    loses_pings: bool,
     delay: Duration,
     /// How long a write takes until it is durable.
     write: Duration,
@@ -341,6 +344,13 @@ impl Wire for Road {
             };
             timeout(limit, answering).await.map_err(|_| lost())?.map_err(WireError)
         })
+    }
+
+    fn ping(&self, to: NodeId, request: Bytes, limit: Duration) -> BoxFuture<'static, Result<Bytes, WireError>> {
+        if self.town.streets().loses_pings {
+            return Box::pin(async { Err(lost()) });
+        }
+        self.call(to, request, limit)
     }
 
     fn transfer(

@@ -74,6 +74,13 @@ async fn nodes_with_certificates_of_one_authority_for_the_cluster_are_linked() {
     assert_eq!(two.asks(&one, "echo").await, Ok(Bytes::from("echo")));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn pings_over_tls_need_no_other_thread() {
+    let ca = Authority::new("ours");
+    let (one, two) = pair(secured(1, ca.good()), secured(2, ca.good())).await;
+    super::pings::pass_while_other_threads_are_blocked(&one, &two).await;
+}
+
 #[tokio::test]
 async fn tls_passes_a_relay_from_end_to_end() {
     let ca = Authority::new("ours");

@@ -22,6 +22,7 @@ mod calls;
 mod certificates;
 mod counts;
 mod messages;
+mod pings;
 mod proxy;
 mod raw;
 mod refusals;
@@ -56,6 +57,9 @@ impl Handler for Recorder {
             let _under_way = under_way;
             match &request[..] {
                 b"never" => std::future::pending().await,
+                b"thread" => Ok(Bytes::from(
+                    std::thread::current().name().unwrap_or_default().to_owned(),
+                )),
                 b"who" => Ok(Bytes::from(from.to_string())),
                 request if request.starts_with(b"fail") => Err(String::from_utf8_lossy(request).into_owned()),
                 b"large" => Ok(Bytes::from(vec![0; 64 << 20])),

@@ -16,6 +16,8 @@ use tokio::{
 enum State {
     Carries,
     Stalls,
+    /// Only connections for pings are carried.
+    CarriesPings,
     /// Connections of an earlier round are cut.
     Round(u64),
 }
@@ -49,6 +51,8 @@ impl Proxy {
                 let Ok(far) = TcpStream::connect(&target).await else {
                     continue;
                 };
+                let mut first = [1];
+                let is_for_pings = near.peek(&mut first).await.is_ok() && first == [0];
                 let (near_reads, near_writes) = near.into_split();
                 let (far_reads, far_writes) = far.into_split();
                 let (one, other) = (state.subscribe(), state.subscribe());
@@ -56,9 +60,10 @@ impl Proxy {
                     near_reads,
                     far_writes,
                     one,
+                    is_for_pings,
                     Some((Arc::clone(&carried), Arc::clone(&cut_after))),
                 );
-                let back = carry(far_reads, near_writes, other, None);
+                let back = carry(far_reads, near_writes, other, is_for_pings, None);
                 tokio::spawn(async move {
                     tokio::select! {
                         () = forth => {}
@@ -77,6 +82,11 @@ impl Proxy {
             .send_replace(State::Round(ROUND.fetch_add(1, Ordering::Relaxed)));
     }
 
+    /// As [`stall`](Self::stall), but for pings.
+    pub(crate) fn carry_only_pings(&self) {
+        self.state.send_replace(State::CarriesPings);
+    }
+
     /// Carries nothing any more, and ends nothing either.
     pub(crate) fn stall(&self) {
         self.state.send_replace(State::Stalls);
@@ -89,17 +99,18 @@ async fn carry(
     mut from: impl tokio::io::AsyncRead + Unpin,
     mut to: impl tokio::io::AsyncWrite + Unpin,
     mut state: watch::Receiver<State>,
+    is_for_pings: bool,
     budget: Budget,
 ) {
     let begun = *state.borrow_and_update();
     let mut buffer = vec![0; 16 << 10];
     loop {
         let now = *state.borrow_and_update();
-        if now == State::Stalls {
+        if now == State::Stalls || (now == State::CarriesPings && !is_for_pings) {
             let _ = state.changed().await;
             continue;
         }
-        if now != begun {
+        if now != begun && now != State::CarriesPings {
             return;
         }
         let read = tokio::select! {

@@ -54,7 +54,8 @@ pub struct Link {
     /// 30 times as long.
     #[serde(with = "units::Time")]
     pub keep_alive_interval: Duration,
-    /// How long it may take to answer; then its connections end.
+    /// How long it may take to answer; then its connections end. A node whose port still takes connections is paused or
+    /// starved, and gets three quarters more.
     #[serde(with = "units::Time")]
     pub keep_alive_timeout: Duration,
     /// Wait before the second attempt to connect; the first is at once. It doubles with each attempt.
