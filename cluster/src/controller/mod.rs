@@ -8,7 +8,8 @@
 //! * A node that is dead keeps its replicas, until an operator evicts it or `replace_after` has passed. With that
 //!   setting, a new node at its address takes its place at once.
 //! * A node that has lost the lead of a shard gets it back after `settle_after` at the earliest, even if it was reachable
-//!   all the time. It may be overloaded, and a hand-over discards the sessions that its successor is loading.
+//!   all the time. It may be overloaded, and a hand-over discards the sessions that its successor is loading. Each time
+//!   that it loses the lead again while it stays reachable, it waits twice as long.
 //! * A node that drains gives away leaderships, then replicas, and has left when it has nothing.
 //! * When a cluster grows from one node to three, everything is replicated at once, over all nodes there are; later
 //!   nodes get replicas when something must move or balance is asked for (`rebalance`).
@@ -49,6 +50,12 @@ const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// How many times `settle_after` a first placement waits for nodes that have just come.
 const SETTLE_TIMES: u32 = 4;
+
+/// How often the wait for a hand-back doubles at most.
+const HAND_BACK_DOUBLINGS_MAX: u32 = 5;
+
+/// For how long after that wait a lost lead is remembered.
+const DEPOSED_REMEMBERED: Duration = Duration::from_secs(600);
 
 /// What the controller sees.
 #[derive(Clone, Debug)]
@@ -133,12 +140,20 @@ pub struct Controller {
     in_progress: BTreeMap<ShardId, InProgress>,
     /// Who was last seen to lead each shard.
     leaders: BTreeMap<ShardId, NodeId>,
-    /// Former leaders that have not settled again, and when their successors were first seen.
-    deposed: BTreeMap<(ShardId, NodeId), Instant>,
+    /// Nodes that have lately lost the lead of a shard.
+    deposed: BTreeMap<(ShardId, NodeId), Deposed>,
     /// Since when a first placement waits.
     held_since: Option<Instant>,
     /// The [essence] of the last problem, and its solution. While both are the same, nothing is to be planned.
     solved: Option<(Problem, Plan)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Deposed {
+    /// When the successor was first seen.
+    at: Instant,
+    /// How often the wait has doubled.
+    doublings: u32,
 }
 
 #[derive(Debug)]
@@ -201,19 +216,29 @@ impl Controller {
         self.in_progress.values().map(|in_progress| &in_progress.step)
     }
 
-    /// Lets former leaders count as not caught up for `settle_after`, so that their shards are not handed back to them.
+    /// Lets former leaders count as not caught up for `settle_after` or longer, so that their shards are not handed back to them.
     fn pass_over_deposed(&mut self, view: &View<'_>, problem: &mut Problem, now: Instant) {
         for (shard, report) in &view.shards {
             if let Some(former) = self.leaders.insert(*shard, report.leader)
                 && former != report.leader
             {
-                self.deposed.insert((*shard, former), now);
+                // A node that was away is not overloaded, and one that was not to lead has given the shard away.
+                let is_meant = (view.map.shards.get(shard)).is_some_and(|it| it.target.first() == Some(&former));
+                let has_stayed = |before: &&Deposed| {
+                    let report = view.nodes.get(&former);
+                    is_meant && report.is_some_and(|report| report.alive && report.since <= before.at)
+                };
+                let before = self.deposed.get(&(*shard, former)).filter(has_stayed);
+                let doublings = before.map_or(0, |before| HAND_BACK_DOUBLINGS_MAX.min(before.doublings + 1));
+                self.deposed.insert((*shard, former), Deposed { at: now, doublings });
             }
         }
         let settle_after = view.map.settings().settle_after;
-        self.deposed.retain(|_, since| now < *since + settle_after);
-        for (shard, node) in self.deposed.keys() {
-            if let Some(present) = problem.shards.get_mut(shard) {
+        let until = |deposed: &Deposed| deposed.at + settle_after * (1 << deposed.doublings);
+        self.deposed
+            .retain(|_, deposed| now < until(deposed) + DEPOSED_REMEMBERED);
+        for ((shard, node), deposed) in &self.deposed {
+            if let Some(present) = problem.shards.get_mut(shard).filter(|_| now < until(deposed)) {
                 present.caught_up.remove(node);
             }
         }

@@ -377,17 +377,29 @@ fn a_dead_node_keeps_what_it_has_and_goes_on_when_it_returns() {
 }
 
 #[test]
-fn a_reachable_node_that_loses_an_election_settles_before_it_leads_again() {
+fn a_reachable_node_that_loses_elections_waits_twice_as_long_each_time() {
     let mut colony = Colony::new(3, 4);
     colony.settle().set("settle_after", "20s");
-    let group = colony.groups.get_mut(&ShardId(0)).unwrap();
-    let former = group.leader;
-    let successor = *group.voters.iter().find(|node| **node != former).unwrap();
-    (group.leader, group.term) = (successor, group.term + 1);
-    for leader in [successor; 20].into_iter().chain([former]) {
-        colony.tick();
-        assert_eq!(colony.groups[&ShardId(0)].leader, leader);
+    let former = colony.groups[&ShardId(0)].leader;
+    let waits = |colony: &mut Colony, seconds: usize| {
+        let group = colony.groups.get_mut(&ShardId(0)).unwrap();
+        let successor = *group.voters.iter().find(|node| **node != former).unwrap();
+        (group.leader, group.term) = (successor, group.term + 1);
+        for leader in std::iter::repeat_n(successor, seconds).chain([former; 2]) {
+            colony.tick();
+            assert_eq!(colony.groups[&ShardId(0)].leader, leader, "{seconds}");
+        }
+    };
+    for seconds in [20, 40, 80, 160, 320, 640, 640] {
+        waits(&mut colony, seconds);
     }
+    colony.now += DEPOSED_REMEMBERED;
+    colony.tick();
+    waits(&mut colony, 20);
+    // A restart is no overload.
+    colony.turn(former.0, false);
+    colony.turn(former.0, true);
+    waits(&mut colony, 20);
 }
 
 #[test]
