@@ -14,7 +14,6 @@ use super::gone::Gone;
 use super::hooks::{Clients, Nodes, Streams};
 use super::lost::Resumption;
 use super::negotiation::Wanted;
-use super::overload::Overload;
 use super::pipeline::Pipeline;
 use super::resumptions::Resumptions;
 use super::revocations::Revocations;
@@ -242,7 +241,7 @@ impl<H: Hooks> Router<'_, H> {
             return io.out.push(Output::Count(Event::Fenced));
         }
         self.engine.peers.leads(peer);
-        self.engine.overload = Overload::after_failover(io.elapsed);
+        self.engine.overload.peer_leads(io.elapsed);
         if self.engine.is_leading() {
             self.send_again(peer, io);
             self.clients().peer_leads(peer);

@@ -31,7 +31,7 @@ const QUEUE_SHARE: u32 = 5;
 /// queue.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long nothing is refused after any shard has got a new leader.
+/// How long nothing is refused after any shard has got a new leader, unless load is being shed already.
 const FAILOVER_GRACE: Duration = Duration::from_secs(10);
 
 /// How a shard's commits keep up.
@@ -74,6 +74,14 @@ impl Overload {
         Self {
             grace_until: now + FAILOVER_GRACE,
             ..Self::default()
+        }
+    }
+
+    /// Another shard has a new leader. A shard that was overloaded before still is: that is no backlog of the failover.
+    pub(super) fn peer_leads(&mut self, now: Duration) {
+        self.tick(now);
+        if !self.is_shedding {
+            *self = Self::after_failover(now);
         }
     }
 
@@ -326,6 +334,17 @@ mod tests {
         model.overload.tick(model.now);
         assert!(!model.overload.is_shedding);
         assert_eq!(model.run(2, 400, MS, MS / 2), 400);
+    }
+
+    #[test]
+    fn the_failover_of_another_shard_gives_grace_only_to_a_shard_that_kept_up() {
+        for (offered, is_shed) in [(1, false), (400, true)] {
+            let mut model = Model::default();
+            model.run(10, 1, MS, Duration::ZERO);
+            model.run(100, offered, MS, MS / 2);
+            model.overload.peer_leads(model.now);
+            assert_eq!(model.run(30, 400, MS, MS / 2) < 400, is_shed);
+        }
     }
 
     #[test]
