@@ -163,7 +163,7 @@ def overloaded(bench: "Bench", cluster: Cluster) -> dict[str, Any]:
     phases = {phase["name"]: phase for phase in result["phases"]}
     # Each of the two halves of the overload takes half of its duration.
     return {"capacity": result["capacity_per_second"], "missing": sum(phase["missing"] for phase in phases.values()),
-            "latency": phases["overload"]["admitted"], "after": phases["after"]["admitted"],
+            "latency": phases["overload"]["admitted"], "after": phases["after"]["admitted"], "bystander": phases["overload"]["bystander"],
             **{name: 100 * phases[name]["admitted"]["count"] / (result["capacity_per_second"] * size.overload / 2) for name in ("onset", "overload")}}
 
 
@@ -178,11 +178,11 @@ def overload_table(bench: "Bench") -> str:
     def column(build: str) -> list[str]:
         head, result = "Heronry" if build == "new" else "the older build", bench.results[names[build]]
         if not result:
-            return [head, *[FAILED] * 6]
+            return [head, *[FAILED] * 7]
         verdict = f" ({Target(ADMITTED_PERCENT_MIN, at_least=True).judge(result['overload'], {})})" if build == "new" else ""
         return [head, cell(result["capacity"]), cell(result["onset"]), cell(result["overload"]) + verdict, latency(result["latency"]),
-                latency(result["after"]), number(result["missing"])]
+                latency(result["bystander"]), latency(result["after"]), number(result["missing"])]
 
     what = ["stored publishes, three cores", "capacity, a second", "150 % offered: admitted at the onset, % of capacity", "… afterwards",
-            "… their latency p50 / p99, ms", "latency at 50 % again", "neither delivered nor refused"]
+            "… their latency p50 / p99, ms", "… that of a bystander", "latency at 50 % again", "neither delivered nor refused"]
     return markdown(zip(what, *map(column, names)))

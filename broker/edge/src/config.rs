@@ -71,6 +71,11 @@ pub struct EdgeLimits {
     /// of type `wait`.
     #[serde(with = "units::Time")]
     pub answer_timeout: Duration,
+    /// How long a message may wait in queues until its shard has evaluated it. Beyond it the edge reads busy connections in
+    /// turns and lets logins wait, so that quiet devices keep their service. Commits and the delay of links do not count.
+    /// With `limits.shard.commit_queue_min` below its default only logins wait, and shards refuse writes instead. `0s`: nobody waits.
+    #[serde(with = "units::Time")]
+    pub shard_delay_target: Duration,
     /// How long a device may wait for its shard to get a leader. Then its socket is closed, so that it tries elsewhere; its session can be resumed
     /// when there is a leader. A device that waits for nothing keeps its socket for half of the time in which it could resume.
     #[serde(with = "units::Time")]
@@ -122,6 +127,7 @@ impl Default for EdgeLimits {
             progress_bytes: 16 << 10,
             patience: Patience::default(),
             answer_timeout: Duration::from_secs(5),
+            shard_delay_target: Duration::from_millis(20),
             orphan_timeout: Duration::from_secs(30),
             acknowledge_timeout: Duration::from_secs(1),
             held_bytes_max: 32 << 10,

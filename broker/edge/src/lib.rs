@@ -550,6 +550,15 @@ impl Connection {
         }
     }
 
+    /// The caller has not sent the request of a login: it is sent again, and the time for its answer begins now.
+    pub fn ask_anew(&mut self, io: &mut Io<'_>) {
+        match &mut self.state {
+            State::Negotiating(negotiating) => negotiating.ask_anew(io),
+            State::Mqtt(client) => client.ask_anew(io),
+            _ => {}
+        }
+    }
+
     /// Messages have been taken: what was put off until now is done.
     pub fn flush(&mut self, io: &mut Io<'_>) {
         match &mut self.state {

@@ -83,6 +83,12 @@ impl Negotiating {
         }
     }
 
+    /// See [`Connection::ask_anew`].
+    pub(super) fn ask_anew(&mut self, io: &mut Io<'_>) {
+        self.asked.iter_mut().for_each(|asked| asked.since = io.elapsed);
+        self.ask_again(io);
+    }
+
     pub(super) fn ask(&mut self, account: &str, request: ToShard, io: &mut Io<'_>) {
         self.asked = Some(Asked {
             slot: heronry_xmpp::jid::slot(account),

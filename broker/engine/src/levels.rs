@@ -282,3 +282,5 @@ pub const REQUEST_RULES: u32 = 29;
 
 /// Packet identifiers that follow from the number of a delivery in its outbox.
 pub const LASTING_PACKET_IDS: u32 = 30;
+/// Probes, by which an edge measures the queues of shards on other nodes and gets credit from them.
+pub const PROBES: u32 = 30;

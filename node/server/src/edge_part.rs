@@ -78,6 +78,7 @@ impl EdgePart {
         threads.handle()?.spawn(Arc::clone(&edge).ticks());
         threads.handle()?.spawn(Arc::clone(&edge).carry());
         threads.handle()?.spawn(Arc::clone(&edge).give_turns());
+        threads.handle()?.spawn(Arc::clone(&edge).give_credit());
         threads
             .handle()?
             .spawn(heronry_node_runtime::quotas::keep_books(Arc::downgrade(

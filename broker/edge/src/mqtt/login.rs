@@ -186,6 +186,10 @@ impl Login {
 
     fn ask(&mut self, account: &str, request: ToShard, cx: &mut Context<'_, '_>) {
         self.asked = Some((request, heronry_xmpp::jid::slot(account)));
+        self.ask_anew(cx);
+    }
+
+    pub(super) fn ask_anew(&mut self, cx: &mut Context<'_, '_>) {
         self.since = cx.io.elapsed;
         self.ask_again(cx);
     }

@@ -418,6 +418,12 @@ impl Client {
         }
     }
 
+    pub(super) fn ask_anew(&mut self, io: &mut Io<'_>) {
+        if let (Phase::Login(login), mut cx) = self.parts(io) {
+            login.ask_anew(&mut cx);
+        }
+    }
+
     pub(super) fn deadline(&self) -> Option<Duration> {
         let limits = &self.config.edge.limits;
         match &self.phase {

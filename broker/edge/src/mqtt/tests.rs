@@ -287,6 +287,21 @@ fn a_login_ends_when_the_client_or_the_shard_is_silent() {
 }
 
 #[test]
+fn a_login_that_has_waited_for_credit_has_the_whole_time_for_its_answer() {
+    let mut rig = Rig::accepted(Version::V5);
+    rig.client_sends(&Packet::Connect(Box::default()));
+    rig.out.clear();
+    rig.now = Duration::from_secs(60);
+    rig.step(Connection::ask_anew);
+    let [Output::Shard { message, .. }] = &rig.out[..] else {
+        panic!("{:?}", rig.out)
+    };
+    assert!(matches!(message, ToShard::Credentials { .. }));
+    assert!(!rig.at_second(64).connection.is_over());
+    assert_eq!(rig.at_second(65).ending(), Some(Reason::SERVER_UNAVAILABLE));
+}
+
+#[test]
 fn a_session_that_comes_too_late_is_given_back_without_a_will() {
     let mut rig = Rig::authenticated(Version::V5, &[]);
     rig.step(Connection::closed);

@@ -33,6 +33,8 @@ pub struct EdgeLimits {
     pub(crate) close_timeout: Duration,
     /// Streams that are ended in a second, at most, when devices are handed over to other edges.
     pub(crate) handovers_per_second_max: u32,
+    /// Whether busy connections wait while shards are behind. Shards that are set to refuse early must get all that is offered.
+    pub(crate) has_turns: bool,
 }
 
 impl EdgeLimits {
@@ -69,6 +71,7 @@ impl EdgeLimits {
             lost_after: limits.edge.lost_after,
             unsent_bytes_max: limits.edge.unsent_bytes_max,
             handovers_per_second_max: limits.edge.handovers_per_second_max,
+            has_turns: limits.shard.commit_queue_min >= heronry_broker::shard::Limits::default().commit_queue_min,
         }
     }
 }

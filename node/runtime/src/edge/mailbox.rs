@@ -57,6 +57,8 @@ pub enum ToConnection {
     HasRoom,
     /// The message rate of its domain lets it read again.
     HasTurn,
+    /// It has waited for credit, and may send now.
+    HasCredit,
     /// The work on a password is done.
     Password(PasswordDone),
     /// A password is not looked at, because its client has left.

@@ -12,6 +12,8 @@ use rustls::ProtocolVersion;
 
 const KIND: (&str, &str) = ("kind", "`message`, `presence`, `iq`");
 
+const WORK: (&str, &str) = ("work", "`turn` (of a busy connection), `login`");
+
 /// How an attempt to authenticate can end, and with which mechanism.
 const AUTHENTICATIONS: &[&[&str]] = &[
     &["done", "ANONYMOUS"],
@@ -148,6 +150,14 @@ pub const METRICS: &[Metric] = &[
         "heronry_edge_login_seconds",
         "Time from a connection's begin until it has a session",
     ),
+    Metric::histogram(
+        "heronry_edge_shard_delay_seconds",
+        "Time until a shard has evaluated what the edge has read, for samples (`limits.edge.shard_delay_target`)",
+    ),
+    Metric::counter("heronry_edge_credit_waits_total", "Times a connection had to wait because shards were behind")
+        .with(&[WORK])
+        .each(&[&["turn", "login"]]),
+    Metric::gauge("heronry_edge_credit_waiting", "Connections that wait because shards are behind").with(&[WORK]),
     Metric::counter(
         "heronry_edge_reads_held_total",
         "Times a connection was not read because its shard had enough to do",
@@ -276,6 +286,21 @@ pub(super) fn refused(reason: &'static str) {
 /// A connection that was not taken has been told when to come again.
 pub(super) fn defer() {
     counter!("heronry_edge_connections_deferred_total").increment(1);
+}
+
+/// A probe has come back from a shard.
+pub(super) fn probed(took: Duration) {
+    histogram!("heronry_edge_shard_delay_seconds").record(took.as_secs_f64());
+}
+
+/// A connection begins to wait for credit.
+pub(super) fn credit_awaited(work: &'static str) {
+    counter!("heronry_edge_credit_waits_total", "work" => work).increment(1);
+}
+
+/// So many connections wait for credit.
+pub(super) fn credit_waiting(work: &'static str, connections: usize) {
+    gauge!("heronry_edge_credit_waiting", "work" => work).set(connections as f64);
 }
 
 /// How long connections wait for their turns.

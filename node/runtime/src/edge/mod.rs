@@ -10,6 +10,7 @@ pub mod certificates;
 mod component;
 mod connection;
 mod connections;
+mod credit;
 mod deferral;
 pub mod federation;
 mod gateways;
@@ -171,6 +172,7 @@ impl Edge {
     /// Tells how many connections there are and could be, for metrics.
     pub fn measure(&self) {
         self.phases.tell();
+        self.registry.credit.measure();
         metrics::connections_max(self.limits.strangers.connections_max);
     }
 

@@ -20,7 +20,7 @@ const REPLACED_MAX: usize = 64;
 
 /// A password that has waited for so long is dropped if its client has left. Before that, a client may send its login
 /// with a message, and close the socket.
-const WAIT_FOR_GONE_MAX: Duration = Duration::from_millis(500);
+pub(super) const WAIT_FOR_GONE_MAX: Duration = Duration::from_millis(500);
 
 /// The pool; its threads end when it is dropped.
 pub(super) struct Passwords(SyncSender<Job>);

@@ -17,6 +17,7 @@ use super::{
     attaching::Attaching,
     bans::Beginning,
     connections::Connections,
+    credit::Credit,
     federation::{self, Federation},
     mailbox::{ConnectionMailbox, ToConnection},
     metrics,
@@ -26,7 +27,7 @@ use crate::{
     incidents::Incidents,
     links::Outboxes,
     quotas::Ledger,
-    shard::{Inboxes, bytes_of},
+    shard::{Inboxes, Traffic, bytes_of},
     wire::Item,
 };
 
@@ -46,6 +47,7 @@ pub struct ConnectionRegistry {
     incidents: Arc<Incidents>,
     shards: ByShard<Known>,
     pub(super) connections: Connections,
+    pub(crate) credit: Credit,
     /// Set when this edge federates.
     pub(super) federation: OnceLock<Weak<Federation>>,
     /// Stanzas that devices have sent.
@@ -113,6 +115,7 @@ impl ConnectionRegistry {
             incidents: Arc::default(),
             shards: ByShard::default(),
             connections: Connections::new(),
+            credit: Credit::default(),
             federation: OnceLock::new(),
             read: AtomicU64::new(0),
             woken: Mutex::default(),
@@ -294,6 +297,15 @@ impl ConnectionRegistry {
         } else {
             drop(state);
             self.inboxes.take_one(shard, self.id, term, message);
+        }
+    }
+
+    /// Sends a probe after what a shard on that node has been sent.
+    pub(super) fn probe(&self, node: NodeId, shard: ShardId, number: u64) {
+        if node != self.id.node {
+            self.outboxes.send(node, &Item::Probe { shard, number });
+        } else if let Some(inbox) = self.inboxes.of(shard) {
+            inbox.traffic(Traffic::Probe { edge: self.id, number });
         }
     }
 

@@ -72,8 +72,8 @@ pub(super) struct Workers<J> {
 
 enum Command<J> {
     Run(J),
-    /// Dropped when the jobs that are runnable now have had their turns.
-    Mark(oneshot::Sender<()>),
+    /// Dropped when the jobs that are runnable now have had their turns: with those of the bulk, or without.
+    Mark(oneshot::Sender<()>, bool),
 }
 
 impl<J: Job> Workers<J> {
@@ -98,9 +98,18 @@ impl<J: Job> Workers<J> {
 
     /// Waits until the jobs that are runnable now have had their turns.
     pub(super) async fn caught_up(&self) {
+        self.mark(true).await;
+    }
+
+    /// As [`Self::caught_up`], but for the jobs that were woken [in bulk](wake_in_bulk).
+    pub(super) async fn end_of_round(&self) {
+        self.mark(false).await;
+    }
+
+    async fn mark(&self, with_bulk: bool) {
         let marks = self.commands.iter().map(|commands| {
             let (mark, passed) = oneshot::channel();
-            let _ = commands.send(Command::Mark(mark));
+            let _ = commands.send(Command::Mark(mark, with_bulk));
             passed
         });
         futures::future::join_all(marks).await;
@@ -237,7 +246,8 @@ impl<J: Job> Worker<J> {
         while let Poll::Ready(command) = self.commands.poll_recv(context) {
             match command {
                 Some(Command::Run(job)) => self.add(job),
-                Some(Command::Mark(mark)) => {
+                Some(Command::Mark(mark, false)) => self.marks.push((0, mark)),
+                Some(Command::Mark(mark, true)) => {
                     let waiting = self.bulk.len() + lock(&self.woken).bulk.len();
                     self.marks.push((self.bulk_turns + waiting, mark));
                 }

@@ -232,6 +232,7 @@ fn speaker(item: &Item) -> Option<(ShardId, Term)> {
             Some((*from, *term))
         }
         Item::Taken { shard, term, .. } => Some((*shard, *term)),
+        Item::Probe { .. } | Item::Probed { .. } => None,
         // Who has led says it in the term of who leads.
         Item::ToReplica {
             message: ToReplica::UnderWay { .. } | ToReplica::Attach { .. },

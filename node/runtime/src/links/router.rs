@@ -354,6 +354,14 @@ impl Router {
         self.outboxes.send_to(edge, &item);
     }
 
+    /// A shard of this node answers the probe of an edge.
+    pub(crate) fn probed(&self, edge: EdgeId, shard: ShardId, number: u64) {
+        match edge == self.own() {
+            true => self.registry.credit.answered(edge.node, shard, number),
+            false => self.outboxes.send_to(edge, &Item::Probed { shard, number }),
+        }
+    }
+
     /// The nodes that there is a link to.
     pub(crate) fn linked(&self) -> Vec<NodeId> {
         self.outboxes.linked()
@@ -581,6 +589,12 @@ impl Router {
                 .links()
                 .into_iter()
                 .for_each(|links| links.pass_mark(number)),
+            Item::Probe { shard, number } => {
+                if let Some(inbox) = self.inboxes.of(shard) {
+                    inbox.traffic_of_link(Traffic::Probe { edge: from, number });
+                }
+            }
+            Item::Probed { shard, number } => self.registry.credit.answered(from.node, shard, number),
             Item::Figures(report) => self.registry.ledger().report_arrives(from, report),
         }
     }

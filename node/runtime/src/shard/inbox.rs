@@ -139,6 +139,13 @@ pub(crate) enum Traffic {
         /// What.
         message: ToReplica,
     },
+    /// An edge asks to be told when what it has sent before is evaluated.
+    Probe {
+        /// Which edge.
+        edge: EdgeId,
+        /// For the answer.
+        number: u64,
+    },
     /// Another shard says that it leads.
     PeerLeads {
         /// Which shard.
@@ -218,7 +225,7 @@ impl Traffic {
     fn is_light(&self) -> bool {
         match self {
             Self::Edge { message, .. } => !matches!(message, ToShard::Attach { .. }),
-            Self::Peer { .. } => true,
+            Self::Peer { .. } | Self::Probe { .. } => true,
             Self::Replica { .. } | Self::PeerLeads { .. } => false,
         }
     }

@@ -69,6 +69,8 @@ pub(super) fn item(item: proto::Item) -> Read<Item> {
         },
         Some(item::Message::Leads(_)) => Item::Leads { shard, term },
         Some(item::Message::Resigned(_)) => Item::Resigned { shard, term },
+        Some(item::Message::Probe(number)) => Item::Probe { shard, number },
+        Some(item::Message::Probed(number)) => Item::Probed { shard, number },
         Some(item::Message::Mark(number)) => Item::Mark(number),
         Some(item::Message::Figures(report)) => Item::Figures(prost::Message::decode(report).map_err(super::form)?),
         None => return no("an item of an unknown kind"),

@@ -18,6 +18,7 @@ use heronry_xmpp::{
 use super::{Item, federation, mqtt};
 
 pub(super) fn item(item: &Item) -> proto::Item {
+    const NO_TERM: Term = Term { term: 0, round: 0 };
     let (shard, term, message) = match item {
         Item::ToShard { to, term, message } => (to, term, item::Message::ToShard(to_shard(message))),
         Item::ToEdge { from, term, message } => (from, term, item::Message::ToEdge(to_edge(message))),
@@ -40,6 +41,8 @@ pub(super) fn item(item: &Item) -> proto::Item {
         }
         Item::Leads { shard, term } => (shard, term, item::Message::Leads(proto::Empty {})),
         Item::Resigned { shard, term } => (shard, term, item::Message::Resigned(proto::Empty {})),
+        Item::Probe { shard, number } => (shard, &NO_TERM, item::Message::Probe(*number)),
+        Item::Probed { shard, number } => (shard, &NO_TERM, item::Message::Probed(*number)),
         Item::Mark(number) => {
             return proto::Item {
                 message: Some(item::Message::Mark(*number)),

@@ -88,6 +88,20 @@ pub enum Item {
         /// The term it led in.
         term: Term,
     },
+    /// The sender's edge asks to be told when a shard has evaluated what it was sent before. Not below feature level 30.
+    Probe {
+        /// Which shard.
+        shard: ShardId,
+        /// For the answer.
+        number: u64,
+    },
+    /// Answers [`Self::Probe`], in whichever term.
+    Probed {
+        /// Which shard.
+        shard: ShardId,
+        /// That of the probe.
+        number: u64,
+    },
     /// Usage figures of domains, which are about no shard. Not below feature level 12.
     Figures(crate::quotas::Report),
     /// What follows was sent after the mark of a continuous backup with this number. Not below feature level 25.

@@ -648,6 +648,13 @@ fn item() -> impl Strategy<Value = Item> {
             term: Term::default(),
             message
         }),
+        any::<(bool, u64)>().prop_map(|(is_answer, number)| {
+            let shard = ShardId(0);
+            match is_answer {
+                false => Item::Probe { shard, number },
+                true => Item::Probed { shard, number },
+            }
+        }),
         Just(Item::Leads {
             shard: ShardId(0),
             term: Term::default()
@@ -666,6 +673,7 @@ fn item() -> impl Strategy<Value = Item> {
             | Item::Taken { shard, term, .. }
             | Item::Leads { shard, term }
             | Item::Resigned { shard, term } => (*shard, *term) = (number, fencing),
+            Item::Probe { shard, .. } | Item::Probed { shard, .. } => *shard = number,
             Item::Figures(_) | Item::Mark(_) => {}
         }
         item

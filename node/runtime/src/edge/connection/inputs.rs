@@ -83,6 +83,7 @@ impl Task {
             ToConnection::Orphaned(time) => self.step(scratch, |connection, io| connection.orphaned(time, io)),
             ToConnection::HasRoom => self.held = false,
             ToConnection::HasTurn => self.is_paced = false,
+            ToConnection::HasCredit => self.has_credit(scratch),
             ToConnection::PasswordDropped if self.awaits_password() => self.gone(scratch),
             ToConnection::PasswordDropped => {}
             ToConnection::Password(done) => {
@@ -251,8 +252,11 @@ impl Task {
 
     /// When [`Self::tick`] has something to do next.
     pub(super) fn deadline(&self) -> Tick {
-        if self.waits || self.is_paced || self.choked > 0 {
+        if self.waits || self.is_paced || self.share.waits() || self.choked > 0 {
             return Tick::PAST;
+        }
+        if let Some(since) = self.awaits_credit_since() {
+            return self.dropped_at(since);
         }
         let certificate = self
             .established
@@ -276,11 +280,17 @@ impl Task {
 
     pub(super) fn tick(&mut self, scratch: &mut Scratch) {
         self.due = Tick::NEVER;
+        if let Some(since) = self.awaits_credit_since() {
+            if self.dropped_at(since) <= Tick::at(scratch.elapsed) {
+                self.gone(scratch);
+            }
+            return;
+        }
         if self.connection.is_mqtt() && (self.waits || self.held) {
             // Its pings are not read now.
             self.connection.record_activity(scratch.elapsed);
         }
-        let is_paced = self.is_paced;
+        let is_paced = self.is_paced || self.share.waits();
         self.step(scratch, |connection, io| connection.held_back(is_paced, io));
         self.waits = self.still_comes_too_soon(scratch.elapsed);
         self.choked = self.choked.saturating_sub(1);

@@ -4,6 +4,7 @@
 //! lists.
 
 mod certificate;
+mod credit;
 mod incidents;
 mod inputs;
 mod logins;
@@ -35,12 +36,14 @@ use heronry_xmpp::{
 
 use self::{
     certificate::Certificate,
+    credit::LoginCredit,
     logins::Logins,
     reading::{READS, Unread},
 };
 use super::{
     Edge,
     admission::{ConnectionPermit, UnauthenticatedPermit},
+    credit::{Share, cost},
     mailbox::{ConnectionMailbox, ToConnection},
     metrics::{self, Phase},
     registry::{ConnectionRegistry, SlotLeadership},
@@ -96,6 +99,8 @@ pub(super) struct Task {
     upgrades: bool,
     /// Its shard has no room for more.
     held: bool,
+    /// What it may send while shards are behind.
+    share: Share,
     /// It has said too much and is not read before the next tick.
     waits: bool,
     /// It is not read until its turn in the message rate of its domain has come.
@@ -118,6 +123,7 @@ struct Negotiation {
     bytes: usize,
     /// Its password is in the pool.
     awaits_password: bool,
+    credit: LoginCredit,
     /// A certificate has let the device in, or its listener needs one.
     certified: bool,
     certificate: Option<Box<Certificate>>,
@@ -224,6 +230,7 @@ impl Task {
             stranger,
             bytes: 0,
             awaits_password: false,
+            credit: LoginCredit::default(),
             certified: false,
             certificate: None,
             relayed_protocol: None,
@@ -264,6 +271,7 @@ impl Task {
             unflushed: false,
             upgrades: false,
             held: false,
+            share: Share::default(),
             waits: false,
             is_paced: false,
             choked: 0,
@@ -397,6 +405,9 @@ impl Task {
         for output in out.drain(..) {
             match output {
                 Output::Shard { to, term, mut message } => {
+                    if self.negotiation.is_some() && !self.may_ask(to, &message, scratch.elapsed) {
+                        continue;
+                    }
                     if let Some(remote) = message.remote_mut() {
                         *remote = self.remote();
                     }
@@ -535,10 +546,14 @@ impl Task {
         if scratch.to_shard.is_empty() {
             return;
         }
+        let cost: u32 = scratch.to_shard.iter().map(|(_, message)| cost(message)).sum();
         let room = self
             .edge
             .registry
             .submit(scratch.to, self.mailbox.conn(), &mut scratch.to_shard);
+        if cost > 0 {
+            self.edge.spend(scratch.to, self.mailbox.conn(), cost, &mut self.share);
+        }
         if !room && !self.held {
             metrics::held();
             self.held = true;

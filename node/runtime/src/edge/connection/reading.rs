@@ -100,7 +100,8 @@ impl Task {
             }
             scratch.read = buffer;
         }
-        if self.connection.awaits_connack() || (self.awaits_password() && self.socket.tcp().is_some()) {
+        let is_queued = self.awaits_password() || self.awaits_credit_since().is_some();
+        if self.connection.awaits_connack() || (is_queued && self.socket.tcp().is_some()) {
             self.read_ahead(context, scratch);
         }
     }
@@ -145,6 +146,7 @@ impl Task {
 
     fn wants_input(&self) -> bool {
         let ready = !self.held
+            && !self.share.waits()
             && !self.waits
             && !self.is_paced
             && self.choked == 0

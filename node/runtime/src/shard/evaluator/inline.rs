@@ -75,6 +75,7 @@ impl Evaluator {
         match message {
             Traffic::Edge { message, .. } => self.shard.is_routine_from_edge(message),
             Traffic::Peer { message, .. } => self.shard.is_routine_from_peer(message),
+            Traffic::Probe { .. } => true,
             Traffic::Replica { .. } | Traffic::PeerLeads { .. } => false,
         }
     }

@@ -304,6 +304,9 @@ impl Evaluator {
     }
 
     fn traffic(&mut self, message: Traffic) {
+        if let Traffic::Probe { edge, number } = message {
+            return self.around.router.probed(edge, self.id, number);
+        }
         let traced = match self.around.router.registry().traces().now() {
             None => None,
             Some(began) => self.trace_of(&message).map(|trace| (trace, began, self.out.len())),
@@ -321,6 +324,7 @@ impl Evaluator {
             } => shard.from_peer(from, term, known, message, io),
             Traffic::Replica { from, term, message } => shard.from_replica(from, term, message, io),
             Traffic::PeerLeads { peer, term } => shard.peer_leads(peer, term, io),
+            Traffic::Probe { .. } => {}
         });
         if let Some((trace, began, outputs)) = traced {
             self.traced(trace, began, outputs);

@@ -41,7 +41,7 @@ impl Evaluator {
         match message {
             Traffic::Edge { edge, message, .. } => self.shard.trace_from_edge(*edge, message, self.now),
             Traffic::Peer { from, message, .. } => self.shard.trace_from_peer(*from, message, self.now),
-            Traffic::Replica { .. } | Traffic::PeerLeads { .. } => {}
+            Traffic::Replica { .. } | Traffic::PeerLeads { .. } | Traffic::Probe { .. } => {}
         }
     }
 
