@@ -50,8 +50,14 @@ pub trait Shards {
     fn leading(&self, slot: u16) -> Option<(ShardId, Term)>;
 
     /// Whether that shard is evaluated on another node: then a delivery is confirmed as soon as it is here, for its
-    /// sender waits until two nodes have it (docs/reference/design.md §4.2). A shard on this node commits it before it sends it.
+    /// sender waits until two nodes have it (docs/reference/design.md §4.2).
     fn is_elsewhere(&self, slot: u16) -> bool;
+
+    /// Whether the cluster has other nodes. A shard on this node then waits for the confirmation too, if it has a copy of
+    /// the session at one of them, and otherwise commits a message before it sends it.
+    fn has_peers(&self) -> bool {
+        false
+    }
 }
 
 /// What a step of a connection may use, and where its outputs go.

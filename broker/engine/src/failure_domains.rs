@@ -34,6 +34,7 @@ pub struct FailureDomains {
     locations: BTreeMap<NodeId, Location>,
     /// The other nodes that fail together with that one, in order.
     close: Vec<NodeId>,
+    has_distant_core: bool,
 }
 
 impl FailureDomains {
@@ -42,6 +43,7 @@ impl FailureDomains {
         let mut domains = Self {
             locations: locations.into_iter().collect(),
             close: Vec::new(),
+            has_distant_core: false,
         };
         let cores = domains.locations.iter().filter(|(_, location)| location.is_core);
         let widest = cores.map(|(core, _)| domains.between(own, *core)).max();
@@ -49,7 +51,19 @@ impl FailureDomains {
         domains.close = others
             .filter(|node| Some(domains.between(own, *node)) < widest)
             .collect();
+        domains.has_distant_core = widest > Some(Boundary::None);
         domains
+    }
+
+    /// The view of another node.
+    pub(crate) fn seen_from(&self, node: NodeId) -> Self {
+        Self::new(node, self.locations.clone())
+    }
+
+    /// Whether some core does not fail together with this node.
+    #[inline]
+    pub(crate) fn has_distant_core(&self) -> bool {
+        self.has_distant_core
     }
 
     /// The boundary between two nodes. A node of unknown location is taken to be on another machine.

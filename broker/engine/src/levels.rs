@@ -284,3 +284,5 @@ pub const REQUEST_RULES: u32 = 29;
 pub const LASTING_PACKET_IDS: u32 = 30;
 /// Probes, by which an edge measures the queues of shards on other nodes and gets credit from them.
 pub const PROBES: u32 = 30;
+/// Copies of sessions at a follower, and the row that names it.
+pub const COPIES: u32 = 30;

@@ -84,6 +84,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::ApiKey
         | Table::Audit
         | Table::Erasure
+        | Table::Holder
         | Table::RevokedCertificate
         | Table::SinkLease
         | Table::SinkNote

@@ -383,8 +383,9 @@ impl Bound {
         if !self.is_mute() && self.outgoing.asks() {
             self.write_nonza(&Nonza::Request, io);
         }
-        let tell =
-            self.outgoing.has_received_news() && (self.outgoing.is_awaited() || io.shards.is_elsewhere(self.slot));
+        let may_have_copy = || self.resumable_for > 0 && io.shards.has_peers();
+        let tell = self.outgoing.has_received_news()
+            && (self.outgoing.is_awaited() || io.shards.is_elsewhere(self.slot) || may_have_copy());
         if tell || self.outgoing.untold_bytes() >= config.limits.progress_bytes {
             self.tell(conn, io);
         }

@@ -96,6 +96,7 @@ impl CatchingUp {
     /// Stops waiting for an edge. What it has attached ends when the shard leads.
     pub(super) fn edge_died(&mut self, edge: EdgeId) {
         self.dead.insert(edge);
+        self.former_leaders.died(edge);
         self.waiting.remove(edge);
     }
 }
@@ -158,6 +159,7 @@ impl<H: Hooks> Router<'_, H> {
         last: bool,
         io: &mut Io<'_>,
     ) {
+        let is_exposed = self.engine.exposes(edge);
         let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return;
         };
@@ -205,6 +207,9 @@ impl<H: Hooks> Router<'_, H> {
             session.bound_at = found.row.bound_at;
             found.account.apply_to(&mut session);
             session.drain = found.has_queue.then(|| Box::new(Drain::inherited()));
+            if is_exposed && session.is_resumable() {
+                self.engine.copies.add(id, edge, conn, session.outbound.last());
+            }
             let takes_stored = found.has_stored && session.takes_bare();
             let index = self.engine.sessions.insert(session, io.elapsed);
             catching_up.regained.extend(was_lost.then_some(index));
@@ -288,6 +293,7 @@ impl Engine {
                 .edges
                 .extend(catching_up.waiting.edges.extract_if(.., is_unheard));
             catching_up.waiting.extend_if(&lives, until);
+            catching_up.former_leaders.extend_if(&lives, until);
         }
         self.unheard.extend_if(lives, until);
     }

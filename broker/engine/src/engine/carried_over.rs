@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, HashMap};
 use super::endings::{Ending, Subject};
 use super::{BatchNo, Engine, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
 use crate::engine::session::{Queued, Session};
-use crate::link::{Attachment, Delivery, EdgeId, Origin, SessionId, Term, ToReplica, UnderWay};
+use crate::failure_domains::FailureDomains;
+use crate::link::{Attachment, Delivery, EdgeId, Knowledge, NodeId, Origin, SessionId, Term, ToReplica, UnderWay};
 use heronry_xmpp::jid::FullJid;
 
 /// Approximate bytes of stanzas in one part of a report to a successor.
@@ -34,18 +35,22 @@ pub(super) struct CarriedOver {
     lost: HashMap<SessionId, FullJid>,
     /// The sessions of the last round in which this replica led, as they were at its end.
     sessions: Sessions,
+    /// The term of that round.
+    led: Term,
+    /// A node that may have led since, with its view. Only the sessions that were exposed there can be unchanged.
+    interim: Option<(NodeId, FailureDomains)>,
     /// The deliveries in flight of those sessions whose detachment was not yet committed.
     detaching: HashMap<SessionId, Vec<Queued>>,
 }
 
 impl CarriedOver {
-    /// Keeps the deliveries in flight of a finished round, and its sessions if this replica `led` in it. Deliveries of
+    /// Keeps the deliveries in flight of a finished round, and its sessions if this replica `led` in that term. Deliveries of
     /// earlier rounds stay if no edge has attached their session since. `uncommitted` are the deliveries of sessions
     /// whose detachment or end was not committed, so that their rows are missing.
     pub(super) fn keep<'s>(
         &mut self,
         sessions: Sessions,
-        led: bool,
+        led: Option<Term>,
         uncommitted: impl DoubleEndedIterator<Item = (SessionId, &'s [Queued])>,
     ) {
         self.until = None;
@@ -58,8 +63,8 @@ impl CarriedOver {
                 self.under_way.insert(session.id, under_way);
             }
         }
-        if led {
-            self.sessions = sessions;
+        if let Some(led) = led {
+            (self.sessions, self.led, self.interim) = (sessions, led, None);
             self.detaching.clear();
         }
         for (session, earlier) in uncommitted.rev() {
@@ -78,6 +83,9 @@ impl CarriedOver {
         if session.edge != edge || !session.is_resumable() || session.is_unattached() {
             return None;
         }
+        if (self.interim.as_ref()).is_some_and(|(node, view)| edge.node != *node && !view.is_close(edge.node)) {
+            return None;
+        }
         let unreleased: Vec<&Queued> = match self.detaching.get(&session.id) {
             Some(detaching) if !session.is_attached() => detaching.iter().collect(),
             _ => session.outbound.unreleased().collect(),
@@ -90,13 +98,22 @@ impl CarriedOver {
         self.under_way.contains_key(&session)
     }
 
-    /// Whether another replica is known to have begun to lead after that term.
-    pub(super) fn is_succeeded(&self, term: Term) -> bool {
-        self.successor.is_some_and(|(_, successor)| successor > term)
+    /// How this replica knows those sessions.
+    pub(super) fn knowledge(&self) -> Knowledge {
+        Knowledge {
+            term: self.led,
+            is_copy: false,
+        }
     }
 
-    /// Drops the sessions, which are stale once another replica has led.
-    pub(super) fn forget_sessions(&mut self) {
+    /// The last replica that is known to have begun to lead after that term.
+    pub(super) fn successor_after(&self, term: Term) -> Option<NodeId> {
+        let (replica, successor) = self.successor?;
+        (successor > term).then_some(replica.node)
+    }
+
+    fn forget_sessions(&mut self) {
+        self.interim = None;
         self.sessions = Sessions::default();
         self.detaching = HashMap::new();
     }
@@ -131,6 +148,18 @@ fn safe_without_row<'q>(under_way: impl Iterator<Item = &'q Queued>) -> Vec<Deli
 }
 
 impl Engine {
+    /// Another replica may have led, and then has newer state. Sessions that were exposed there have seen nothing without
+    /// a copy, so they stay. The next leader decides by [the holder's row](super::copies::HolderRow) whether they count.
+    pub(super) fn outdate_sessions(&mut self, successor: NodeId) {
+        match &self.carried_over.interim {
+            None if self.may_copy() && self.carried_over.sessions.len() > 0 => {
+                self.carried_over.interim = Some((successor, self.failure_domains.seen_from(successor)));
+            }
+            Some((known, _)) if *known == successor => {}
+            _ => self.carried_over.forget_sessions(),
+        }
+    }
+
     /// Gives a session whose edge is gone its deliveries from earlier rounds, so that its end handles them.
     pub(super) fn restore_carried_over(&mut self, index: SessionIndex) {
         let Some(session) = self.sessions.get_mut(index) else {
@@ -160,9 +189,10 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn succeeded_by(&mut self, replica: EdgeId, term: Term, io: &mut Io<'_>) {
         if term > self.engine.term && self.engine.carried_over.successor.is_none_or(|(_, known)| known < term) {
             let former = self.engine.carried_over.successor.replace((replica, term));
-            if former.is_some_and(|(_, former)| former > self.engine.term && former.term < term.term) {
-                // The previous successor may have led, and then has newer state.
-                self.engine.carried_over.forget_sessions();
+            if let Some((former, _)) =
+                former.filter(|(_, former)| *former > self.engine.term && former.term < term.term)
+            {
+                self.engine.outdate_sessions(former.node);
             }
             self.report_to_successor(io);
         }

@@ -67,13 +67,14 @@ impl Engine {
         let Some((receipt, settled)) = awaited else {
             return self.deliver(transaction, permit, Item { origin, at, stanza }, None, None);
         };
-        let edge = session.edge.node;
-        let edge_is_elsewhere = !self.fails_with(edge);
+        let (edge, has_copy) = (session.edge.node, self.copies.protects(session));
+        let edge_is_elsewhere = has_copy || !self.fails_with(edge);
         if self.alone && !is_pushed {
             self.deliver(transaction, permit, Item { origin, at, stanza }, None, None);
             transaction.answer(receipt, Vec::new());
         } else if edge_is_elsewhere && !is_pushed {
-            // The stanza is safe once two machines have it: this one, and the edge's when it confirms.
+            // The stanza is safe once two machines have it: this one, and the edge's when it confirms. An edge that fails
+            // with this node gets the stanza after the holder of its copy.
             self.deliver(transaction, permit, Item { origin, at, stanza }, None, Some(receipt));
         } else {
             self.deliver_from_row(transaction, permit, Item { origin, at, stanza });
@@ -153,7 +154,9 @@ impl Engine {
         io: &mut Io<'_>,
     ) -> bool {
         let alone = self.alone;
-        let edge_is_elsewhere = self.sessions.is(index, |session| !self.fails_with(session.edge.node));
+        let edge_is_elsewhere = self.sessions.is(index, |session| {
+            !self.fails_with(session.edge.node) || self.copies.is_confirmed(session)
+        });
         let Some(session) = self.sessions.get_mut(index) else {
             return false;
         };
@@ -403,6 +406,9 @@ impl<H: Hooks> Router<'_, H> {
         let done = session.outbound.release(released);
         let (id, account) = (session.id, session.full.bare());
         let more = session.drain.as_ref().is_some_and(|drain| !drain.reading);
+        if !self.engine.alone && !(done.is_empty() && voided.is_empty()) {
+            self.engine.record_progress(index, voided, io);
+        }
         if !self.engine.alone || !self.engine.backlogs.is_empty() {
             // On a single node sender and recipient fail together. There only a backlog that has not started may repeat them.
             let given = done.iter().map(|queued| queued.delivery.origin);

@@ -51,7 +51,11 @@ impl<H: Hooks> Router<'_, H> {
                 .end_for(&mut transaction, index, (reason, cause), Heir::Account, io);
         }
         self.report_departures(&mut transaction, io);
-        let (urgent, can_wait) = (self.engine.pipeline.urgent, clean && transaction.effects.is_empty());
+        let is_unseen = |effect: &Effect| matches!(effect, Effect::Copies(_));
+        let (urgent, can_wait) = (
+            self.engine.pipeline.urgent,
+            clean && transaction.effects.iter().all(is_unseen),
+        );
         transaction.to_edge(edge, ToEdge::Detached { conn });
         self.finish(transaction, io);
         if can_wait {
@@ -135,6 +139,7 @@ impl Engine {
         if let Some(cause) = cause {
             self.session_disconnected(transaction, index, cause, io);
         }
+        self.forget_copy(transaction, index);
         let now = self.stamp(io).0;
         let Some(session) = self.sessions.get_mut(index) else {
             return;
@@ -250,6 +255,7 @@ impl Engine {
         let is_succeeded = heir == Heir::Account && self.is_succeeded(index);
         self.broadcast_unavailable(transaction, index, io);
         self.session_disconnected(transaction, index, cause, io);
+        self.forget_copy(transaction, index);
 
         let Some(mut session) = self.sessions.remove(index) else {
             return;

@@ -253,7 +253,10 @@ impl<H: Hooks> Router<'_, H> {
                     self.detach_adopted(index, Some(crate::devices::Cause::EdgeLost), io);
                 }
             }
-            Ending::TakenOver => self.keep_until_committed(),
+            Ending::TakenOver => {
+                self.keep_until_committed();
+                self.engine.copies_taken_over(io);
+            }
             Ending::Safe(former) => {
                 let mut transaction = Transaction::of_shard();
                 transaction.cause(Effect::Safe(former));

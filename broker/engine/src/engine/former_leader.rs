@@ -1,18 +1,20 @@
-//! The former leader of a shard: it attaches sessions in place of an edge that died before it could.
+//! Former leaders and the [holder of copies](super::copies): they attach sessions in place of an edge that died before it could.
 //!
-//! Rows record that a session exists, but only its edge and its leader know its device's progress. When the edge is
-//! gone, the next leader queries the former one ([`ToReplica::Missing`]) before it evaluates anything, so that no
-//! device receives a notification twice. The former leader has just reported its deliveries in flight, so it answers at
-//! once. A missing answer costs `attach_timeout` and the sessions.
+//! Rows record that a session exists, but not its device's progress. When the edge is gone, the next leader queries
+//! those replicas ([`ToReplica::Missing`]) before it evaluates anything, so that no device receives a notification
+//! twice. A former leader has just reported its deliveries in flight, and a row names the holder. A missing answer
+//! costs `attach_timeout` and the sessions.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
 use std::time::Duration;
 
 use super::attach::CatchingUp;
 use super::carried_over::CarriedOver;
-use super::{Hooks, Io, Role, Router};
-use crate::link::{Attachment, Conn, EdgeId, SessionId, Term, ToReplica};
+use super::copies::{HeldCopies, HolderRow};
+use super::loading::Found;
+use super::{Hooks, Io, Output, Role, Router};
+use crate::link::{Attachment, Conn, EdgeId, Knowledge, SessionId, Term, ToReplica};
 
 /// How long a new term waits for a former leader to report its deliveries in flight.
 const UNDER_WAY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -26,18 +28,44 @@ const ANSWER_SESSIONS_MAX: usize = 256;
 /// Approximate bytes of stanzas in one part of an answer.
 const PART_BYTES: usize = 128 << 10;
 
-/// The answers of former leaders about sessions whose edge is gone.
+/// The answers of former leaders and of the holder about sessions whose edge is gone.
 #[derive(Debug)]
 pub(super) struct FormerLeaders {
-    /// The deadline for their reports and answers.
+    /// The deadline for the reports of former leaders.
     until: Duration,
-    /// The number of incomplete answers; `None` before the query.
-    unanswered: Option<usize>,
+    /// The replicas that have been queried.
+    asked: BTreeSet<EdgeId>,
+    /// Those whose answer is incomplete.
+    unanswered: BTreeSet<EdgeId>,
+    /// The deadline for the answers, and the latest time to which living replicas can extend it.
+    answered_by: (Duration, Duration),
+    /// The holder, once it has said that it has all copies of its tenure.
+    holder: Option<EdgeId>,
     /// The sessions to ask about, by the edge that had them.
     missing: BTreeMap<EdgeId, Vec<SessionId>>,
     /// Where the search for those goes on; `None` once it is through.
     searches_from: Option<Bound<SessionId>>,
-    attached: HashMap<SessionId, Attachment>,
+    attached: HashMap<(SessionId, Conn), (Knowledge, Attachment)>,
+}
+
+/// What the new leader's own replica knows of sessions.
+#[derive(Clone, Copy)]
+pub(super) struct KnownHere<'a> {
+    pub(super) carried_over: &'a CarriedOver,
+    pub(super) copies: &'a HeldCopies,
+    pub(super) row: &'a HolderRow,
+    /// Whether the row names this replica as the holder.
+    pub(super) is_holder: bool,
+}
+
+impl KnownHere<'_> {
+    /// Whether no other replica can know the session better.
+    fn has_current(&self, session: SessionId, found: &Found) -> bool {
+        let (edge, conn) = (found.edge(), found.conn());
+        let has_led_last = self.row.admits_state_of(self.carried_over.knowledge().term, false);
+        (self.is_holder && self.copies.has(self.row.tenure, session, edge, conn))
+            || (has_led_last && self.carried_over.attachment(session, edge).is_some())
+    }
 }
 
 impl FormerLeaders {
@@ -45,25 +73,74 @@ impl FormerLeaders {
     pub(super) fn at(elapsed: Duration) -> Self {
         Self {
             until: elapsed + UNDER_WAY_TIMEOUT,
-            unanswered: None,
+            asked: BTreeSet::new(),
+            unanswered: BTreeSet::new(),
+            answered_by: (elapsed, elapsed),
+            holder: None,
             missing: BTreeMap::new(),
             searches_from: Some(Bound::Unbounded),
             attached: HashMap::new(),
         }
     }
 
-    /// Takes a former leader's attachment for the session at that connection.
-    pub(super) fn attachment(&mut self, session: SessionId, conn: Conn) -> Option<Attachment> {
-        self.attached
-            .remove(&session)
-            .filter(|attachment| attachment.conn == conn)
+    /// Takes the newest state that any replica has of a session, unless its device may have seen more since.
+    pub(super) fn attachment(&mut self, session: SessionId, found: &Found, here: KnownHere<'_>) -> Option<Attachment> {
+        let (edge, conn) = (found.edge(), found.conn());
+        let led = here.carried_over.attachment(session, edge).filter(|it| it.conn == conn);
+        let held = here.copies.attachment(here.row.tenure, session, edge, conn);
+        let of_copies = Knowledge {
+            term: here.copies.term(),
+            is_copy: true,
+        };
+        let known = [
+            self.attached.remove(&(session, conn)),
+            led.map(|it| (here.carried_over.knowledge(), it)),
+            held.filter(|_| here.is_holder).map(|it| (of_copies, it)),
+        ];
+        let (newest, attachment) = known.into_iter().flatten().max_by_key(|(knowledge, _)| *knowledge)?;
+        (newest.is_copy || here.row.admits_state_of(newest.term, self.has_all_copies(here))).then_some(attachment)
+    }
+
+    /// Whether a session for which no copy has come is known to have none.
+    pub(super) fn has_all_copies(&self, here: KnownHere<'_>) -> bool {
+        (here.is_holder && here.copies.has_all_of(here.row.tenure))
+            || self.holder.is_some_and(|holder| !self.unanswered.contains(&holder))
+    }
+
+    /// Stops waiting for a replica.
+    pub(super) fn died(&mut self, replica: EdgeId) {
+        if self.unanswered.remove(&replica) {
+            self.holder.take_if(|holder| *holder == replica);
+        }
+    }
+
+    /// Goes on waiting for answers, if a replica that owes one is only slow.
+    pub(super) fn extend_if(&mut self, lives: impl Fn(EdgeId) -> bool, until: Duration) {
+        if self.unanswered.iter().copied().any(lives) {
+            self.answered_by.0 = self.answered_by.0.max(until.min(self.answered_by.1));
+        }
+    }
+
+    fn ask(&self, to: EdgeId, term: Term, tenure: u64, io: &mut Io<'_>) {
+        let parts = (self.missing.iter())
+            .flat_map(|(edge, sessions)| sessions.chunks(QUERY_SESSIONS_MAX).map(|part| (*edge, part.to_vec())));
+        let mut parts = parts.peekable();
+        while let Some((edge, sessions)) = parts.next() {
+            let query = ToReplica::Missing {
+                edge,
+                sessions,
+                last: parts.peek().is_none(),
+                tenure,
+            };
+            io.send_to_replica(Some(to), term, query);
+        }
     }
 }
 
 impl CatchingUp {
     /// Searches so many rows for sessions that could be resumed, and that neither an edge nor this replica knows.
     /// Returns whether all are searched.
-    fn search_missing(&mut self, known: &CarriedOver, slice: usize) -> bool {
+    fn search_missing(&mut self, here: KnownHere<'_>, slice: usize) -> bool {
         let leaders = &mut self.former_leaders;
         let Some(from) = leaders.searches_from else { return true };
         let mut rows = self.rows.range((from, Bound::Unbounded));
@@ -71,7 +148,7 @@ impl CatchingUp {
             if found.row.managed.as_ref().is_some_and(|managed| managed.resumable)
                 && found.row.detached_until == 0
                 && !self.asking.contains(&(found.edge(), found.conn()))
-                && known.attachment(*session, found.edge()).is_none()
+                && !here.has_current(*session, found)
             {
                 leaders.missing.entry(found.edge()).or_default().push(*session);
             }
@@ -82,91 +159,124 @@ impl CatchingUp {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Whether the shard has to wait before it leads, because former leaders may know missing sessions. Sends them the
+    /// Whether the shard has to wait before it leads, because other replicas may know missing sessions. Sends them the
     /// query.
     pub(super) fn waits_for_former_leaders(&mut self, io: &mut Io<'_>) -> bool {
-        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
+        let engine = &mut *self.engine;
+        let Role::CatchingUp(catching_up) = &mut engine.role else {
             return false;
         };
-        if self.engine.alone || self.engine.feature_level < crate::levels::LOST_SESSIONS {
+        if engine.alone || engine.feature_level < crate::levels::LOST_SESSIONS {
             return false;
         }
-        let (former, former_leaders) = (&catching_up.former, &catching_up.former_leaders);
-        let waits = io.elapsed < former_leaders.until;
-        if let Some(unanswered) = former_leaders.unanswered {
-            return waits && unanswered > 0;
-        }
-        // Former leaders that have reported are queried however long the wait for edges took.
-        if !waits && former.is_empty() {
+        let row = &engine.copies.row;
+        let holder = row.holder().filter(|holder| holder.node != engine.config.node);
+        let may_report = catching_up.former.is_empty() && io.elapsed < catching_up.former_leaders.until;
+        // Replicas that are known to have state are queried however long the wait for edges took.
+        let sources = Vec::from_iter(catching_up.former.iter().copied().chain(holder));
+        if !may_report && sources.is_empty() {
             return false;
         }
-        let former = former.clone();
-        if !catching_up.search_missing(&self.engine.carried_over, self.engine.config.recovery_slice) {
-            self.engine.recover_later(io);
+        let here = KnownHere {
+            carried_over: &engine.carried_over,
+            copies: &engine.held_copies,
+            row,
+            is_holder: row.holder() != holder,
+        };
+        if !catching_up.search_missing(here, engine.config.recovery_slice) {
+            engine.recover_later(io);
             return true;
         }
-        let missing = &catching_up.former_leaders.missing;
-        if missing.is_empty() {
+        let (leaders, limits) = (&mut catching_up.former_leaders, &engine.config.limits);
+        if leaders.missing.is_empty() {
             return false;
         }
-        if !former.is_empty() {
-            catching_up.former_leaders.unanswered = Some(former.len());
-            catching_up.former_leaders.until = io.elapsed + self.engine.config.limits.attach_timeout;
-        }
-        for to in former {
-            let parts = missing
-                .iter()
-                .flat_map(|(edge, sessions)| sessions.chunks(QUERY_SESSIONS_MAX).map(|part| (*edge, part.to_vec())));
-            let mut parts = parts.peekable();
-            while let Some((edge, sessions)) = parts.next() {
-                let last = parts.peek().is_none();
-                io.send_to_replica(Some(to), self.engine.term, ToReplica::Missing { edge, sessions, last });
+        for to in sources {
+            if leaders.asked.insert(to) {
+                leaders.unanswered.insert(to);
+                leaders.answered_by = (io.elapsed + limits.attach_timeout, io.elapsed + limits.forward_timeout);
+                if Some(to) == holder {
+                    leaders.ask(to, engine.term, row.tenure, io);
+                    io.out.push(Output::Await(vec![to]));
+                } else {
+                    leaders.ask(to, engine.term, 0, io);
+                }
             }
         }
-        true
+        match leaders.unanswered.is_empty() {
+            true => may_report && leaders.attached.len() < leaders.missing.values().map(Vec::len).sum(),
+            false => io.elapsed < leaders.answered_by.0,
+        }
     }
 
-    /// Answers the leader of `term` with this replica's state of the sessions that an edge has not attached.
+    /// Answers the leader of a term with this replica's state of the sessions that an edge has not attached: its copies of
+    /// that tenure, and what it knew as their leader.
     pub(super) fn attach_for_edge(
         &self,
-        leader: EdgeId,
-        term: Term,
+        (leader, term): (EdgeId, Term),
+        tenure: u64,
         edge: EdgeId,
         missing: &[SessionId],
         last: bool,
         io: &mut Io<'_>,
     ) {
-        let mut send = |sessions, last| io.send_to_replica(Some(leader), term, ToReplica::Attach { sessions, last });
-        let (mut part, mut bytes) = (Vec::new(), 0);
-        let known = |session: &SessionId| self.engine.carried_over.attachment(*session, edge);
-        for attachment in missing.iter().filter_map(known) {
-            let under_way = attachment.unreleased.iter().map(|delivery| delivery.stanza.size());
-            bytes += under_way.sum::<usize>();
-            part.push(attachment);
-            if part.len() >= ANSWER_SESSIONS_MAX || bytes >= PART_BYTES {
-                bytes = 0;
-                send(std::mem::take(&mut part), false);
+        let mut answer = |known: Vec<Attachment>, knowledge, last| {
+            let mut send = |sessions, last| {
+                let part = ToReplica::Attach {
+                    sessions,
+                    last,
+                    knowledge,
+                };
+                io.send_to_replica(Some(leader), term, part);
+            };
+            let (mut part, mut bytes) = (Vec::new(), 0);
+            for attachment in known {
+                let under_way = attachment.unreleased.iter().map(|delivery| delivery.stanza.size());
+                bytes += under_way.sum::<usize>();
+                part.push(attachment);
+                if part.len() >= ANSWER_SESSIONS_MAX || bytes >= PART_BYTES {
+                    bytes = 0;
+                    send(std::mem::take(&mut part), false);
+                }
             }
+            send(part, last);
+        };
+        let (copies, carried_over) = (&self.engine.held_copies, &self.engine.carried_over);
+        if copies.has_all_of(tenure) {
+            let knowledge = Knowledge {
+                term: copies.term(),
+                is_copy: true,
+            };
+            answer(copies.attachments(tenure, edge, missing), knowledge, false);
         }
-        send(part, last);
+        let led = missing.iter().filter_map(|it| carried_over.attachment(*it, edge));
+        answer(led.collect(), carried_over.knowledge(), last);
     }
 
-    /// Takes sessions that a former leader attaches in place of their edge; `last` marks the end of its answer. They
+    /// Takes sessions that a replica attaches in place of their edge; `last` marks the end of its answer. They
     /// are ignored once this replica leads.
-    pub(super) fn attached_by_former(&mut self, sessions: Vec<Attachment>, last: bool, io: &mut Io<'_>) {
+    pub(super) fn attached_by_replica(
+        &mut self,
+        (replica, knowledge): (EdgeId, Knowledge),
+        sessions: Vec<Attachment>,
+        last: bool,
+        io: &mut Io<'_>,
+    ) {
         let Role::CatchingUp(catching_up) = &mut self.engine.role else {
             return;
         };
         let leaders = &mut catching_up.former_leaders;
+        if knowledge.is_copy && leaders.unanswered.contains(&replica) {
+            leaders.holder = Some(replica);
+        }
         for attachment in sessions {
-            for delivery in &attachment.unreleased {
-                // Stanzas that are accepted from now on get later stamps.
-                self.engine.clock = self.engine.clock.max(delivery.at.0);
+            let key = (attachment.session, attachment.conn);
+            if leaders.attached.get(&key).is_none_or(|(other, _)| *other <= knowledge) {
+                leaders.attached.insert(key, (knowledge, attachment));
             }
-            leaders.attached.insert(attachment.session, attachment);
         }
         if last {
-            leaders.unanswered = leaders.unanswered.map(|left| left.saturating_sub(1));
+            leaders.unanswered.remove(&replica);
             self.try_to_lead(io);
         }
     }

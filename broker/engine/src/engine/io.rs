@@ -220,6 +220,10 @@ pub struct Stats {
     pub attached: usize,
     /// Sessions without one, waiting to be resumed.
     pub detached: usize,
+    /// Copies of sessions that this replica holds for a leader.
+    pub copies: usize,
+    /// Resumable sessions whose edge fails together with this leader, and that have no copy.
+    pub uncopied: usize,
     /// Connections of components, which count as attached sessions too.
     pub component_connections: usize,
     /// Components that are configured and have no connection.

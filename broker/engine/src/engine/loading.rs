@@ -115,8 +115,8 @@ impl<H: Hooks> Router<'_, H> {
         if !(self.engine.is_following() && self.engine.is_loading()) {
             self.begin_loading(&[], io)?;
         }
-        if self.engine.carried_over.is_succeeded(self.engine.term) {
-            self.engine.carried_over.forget_sessions();
+        if let Some(successor) = self.engine.carried_over.successor_after(self.engine.term) {
+            self.engine.outdate_sessions(successor);
         }
         if self.engine.split.is_sealed() {
             self.engine.stay_sealed(term, io);
@@ -170,6 +170,7 @@ impl<H: Hooks> Router<'_, H> {
         let rows = expected.over(io.rows);
         let io = &io.reading(&rows);
         self.engine.load_split(io)?;
+        self.engine.load_holder(io)?;
         self.read_domains(io)?;
         self.read_policies(io)?;
         self.engine.load_owners(io)?;

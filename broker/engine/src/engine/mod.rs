@@ -16,7 +16,7 @@
 //! ```
 //!
 //! - Terms: [`loading`] and [`attach`] begin one; [`carried_over`], [`former_leader`] and [`lost`] save sessions and deliveries across
-//!   a failover; [`executed`] recognizes repeated frames.
+//!   a failover; [`copies`] keeps sessions at a third node; [`executed`] recognizes repeated frames.
 //! - Sessions: [`session`] is the record and [`sessions`] the table. [`negotiation`] binds and resumes, [`drain`]
 //!   delivers queued rows, [`detach`] and [`endings`] end sessions, [`displacement`] makes room for new ones, and
 //!   [`handover`] passes unconfirmed messages on. [`resumptions`] wait for open frames.
@@ -47,6 +47,7 @@ mod carried_over;
 pub mod component;
 pub mod connections;
 mod consequences;
+mod copies;
 mod deliver;
 mod departing;
 mod detach;
@@ -279,6 +280,10 @@ pub struct Engine {
     notices: Notices,
     /// Deliveries that were in flight when the last round ended.
     carried_over: CarriedOver,
+    /// The copies of this leader's exposed sessions.
+    copies: copies::Copies,
+    /// The copies that this replica holds for another leader.
+    held_copies: copies::HeldCopies,
     /// How far a split is.
     split: split::Splitting,
     /// The cluster's feature level, which decides whether rows and messages that older versions do not know may be
@@ -348,6 +353,8 @@ impl Engine {
             actors: actors::Actors::default(),
             notices: Notices::default(),
             carried_over: CarriedOver::default(),
+            copies: copies::Copies::default(),
+            held_copies: copies::HeldCopies::default(),
             split: split::Splitting::default(),
             feature_level,
         }
@@ -382,16 +389,19 @@ impl Engine {
     /// See `Shard::set_alone`.
     pub fn set_alone(&mut self, alone: bool) {
         self.alone = alone;
+        self.copies.is_outdated = true;
     }
 
     /// See `Shard::set_failure_domains`.
     pub fn set_failure_domains(&mut self, domains: Arc<FailureDomains>) {
         self.failure_domains = domains;
+        self.copies.is_outdated = true;
     }
 
     /// See `Shard::set_feature_level`.
     pub fn set_feature_level(&mut self, level: u32) {
         self.feature_level = self.feature_level.max(level);
+        self.copies.is_outdated = true;
     }
 
     /// See `Shard::stats`.
@@ -406,6 +416,8 @@ impl Engine {
             component_connections: self.component_connections().sum(),
             components_disconnected: self.component_connections().filter(|count| *count == 0).count(),
             forwards: self.peers.forwards(),
+            copies: self.held_copies.len(),
+            uncopied: self.copies.uncopied(),
             restoring: self.restoring && !self.is_dormant() && self.is_leading(),
             restores_domain: self.restores_domain() && self.is_leading(),
             shedding: self.overload.is_shedding && self.is_leading(),

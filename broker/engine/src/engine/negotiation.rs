@@ -18,7 +18,7 @@ use crate::devices::{Contact, Remote};
 use crate::engine::account::anonymous::is_admitted;
 use crate::engine::account::management::{AccountRow, key};
 use crate::engine::session::{
-    Inbound, ManagedRow, Outbound, QueueRow, Session, Stage, WAITING, queue_key, queue_prefix, session_key,
+    Inbound, ManagedRow, Outbound, QueueRow, Session, SessionRow, Stage, WAITING, queue_key, queue_prefix, session_key,
 };
 use crate::identity::{LoginGrant, SessionIdentity};
 use crate::link::{Binding, Conn, EdgeId, Managed, ResumeRefused, SessionFlags, SessionId, ToEdge};
@@ -120,6 +120,7 @@ impl<H: Hooks> Router<'_, H> {
             None => self.bind_new(&mut transaction, edge, conn, account, version, wanted, io),
         };
         if let Ok((index, _)) = &bound {
+            self.engine.expose(&mut transaction, *index);
             self.engine
                 .session_connected(&mut transaction, *index, Arrival::Login, io);
         }
@@ -295,8 +296,9 @@ impl<H: Hooks> Router<'_, H> {
         let account = session.full.bare();
         let mut transaction = Transaction::of(&account);
         transaction.put(session_key(&account, session.id), &session.row());
-        let conn = session.conn;
-        transaction.to_edge(session.edge, ToEdge::Managed { conn, managed });
+        let (edge, conn) = (session.edge, session.conn);
+        self.engine.expose(&mut transaction, index);
+        transaction.to_edge(edge, ToEdge::Managed { conn, managed });
         self.finish(transaction, io);
     }
 
@@ -379,9 +381,14 @@ impl<H: Hooks> Router<'_, H> {
             return Err(refusal(error));
         }
         let until = session.detached_until();
-        let last = session.outbound.last();
+        // A former leader may have committed deliveries that no copy has. Their rows must not be taken for the new ones.
+        let last = session
+            .outbound
+            .last()
+            .max(under_way.last().map_or(0, |(order, _)| *order));
         let has_had: Vec<_> = under_way[..handled].iter().map(|(_, row)| row.origin()).collect();
         self.engine.sessions.note_given(index, has_had, io.elapsed);
+        let tenure = self.engine.tenure_at(edge, io);
         let session = self.engine.sessions.get_mut(index).ok_or_else(gone)?;
         (session.edge, session.conn) = (edge, conn);
         session.identity = SessionIdentity::of(identity).with(resumption.grant.as_deref());
@@ -397,14 +404,22 @@ impl<H: Hooks> Router<'_, H> {
         }
         let (id, full) = (session.id, session.full.clone());
         let mut transaction = Transaction::of(account);
-        transaction.put(session_key(account, id), &session.row());
+        transaction.put(
+            session_key(account, id),
+            &SessionRow {
+                tenure,
+                ..session.row()
+            },
+        );
         let managed = session.managed.as_ref().map(|managed| Managed {
             id: managed.resumable.then(|| previd.clone()),
             max: managed.max,
             base: managed.frame_base,
             acknowledged: session.outbound.acknowledged(),
         });
-        resumption.answer(&mut transaction, Ok(Box::new(binding(session, managed))));
+        let resumed = Box::new(binding(session, managed));
+        self.engine.expose(&mut transaction, index);
+        resumption.answer(&mut transaction, Ok(resumed));
         if let Some(until) = until {
             self.engine.sessions.goes_on(index, until);
         }

@@ -7,7 +7,7 @@ use super::hooks::Clients;
 use super::session::Receipt;
 use super::transaction::{Effect, Entity, Transaction};
 use super::{Administered, BatchNo, Engine, Hooks, Io, Output, Router, Service, operator};
-use crate::link::{ToPeer, ToReplica};
+use crate::link::ToPeer;
 use heronry_rows::{Batch, Write};
 use heronry_xmpp::stanza::Stanza;
 
@@ -119,12 +119,15 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     fn perform(&mut self, effect: Effect, io: &mut Io<'_>) {
-        let term = self.engine.term;
         match effect {
-            Effect::Edge(to, message) => io.send_to_edge(to, term, message),
+            Effect::Edge(to, message) => self.engine.send_through_gate(to, message, io),
+            Effect::Answer(_, ref replies) if self.engine.answers_wait_for_copy() && replies.is_empty() => {
+                self.engine.hold_for_copy(effect, io);
+            }
+            Effect::Copies(task) => self.engine.perform_for_copies(task, io),
             Effect::InRows(..) => {}
             Effect::StartOver => io.out.push(Output::StartOver),
-            Effect::Safe(replica) => io.send_to_replica(Some(replica), term, ToReplica::Safe),
+            Effect::Safe(replica) => self.engine.tell_safe(replica, io),
             Effect::Peer(to, message) if to == self.engine.id => self.peer_message(to, message, io),
             Effect::Peer(to, message) => self.to_peer(to, message, io),
             Effect::Forward(to, forward) if to == self.engine.id => self.forwarded(to, forward, io),

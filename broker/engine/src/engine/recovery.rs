@@ -28,6 +28,7 @@ impl<H: Hooks> Router<'_, H> {
         self.clients().repeat_slice(io);
         self.sweep_slice(io);
         self.start_backlogs(io);
+        self.engine.continue_copies(io);
         Ok(())
     }
 }

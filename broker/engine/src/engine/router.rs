@@ -40,6 +40,7 @@ pub struct Router<'a, H> {
 impl<'a, H: Hooks> Router<'a, H> {
     /// A router for one step, which ends with [`Self::perform_ready`].
     pub fn new(engine: &'a mut Engine, hooks: &'a mut H) -> Self {
+        engine.copies.has_held = false;
         Self { engine, hooks }
     }
 
@@ -300,12 +301,22 @@ impl<H: Hooks> Router<'_, H> {
             ToReplica::Safe if self.engine.is_following() && term > self.engine.term => {
                 self.engine.carried_over.forget();
             }
-            ToReplica::Missing { edge, sessions, last } if self.engine.is_following() && term > self.engine.term => {
-                self.attach_for_edge(replica, term, edge, &sessions, last, io);
+            ToReplica::Missing {
+                edge,
+                sessions,
+                last,
+                tenure,
+            } if self.engine.is_following() && term > self.engine.term => {
+                self.attach_for_edge((replica, term), tenure, edge, &sessions, last, io);
             }
-            ToReplica::Attach { sessions, last } if term == self.engine.term => {
-                self.attached_by_former(sessions, last, io);
+            ToReplica::Attach {
+                sessions,
+                last,
+                knowledge,
+            } if term == self.engine.term => {
+                self.attached_by_replica((replica, knowledge), sessions, last, io);
             }
+            ToReplica::Copies { tenure, message } => self.engine.copy_message(replica, term, tenure, message, io),
             ToReplica::UnderWay { .. } | ToReplica::Safe | ToReplica::Missing { .. } | ToReplica::Attach { .. } => {
                 io.out.push(Output::Count(Event::Fenced));
             }
@@ -355,6 +366,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.try_to_lead(io);
             }
             Role::Leading => {
+                self.engine.holder_may_have_died(edge, io);
                 self.engine.federation.edge_died(edge);
                 self.engine.resumptions.edge_died(edge);
                 self.clients().edge_died(edge);
@@ -369,6 +381,10 @@ impl<H: Hooks> Router<'_, H> {
         self.end_forgotten_trials(io.elapsed);
         self.engine.holds.expire(io);
         self.tick_patience(io);
+        match self.engine.is_leading() {
+            true => self.engine.tick_copies(io),
+            false => self.engine.held_copies.tick(io),
+        }
         match &mut self.engine.role {
             Role::Following | Role::Loading | Role::Sealed => {}
             Role::CatchingUp(catching_up) => {
@@ -428,9 +444,13 @@ impl<H: Hooks> Router<'_, H> {
         self.report_done(io);
         self.perform_ready(io);
         self.resume_settled(io);
-        if self.engine.accepted.is_empty() {
-            return;
+        if !self.engine.accepted.is_empty() {
+            self.report_accepted(io);
         }
+        self.engine.flush_copies(io);
+    }
+
+    fn report_accepted(&mut self, io: &mut Io<'_>) {
         self.engine.accepted.sort_unstable();
         self.engine.accepted.dedup();
         let mut by_edge: SmallVec<[(EdgeId, Vec<_>); 1]> = SmallVec::new();
@@ -444,7 +464,7 @@ impl<H: Hooks> Router<'_, H> {
             }
         }
         for (to, accepted) in by_edge {
-            io.send_to_edge(to, self.engine.term, ToEdge::Accepted(accepted));
+            self.engine.send_through_gate(to, ToEdge::Accepted(accepted), io);
         }
     }
 
@@ -459,6 +479,7 @@ impl<H: Hooks> Router<'_, H> {
                 Effect::InRows(session, under_way) => Some((*session, &under_way[..])),
                 _ => None,
             });
+            let led = led.then_some(self.engine.term);
             self.engine.carried_over.keep(sessions, led, uncommitted);
         }
         self.engine.role = Role::Following;
@@ -466,6 +487,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.overlay.clear();
         self.engine.pipeline = Pipeline::new();
         self.engine.holds = super::holds::Holds::default();
+        self.engine.copies = super::copies::Copies::default();
         self.engine.ready.clear();
         self.engine.sessions = Sessions::default();
         self.engine.peers.forget();

@@ -80,7 +80,7 @@ impl Engine {
         };
         let mut is_taken = false;
         for session in self.sessions_of_account(to.bare_str()) {
-            let needs_commit = !self.alone && self.fails_with(session.edge.node);
+            let needs_commit = !self.alone && self.fails_with(session.edge.node) && !self.copies.protects(session);
             if needs_commit || session.has_inbox() || !self.is_plain::<H::Archives>(session, stanza) {
                 return false;
             }

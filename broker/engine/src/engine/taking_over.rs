@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::attach::CatchingUp;
 use super::endings::{Ending, Subject};
+use super::former_leader::KnownHere;
 use super::loading::Found;
 use super::sweeps::Lost;
 use super::{Hooks, Io, Role, Router, Service, Transaction};
@@ -46,18 +47,30 @@ impl<H: Hooks> Router<'_, H> {
                 // request.
                 found.row.detached_until = grace;
             }
-            let here = self
-                .engine
-                .carried_over
-                .attachment(id, edge)
-                .filter(|known| known.conn == conn);
-            let known = here.or_else(|| catching_up.former_leaders.attachment(id, conn));
-            self.take_up(unattached(id, *found, io.elapsed), known, io);
+            let (row, leaders) = (&self.engine.copies.row, &mut catching_up.former_leaders);
+            let here = KnownHere {
+                carried_over: &self.engine.carried_over,
+                copies: &self.engine.held_copies,
+                row,
+                is_holder: row.holder().is_some_and(|it| it.node == self.engine.config.node),
+            };
+            let known = leaders.attachment(id, &found, here);
+            // The device has not been told of its resumption.
+            let is_as_in_row = row.admits_row_of(found.row.tenure, leaders.has_all_copies(here));
+            let has_presence = found.row.presence.is_some();
+            let session = unattached(id, *found, io.elapsed);
+            let known = known.or_else(|| {
+                is_as_in_row.then(|| Attachment {
+                    presence: session.presence.clone().filter(|_| has_presence),
+                    ..session.attachment([])
+                })
+            });
+            self.take_up(session, known, io);
         }
         self.engine.recover_later(io);
     }
 
-    /// Adds a session without a socket, and queues its ending if it has had one. A former leader may have `known` its counters.
+    /// Adds a session without a socket, and queues its ending if it has had one. Some replica may have `known` its counters.
     fn take_up(&mut self, session: Session, known: Option<Attachment>, io: &Io<'_>) {
         let (id, until, known) = (
             session.id,
@@ -68,6 +81,10 @@ impl<H: Hooks> Router<'_, H> {
         let ending = match (until, known) {
             (Some(until), _) => return self.engine.sessions.ends_at(index, until),
             (None, Some(attachment)) => {
+                for delivery in &attachment.unreleased {
+                    // Stanzas that are accepted from now on get later stamps.
+                    self.engine.advance_clock(delivery.at.0);
+                }
                 self.adopt(index, attachment, io);
                 Ending::Adopted(id)
             }
@@ -84,6 +101,7 @@ impl<H: Hooks> Router<'_, H> {
     /// Begins to lead, with the unfinished work of former terms.
     fn take_over(&mut self, caught_up: CatchingUp, io: &mut Io<'_>) {
         self.engine.take_over_copying(io);
+        self.engine.begin_copies(io);
         let limits = &self.engine.config.limits;
         if self.engine.sessions.len() > 0 {
             self.engine.revocations.begin(io.elapsed + limits.forward_timeout_max());

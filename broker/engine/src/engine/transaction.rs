@@ -132,6 +132,8 @@ pub enum Effect {
     InRows(SessionId, Vec<Queued>),
     /// The deliveries that this replica had in flight as leader are safe.
     Safe(EdgeId),
+    /// The copying of sessions goes on.
+    Copies(super::copies::Task),
     /// The operator's request has been carried out.
     Administered(u64, super::Administered),
     /// The shard begins another round, and so loads its rows anew.

@@ -13,6 +13,7 @@
 
 pub mod address;
 pub mod admission;
+pub mod copies;
 mod delivery;
 mod durable;
 mod edge;
@@ -33,7 +34,7 @@ pub use durable::Durable;
 pub use durable::{ROOM_DISPATCH_ROW, is_room_effect};
 pub use edge::{Attachment, Binding, Finding, Interests, Managed, ResumeRefused, SessionFlags, ToEdge, ToShard};
 pub use peer::FrameId;
-pub use peer::{Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, ToPeer, ToReplica, UnderWay};
+pub use peer::{Forward, Knowledge, LastItemsRequest, PresenceBroadcast, RelationQuery, ToPeer, ToReplica, UnderWay};
 
 /// A set of slots whose entities are evaluated in one place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Attachment, Delivery, Durable, EdgeId, SessionId};
+use super::copies::CopyMessage;
+use super::{Attachment, Delivery, Durable, EdgeId, SessionId, Term};
 use crate::engine::account::roster::relation::RosterRelation;
 use crate::identity::SessionIdentity;
 use crate::link::mqtt::peer::PeerMessage;
@@ -13,7 +14,7 @@ use heronry_xmpp::jid::{BareJid, FullJid, Jid};
 use heronry_xmpp::stanza::Stanza;
 use heronry_xmpp::xml::Element;
 
-/// Messages between the replicas of one shard when one of them begins to lead. Each is about the new leader's term.
+/// Messages between the replicas of one shard, mostly when one of them begins to lead. Each is about the leader's term.
 #[derive(Clone, Debug)]
 pub enum ToReplica {
     /// The sender begins to lead, and asks for the deliveries that the receiver had in flight as leader.
@@ -36,6 +37,8 @@ pub enum ToReplica {
         sessions: Vec<SessionId>,
         /// Nothing follows.
         last: bool,
+        /// The tenure of the copies that the receiver is to add, as their holder; 0: none.
+        tenure: u64,
     },
     /// The answer, in parts: those that the sender knew. Not below feature level 7.
     Attach {
@@ -43,7 +46,25 @@ pub enum ToReplica {
         sessions: Vec<Attachment>,
         /// Nothing follows.
         last: bool,
+        /// How the sender knows them.
+        knowledge: Knowledge,
     },
+    /// About the copies of sessions at a follower. Not below feature level 30.
+    Copies {
+        /// The tenure of their holder.
+        tenure: u64,
+        /// The message.
+        message: CopyMessage,
+    },
+}
+
+/// How a replica knows the state of a session. The greater is the better.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Knowledge {
+    /// The term that the state is of. Older programs do not say.
+    pub term: Term,
+    /// It is a copy that the replica holds, and not what the replica knew as the leader.
+    pub is_copy: bool,
 }
 
 /// Stanzas from devices to a session that counted as safe because a leader and the session's edge had them.

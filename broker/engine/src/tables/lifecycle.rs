@@ -177,7 +177,7 @@ impl Table {
             | Self::PubsubSubscriber
             | Self::PubsubFollowed => OnRestore::MadeAnew,
             Self::OutboxLast | Self::InboxLast | Self::Restored | Self::PubsubDeadline => OnRestore::BeginsAnew,
-            Self::Split | Self::Standby => OnRestore::BeginsAnew,
+            Self::Split | Self::Standby | Self::Holder => OnRestore::BeginsAnew,
             Self::ThingDevice
             | Self::ThingRecord
             | Self::ThingRules
@@ -332,6 +332,7 @@ impl Table {
             | Self::Restored
             | Self::Split
             | Self::Standby
+            | Self::Holder
             | Self::AccessList
             | Self::Policy
             | Self::Domain
@@ -378,6 +379,7 @@ impl Table {
             self,
             Self::Split
                 | Self::Standby
+                | Self::Holder
                 | Self::ApiKey
                 | Self::RevokedCertificate
                 | Self::AdminSession

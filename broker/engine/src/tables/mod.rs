@@ -418,6 +418,8 @@ pub enum Table {
     MqttSplit = 246,
     /// Whether the shard is dormant, and how far a standby is; (number): writes that it has staged. Written by the shard.
     Standby = 247,
+    /// The follower that holds copies of the shard's sessions. Written by the shard.
+    Holder = 248,
     /// (index term, key): an index entry for a row of the things service. Written with that row.
     ThingIndex = 195,
 }

@@ -268,6 +268,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.insert(Table::MqttWill as u8);
     // A restored cluster has its own splits.
     seen.extend([Table::Split as u8, Table::Standby as u8, Table::MqttSplit as u8]);
+    // And its own holders of copies.
+    seen.insert(Table::Holder as u8);
     // `mqtt::fleets` restores these.
     seen.extend([Table::MqttFleet as u8, Table::MqttMember as u8]);
     // Nor do they have other servers: `shard::restore` has their queues, and `mqtt::operators` the counts of

@@ -52,6 +52,8 @@ pub struct ConnectionRegistry {
     pub(super) federation: OnceLock<Weak<Federation>>,
     /// Stanzas that devices have sent.
     read: AtomicU64,
+    /// The cluster has other nodes.
+    has_peers: AtomicBool,
     /// Connections that shards have mail for.
     woken: Mutex<Vec<Arc<ConnectionMailbox>>>,
     /// Those among many recipients of one message.
@@ -118,6 +120,7 @@ impl ConnectionRegistry {
             credit: Credit::default(),
             federation: OnceLock::new(),
             read: AtomicU64::new(0),
+            has_peers: AtomicBool::new(false),
             woken: Mutex::default(),
             woken_in_bulk: Mutex::default(),
             wake: Notify::new(),
@@ -127,6 +130,15 @@ impl ConnectionRegistry {
     /// Which edge this is.
     pub fn id(&self) -> EdgeId {
         self.id
+    }
+
+    /// Whether the cluster has other nodes.
+    pub(super) fn has_peers(&self) -> bool {
+        self.has_peers.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_has_peers(&self, has_peers: bool) {
+        self.has_peers.store(has_peers, Ordering::Relaxed);
     }
 
     /// What traces stanzas, at this edge and in the shards around it.

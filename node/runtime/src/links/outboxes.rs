@@ -238,6 +238,10 @@ fn speaker(item: &Item) -> Option<(ShardId, Term)> {
             message: ToReplica::UnderWay { .. } | ToReplica::Attach { .. },
             ..
         } => None,
+        Item::ToReplica {
+            message: ToReplica::Copies { message, .. },
+            ..
+        } if message.is_from_follower() => None,
         Item::ToReplica { shard, term, .. } => Some((*shard, *term)),
         Item::ToShard { .. } | Item::Resigned { .. } | Item::Figures(_) | Item::Mark(_) => None,
     }

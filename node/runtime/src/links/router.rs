@@ -146,6 +146,7 @@ impl Router {
 
     /// There are other nodes in the cluster, or there are none.
     pub fn set_alone(&self, alone: bool) {
+        self.registry.set_has_peers(!alone);
         if self.alone.swap(alone, Ordering::AcqRel) != alone {
             self.control_all(|| Control::Alone(alone));
         }
@@ -572,6 +573,14 @@ impl Router {
                 messages,
                 bytes,
             } => self.registry.taken(shard, term, messages, bytes),
+            // A leader that took these behind its traffic would give up a holder that is not slow at all.
+            Item::ToReplica {
+                shard,
+                term,
+                message: message @ ToReplica::Copies { .. },
+            } => {
+                self.control(shard, Control::Copies { from, term, message });
+            }
             Item::ToReplica { shard, term, message } => {
                 let replica = Traffic::Replica { from, term, message };
                 // To all nodes: most have none.

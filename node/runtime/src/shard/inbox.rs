@@ -166,6 +166,15 @@ pub enum Control {
     Alone(bool),
     /// These nodes may fail together.
     FailureDomains(Arc<FailureDomains>),
+    /// Another replica says something about the copies of sessions.
+    Copies {
+        /// The process it is in.
+        from: EdgeId,
+        /// The term it is about.
+        term: Term,
+        /// What.
+        message: ToReplica,
+    },
     /// The cluster's feature level is this one.
     FeatureLevel(u32),
     /// Batches have waited long enough for others to share their entry.
@@ -234,7 +243,13 @@ impl Traffic {
 impl Control {
     /// See [`Traffic::is_light`].
     fn is_light(&self) -> bool {
-        matches!(self, Self::Proposed { result: Ok(()), .. } | Self::Lingered)
+        match self {
+            Self::Copies {
+                message: ToReplica::Copies { message, .. },
+                ..
+            } => message.is_from_follower(),
+            _ => matches!(self, Self::Proposed { result: Ok(()), .. } | Self::Lingered),
+        }
     }
 }
 

@@ -118,6 +118,11 @@ pub const METRICS: &[Metric] = &[
         "state",
         "`attached` (has a socket), `detached` (waits to be resumed)",
     )]),
+    Metric::gauge("heronry_shard_session_copies", "Copies of XMPP sessions that this node holds for the leaders of shards"),
+    Metric::gauge(
+        "heronry_shard_sessions_uncopied",
+        "Resumable XMPP sessions whose edge fails together with this node, their leader, and that have no copy at a third",
+    ),
     Metric::gauge("heronry_component_connections", "Connections of the components whose shards this node leads"),
     Metric::gauge("heronry_component_disconnected", "Those components that have no connection"),
     Metric::counter("heronry_component_stanzas_total", "Stanzas routed to and from components")
@@ -340,6 +345,8 @@ pub(super) fn event(event: Event) {
 pub(super) fn sums(sums: &Stats) {
     gauge!("heronry_shard_sessions", "state" => "attached").set(sums.attached as f64);
     gauge!("heronry_shard_sessions", "state" => "detached").set(sums.detached as f64);
+    gauge!("heronry_shard_session_copies").set(sums.copies as f64);
+    gauge!("heronry_shard_sessions_uncopied").set(sums.uncopied as f64);
     gauge!("heronry_component_connections").set(sums.component_connections as f64);
     gauge!("heronry_component_disconnected").set(sums.components_disconnected as f64);
     gauge!("heronry_shard_forwards").set(sums.forwards as f64);

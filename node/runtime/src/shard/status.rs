@@ -218,6 +218,8 @@ impl Statuses {
             sums.detached += stats.detached;
             sums.component_connections += stats.component_connections;
             sums.components_disconnected += stats.components_disconnected;
+            sums.copies += stats.copies;
+            sums.uncopied += stats.uncopied;
             sums.forwards += stats.forwards;
             sums.actor_bytes += stats.actor_bytes;
             sums.actor_requests += stats.actor_requests;

@@ -7,8 +7,8 @@ use heronry_broker::{
     identity::{LoginGrant, SessionIdentity},
     link::{
         Addressee, Attachment, Binding, Conn, Delivery, Durable, EdgeId, Fanout, Finding, Forward, Interests,
-        LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery, ResumeRefused, Serial,
-        SessionFlags, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard, UnderWay,
+        Knowledge, LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery,
+        ResumeRefused, Serial, SessionFlags, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard, UnderWay,
     },
     pubsub::RosterRelation,
 };
@@ -103,11 +103,20 @@ fn to_replica(message: proto::ToReplica) -> Read<ToReplica> {
                 .map(|id| session(Some(id)))
                 .collect::<Read<_>>()?,
             last: missing.last,
+            tenure: missing.tenure,
         },
-        Some(to_replica::Message::Attach(to_replica::Attach { sessions, last })) => ToReplica::Attach {
-            sessions: sessions.into_iter().map(attachment).collect::<Read<_>>()?,
-            last,
+        Some(to_replica::Message::Attach(attach)) => ToReplica::Attach {
+            sessions: attach.sessions.into_iter().map(attachment).collect::<Read<_>>()?,
+            last: attach.last,
+            knowledge: Knowledge {
+                term: Term {
+                    term: attach.term,
+                    round: attach.round,
+                },
+                is_copy: attach.is_copy,
+            },
         },
+        Some(to_replica::Message::Copies(copies)) => super::copies::decode(copies)?,
         None => return no("a message of an unknown kind to a replica"),
     })
 }
@@ -498,7 +507,7 @@ fn effect(bytes: &Bytes) -> Read<Durable> {
     Durable::decode(Bytes::copy_from_slice(bytes)).map_or(no("what is no effect"), Ok)
 }
 
-fn presence(bytes: Option<&Bytes>) -> Read<Option<Arc<Stanza>>> {
+pub(super) fn presence(bytes: Option<&Bytes>) -> Read<Option<Arc<Stanza>>> {
     bytes.map(stanza).transpose()
 }
 
@@ -535,7 +544,7 @@ pub(super) fn all_keys(keys: &[proto::Keys]) -> Read<Box<[ScramKeys]>> {
     keys.iter().map(keys_of).collect()
 }
 
-fn delivery(delivery: proto::Delivery) -> Read<Delivery> {
+pub(super) fn delivery(delivery: proto::Delivery) -> Read<Delivery> {
     Ok(Delivery {
         seq: delivery.seq,
         origin: origin(delivery.origin)?,
@@ -545,7 +554,7 @@ fn delivery(delivery: proto::Delivery) -> Read<Delivery> {
     })
 }
 
-fn fanout(fanout: to_edge::Fanout) -> Read<Fanout> {
+pub(super) fn fanout(fanout: to_edge::Fanout) -> Read<Fanout> {
     let (conns, seqs, to_resources) = (fanout.conns, fanout.seqs, fanout.to_resources);
     if conns.len() != seqs.len() || conns.len() != to_resources.len() {
         return no("deliveries to nobody");
@@ -566,7 +575,7 @@ fn fanout(fanout: to_edge::Fanout) -> Read<Fanout> {
     })
 }
 
-fn flags(flags: &proto::Memory) -> Read<Arc<SessionFlags>> {
+pub(super) fn flags(flags: &proto::Memory) -> Read<Arc<SessionFlags>> {
     Ok(Arc::new(SessionFlags {
         roster: flags.roster,
         blocklist: flags.blocklist,
@@ -608,7 +617,7 @@ fn origins(origins: Vec<proto::Origin>) -> Read<Vec<Origin>> {
     origins.into_iter().map(|seen| origin(Some(seen))).collect()
 }
 
-fn attachment(attachment: proto::Attachment) -> Read<Attachment> {
+pub(super) fn attachment(attachment: proto::Attachment) -> Read<Attachment> {
     Ok(Attachment {
         session: session(attachment.session)?,
         conn: Conn(attachment.conn),

@@ -15,7 +15,7 @@ use heronry_xmpp::{
     xml::{Element, STREAM, STREAMS},
 };
 
-use super::{Item, federation, mqtt};
+use super::{Item, copies, federation, mqtt};
 
 pub(super) fn item(item: &Item) -> proto::Item {
     const NO_TERM: Term = Term { term: 0, round: 0 };
@@ -76,16 +76,30 @@ fn to_replica(message: &ToReplica) -> proto::ToReplica {
             last: *last,
         }),
         ToReplica::Safe => to_replica::Message::Safe(proto::Empty {}),
-        ToReplica::Missing { edge, sessions, last } => to_replica::Message::Missing(to_replica::Missing {
+        ToReplica::Missing {
+            edge,
+            sessions,
+            last,
+            tenure,
+        } => to_replica::Message::Missing(to_replica::Missing {
             edge_node: edge.node.0,
             edge_start: edge.start,
             sessions: sessions.iter().copied().map(session_of).collect(),
+            tenure: *tenure,
             last: *last,
         }),
-        ToReplica::Attach { sessions, last } => to_replica::Message::Attach(to_replica::Attach {
+        ToReplica::Attach {
+            sessions,
+            last,
+            knowledge,
+        } => to_replica::Message::Attach(to_replica::Attach {
             sessions: sessions.iter().map(attachment).collect(),
             last: *last,
+            term: knowledge.term.term,
+            round: knowledge.term.round,
+            is_copy: knowledge.is_copy,
         }),
+        ToReplica::Copies { tenure, message } => to_replica::Message::Copies(copies::encode(*tenure, message)),
     };
     proto::ToReplica { message: Some(message) }
 }
@@ -510,7 +524,7 @@ pub(super) fn keys_of(keys: &ScramKeys) -> proto::Keys {
     }
 }
 
-fn delivery_of(delivery: &Delivery) -> proto::Delivery {
+pub(super) fn delivery_of(delivery: &Delivery) -> proto::Delivery {
     proto::Delivery {
         seq: delivery.seq,
         origin: origin_of(delivery.origin),
@@ -519,7 +533,7 @@ fn delivery_of(delivery: &Delivery) -> proto::Delivery {
     }
 }
 
-fn fanout_of(fanout: &Fanout) -> to_edge::Fanout {
+pub(super) fn fanout_of(fanout: &Fanout) -> to_edge::Fanout {
     let recipients = || fanout.recipients.iter();
     to_edge::Fanout {
         stamp: fanout.stamp,
@@ -533,7 +547,7 @@ fn fanout_of(fanout: &Fanout) -> to_edge::Fanout {
     }
 }
 
-fn flags_of(flags: &SessionFlags) -> proto::Memory {
+pub(super) fn flags_of(flags: &SessionFlags) -> proto::Memory {
     let nodes = flags.interests.iter().flat_map(|interests| interests.nodes.iter());
     proto::Memory {
         roster: flags.roster,
@@ -570,7 +584,7 @@ fn binding(binding: &Binding) -> proto::Binding {
     }
 }
 
-fn attachment(attachment: &Attachment) -> proto::Attachment {
+pub(super) fn attachment(attachment: &Attachment) -> proto::Attachment {
     proto::Attachment {
         session: Some(session_of(attachment.session)),
         conn: attachment.conn.0,

@@ -6,6 +6,7 @@
 //! on what was said.
 
 pub mod administer;
+mod copies;
 mod decode;
 mod encode;
 pub mod federation;

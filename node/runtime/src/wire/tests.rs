@@ -4,8 +4,9 @@ use heronry_broker::{
     identity::{LoginGrant, SessionIdentity},
     link::{
         Addressee, Attachment, Binding, Conn, Delivery, Durable, EdgeId, Fanout, Finding, Forward, Interests,
-        LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery, ResumeRefused, Serial,
-        SessionFlags, SessionId, ToReplica, UnderWay,
+        Knowledge, LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery,
+        ResumeRefused, Serial, SessionFlags, SessionId, ToReplica, UnderWay,
+        copies::{Change, Changed, CopyMessage},
     },
     pubsub::{
         RosterRelation,
@@ -602,19 +603,60 @@ fn to_replica() -> impl Strategy<Value = ToReplica> {
         (
             any::<(u64, u64)>(),
             proptest::collection::vec(session(), 0..3),
-            any::<bool>()
+            any::<(bool, u64)>()
         )
-            .prop_map(|((node, start), sessions, last)| ToReplica::Missing {
+            .prop_map(|((node, start), sessions, (last, tenure))| ToReplica::Missing {
                 edge: EdgeId {
                     node: NodeId(node),
                     start
                 },
                 sessions,
-                last
+                last,
+                tenure
             }),
-        (proptest::collection::vec(attachment(), 0..3), any::<bool>())
-            .prop_map(|(sessions, last)| ToReplica::Attach { sessions, last }),
+        (vec(attachment(), 0..3), any::<(bool, u64, u32, bool)>()).prop_map(
+            |(sessions, (last, term, round, is_copy))| ToReplica::Attach {
+                sessions,
+                last,
+                knowledge: Knowledge {
+                    term: Term { term, round },
+                    is_copy
+                }
+            }
+        ),
+        (any::<u64>(), copy_message()).prop_map(|(tenure, message)| ToReplica::Copies { tenure, message }),
     ]
+}
+
+fn copy_message() -> BoxedStrategy<CopyMessage> {
+    let what = prop_oneof![
+        attachment().prop_map(|whole| Changed::Whole(Box::new(whole))),
+        delivery().prop_map(Changed::Delivery),
+        fanout().prop_map(Changed::Fanout),
+        any::<u64>().prop_map(Changed::Accepted),
+        option::of(stanza()).prop_map(Changed::Presence),
+        option::of(flags()).prop_map(Changed::Flags),
+        any::<(u64, u32, Vec<u64>)>().prop_map(|(released, acknowledged, voided)| Changed::Progress {
+            released,
+            acknowledged,
+            voided
+        }),
+        Just(Changed::Gone),
+    ];
+    let change = (any::<(u64, u64)>(), conn(), what).prop_map(|((node, start), conn, what)| {
+        let node = NodeId(node);
+        let edge = EdgeId { node, start };
+        Change { edge, conn, what }
+    });
+    prop_oneof![
+        Just(CopyMessage::Wanted),
+        Just(CopyMessage::Offer),
+        (any::<u64>(), vec(change, 0..9)).prop_map(|(number, changes)| CopyMessage::Changes { number, changes }),
+        any::<u64>().prop_map(CopyMessage::Confirmed),
+        Just(CopyMessage::Holds),
+        Just(CopyMessage::Current),
+    ]
+    .boxed()
 }
 
 fn item() -> impl Strategy<Value = Item> {

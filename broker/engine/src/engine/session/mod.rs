@@ -374,6 +374,7 @@ impl Session {
             given: self.given().into_iter().filter_map(OriginRow::new).collect(),
             handed_over: self.handed_over,
             bound_at: self.bound_at,
+            tenure: 0,
             grant: self.identity.grant().cloned().map(Box::new),
         }
     }

@@ -271,6 +271,12 @@ impl Outbound {
         self.unreleased.queue.iter().any(|queued| queued.row.is_some())
     }
 
+    /// Whether a sender waits for a delivery that has no row.
+    pub(crate) fn has_waiting_sender(&self) -> bool {
+        let mut queue = self.unreleased.queue.iter();
+        queue.any(|queued| queued.receipt.is_some() && queued.is_safe_without_row())
+    }
+
     /// The deliveries that the device has not confirmed, except voided ones.
     pub(crate) fn unreleased(&self) -> impl Iterator<Item = &Queued> {
         self.unreleased.queue.iter().filter(|queued| !queued.voided)

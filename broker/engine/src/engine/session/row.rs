@@ -52,6 +52,10 @@ pub struct SessionRow {
     /// As in [`Session`](super::Session). Not below feature level 8.
     #[prost(uint32, tag = "15")]
     pub(crate) bound_at: u32,
+    /// Set by a resumption at an exposed edge: the counters hold until the holder of this tenure has a copy of the session.
+    /// Not below feature level 30.
+    #[prost(uint64, tag = "16")]
+    pub(crate) tenure: u64,
     /// What its last login has given. Not below feature level 12.
     #[prost(message, optional, boxed, tag = "120")]
     pub(crate) grant: Option<Box<LoginGrant>>,

@@ -75,7 +75,7 @@ impl<H: Hooks> Router<'_, H> {
             true => engine.peers.forwards() + engine.actors.load().1 + usize::from(engine.has_endings()),
             false => 0,
         };
-        let in_memory = engine.commands.announcements() + engine.components.presence_walks();
+        let in_memory = engine.commands.announcements() + engine.components.presence_walks() + engine.copies.backlog();
         effects + engine.pipeline.uncommitted() + (unanswered + in_memory + usize::from(has_deliveries)) as u64
     }
 }
@@ -117,7 +117,7 @@ impl Engine {
     }
 
     /// Writes the row of a session's oldest delivery that needs one, and returns the size of its stanza.
-    fn keep_delivery(&mut self, index: SessionIndex, io: &mut Io<'_>) -> Option<usize> {
+    pub(in crate::engine) fn keep_delivery(&mut self, index: SessionIndex, io: &mut Io<'_>) -> Option<usize> {
         let session = self.sessions.get_mut(index)?;
         let (full, has_waited) = (&session.full, session.outbound.has_waited());
         let queued = session

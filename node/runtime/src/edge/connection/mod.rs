@@ -206,6 +206,10 @@ impl Shards for View<'_> {
         let leadership = self.leadership.get();
         leadership.is_some_and(|it| it.slot == slot && it.known.elsewhere)
     }
+
+    fn has_peers(&self) -> bool {
+        self.registry.has_peers()
+    }
 }
 
 impl Task {

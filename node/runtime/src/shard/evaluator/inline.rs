@@ -83,7 +83,7 @@ impl Evaluator {
     /// Performs the outputs if all of them are messages or, on the threads of links, batches. Says whether it did.
     fn perform_inline(&mut self, pass: &mut Pass) -> bool {
         let is_inline = |output: &Output| match output {
-            Output::Edge { .. } | Output::Peer { .. } => true,
+            Output::Edge { .. } | Output::Peer { .. } | Output::Replica { .. } => true,
             Output::Propose { .. } | Output::Count(_) => pass.budget.is_some(),
             _ => false,
         };

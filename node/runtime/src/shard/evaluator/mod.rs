@@ -343,6 +343,9 @@ impl Evaluator {
             Control::Lingered => self.proposer.lingered(),
             Control::Alone(alone) => self.shard.set_alone(alone),
             Control::FailureDomains(domains) => self.shard.set_failure_domains(domains),
+            Control::Copies { from, term, message } => {
+                self.step(|shard, io| shard.from_replica(from, term, message, io))
+            }
             Control::FeatureLevel(level) => {
                 self.drop_forecast();
                 self.shard.set_feature_level(level);

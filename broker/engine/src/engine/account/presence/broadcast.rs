@@ -234,7 +234,10 @@ impl<H: Hooks> Router<'_, H> {
         }
         if from != self.engine.id {
             let message = ToPeer::Acknowledged { number };
-            self.to_peer(from, message, io);
+            match self.engine.answers_wait_for_copy() {
+                true => self.engine.hold_for_copy(Effect::Peer(from, message), io),
+                false => self.to_peer(from, message, io),
+            }
         }
     }
 
