@@ -13,7 +13,7 @@ pub(super) enum Party {
     Edge(EdgeId),
     /// A shard, wherever it is evaluated.
     Shard(ShardId),
-    /// A replica of a shard that led once, as the process it is in.
+    /// A follower of a shard, which may have led, as the process it is in.
     Former(EdgeId),
 }
 
@@ -31,7 +31,8 @@ pub(super) enum Parcel {
     /// The sender's term, and the one in which it knows the receiver.
     ToPeer(Term, Term, ToPeer),
     PeerLeads(Term),
-    ToReplica(Term, ToReplica),
+    /// From the replica in that process.
+    ToReplica(EdgeId, Term, ToReplica),
     /// A shard hears that an edge is dead.
     Died(EdgeId),
 }

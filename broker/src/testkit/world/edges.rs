@@ -26,6 +26,7 @@ pub(super) struct EdgeHost {
     /// Shards whose highest term is on another node.
     pub(super) elsewhere: BTreeSet<ShardId>,
     pub(super) map: ShardMap,
+    has_peers: bool,
 }
 
 pub(super) struct Socket {
@@ -46,6 +47,10 @@ impl Shards for EdgeHost {
 
     fn is_elsewhere(&self, slot: u16) -> bool {
         self.elsewhere.contains(&self.map.shard_of(slot))
+    }
+
+    fn has_peers(&self) -> bool {
+        self.has_peers
     }
 }
 
@@ -85,6 +90,7 @@ impl World {
             terms: terms.collect(),
             leaderless: BTreeMap::new(),
             map: map.clone(),
+            has_peers: !self.shard_config.alone,
         });
     }
 

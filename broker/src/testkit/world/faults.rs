@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Topology, World};
+use super::World;
 use crate::shard::Shard;
 use crate::testkit::device::Wish;
 use crate::testkit::network::{Parcel, Party};
@@ -20,6 +20,20 @@ pub enum Fault {
         keep_messages: bool,
         /// What it had proposed is committed nevertheless.
         keep_batches: bool,
+    },
+    /// All nodes of a machine die, as by [`Fault::Node`].
+    Machine {
+        /// Which.
+        machine: usize,
+        /// What they had sent still arrives.
+        keep_messages: bool,
+        /// What they had proposed is committed nevertheless.
+        keep_batches: bool,
+    },
+    /// What is under way between a shard's leader and its followers is lost.
+    Followers {
+        /// Of which shard.
+        shard: usize,
     },
     /// A shard gets another leader.
     Leader {
@@ -90,6 +104,20 @@ impl World {
                 keep_messages,
                 keep_batches,
             } => self.node_dies(node, keep_messages, keep_batches),
+            Fault::Machine {
+                machine,
+                keep_messages,
+                keep_batches,
+            } => {
+                for node in self.topology.nodes_of(machine) {
+                    self.node_dies(node, keep_messages, keep_batches);
+                }
+            }
+            Fault::Followers { shard } => {
+                for follower in self.followers(shard) {
+                    self.network.dies(Party::Former(follower), false);
+                }
+            }
             Fault::Leader {
                 shard,
                 keep_messages,
@@ -102,16 +130,8 @@ impl World {
                 keep_messages,
                 keep_batches,
             } => {
-                let node = self.hosts[shard].node;
-                let next = self.new_shard(shard, node);
-                let former = std::mem::replace(&mut self.hosts[shard].shard, next);
-                self.lives += 1;
-                let replica = EdgeId {
-                    node: NodeId(node as u64),
-                    start: self.lives,
-                };
+                let (replica, former) = self.replace_leader(shard, keep_messages, keep_batches);
                 self.hosts[shard].former.push((replica, former));
-                self.leader_goes(shard, keep_messages, keep_batches);
                 self.with_replica(shard, Some(replica), Shard::follow);
             }
             Fault::Commit { shard } => self.commit_fails(shard),
@@ -143,6 +163,12 @@ impl World {
     }
 
     fn leader_goes(&mut self, shard: usize, keep_messages: bool, keep_batches: bool) {
+        let (process, _) = self.replace_leader(shard, keep_messages, keep_batches);
+        self.dead.insert(process);
+    }
+
+    /// Returns the replica that has led.
+    fn replace_leader(&mut self, shard: usize, keep_messages: bool, keep_batches: bool) -> (EdgeId, Shard) {
         if let Some(cut) = self.hosts[shard].cut.take().filter(|_| keep_batches) {
             self.apply_cut(shard, &cut);
         }
@@ -160,22 +186,17 @@ impl World {
         host.scan = None;
         host.vacant = true;
         let id = ShardId(shard as u16);
-        let nodes = match self.topology {
-            Topology::Apart => 2..5,
-            Topology::Together => 0..3,
-            Topology::Alone => 0..1,
-        };
+        let nodes = self.topology.cores();
         let others: Vec<usize> = nodes.clone().filter(|node| *node != host.node).collect();
-        host.node = if others.is_empty() {
+        let node = if others.is_empty() {
             nodes.start
         } else {
             others[self.seed.below(others.len())]
         };
-        let node = host.node;
-        self.hosts[shard].shard = self.new_shard(shard, node);
         if !keep_messages {
             self.network.forget_from(Party::Shard(id));
         }
+        self.promote(shard, node)
     }
 
     pub(super) fn commit_fails(&mut self, shard: usize) {
@@ -200,11 +221,10 @@ impl World {
             if self.hosts[shard].node == node {
                 self.leader_goes(shard, keep_messages, keep_batches);
             }
-            for (replica, _) in self.hosts[shard]
-                .former
-                .extract_if(.., |(replica, _)| replica.node == NodeId(node as u64))
-            {
-                self.network.dies(Party::Former(replica), keep_messages);
+            let followers = &mut self.hosts[shard].former;
+            let there = Vec::from_iter(followers.extract_if(.., |(replica, _)| replica.node == NodeId(node as u64)));
+            for (replica, _) in there {
+                self.follower_dies(shard, replica, keep_messages);
             }
         }
         let Some(place) = self
@@ -232,8 +252,9 @@ impl World {
         }
     }
 
-    /// Starts every edge that died, as another one.
+    /// Starts every edge and follower that died, as another one.
     pub fn restart_edges(&mut self) {
+        (0..self.hosts.len()).for_each(|shard| self.start_followers(shard));
         for place in 0..self.edges.len() {
             if self.edges[place].is_none() {
                 self.start_edge(place);

@@ -3,6 +3,7 @@
 mod edges;
 mod faults;
 mod mqtt;
+mod replicas;
 mod shards;
 mod split;
 
@@ -23,7 +24,7 @@ use crate::extensions;
 use crate::shard::{Account, Administer, Administered, Config, Shard, ShardMap};
 use heronry_broker_engine::engine::account::registration::keys;
 use heronry_broker_engine::feature::Feature;
-use heronry_broker_engine::link::{EdgeId, NodeId};
+use heronry_broker_engine::link::EdgeId;
 use heronry_broker_engine::testkit::Disk;
 use heronry_broker_engine::testkit::Seed;
 use heronry_xmpp::jid::BareJid;
@@ -37,6 +38,8 @@ pub enum Topology {
     Apart,
     /// An edge and a shard on each node.
     Together,
+    /// Each edge and each shard on a node of its own, and an edge and a shard on each machine.
+    Machines,
     /// One node for everything.
     Alone,
 }
@@ -75,6 +78,8 @@ pub struct World {
     pub clients: Vec<mqtt::Client>,
     elapsed: Duration,
     lives: u64,
+    /// How many processes of replicas have started.
+    processes: u64,
     dead: BTreeSet<EdgeId>,
     steps: usize,
     /// How many batches shards have proposed.
@@ -167,6 +172,7 @@ impl World {
             clients: Vec::new(),
             elapsed: Duration::ZERO,
             lives: 0,
+            processes: 0,
             dead: BTreeSet::new(),
             steps: 0,
             batches: 0,
@@ -221,7 +227,7 @@ impl World {
 
     fn node_of_shard(&self, shard: usize) -> usize {
         match self.topology {
-            Topology::Apart => 2 + shard,
+            Topology::Apart | Topology::Machines => 2 + shard,
             Topology::Together => shard,
             Topology::Alone => 0,
         }
@@ -310,6 +316,9 @@ impl World {
                 self.hosts[shard].shard.await_living_edges(lives, self.elapsed);
             }
             self.with_shard(shard, Shard::tick);
+            for follower in self.followers(shard) {
+                self.with_replica(shard, Some(follower), Shard::tick);
+            }
         }
         for edge in 0..self.edges.len() {
             for conn in self.conns(edge) {
@@ -511,16 +520,12 @@ impl World {
                     shard.from_peer(from, term, known, message, io);
                 });
             }
-            ((Party::Former(replica), Party::Shard(shard)), Parcel::ToReplica(term, message)) => {
+            ((Party::Former(_), Party::Shard(shard)), Parcel::ToReplica(replica, term, message)) => {
                 self.with_shard(usize::from(shard.0), |shard, io| {
                     shard.from_replica(replica, term, message, io);
                 });
             }
-            ((Party::Shard(shard), Party::Former(replica)), Parcel::ToReplica(term, message)) => {
-                let leader = EdgeId {
-                    node: NodeId(self.hosts[usize::from(shard.0)].node as u64),
-                    start: 0,
-                };
+            ((Party::Shard(shard), Party::Former(replica)), Parcel::ToReplica(leader, term, message)) => {
                 self.with_replica(usize::from(shard.0), Some(replica), |shard, io| {
                     shard.from_replica(leader, term, message, io);
                 });

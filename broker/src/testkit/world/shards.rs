@@ -24,6 +24,8 @@ pub(super) struct Host {
     pub(super) shard: Shard,
     pub(super) term: u64,
     pub(super) node: usize,
+    /// The process of its leader, as other replicas know it.
+    pub(super) process: EdgeId,
     /// Proposed and not committed.
     pub(super) proposed: VecDeque<(BatchNo, Batch)>,
     /// Committed, and the shard has not heard of it.
@@ -36,7 +38,7 @@ pub(super) struct Host {
     /// There is no quorum until then.
     pub(super) powerless: Duration,
     pub(super) clock: u64,
-    /// Replicas that led once and live.
+    /// Its [followers](super::replicas), among them the replicas that led once and live.
     pub(super) former: Vec<(EdgeId, Shard)>,
     /// Unset for a successor until the cut that makes it.
     pub(super) exists: bool,
@@ -83,18 +85,21 @@ impl World {
             map: ShardMap::even(self.map().founded()),
             ..self.shard_config.clone()
         };
-        Shard::new(ShardId(shard as u16), Arc::new(config))
+        let mut replica = Shard::new(ShardId(shard as u16), Arc::new(config));
+        replica.set_failure_domains(self.topology.seen_from(node));
+        replica
     }
 
     /// Adds the place of a shard that does not exist yet.
     pub(super) fn add_host(&mut self, shard: usize) {
         let node = self.node_of_shard(shard);
-        let replica = self.new_shard(shard, node);
+        let (process, replica) = (self.new_process(node), self.new_shard(shard, node));
         self.hosts.push(Host {
             disk: Disk::default(),
             shard: replica,
             term: 0,
             node,
+            process,
             proposed: VecDeque::new(),
             applied: VecDeque::new(),
             actors: Actors::default(),
@@ -134,6 +139,7 @@ impl World {
     }
 
     pub(super) fn elect(&mut self, shard: usize) {
+        self.start_followers(shard);
         let host = &mut self.hosts[shard];
         host.vacant = false;
         host.term += 1;
@@ -160,7 +166,7 @@ impl World {
         self.with_replica(place, None, step);
     }
 
-    /// Lets who leads the shard take a step, or a replica that led once.
+    /// Lets who leads the shard take a step, or a follower.
     pub(super) fn with_replica(
         &mut self,
         place: usize,
@@ -196,8 +202,9 @@ impl World {
                 (Some(replica), Output::Replica { term, message, .. }) => {
                     let to = Party::Shard(ShardId(place as u16));
                     self.network
-                        .send(Party::Former(replica), to, Parcel::ToReplica(term, message));
+                        .send(Party::Former(replica), to, Parcel::ToReplica(replica, term, message));
                 }
+                (Some(_), Output::Count(_)) => {}
                 (Some(_), output) => panic!("who follows says {output:?}"),
                 (None, output) => self.shard_output(place, output),
             }
@@ -260,8 +267,8 @@ impl World {
             Output::Replica { to, term, message } => {
                 let former = self.hosts[place].former.iter().map(|(replica, _)| *replica);
                 for replica in former.filter(|replica| to.is_none_or(|to| to == *replica)) {
-                    self.network
-                        .send(from, Party::Former(replica), Parcel::ToReplica(term, message.clone()));
+                    let parcel = Parcel::ToReplica(self.hosts[place].process, term, message.clone());
+                    self.network.send(from, Party::Former(replica), parcel);
                 }
             }
             Output::Actor(order) => self.hosts[place].actors.push(*order),

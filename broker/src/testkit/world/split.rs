@@ -227,7 +227,9 @@ impl World {
         for successor in &cut.successors {
             let disk = self.hosts[shard].disk.give_away(&successor.slots);
             let replica = self.new_shard(successor.shard.into(), node);
+            let process = self.new_process(node);
             let host = &mut self.hosts[usize::from(successor.shard)];
+            host.process = process;
             (host.disk, host.shard, host.node, host.exists) = (disk, replica, node, true);
         }
     }

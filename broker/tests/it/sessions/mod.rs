@@ -1,5 +1,6 @@
 //! Sessions of XMPP and their promises, while sockets, edges and leaders die.
 
+mod copies;
 mod lost;
 pub(crate) mod promises;
 pub(crate) mod repeats;

@@ -24,7 +24,7 @@ pub(crate) fn balcony(topology: Topology, seed: u64) -> World {
 }
 
 /// The same, of devices that log in, and come back, with one request (XEP-0388).
-fn balcony_at_once(topology: Topology, seed: u64) -> World {
+pub(crate) fn balcony_at_once(topology: Topology, seed: u64) -> World {
     let device = |jid: &str| Device::at_once(jid, Vec::new());
     let mut devices = ["romeo@example.org/orchard", "juliet@example.org/balcony"].map(device);
     let [romeo, juliet] = &mut devices;
@@ -165,15 +165,7 @@ fn a_core_node_dies_at_every_step() {
 
 #[test]
 fn a_node_with_edge_and_core_dies_at_every_step() {
-    at_every_step(
-        Topology::Together,
-        5,
-        Leniency {
-            sessions_die: true,
-            two_may_die: false,
-        },
-        &node_faults(0..3),
-    );
+    at_every_step(Topology::Together, 5, Leniency::default(), &node_faults(0..3));
 }
 
 #[test]
@@ -303,7 +295,7 @@ fn whatever_happens_to_who_logs_in_with_one_request_is_as_with_many() {
 }
 
 /// Juliet looks away from her device while Romeo types and writes.
-fn looking_away(topology: Topology, seed: u64) -> World {
+pub(crate) fn looking_away(topology: Topology, seed: u64) -> World {
     let state = |jid: &str| Act::ChatState { to: to(jid) };
     let romeo = vec![
         state("juliet@example.org/balcony"),

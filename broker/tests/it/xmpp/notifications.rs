@@ -249,7 +249,7 @@ fn notifications_and_answers_come_once_when_an_edge_dies_during_a_replay() {
     }
 }
 
-/// The sessions that were led at that node cannot be resumed.
+/// The devices do not resume, but bind again.
 #[test]
 fn resources_stay_subscribed_and_miss_nothing_when_edge_and_leader_die() {
     for seed in 0..100 {

@@ -1,0 +1,456 @@
+//! A session outlives its edge and its leader together, by its copy at a third node (docs/decisions/0016-second-copy.md).
+
+use std::time::Duration;
+
+use super::promises::{balcony, balcony_at_once, check, looking_away};
+use crate::world::World;
+use crate::xmpp::rooms::{device, say, use_actors};
+use heronry_broker::levels;
+use heronry_broker::testkit::conversation::{self, Conversation, How, Stage};
+use heronry_broker::testkit::{Fault, Leniency, Seed, Stall, Topology};
+use heronry_xmpp::jid::FullJid;
+use heronry_xmpp::xep::{muc, pubsub};
+use heronry_xmpp::xml::{CLIENT, Element};
+
+const SHARING: [Topology; 2] = [Topology::Together, Topology::Machines];
+const DEVICES: usize = 8;
+const ROOM: &str = "hall@conference.example.org";
+
+type Scene = fn(Topology, u64) -> World;
+
+fn death(machine: usize, variant: usize) -> Fault {
+    Fault::Machine {
+        machine,
+        keep_messages: variant & 1 == 1,
+        keep_batches: variant & 2 == 2,
+    }
+}
+
+fn hand_over(shard: usize, keep: bool) -> Fault {
+    Fault::Deposed {
+        shard,
+        keep_messages: keep,
+        keep_batches: keep,
+    }
+}
+
+/// Every resumption has succeeded, and every promise is kept.
+fn check_resumed(mut world: World, what: &dyn std::fmt::Debug) {
+    world.settle();
+    for device in &world.devices {
+        assert_eq!(device.log.rebound, 0, "{what:?}: {} has begun anew", device.account);
+    }
+    check(world, Leniency::default(), what);
+}
+
+/// Fails at every step of a scene whose devices are each led on the machine of their edge.
+fn at_every_step(scene: Scene, topology: Topology, seed: u64, fail: impl Fn(&mut World, usize)) {
+    let placed = || {
+        let mut world = scene(topology, seed);
+        let romeo = world.shard_of(&world.devices[0].account);
+        let juliet = world.shard_of(&world.devices[1].account);
+        for (machine, shard) in [(0, romeo), (1, juliet)] {
+            while world.node_of_leader(shard) != core_of(topology, machine) {
+                world.fault(Fault::Leader {
+                    shard,
+                    keep_messages: true,
+                    keep_batches: true,
+                });
+            }
+        }
+        world
+    };
+    let mut whole = placed();
+    while whole.run(1) {}
+    for step in 0..whole.steps() {
+        let mut world = placed();
+        world.run(step);
+        fail(&mut world, step);
+        check_resumed(world, &(topology, seed, step));
+    }
+}
+
+fn core_of(topology: Topology, machine: usize) -> usize {
+    machine + if topology == Topology::Machines { 2 } else { 0 }
+}
+
+#[test]
+fn a_machine_dies_at_every_step() {
+    for (topology, machine) in SHARING.into_iter().flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
+        for variant in 0..4 {
+            let fail = |world: &mut World, _| world.fault(death(machine, variant));
+            at_every_step(balcony, topology, variant as u64, fail);
+        }
+    }
+}
+
+#[test]
+fn a_machine_dies_at_every_step_of_logins_with_one_request_and_of_an_inactive_device() {
+    for scene in [balcony_at_once as Scene, looking_away] {
+        for (topology, machine) in SHARING.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+            at_every_step(scene, topology, 5, |world, step| world.fault(death(machine, step)));
+        }
+    }
+}
+
+#[test]
+fn the_edge_of_a_machine_dies_a_moment_before_its_core() {
+    for (machine, later) in [(0, 3), (1, 3), (0, 12), (1, 12)] {
+        at_every_step(balcony, Topology::Machines, 6, |world, step| {
+            world.fault(Fault::Node {
+                node: machine,
+                keep_messages: false,
+                keep_batches: false,
+            });
+            world.run(later);
+            world.fault(death(machine, step));
+        });
+    }
+}
+
+#[test]
+fn a_shard_starts_over_and_its_machine_dies_at_every_step() {
+    for (machine, later) in [(0, 0), (1, 0), (0, 9), (1, 9), (1, 25)] {
+        at_every_step(balcony, Topology::Together, 7, |world, step| {
+            let shard = world.shard_of(&world.devices[machine].account);
+            world.fault(Fault::Commit { shard });
+            world.run(later);
+            world.fault(death(machine, step));
+        });
+    }
+}
+
+#[test]
+fn a_leader_hands_over_and_its_machine_dies_at_every_step() {
+    for (machine, later) in [(0, 0), (1, 0), (0, 9), (1, 9), (1, 25)] {
+        at_every_step(balcony, Topology::Together, 8, |world, step| {
+            let shard = world.shard_of(&world.devices[machine].account);
+            world.fault(hand_over(shard, step % 2 == 0));
+            world.run(later);
+            world.fault(death(machine, step / 2));
+        });
+    }
+}
+
+#[test]
+fn changes_for_the_holder_are_lost_at_every_step() {
+    for device in 0..2 {
+        at_every_step(balcony, Topology::Together, 9, |world, step| {
+            let shard = world.shard_of(&world.devices[device].account);
+            world.fault(Fault::Followers { shard });
+            world.settle();
+            world.fault(death(device, step));
+        });
+    }
+}
+
+/// Devices that are subscribed to a pubsub node and are in a room. The even ones are at the first edge.
+fn crowd(topology: Topology, seed: u64) -> World {
+    let text: String = (0..DEVICES)
+        .map(|who| format!("device{who}/desk connects managed\n"))
+        .collect();
+    let conversation = Conversation::read(&text).unwrap();
+    let mut world = World::stage(topology, seed, &conversation);
+    conversation::play(&conversation, &mut world).unwrap();
+    request(&mut world, 0, "<create node='news'/>");
+    for who in 0..DEVICES {
+        say(&mut world, who, "<presence/>");
+        let entry = format!("<presence to='{ROOM}/{who}'><x xmlns='{}'/></presence>", muc::NS);
+        say(&mut world, who, &entry);
+        if who == 0 {
+            let form = "<x xmlns='jabber:x:data' type='submit'/>";
+            let unlock = format!("<query xmlns='{}'>{form}</query>", muc::NS_OWNER);
+            say(
+                &mut world,
+                0,
+                &format!("<iq type='set' id='1' to='{ROOM}'>{unlock}</iq>"),
+            );
+            world.quiet();
+        }
+        request(
+            &mut world,
+            who,
+            &format!("<subscribe node='news' jid='{}'/>", device(who)),
+        );
+    }
+    world.quiet();
+    world
+}
+
+fn request(world: &mut World, who: usize, xml: &str) {
+    let pubsub = format!("<pubsub xmlns='{}'>{xml}</pubsub>", pubsub::NS);
+    say(
+        world,
+        who,
+        &format!("<iq type='set' id='1' to='pubsub.example.org'>{pubsub}</iq>"),
+    );
+}
+
+/// A device publishes, speaks in the room, and writes to everybody.
+fn speak(world: &mut World, who: usize, number: usize, bytes: usize) {
+    let body = format!("<body>{}</body>", "x".repeat(bytes));
+    let item = format!("<item><e xmlns='urn:example'>{body}</e></item>");
+    request(world, who, &format!("<publish node='news'>{item}</publish>"));
+    let message = |kind: &str, to: &str| format!("<message type='{kind}' id='{number}:' to='{to}'>{body}</message>");
+    say(world, who, &message("groupchat", ROOM));
+    for to in 0..DEVICES {
+        say(world, who, &message("chat", device(to).as_str()));
+    }
+}
+
+/// Resumes the sessions of the devices that have lost their sockets.
+fn resume_all(world: &mut World) -> Vec<(FullJid, Element)> {
+    let mut heard = world.quiet();
+    for who in (0..DEVICES).map(device) {
+        if !world.devices[world.told(&who)].is_online() {
+            world.connect(&who, How::Resuming);
+        }
+    }
+    heard.extend(world.quiet());
+    heard.extend(world.quiet());
+    heard
+}
+
+/// Each device has resumed, has seen nobody leave, and has got these messages of each kind once and in order.
+fn check_heard(world: &World, heard: &[(FullJid, Element)], numbers: &[usize], what: &str) {
+    for who in (0..DEVICES).map(device) {
+        assert_eq!(world.devices[world.told(&who)].log.rebound, 0, "{what}: {who}");
+        let own = || heard.iter().filter(|(to, _)| *to == who).map(|(_, stanza)| stanza);
+        assert!(own().all(|stanza| stanza.name() != "presence"), "{what}: {who}");
+        for kind in ["headline", "groupchat", "chat"] {
+            let ids = own().filter(|it| it.attr("type") == Some(kind)).map(|it| it.attr("id"));
+            let got = Vec::from_iter(ids.map(|id| id.unwrap().split_once(':').unwrap().0.parse::<usize>().unwrap()));
+            assert_eq!(got, numbers, "{what}: {kind} for {who}");
+        }
+    }
+}
+
+/// The shards that have sessions of an edge and are led on its machine, with the number of those sessions.
+fn exposed(world: &World, topology: Topology, machine: usize) -> Vec<(usize, usize)> {
+    let shards = Vec::from_iter(
+        (machine..DEVICES)
+            .step_by(2)
+            .map(|who| world.shard_of(&device(who).bare())),
+    );
+    let led = (0..3).filter(|shard| world.node_of_leader(*shard) == core_of(topology, machine));
+    let counted = led.map(|shard| (shard, shards.iter().filter(|it| **it == shard).count()));
+    counted.filter(|(_, sessions)| *sessions > 0).collect()
+}
+
+/// A crowd in which a shard with sessions of the first edge is led on its machine. Returns that shard and their number.
+fn exposed_crowd(topology: Topology, seed: u64) -> (World, usize, usize) {
+    let mut world = crowd(topology, seed);
+    let shard = world.shard_of(&device(2).bare());
+    while world.node_of_leader(shard) != core_of(topology, 0) {
+        world.fault(hand_over(shard, true));
+        world.quiet();
+    }
+    let (_, sessions) = exposed(&world, topology, 0)
+        .into_iter()
+        .find(|(it, _)| *it == shard)
+        .unwrap();
+    (world, shard, sessions)
+}
+
+fn uncopied(world: &World) -> usize {
+    world.each_shard().map(|shard| shard.stats().uncopied).sum()
+}
+
+#[test]
+fn notifications_and_the_messages_of_rooms_come_once_when_a_machine_dies() {
+    for seed in 0..240 {
+        let mut draw = Seed::new(seed);
+        let (mut world, ..) = exposed_crowd(SHARING[draw.below(2)], seed);
+        if seed % 3 == 0 {
+            use_actors(&mut world, &mut draw);
+        }
+        let bytes = if seed % 8 == 0 { 12 << 10 } else { 10 };
+        // The publisher is the node's owner, and may have to resume too.
+        (1..=3).for_each(|number| speak(&mut world, 0, number, bytes));
+        for _ in 0..draw.below(500) {
+            world.step();
+        }
+        world.fault(death(draw.below(4) / 3, draw.below(4)));
+        let heard = resume_all(&mut world);
+        check_heard(&world, &heard, &[1, 2, 3], &format!("seed {seed}"));
+        assert_eq!(uncopied(&world), 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn idle_sessions_outlive_the_machine_that_has_just_taken_their_shard_over() {
+    for steps in 0..90 {
+        let mut world = crowd(Topology::Together, steps as u64);
+        world.configure(|config| config.recovery_slice = 1);
+        let shard = world.shard_of(&device(2).bare());
+        loop {
+            let is_there = world.node_of_leader(shard) == 0;
+            world.fault(hand_over(shard, true));
+            if !is_there && world.node_of_leader(shard) == 0 {
+                break;
+            }
+            world.quiet();
+        }
+        for _ in 0..steps {
+            world.step();
+        }
+        world.fault(death(0, steps));
+        let mut heard = resume_all(&mut world);
+        speak(&mut world, 0, 1, 10);
+        heard.extend(world.quiet());
+        check_heard(&world, &heard, &[1], &format!("after {steps} steps"));
+    }
+}
+
+#[test]
+fn presence_and_flags_outlive_the_machine() {
+    let (mut world, ..) = exposed_crowd(Topology::Together, 1);
+    let query = |items: &str| format!("<query xmlns='jabber:iq:roster'>{items}</query>");
+    say(&mut world, 2, &format!("<iq type='get' id='2'>{}</iq>", query("")));
+    say(&mut world, 2, "<presence><status>here</status></presence>");
+    world.quiet();
+    world.fault(death(0, 0));
+    resume_all(&mut world);
+    let item = query("<item jid='nurse@example.org'/>");
+    say(&mut world, 2, &format!("<iq type='set' id='3'>{item}</iq>"));
+    say(
+        &mut world,
+        2,
+        &format!("<presence type='probe' to='{}'/>", device(2).bare()),
+    );
+    let heard = world.quiet();
+    let is_push = |stanza: &Element| stanza.name() == "iq" && stanza.attr("type") == Some("set");
+    assert!(heard.iter().any(|(_, stanza)| is_push(stanza)), "{heard:?}");
+    let mut statuses = heard.iter().filter_map(|(_, stanza)| stanza.child("status", CLIENT));
+    assert!(statuses.any(|status| status.text() == "here"), "{heard:?}");
+}
+
+#[test]
+fn only_exposed_sessions_have_copies_and_their_messages_need_no_commit() {
+    for topology in SHARING {
+        let (mut world, shard, sessions) = exposed_crowd(topology, 1);
+        let held = |world: &World| Vec::from_iter(world.holders(shard).into_iter().map(|(_, copies)| copies));
+        assert_eq!(held(&world), [sessions]);
+        let batches = world.batches;
+        say(
+            &mut world,
+            1,
+            &format!("<message type='chat' to='{}'><body/></message>", device(2)),
+        );
+        while world.step() {}
+        assert_eq!((world.devices[2].heard().len(), world.batches), (1, batches));
+
+        for who in (0..DEVICES).map(device) {
+            world.disconnect(&who);
+        }
+        world.quiet();
+        assert!((0..3).all(|shard| world.holders(shard).is_empty()));
+    }
+}
+
+#[test]
+fn only_exposed_sessions_wait_for_a_holder_that_hangs_and_only_for_a_second() {
+    let (mut world, shard, sessions) = exposed_crowd(Topology::Machines, 1);
+    let (former, _) = world.holders(shard)[0];
+    world.stall_followers(former);
+    let spared = (0..DEVICES).find(|who| world.node_of_leader(world.shard_of(&device(*who).bare())) != 2 + who % 2);
+    let spared = spared.unwrap();
+    for to in [2, spared] {
+        say(
+            &mut world,
+            spared,
+            &format!("<message type='chat' to='{}'><body/></message>", device(to)),
+        );
+    }
+    let heard = |world: &mut World| [2, spared].map(|who| world.devices[who].heard().len());
+    while world.step() {}
+    assert_eq!(heard(&mut world), [0, 1]);
+    for _ in 0..3 {
+        world.pass(Duration::from_millis(250));
+        while world.step() {}
+    }
+    assert_eq!(heard(&mut world), [1, 1]);
+    assert_eq!(world.holders(shard).len(), 2);
+
+    // It never hears that it was replaced, and has to ask.
+    world.fault(Fault::Followers { shard });
+    world.go_on();
+    for _ in 0..4 {
+        world.quiet();
+    }
+    let holders = world.holders(shard);
+    assert!(
+        holders.len() == 1 && holders[0].0 != former && holders[0].1 == sessions,
+        "{holders:?}"
+    );
+}
+
+#[test]
+fn the_copies_of_a_former_holder_are_not_used() {
+    for seed in 0..12 {
+        let (mut world, shard, _) = exposed_crowd(Topology::Machines, seed);
+        let (former, _) = world.holders(shard)[0];
+        world.stall_followers(former);
+        speak(&mut world, 0, 1, 10);
+        let mut heard = [world.quiet(), world.quiet()].concat();
+        world.fault(Fault::Followers { shard });
+        world.go_on();
+        world.fault(death(0, 0));
+        heard.extend(resume_all(&mut world));
+        check_heard(&world, &heard, &[1], &format!("seed {seed}"));
+    }
+}
+
+#[test]
+fn without_a_holder_messages_are_committed_and_no_session_resumes_from_a_stale_copy() {
+    for seed in 0..12 {
+        let (mut world, shard, sessions) = exposed_crowd(Topology::Machines, seed);
+        (3..5).for_each(|node| world.stall_followers(node));
+        // The device never gets the message, and its sender is answered.
+        world.stall(Stall::Device(2));
+        let message = format!(
+            "<message type='chat' id='kept' to='{}'><body>hi</body></message>",
+            device(2)
+        );
+        say(&mut world, 1, &message);
+        world.quiet();
+        assert_eq!(world.each_shard().nth(shard).unwrap().stats().uncopied, sessions);
+        world.fault(Fault::Followers { shard });
+        world.fault(death(0, 0));
+        world.go_on();
+        let mut heard = resume_all(&mut world);
+        assert_eq!(world.devices[2].log.rebound, 1, "seed {seed}");
+        say(&mut world, 2, "<presence/>");
+        heard.extend(world.quiet());
+        let kept = heard.iter().filter(|(_, stanza)| stanza.attr("id") == Some("kept"));
+        assert_eq!(kept.count(), 1, "seed {seed}");
+    }
+}
+
+#[test]
+fn sessions_are_copied_again_when_their_holder_dies_or_the_level_is_raised() {
+    let (mut world, shard, sessions) = exposed_crowd(Topology::Machines, 1);
+    let (node, _) = world.holders(shard)[0];
+    world.fault(Fault::Node {
+        node,
+        keep_messages: false,
+        keep_batches: false,
+    });
+    while world.step() {}
+    assert_eq!(world.holders(shard), [(7 - node, sessions)]);
+
+    let mut world = balcony(Topology::Together, 1);
+    world.set_level(levels::COPIES - 1);
+    world.settle();
+    let copies = |world: &World| (0..3).flat_map(|shard| world.holders(shard)).count();
+    let shard = world.shard_of(&world.devices[0].account);
+    while world.node_of_leader(shard) != 0 {
+        world.fault(hand_over(shard, true));
+        world.settle();
+    }
+    assert_eq!(copies(&world), 0);
+    world.set_level(levels::COPIES);
+    assert!(copies(&world) > 0);
+    world.fault(death(0, 0));
+    check_resumed(world, &"raised");
+}
