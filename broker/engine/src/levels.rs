@@ -286,3 +286,5 @@ pub const LASTING_PACKET_IDS: u32 = 30;
 pub const PROBES: u32 = 30;
 /// Copies of sessions at a follower, and the row that names it.
 pub const COPIES: u32 = 30;
+/// Placeholders for accounts whose domain is still to be restored.
+pub const PLACEHOLDERS: u32 = 30;

@@ -9,6 +9,7 @@ use heronry_proto::admin::{
     UserDisableRequest, UserExportReply, UserListRequest, UserPasswdReply, UserPasswdRequest, UserRevokeRequest,
     UserTokensReply, UserTokensRequest, user_add_request, user_passwd_request,
 };
+use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{OldHash, ScramHash};
 use tonic::Status;
 
@@ -75,11 +76,22 @@ impl AdminService {
 
     /// Removes an account. What it has published stays.
     pub(super) async fn delete_account(&self, request: UserDeleteRequest) -> Result<UserDeleteReply, Status> {
-        let account = self.known_account(&request.jid).await?;
+        let account = match self.known_account(&request.jid).await {
+            Ok(account) => account,
+            Err(error) => self.unserved_account(&request.jid).await.ok_or(error)?,
+        };
         self.require_right_to_enter(&account)?;
         self.audit("delete-account", account.as_str());
         self.broker().user_delete(account).await?;
         Ok(UserDeleteReply {})
+    }
+
+    /// An account that exists although its domain is not served, as a placeholder may.
+    async fn unserved_account(&self, text: &str) -> Option<BareJid> {
+        let account = credentials::address(text).ok()?;
+        self.caller().require_domain(account.domain()).ok()?;
+        self.broker().user_messages(account.clone(), false).await.ok()?;
+        Some(account)
     }
 
     /// Replaces the credentials of an account.

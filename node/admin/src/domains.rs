@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use heronry_broker::{
     account::registration::keys::{KeyCommand, operator},
     domains::{DomainChange, DomainRow, DomainState, DomainStep, Purge, Quotas},
-    shard::{Administer, Administered},
+    shard::{Administer, Administered, Listed},
 };
 use heronry_node_control::{BrokerError, ShardOfMap, Target, UserFilter, patiently};
 use heronry_proto::admin::{Domain, DomainChangeRequest, DomainQuotas, DomainRemoveReply};
@@ -127,6 +127,10 @@ impl AdminService {
 
     /// Audits a change unless it is refused: one that has failed may have been made in part.
     pub(super) async fn make_change(&self, change: DomainChange, act: &'static str) -> Result<DomainRow, Status> {
+        if change.state == Some(DomainState::Added.into()) && !self.serves(&change.name)? {
+            // The new domain is not the one that a restore has kept names for.
+            self.remove_accounts_of(&change.name, Listed::is_placeholder).await?;
+        }
         let subject = audited(&change);
         let changed = self.broker().domain_change(change).await;
         if !matches!(changed, Err(BrokerError::Refused(_))) {
@@ -138,7 +142,7 @@ impl AdminService {
     /// Deletes all that a domain has, which admits no client any more. Returns the number of its accounts.
     async fn empty_domain(&self, name: &str) -> Result<u64, Status> {
         self.revoke_keys_of(name).await?;
-        let accounts = self.remove_accounts_of(name).await?;
+        let accounts = self.remove_accounts_of(name, |_| true).await?;
         self.end_sessions_of(name).await?;
         // Wills and other last words of its clients could make topics again.
         self.settle().await?;
@@ -167,7 +171,7 @@ impl AdminService {
         Ok(())
     }
 
-    async fn remove_accounts_of(&self, name: &str) -> Result<u64, Status> {
+    async fn remove_accounts_of(&self, name: &str, is_meant: fn(&Listed) -> bool) -> Result<u64, Status> {
         let filter = UserFilter {
             domain: name.to_owned(),
             prefix: String::new(),
@@ -176,7 +180,7 @@ impl AdminService {
         loop {
             let list = || self.broker().user_list(filter.clone(), after.clone(), REMOVED_AT_ONCE);
             let page = patiently(list).await?;
-            let accounts: Vec<BareJid> = page.accounts.into_iter().map(|account| account.jid).collect();
+            let accounts = Vec::from_iter(page.accounts.into_iter().filter(is_meant).map(|account| account.jid));
             removed += accounts.len() as u64;
             try_join_all(accounts.into_iter().map(|account| self.remove_account(account))).await?;
             after = page.next;

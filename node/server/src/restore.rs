@@ -67,7 +67,11 @@ impl Accounts {
         let mut next = (phases.iter().all(Option::is_none) && self.domains.contains(&filter.domain)).then_some(None);
         while let Some(after) = next {
             let page = self.list(filter.clone(), after, 2).await?;
-            if page.accounts.iter().any(|it| it.jid.local() != Some(SERVICE_ACCOUNT)) {
+            if page
+                .accounts
+                .iter()
+                .any(|it| it.jid.local() != Some(SERVICE_ACCOUNT) && !it.is_placeholder())
+            {
                 return Err(has_domain());
             }
             next = page.next.map(Some);

@@ -612,7 +612,7 @@ async fn no_room_for_a_backup_is_6_and_leaves_none() {
 
 #[test]
 fn times_domains_and_disks_are_restored_for_a_strangers_clients() {
-    crate::web::checks("../backups/restores.py", 14);
+    crate::web::checks("../backups/restores.py", 15);
 }
 
 #[test]

@@ -456,7 +456,11 @@ impl<H: Hooks> Router<'_, H> {
     ) -> Result<(), NotRestored> {
         let account = restored_account(key).ok_or(Damaged)?;
         let mut row = AccountRow::decode(value.clone()).map_err(|_| Damaged)?;
-        if self.engine.account(&account, io)?.is_none() {
+        if self
+            .engine
+            .account(&account, io)?
+            .is_none_or(|held| held.stands_for(&row))
+        {
             self.engine.share_restored_roles(&account, &mut row, io);
             self.engine.clock = self.engine.clock.max(row.version);
             self.engine.pipeline.will_write(account.as_str());

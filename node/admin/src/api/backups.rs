@@ -164,8 +164,8 @@ async fn bring_back(
                 return Err(tonic::Status::failed_precondition(refusal).into());
             }
             conflicts = Handle::current().block_on(setup::conflicts(&mut client, &contents));
-            conflicts.extend(outsiders.lines);
-            let restoring = restore::restore(&mut client, &folder.path, (&manifest, &contents), how.rehearsal, &bar);
+            conflicts.extend_from_slice(&outsiders.lines);
+            let restoring = outsiders.restore(&mut client, &folder.path, (&manifest, &contents), how.rehearsal, &bar);
             outcome = Handle::current().block_on(restoring)?;
         }
         conflicts.retain(|_| matches!(outcome, RestoreOutcome::Restored));

@@ -1,5 +1,7 @@
 //! Outsiders: the accounts of other domains that the rows of a restored domain name. Those rows have only a name, and missed
 //! every removal since the backup, so they would give their rights to the next account of that name.
+//!
+//! An outsider that is gone loses its rights before the restore. One whose domain may still be restored gets a placeholder.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,17 +9,31 @@ use std::{
 };
 
 use heronry_broker::{
-    account::management::AccountRow,
+    account::management::{self, AccountRow, is_placeholder},
     browse::Thing,
+    levels,
+    shard::Phase,
     tables::{OnRemoval, Table},
     things::thing_in,
 };
-use heronry_proto::admin::{ClusterStatusRequest, DomainListRequest, UserListRequest, admin_client::AdminClient};
+use heronry_proto::{
+    admin::{
+        BackupSettleRequest, ClusterStatusRequest, DomainListRequest, UserDeleteRequest, UserListRequest,
+        admin_client::AdminClient,
+    },
+    raft::SnapshotRow,
+};
 use heronry_rows::Value;
-use heronry_xmpp::xep::gateway_store::SERVICE_ACCOUNT;
+use heronry_xmpp::{jid::BareJid, xep::gateway_store::SERVICE_ACCOUNT};
+use indicatif::ProgressBar;
 use prost::Message as _;
 
-use super::{BackupError, Transport, file, manifest::Manifest, removals::account_in, restore::Contents};
+use super::{
+    BackupError, RestoreOutcome, Transport, file,
+    manifest::Manifest,
+    removals::account_in,
+    restore::{Contents, restore_with},
+};
 
 /// Accounts with their times of creation. `None`: the backup has caught the account in the middle of its removal.
 type Accounts = BTreeMap<String, Option<u64>>;
@@ -27,6 +43,12 @@ type Accounts = BTreeMap<String, Option<u64>>;
 pub struct Outsiders {
     /// Those that are removed or replaced.
     pub(super) gone: Accounts,
+    /// Those that the cluster has.
+    present: Accounts,
+    /// The rows of the placeholders for the others, with their contacts in the domain.
+    placeholders: Vec<(Phase, SnapshotRow)>,
+    /// The cluster's placeholders in the restored domain whose accounts the backup lacks.
+    stale: Vec<String>,
     /// What an operator is told, a line for each account and each thing.
     pub lines: Vec<String>,
 }
@@ -45,56 +67,122 @@ impl Outsiders {
             return Ok(Self::default());
         };
         let (domain, mut lines) = (only.domain().to_owned(), Vec::new());
-        let mut absent = Accounts::from_iter(manifest.removed.iter().map(|account| (account.clone(), None)));
+        let mut accounts = Accounts::from_iter(manifest.removed.iter().map(|account| (account.clone(), None)));
         each_row(directory, manifest, |key, row| match Table::of_key(key) {
             Some(Table::Account) => {
                 let created = AccountRow::decode(&row[..]).ok().map(|it| it.created());
-                absent.entry(account_in(key).to_owned()).or_insert(created);
+                accounts.entry(account_in(key).to_owned()).or_insert(created);
             }
             Some(Table::PubsubDeparting) => {
-                absent.insert(account_in(key).to_owned(), None);
+                accounts.insert(account_in(key).to_owned(), None);
             }
             _ => {
                 let is_abroad = |it: &Thing| domain_of(&it.owner) == domain && domain_of(&it.name.address) != domain;
                 lines.extend(thing_in(key, row).filter(is_abroad).map(|it| left_out(&it)));
             }
         })?;
-        absent.retain(|account, _| domain_of(account) != domain && !is_gateway(account));
-        let settled = drop_present(admin, manifest, &mut absent).await?;
-        if absent.is_empty() {
-            return Ok(Self { gone: absent, lines });
-        }
+        let cluster = Cluster::compare(admin, manifest, &accounts).await?;
+        let is_stale = |account: &&String| domain_of(account) == domain && !cluster.same.contains(*account);
+        let mut stale = Vec::from_iter(cluster.placeholders.iter().filter(is_stale).cloned());
+        // Otherwise the restore is refused, or has removed them in its first attempt.
+        stale.retain(|_| !cluster.inhabited.contains(&domain));
+        lines.extend(stale.iter().map(|account| {
+            format!("removed, because the backup does not have that account: the rights of {account} in other domains")
+        }));
+        let mut outsiders = Self {
+            stale,
+            ..Self::default()
+        };
+        accounts.retain(|account, _| domain_of(account) != domain && !is_gateway(account));
 
         let is_gone = |account: &str| {
-            let created = absent.get(account);
-            created.is_some_and(|created| created.is_none() || settled.contains(domain_of(account)))
+            accounts
+                .get(account)
+                .is_some_and(|created| cluster.has_lost(account, *created))
         };
-        let (names, mut named) = (Names::of(&absent), BTreeSet::new());
+        let (names, mut named, mut contacts) = (Names::of(&accounts), BTreeSet::new(), Vec::new());
         each_row(directory, manifest, |key, row| {
-            if Table::of_key(key).is_some_and(|it| it.on_removal() != OnRemoval::Stay) && only.takes(key, row) {
+            let table = Table::of_key(key);
+            if table.is_some_and(|it| it.on_removal() != OnRemoval::Stay) && only.takes(key, row) {
                 named.extend(names.within(key).into_iter().chain(names.within(row)));
                 lines.extend(
                     thing_in(key, row)
                         .filter(|it| is_gone(&it.owner))
                         .map(|it| disowned(&it)),
                 );
+            } else if table == Some(Table::Contact) && is_contact_in(key, &domain) {
+                let (key, value) = (key.to_vec().into(), row.clone());
+                contacts.push(SnapshotRow { key, value });
             }
         })?;
-        let mut gone = Accounts::new();
+        let mut held = BTreeSet::new();
         for account in named {
+            let (created, rights) = (accounts[account], format!("the rights of {account} in {domain}"));
             if is_gone(account) {
-                gone.insert(account.to_owned(), absent[account]);
+                outsiders.gone.insert(account.to_owned(), created);
                 lines.push(format!(
-                    "left out, because this cluster no longer has that account: the rights of {account} in {domain}"
+                    "left out, because this cluster no longer has that account: {rights}"
+                ));
+            } else if cluster.same.contains(account) && !cluster.placeholders.contains(account) {
+                outsiders.present.insert(account.to_owned(), created);
+            } else if let (Ok(jid), Some(created), true) =
+                (BareJid::parse(account), created, cluster.knows_placeholders)
+            {
+                let (key, value) = (
+                    management::key(&jid),
+                    AccountRow::placeholder(created, &domain).encode_to_vec().into(),
+                );
+                outsiders
+                    .placeholders
+                    .push((Phase::Accounts, SnapshotRow { key, value }));
+                held.insert(account);
+                lines.push(format!(
+                    "kept for a disabled placeholder, until its domain is restored too: {rights}"
                 ));
             } else {
-                lines.push(format!(
-                    "kept for any account that gets the name, so restore its domain too: the rights of {account} in {domain}"
-                ));
+                return Err(BackupError::Unusable(format!(
+                    "{rights} cannot be kept from the next account of that name: finish the upgrade of this cluster first"
+                )));
             }
         }
+        // The removal of a placeholder then ends these subscriptions on both sides.
+        contacts.retain(|row| held.contains(account_in(&row.key)));
+        outsiders
+            .placeholders
+            .extend(contacts.into_iter().map(|row| (Phase::Belongings, row)));
         lines.sort();
-        Ok(Self { gone, lines })
+        Ok(Self { lines, ..outsiders })
+    }
+
+    /// Restores the backup that was compared, or its copy without the outsiders that are gone.
+    ///
+    /// # Errors
+    /// As [`restore`](super::restore::restore), and when an outsider was removed meanwhile.
+    pub async fn restore(
+        &self,
+        admin: &mut AdminClient<impl Transport>,
+        directory: &Path,
+        backup: (&Manifest, &Contents),
+        is_rehearsal: bool,
+        bar: &ProgressBar,
+    ) -> Result<RestoreOutcome, BackupError> {
+        for jid in self.stale.iter().cloned() {
+            admin.user_delete(UserDeleteRequest { jid }).await?;
+        }
+        if !self.stale.is_empty() {
+            // All shards must have the removals before a successor's rows come.
+            admin.backup_settle(BackupSettleRequest {}).await?;
+        }
+        let outcome = restore_with(admin, directory, backup, &self.placeholders, is_rehearsal, bar).await?;
+        if !self.present.is_empty() {
+            let same = Cluster::compare(admin, backup.0, &self.present).await?.same;
+            if let Some(account) = self.present.keys().find(|account| !same.contains(*account)) {
+                return Err(BackupError::Unusable(format!(
+                    "{account} was removed during the restore, and its rights may have come back: remove the domain, and restore it again"
+                )));
+            }
+        }
+        Ok(outcome)
     }
 
     /// Whether the backup must go through [`Scratch::copy_without`](super::scratch::Scratch::copy_without) first.
@@ -167,34 +255,67 @@ fn is_gateway(account: &str) -> bool {
     account.split('@').next() == Some(SERVICE_ACCOUNT)
 }
 
-/// Drops the accounts that the cluster still has. Returns the domains in which a missing account counts as removed; the others
-/// may be restored next, as when a new cluster takes one domain after another.
-async fn drop_present(
-    admin: &mut AdminClient<impl Transport>,
-    manifest: &Manifest,
-    accounts: &mut Accounts,
-) -> Result<BTreeSet<String>, BackupError> {
-    let mut settled = BTreeSet::new();
-    if admin
-        .cluster_status(ClusterStatusRequest {})
-        .await?
-        .into_inner()
-        .cluster
-        == manifest.cluster
-    {
-        let served = admin.domain_list(DomainListRequest {}).await?.into_inner().domains;
-        settled.extend(served.into_iter().map(|domain| domain.name));
-    }
-    let mut pages = admin.user_list(UserListRequest::default()).await?.into_inner();
-    while let Some(page) = pages.message().await? {
-        for user in page.users.iter().filter(|user| !is_gateway(&user.jid)) {
-            settled.insert(domain_of(&user.jid).to_owned());
-            if accounts.get(&user.jid) == Some(&Some(user.created)) {
-                accounts.remove(&user.jid);
+/// Whether the key of a contact names an address of this domain.
+fn is_contact_in(key: &[u8], domain: &str) -> bool {
+    let contact = key.rsplit(|byte| *byte == 0).next().unwrap_or_default();
+    str::from_utf8(contact).is_ok_and(|contact| domain_of(contact) == domain)
+}
+
+/// The accounts of a cluster, as compared with those of a backup.
+#[derive(Default)]
+struct Cluster {
+    /// Those of the backup that it has, if only as placeholders.
+    same: BTreeSet<String>,
+    /// Those of the backup whose names other accounts have.
+    replaced: BTreeSet<String>,
+    placeholders: BTreeSet<String>,
+    /// The domains that have other accounts than placeholders.
+    inhabited: BTreeSet<String>,
+    /// The domains that it serves, if it has made the backup.
+    served: BTreeSet<String>,
+    knows_placeholders: bool,
+}
+
+impl Cluster {
+    async fn compare(
+        admin: &mut AdminClient<impl Transport>,
+        manifest: &Manifest,
+        accounts: &Accounts,
+    ) -> Result<Self, BackupError> {
+        let status = admin.cluster_status(ClusterStatusRequest {}).await?.into_inner();
+        let mut cluster = Self {
+            knows_placeholders: status.feature_level >= levels::PLACEHOLDERS,
+            ..Self::default()
+        };
+        if status.cluster == manifest.cluster {
+            let served = admin.domain_list(DomainListRequest {}).await?.into_inner().domains;
+            cluster.served.extend(served.into_iter().map(|domain| domain.name));
+        }
+        let mut pages = admin.user_list(UserListRequest::default()).await?.into_inner();
+        while let Some(page) = pages.message().await? {
+            for user in page.users.into_iter().filter(|user| !is_gateway(&user.jid)) {
+                match is_placeholder(user.disabled, user.attributes.keys()) {
+                    true => cluster.placeholders.insert(user.jid.clone()),
+                    false => cluster.inhabited.insert(domain_of(&user.jid).to_owned()),
+                };
+                match accounts.get(&user.jid) {
+                    Some(created) if *created == Some(user.created) => cluster.same.insert(user.jid),
+                    Some(_) => cluster.replaced.insert(user.jid),
+                    None => false,
+                };
             }
         }
+        Ok(cluster)
     }
-    Ok(settled)
+
+    /// Whether an account of the backup is removed or replaced. Otherwise its domain may be restored next, as when a new cluster
+    /// takes one domain after another.
+    fn has_lost(&self, account: &str, created: Option<u64>) -> bool {
+        let domain = domain_of(account);
+        let is_missed =
+            self.replaced.contains(account) || self.inhabited.contains(domain) || self.served.contains(domain);
+        !self.same.contains(account) && (created.is_none() || is_missed)
+    }
 }
 
 fn each_row(directory: &Path, manifest: &Manifest, mut each: impl FnMut(&[u8], &Value)) -> Result<(), BackupError> {

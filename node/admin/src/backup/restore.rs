@@ -39,8 +39,8 @@ use super::{
 /// Bytes of rows in one request, one row more or less.
 const REQUEST_BYTES: usize = 256 << 10;
 
-/// Removals of accounts in one request.
-const REQUEST_REMOVALS: usize = 512;
+/// Rows in one request that the files do not give, such as removals of accounts.
+const REQUEST_FURTHER: usize = 64;
 
 /// Requests that wait to be sent.
 const WAITING_MAX: usize = 4;
@@ -183,7 +183,19 @@ pub fn prepared(domain: &str) -> String {
 pub async fn restore(
     admin: &mut AdminClient<impl Transport>,
     directory: &Path,
+    backup: (&Manifest, &Contents),
+    is_rehearsal: bool,
+    bar: &ProgressBar,
+) -> Result<RestoreOutcome, BackupError> {
+    restore_with(admin, directory, backup, &[], is_rehearsal, bar).await
+}
+
+/// As [`restore`], with further rows of accounts, each for its phase.
+pub(super) async fn restore_with(
+    admin: &mut AdminClient<impl Transport>,
+    directory: &Path,
     (manifest, contents): (&Manifest, &Contents),
+    further: &[(Phase, SnapshotRow)],
     is_rehearsal: bool,
     bar: &ProgressBar,
 ) -> Result<RestoreOutcome, BackupError> {
@@ -229,7 +241,9 @@ pub async fn restore(
             Phase::Accounts => "accounts",
             Phase::Effects | Phase::Done => "what was under way",
         });
+        let further = further.iter().filter(|(of, _)| (*of, Pass::Main) == (phase, pass));
         let reading = Reading {
+            further: further.map(|(_, row)| row.clone()).collect(),
             directory: directory.to_owned(),
             manifest: manifest.clone(),
             phase,
@@ -281,6 +295,8 @@ struct Reading {
     phase: Phase,
     pass: Pass,
     only: Option<DomainRows>,
+    /// Rows of this pass that the files do not give.
+    further: Vec<SnapshotRow>,
     /// As from [`map_of_cluster`].
     target: Option<ShardMap>,
     is_rehearsal: bool,
@@ -337,12 +353,11 @@ impl Reading {
             self.send(rows)?;
         }
         if self.phase == Phase::Effects {
-            let effects = removals::effects(&self.manifest.removed, only.as_ref().map(DomainRows::domain));
-            effects
-                .chunks(REQUEST_REMOVALS)
-                .try_for_each(|rows| self.send(rows.to_vec()))?;
+            let domain = only.as_ref().map(DomainRows::domain);
+            self.further.extend(removals::effects(&self.manifest.removed, domain));
         }
-        Ok(())
+        let mut requests = self.further.chunks(REQUEST_FURTHER);
+        requests.try_for_each(|rows| self.send(rows.to_vec()))
     }
 
     /// The row of a stream, with the parts that keep the order of its publishers.

@@ -11,7 +11,7 @@ use heronry_node_admin::backup::{
     RestoreOutcome, Restoring, left_out,
     manifest::Manifest,
     outsiders::Outsiders,
-    restore::{Contents, check, prepared, read_manifest, restore},
+    restore::{Contents, check, prepared, read_manifest},
     setup::conflicts,
 };
 use heronry_node_backup::{Checked, Store, written};
@@ -207,8 +207,10 @@ fn from_directory(
     };
     let bar = progress::bar(Some(0));
     let restored = client::ask_within(config, None, async |admin| {
-        let conflicts = [conflicts(admin, &contents).await, outsiders.lines].concat();
-        let outcome = restore(admin, directory, backup, args.how.rehearsal, &bar).await;
+        let conflicts = [conflicts(admin, &contents).await, outsiders.lines.clone()].concat();
+        let outcome = outsiders
+            .restore(admin, directory, backup, args.how.rehearsal, &bar)
+            .await;
         outcome.map(|outcome| (outcome, conflicts))
     });
     bar.finish_and_clear();

@@ -199,6 +199,40 @@ def check_a_restored_domain_gives_nothing_to_the_next_account_of_a_name(bench):
         site.command("domain", "remove", "acme.example", "--yes")
 
 
+def check_rights_wait_for_an_absent_domain_and_go_to_no_namesake(bench):
+    old, monday, tuesday = Site(bench, 0).up(), str(bench.directory / "monday"), str(bench.directory / "tuesday")
+    for domain in ("acme.example", "homes.example"):
+        old.command("domain", "add", domain)
+    owned = {"annas@acme.example": "anna@homes.example", "carls@acme.example": "carl@homes.example", "doras@acme.example": "dora@localhost"}
+    for thing, owner in owned.items():
+        old.add(thing, owner).command("thing", "add", thing, f"SN={thing}", "KEY=7f3a9c1e55d2", "--owner", owner)
+    old.command("backup", monday)
+    old.command("user", "delete", "carl@homes.example")
+    old.add("carl@homes.example").command("backup", tuesday)
+    old.kill()
+
+    def with_acme(number):
+        site = Site(bench, number).up()
+        said = site.json("restore", monday, "--domain", "acme.example")["conflicts"]
+        assert len(said) == 3 and all("placeholder" in line for line in said) and owners(site) == owned
+        return site
+
+    site = with_acme(1)
+    assert site.attempt("user", "add", "dora", "--password", "pw").returncode != 0 and site.login("dora") != "Success"
+    site.command("user", "delete", "dora@localhost")
+    site.command("domain", "add", "homes.example")
+    site.add("dora", "anna@homes.example")
+    until(lambda: owners(site) == dict.fromkeys(owned))
+    site.kill()
+
+    site = with_acme(2)
+    said = site.json("restore", tuesday, "--domain", "homes.example")["conflicts"]
+    assert [line.split(": ")[1] for line in said if line.startswith("removed")] == ["the rights of carl@homes.example in other domains"]
+    assert [site.login(f"{name}@homes.example") for name in ("anna", "carl")] == ["Success"] * 2
+    site.command("restore", monday, "--domain", "localhost")
+    assert site.login("dora") == "Success" and owners(site) == {**owned, "carls@acme.example": None}
+
+
 def check_a_repeated_erasure_names_the_things_that_it_disowns(bench):
     old, folder = shipping(bench)
     for name in ("anna", "dora"):

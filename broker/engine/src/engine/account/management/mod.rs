@@ -3,6 +3,7 @@
 mod identities;
 mod import;
 mod listing;
+mod placeholder;
 mod removal;
 mod row;
 mod sessions;
@@ -32,6 +33,7 @@ use heronry_xmpp::xep::sasl2::UserAgent;
 
 pub use self::import::{Existing, Imported, ImportedAccount};
 pub(crate) use self::listing::AccountListing;
+pub use self::placeholder::is_placeholder;
 pub use self::row::{AccountRow, key};
 pub use self::row::{Listed, accounts_beginning, accounts_of};
 pub use self::sessions::SessionInfo;
