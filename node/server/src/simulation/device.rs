@@ -59,6 +59,10 @@ pub(super) struct Devices {
     pub(super) were_cut_off: AtomicBool,
     /// An edge has just closed the connection of a client with unanswered publishes.
     pub(super) was_hung_up_on: AtomicBool,
+    /// One thing goes wrong at a time, so every session and every packet identifier must survive.
+    pub(super) has_single_failures: AtomicBool,
+    /// What devices have seen of that.
+    pub(super) faults: Mutex<Vec<String>>,
     /// Writes what devices do to the standard output.
     pub(super) aloud: bool,
 }
@@ -75,6 +79,14 @@ impl Devices {
             by: by.to_owned(),
             what,
         });
+    }
+
+    /// Notes what must not happen unless several things go wrong together.
+    pub(super) fn suffer(&self, by: &str, what: &str) {
+        if self.has_single_failures.load(Ordering::Acquire) {
+            let fault = format!("{} {by} {what}", self.now.load(Ordering::Acquire));
+            self.faults.lock().unwrap_or_else(PoisonError::into_inner).push(fault);
+        }
     }
 
     pub(super) fn is_calm(&self) -> bool {
@@ -372,6 +384,7 @@ impl Device {
                 again.for_each(|(_, bytes)| out.extend(bytes));
             }
             InitiatorOutput::NotResumed(failed) => {
+                self.devices.suffer(&self.name, "cannot resume");
                 if let Some(h) = failed.h {
                     self.acknowledged(h);
                 }

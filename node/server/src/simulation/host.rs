@@ -75,6 +75,8 @@ pub(super) fn run_for(runtime: &Runtime, millis: u64) {
 /// A machine.
 pub(super) struct Host {
     pub(super) number: HostId,
+    /// The number of the first host on its computer. Hosts of one computer die together.
+    pub(super) computer: HostId,
     pub(super) is_core: bool,
     pub(super) is_edge: bool,
     /// The highest feature level of the program that is installed.
@@ -95,6 +97,8 @@ pub(super) struct Host {
     pub(super) hung_disk: Option<u64>,
     /// How many milliseconds it has been stopped.
     pub(super) stopped: Option<u64>,
+    /// It gets a tenth of the time, in slices of so many milliseconds.
+    pub(super) starved: Option<u64>,
     /// What the disk does next.
     random: fastrand::Rng,
     starts: u64,
@@ -115,6 +119,7 @@ impl Host {
         store.hold_syncs();
         Self {
             number,
+            computer: number,
             is_core: config.roles.contains(&heronry_node_config::Role::Core),
             is_edge: config.roles.contains(&heronry_node_config::Role::Edge),
             feature_level: heronry_broker::levels::HIGHEST,
@@ -129,6 +134,7 @@ impl Host {
             drifted: 0,
             hung_disk: None,
             stopped: None,
+            starved: None,
             random,
             starts: 0,
         }
@@ -244,6 +250,11 @@ impl Host {
     pub(super) fn step(&mut self, now: u64, millis: u64) {
         self.look_at_the_wall(now);
         self.write(now);
+        match self.starved {
+            Some(slice) if (now / slice + u64::from(self.number)).is_multiple_of(10) => self.go_on(),
+            Some(_) if self.process.is_some() => self.stopped = self.stopped.or(Some(0)),
+            _ => {}
+        }
         let Some(process) = &self.process else { return };
         if let Some(stopped) = &mut self.stopped {
             *stopped += millis;

@@ -7,7 +7,7 @@
 //! | `HERON_SEED=n` | plays that seed and prints what happens |
 //! | `HERON_SEEDS=n` | plays n seeds, not as many as usual |
 //! | `HERON_TROUBLES=Killed,Slow` | lets nothing else go wrong ([`weather::Trouble`]) |
-//! | `HERON_FEATURE="slow members"` | gives each world what only some have ([`World::has`]) |
+//! | `HERON_FEATURE="slow members"` | gives each world what only some have ([`World::has`]); commas separate several |
 //! | `HERON_LOG=filter` | prints what nodes log, too |
 //!
 //! | file | |

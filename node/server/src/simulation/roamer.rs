@@ -1,13 +1,14 @@
 //! A roaming MQTT client: a persistent session that connects at any edge, drops its connection now and then, and
 //! repeats what was not answered. It publishes bursts across topics with every QoS, and subscribes to retained counters
-//! while they change, to events while their topics are lent, and to an inbox below its own name.
+//! while they change, to events while their topics are lent, and to an inbox below its own name. Now and then it subscribes to a new
+//! topic, to which another client publishes as soon as the SUBACK has come.
 //! What it sees goes into the history.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -43,6 +44,9 @@ const PING_AFTER: Duration = Duration::from_secs(1);
 /// The packet identifier of SUBSCRIBE. Those of messages are their numbers.
 const SUBSCRIBE_ID: u16 = u16::MAX;
 
+/// The topic and the payload of a message.
+type Named = (String, Vec<u8>);
+
 /// A client.
 struct Roamer {
     account: String,
@@ -63,6 +67,14 @@ struct Roamer {
     released: BTreeSet<u16>,
     /// The broker's packet identifiers between PUBLISH and PUBREL.
     received: BTreeSet<u16>,
+    /// The packet identifiers with which each message of QoS 1 has come, by its topic and payload.
+    identifiers: BTreeMap<Named, BTreeSet<u16>>,
+    /// The PUBACKs that it sends with its next action.
+    withheld: Vec<(u16, Named)>,
+    /// The messages whose PUBACKs were withheld when a connection ended.
+    owed: BTreeSet<Named>,
+    /// The new topics of all clients that have a subscriber and no message yet.
+    calls: Arc<Mutex<Vec<String>>>,
     /// The filter that has no SUBACK yet.
     subscribing: Option<String>,
     /// Filters that it subscribes to later, the last one first.
@@ -85,6 +97,7 @@ pub(super) fn start(world: &mut World) {
     } else {
         Version::V5
     };
+    let calls = Arc::default();
     for (number, name) in names.iter().enumerate() {
         let (mut random, subscribes) = (world.random.fork(), number < SUBSCRIBERS);
         let mut filters = counters(if subscribes { &names } else { &[] }, &mut random);
@@ -100,6 +113,10 @@ pub(super) fn start(world: &mut World) {
             unanswered: BTreeMap::new(),
             released: BTreeSet::new(),
             received: BTreeSet::new(),
+            identifiers: BTreeMap::new(),
+            withheld: Vec::new(),
+            owed: BTreeSet::new(),
+            calls: Arc::clone(&calls),
             subscribing: subscribes.then(|| "plant/#".to_owned()),
             filters,
             out: Vec::new(),
@@ -140,6 +157,7 @@ impl Roamer {
 
     async fn live(&mut self, mut link: Link, settled: &AtomicBool) -> io::Result<()> {
         (link.version, link.is_3_1) = self.speaks;
+        self.owed.extend(self.withheld.drain(..).map(|(_, named)| named));
         self.out = vec![self.connect()];
         link.write(&mut self.out).await?;
         let mut packets = timeout(PATIENCE, link.read()).await??;
@@ -180,7 +198,7 @@ impl Roamer {
 
     fn is_settled(&self) -> bool {
         let is_answered = self.unanswered.is_empty() && self.released.is_empty() && self.subscribing.is_none();
-        self.devices.is_calm() && is_answered
+        self.devices.is_calm() && is_answered && self.withheld.is_empty()
     }
 
     /// Does what chance wants, and says whether the connection is to go on.
@@ -188,14 +206,29 @@ impl Roamer {
         if silence > PING_AFTER {
             self.out.push(Packet::PingReq);
         }
+        let withheld = self.withheld.drain(..).map(|(id, _)| Packet::PubAck(Ack::new(id)));
+        self.out.extend(withheld);
         if self.devices.is_calm() {
             return true;
+        }
+        let (own, calls) = (format!("call/{}/", self.name), Arc::clone(&self.calls));
+        for topic in calls
+            .lock()
+            .expect("a lock")
+            .extract_if(.., |topic| topic.starts_with(&own))
+        {
+            self.publish_new(topic, 1, false);
         }
         if self.unanswered.len() < UNANSWERED_MAX {
             self.burst();
         }
-        if self.subscribing.is_none() && self.random.u8(..4) == 0 {
-            self.subscribing = self.filters.pop();
+        if self.subscribing.is_none() && self.random.bool() {
+            let call = format!("call/roamer{}/{}", self.random.usize(..self.count), self.random.u32(..));
+            self.subscribing = if self.random.bool() {
+                Some(call)
+            } else {
+                self.filters.pop()
+            };
             self.subscribe();
         }
         self.random.u8(..10) > 0
@@ -219,18 +252,22 @@ impl Roamer {
                 false if self.random.u8(..3) == 0 => format!("event/{}", self.name),
                 false => format!("plant/{}/{}", self.name, self.random.u8(..4)),
             };
-            self.published += 1;
-            let message = MqttMessage {
-                number: self.published.into(),
-                topic,
-                qos,
-                retain,
-            };
-            if qos > 0 {
-                self.unanswered.insert(self.published, message.clone());
-            }
-            self.publish(self.published, message, false);
+            self.publish_new(topic, qos, retain);
         }
+    }
+
+    fn publish_new(&mut self, topic: String, qos: u8, retain: bool) {
+        self.published += 1;
+        let message = MqttMessage {
+            number: self.published.into(),
+            topic,
+            qos,
+            retain,
+        };
+        if qos > 0 {
+            self.unanswered.insert(self.published, message.clone());
+        }
+        self.publish(self.published, message, false);
     }
 
     fn connect(&self) -> Packet {
@@ -288,7 +325,11 @@ impl Roamer {
                 let filter = self.subscribing.take().expect("a SUBSCRIBE");
                 match ack.reasons[0].is_error() {
                     true => self.filters.push(filter),
-                    false => self.record(What::MqttSubscribed { filter }),
+                    false => {
+                        let call = filter.starts_with("call/").then(|| filter.clone());
+                        self.calls.lock().expect("a lock").extend(call);
+                        self.record(What::MqttSubscribed { filter });
+                    }
                 }
             }
             Packet::PubAck(ack) | Packet::PubRec(ack) => self.answered(&ack),
@@ -318,7 +359,7 @@ impl Roamer {
     fn receive(&mut self, publish: &Publish) {
         match publish.qos {
             QoS::AtMostOnce => {}
-            QoS::AtLeastOnce => self.out.push(Packet::PubAck(Ack::new(publish.id))),
+            QoS::AtLeastOnce => self.withhold(publish),
             QoS::ExactlyOnce => self.out.push(Packet::PubRec(Ack::new(publish.id))),
         }
         if publish.qos == QoS::ExactlyOnce && !self.received.insert(publish.id) {
@@ -334,6 +375,18 @@ impl Roamer {
                 retain: publish.retain,
             },
         });
+    }
+
+    /// Keeps the PUBACK back. A message that had none on an earlier connection must come as a repeat (MQTT 5 §4.4).
+    fn withhold(&mut self, publish: &Publish) {
+        let named = (publish.topic.as_str().to_owned(), publish.payload.to_vec());
+        let identifiers = self.identifiers.entry(named.clone()).or_default();
+        let is_repeat = !identifiers.insert(publish.id) && publish.dup;
+        if self.owed.remove(&named) && !is_repeat && !publish.retain {
+            let what = format!("gets a message of {} again as a new one", named.0);
+            self.devices.suffer(&self.name, &what);
+        }
+        self.withheld.push((publish.id, named));
     }
 
     fn record(&self, what: What) {

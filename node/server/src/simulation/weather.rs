@@ -22,6 +22,12 @@ const SPLIT_TAKES: u64 = 800;
 /// How long replicas get to catch up before and after a disk is put back, milliseconds.
 const CATCH_UP: u64 = 4_000;
 
+/// Milliseconds from the end of a trouble to the next one, in a world of single failures.
+const RESPITE: u64 = 3_000;
+
+/// Milliseconds by which a long outage is longer, so that the time-outs between shards run out.
+const OUTAGE: u64 = 12_000;
+
 /// A clock that is wrong by no more is believed, microseconds: `limits.link.clock_skew_max`, and what clocks drift.
 const BELIEVED: i64 = 6_000_000;
 
@@ -31,7 +37,7 @@ const NEWER: u32 = heronry_broker::levels::HIGHEST + 1;
 /// What may be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trouble {
-    /// The process is dead.
+    /// The processes of a computer are dead, or one of them is.
     Killed,
     /// The machine has no power: nobody is told.
     Dark,
@@ -54,6 +60,8 @@ pub(super) enum Trouble {
     FullDisk,
     /// The process is stopped (SIGSTOP), and does not know it afterwards.
     Stopped,
+    /// The process runs ten times too slowly.
+    Starved,
     /// The clock on the wall is wrong.
     WrongClock,
     /// The other clock goes too fast or too slow.
@@ -72,10 +80,10 @@ pub(super) enum Trouble {
 
 use Trouble::{
     Broken, Dark, Deaf, Drained, Drift, FullDisk, HungDisk, Isolated, Killed, Mute, Parted, PartedOneWay, PutBack,
-    Slow, Split, Stopped, Unleased, Upgraded, WrongClock,
+    Slow, Split, Starved, Stopped, Unleased, Upgraded, WrongClock,
 };
 
-const ALL: [Trouble; 19] = [
+const ALL: [Trouble; 20] = [
     Killed,
     Dark,
     Isolated,
@@ -88,6 +96,7 @@ const ALL: [Trouble; 19] = [
     HungDisk,
     FullDisk,
     Stopped,
+    Starved,
     WrongClock,
     Drift,
     Upgraded,
@@ -104,6 +113,10 @@ pub(super) struct Weather {
     /// What may go wrong in this run: few things, so that what is found has few causes.
     kinds: Vec<Trouble>,
     wrong: Vec<Wrong>,
+    /// In a world of single failures, nothing goes wrong before this time.
+    respite: Option<u64>,
+    /// Shards without a lease stay so for an [`OUTAGE`].
+    has_outages: bool,
     /// The copy of a disk that will be put back.
     copy: Option<MemoryStore>,
 }
@@ -117,10 +130,13 @@ struct Wrong {
 }
 
 impl Weather {
-    pub(super) fn new(now: u64, random: &mut fastrand::Rng) -> Self {
+    pub(super) fn new(world: &mut World) -> Self {
+        let (has_outages, now, random) = (world.has("long outages", 3), world.now, &mut world.random);
         let mut kinds = ALL.to_vec();
         random.shuffle(&mut kinds);
         kinds.truncate(random.usize(1..6));
+        kinds.extend(has_outages.then_some(Unleased));
+        kinds.extend(world.features.contains(&"shared computers").then_some(Dark));
         if let Ok(wanted) = std::env::var("HERON_TROUBLES") {
             kinds = ALL.to_vec();
             kinds.retain(|kind| wanted.split(',').any(|name| name == format!("{kind:?}")));
@@ -130,6 +146,8 @@ impl Weather {
             next: now + random.u64(500..4000),
             kinds,
             wrong: Vec::new(),
+            respite: world.devices.has_single_failures.load(Ordering::Acquire).then_some(now),
+            has_outages,
             copy: None,
         }
     }
@@ -146,6 +164,7 @@ impl Weather {
                 end(&wrong, self.copy.take(), world);
             }
             self.cut(world);
+            self.respite = self.respite.map(|_| world.now + RESPITE);
         }
         if over {
             world.say("the weather is fine");
@@ -153,6 +172,12 @@ impl Weather {
         }
         // Chance alone would hardly hit the milliseconds in which a shard has not heard the end of a connection.
         let was_hung_up_on = world.devices.was_hung_up_on.swap(false, Ordering::AcqRel);
+        if self
+            .respite
+            .is_some_and(|until| world.now < until || !self.wrong.is_empty())
+        {
+            return true;
+        }
         if world.now >= self.next || (was_hung_up_on && self.wrong.is_empty() && !self.kinds.contains(&PutBack)) {
             self.next = world.now + world.random.u64(300..5000);
             self.begin(world);
@@ -179,6 +204,7 @@ impl Weather {
                 world.meets(Split);
                 world.split(2 * shards);
                 self.next = world.now + world.random.u64(..SPLIT_TAKES);
+                self.respite = self.respite.map(|_| world.now + RESPITE);
             }
             return;
         }
@@ -188,7 +214,13 @@ impl Weather {
             .iter()
             .filter(|wrong| is_core(wrong.host) && wrong.host != 0)
             .count();
-        let known = self.wrong.iter().any(|known| known.host == wrong.host);
+        let computer = |host: HostId| world.hosts[&host].computer;
+        let known = self
+            .wrong
+            .iter()
+            .any(|known| computer(known.host) == computer(wrong.host));
+        let mut neighbours = hosts.clone();
+        neighbours.retain(|host| *host != wrong.host && computer(*host) == computer(wrong.host));
         // A second core at the same time seldom: then nobody can do anything.
         if known || (is_core(wrong.host) && afflicted > 0 && world.random.u8(..4) > 0) {
             return;
@@ -204,7 +236,9 @@ impl Weather {
             }
             self.next = wrong.until + CATCH_UP;
         }
-        world.say(&format!("{wrong:?}"));
+        if wrong.trouble == Unleased && self.has_outages {
+            wrong.until += OUTAGE;
+        }
         world.meets(wrong.trouble);
         if wrong.trouble == Drained {
             world.drain(wrong.host);
@@ -213,6 +247,17 @@ impl Weather {
         if kills(&wrong) && self.wrong.iter().any(kills) {
             world.devices.record("weather", What::TwoDead);
         }
+        if wrong.trouble == Dark || (matches!(wrong.trouble, Killed | Starved) && world.random.bool()) {
+            for host in neighbours {
+                self.afflict(Wrong { host, ..wrong }, afflicted, world);
+            }
+        }
+        self.afflict(wrong, afflicted, world);
+    }
+
+    /// Lets it go wrong, while so many cores are `afflicted` already.
+    fn afflict(&mut self, wrong: Wrong, afflicted: usize, world: &mut World) {
+        world.say(&format!("{wrong:?}"));
         let (now, random) = (world.now, &mut world.random);
         let host = world.hosts.get_mut(&wrong.host).expect("a machine");
         match wrong.trouble {
@@ -223,6 +268,7 @@ impl Weather {
             FullDisk => host.store().fill(true),
             Unleased => host.withhold_leases(true),
             Stopped => host.stopped = Some(0),
+            Starved => host.starved = Some([5, 20, 100, 200][random.usize(..4)]),
             WrongClock => {
                 let by = random.i64(1_000_000..BELIEVED) << random.u8(..12);
                 host.skew = if random.bool() { by } else { -by };
@@ -285,7 +331,10 @@ fn end(wrong: &Wrong, copy: Option<MemoryStore>, world: &mut World) {
         HungDisk => host.hung_disk = None,
         FullDisk => host.store().fill(false),
         Unleased => host.withhold_leases(false),
-        Stopped => host.go_on(),
+        Stopped | Starved => {
+            host.starved = None;
+            host.go_on();
+        }
         WrongClock => host.skew = 0,
         Drift => host.drift = 0,
         Isolated | Mute | Deaf | Parted | PartedOneWay | Broken | Slow | Split => {}

@@ -59,6 +59,8 @@ pub(super) enum Layout {
     Apart { cores: HostId, edges: HostId },
     /// Three with both roles.
     Together,
+    /// Three cores, then three edges, each on the computer of a core.
+    Workers,
 }
 
 /// A simulation.
@@ -99,6 +101,8 @@ impl World {
                 timely: AtomicBool::new(true),
                 were_cut_off: AtomicBool::new(false),
                 was_hung_up_on: AtomicBool::new(false),
+                has_single_failures: AtomicBool::new(false),
+                faults: Mutex::default(),
                 aloud,
             }),
             now: 0,
@@ -108,6 +112,7 @@ impl World {
             features: vec!["all worlds"],
         };
         let drawn = match world.random.bool() {
+            _ if layout.is_none() && world.has("shared computers", 3) => Layout::Workers,
             true => Layout::Apart { cores: 3, edges: 2 },
             false => Layout::Together,
         };
@@ -118,6 +123,21 @@ impl World {
                 for number in 1..=cores + edges {
                     let role = if number <= cores { Role::Core } else { Role::Edge };
                     world.machine(number, &[role], cores, log_bytes_max);
+                }
+            }
+            Layout::Workers => {
+                let has_zones = world.has("zones", 2);
+                for number in 1..=6 {
+                    world.machine(
+                        number,
+                        &[if number <= 3 { Role::Core } else { Role::Edge }],
+                        3,
+                        log_bytes_max,
+                    );
+                    let host = world.host(number);
+                    host.computer = (number - 1) % 3 + 1;
+                    let peer = &mut host.config.peer;
+                    *if has_zones { &mut peer.zone } else { &mut peer.machine } = format!("shared-{}", host.computer);
                 }
             }
             Layout::Together => {
@@ -158,6 +178,10 @@ impl World {
             host.config.gateway.mqtt.will_grace = WILL_GRACE;
         }
         let backup = self.has("a continuous backup", 3).then(|| Backup::of(self));
+        let has_single_failures = self.has("single failures", 2);
+        self.devices
+            .has_single_failures
+            .store(has_single_failures, Ordering::Release);
         self.found();
         self.until("every shard has three replicas", |world| world.is_replicated());
         self.people();
@@ -169,7 +193,7 @@ impl World {
         let maker = self.has("a maker's fleet", 3).then(|| Maker::start(self));
         roamer::start(self);
         let mut backup = backup.map(|backup| backup.with_ledger(self));
-        let mut weather = Weather::new(self.now, &mut self.random);
+        let mut weather = Weather::new(self);
         while weather.goes_on(self) {
             commands.iter().for_each(|commands| commands.step(self));
             maker.iter().for_each(|maker| maker.step(self));
@@ -196,13 +220,17 @@ impl World {
             edge_node.judge(self);
         }
         let history = self.end();
+        assert_eq!(
+            *self.devices.faults.lock().unwrap_or_else(PoisonError::into_inner),
+            [""; 0]
+        );
         backup.iter().for_each(|(backup, ledger)| backup.judge(self, ledger));
         history
     }
 
     /// Draws whether it has a feature, as one world in so many does.
     pub(super) fn has(&mut self, feature: &'static str, one_in: u8) -> bool {
-        let is_wanted = std::env::var("HERON_FEATURE").is_ok_and(|wanted| wanted == feature);
+        let is_wanted = std::env::var("HERON_FEATURE").is_ok_and(|wanted| wanted.split(',').any(|it| it == feature));
         let has = self.random.u8(..one_in) == 0 || is_wanted;
         self.features.extend(has.then_some(feature));
         has
@@ -362,7 +390,10 @@ impl World {
         let talkers: Vec<_> = ["juliet", "romeo", "mercutio", "nurse"].map(account).to_vec();
         let clerk = account("clerk");
         self.add_accounts(talkers.iter().cloned().chain([clerk.clone()]).collect());
-        let resume_seconds = [2, 10, 300][self.random.usize(..3)];
+        let resume_seconds = match [2, 10, 300][self.random.usize(..3)] {
+            _ if self.devices.has_single_failures.load(Ordering::Acquire) => 300,
+            drawn => drawn,
+        };
         for talker in &talkers {
             let friends = talkers.iter().filter(|friend| *friend != talker).cloned().collect();
             self.device(Identity {
