@@ -1,5 +1,6 @@
 //! The world: who is where, and what happens next.
 
+mod cut_off;
 mod edges;
 mod faults;
 mod mqtt;
@@ -98,6 +99,8 @@ pub struct World {
     to_come: Option<(usize, Fault)>,
     /// Nothing arrives at these parties, or from them.
     stalled: Vec<Party>,
+    /// What passes between this edge and the shards is lost.
+    cut_off: Option<EdgeId>,
     /// A shard that is never told that an edge has died. It only does not hear one that is dead or stalled.
     pub unaware_of_deaths: Option<usize>,
 }
@@ -183,6 +186,7 @@ impl World {
             dials: Vec::new(),
             to_come: None,
             stalled: Vec::new(),
+            cut_off: None,
             unaware_of_deaths: None,
         };
         for shard in 0..shards {
@@ -448,7 +452,7 @@ impl World {
     }
 
     fn arrive(&mut self, link: (Party, Party)) {
-        let Some(parcel) = self.network.receive(link) else {
+        let Some(parcel) = self.network.receive(link).filter(|_| !self.is_cut(link)) else {
             return;
         };
         match (link, parcel) {

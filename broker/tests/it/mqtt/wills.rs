@@ -13,6 +13,7 @@ const GRACE: u64 = 60;
 fn watched(seed: u64, grace: u64, connect: Connect) -> (World, usize, usize) {
     let mut world = world_of(Topology::Apart, seed);
     world.configure(|config| config.will_grace = Duration::from_secs(grace));
+    world.raise_level_at_edges();
     let watcher = world.subscriber("ann/watch", "#", 1);
     let device = world.client_with("bob/c", with_will(connect, 0));
     (world, watcher, device)
@@ -46,6 +47,28 @@ impl World {
 
     fn is_connected(&self, client: usize) -> bool {
         self.clients[client].edge.is_some() && self.clients[client].sockets == 1
+    }
+
+    /// The edge of a client loses its links, and counts as dead.
+    fn cut_off_edge_of(&mut self, client: usize) {
+        let edge = self.clients[client].edge.unwrap();
+        self.cut_off(edge);
+        self.notice_cut();
+    }
+
+    /// Its links are back, and each shard begins a round.
+    fn links_return(&mut self) {
+        self.mend_cut();
+        (0..self.disks().count()).for_each(|shard| self.fault(Fault::Commit { shard }));
+    }
+
+    /// The leader of bob's shard dies with all that it has not committed.
+    fn bobs_leader_dies(&self) -> Fault {
+        Fault::Leader {
+            shard: self.shard_of(&desk("bob").bare()),
+            keep_messages: true,
+            keep_batches: false,
+        }
     }
 }
 
@@ -272,5 +295,137 @@ fn a_key_keeps_the_will_of_a_persistent_session_that_is_taken_over() {
         world.connect_again(device);
         world.seconds_pass(2);
         assert_eq!(world.got(watcher).len(), wills);
+    }
+}
+
+#[test]
+#[ignore = "shows a fault"]
+fn a_connection_whose_will_is_published_ends_when_its_edge_is_back() {
+    for connect in [clean(), lasting(100)] {
+        let (mut world, watcher, device) = watched(1, 0, connect);
+        world.cut_off_edge_of(device);
+        world.seconds_pass(40);
+        assert_eq!(world.got(watcher), ["will gone"]);
+        world.links_return();
+        assert_eq!(world.reason(device), Reason::SERVER_BUSY);
+    }
+}
+
+#[test]
+#[ignore = "shows a fault"]
+fn a_request_of_a_connection_that_has_missed_its_end_closes_the_socket() {
+    let (mut world, watcher, device) = watched(1, 0, clean());
+    let edge = world.clients[device].edge.unwrap();
+    world.cut_off(edge);
+    world.mend_cut();
+    world.publish(device, message("t", "late", 1));
+    assert_eq!(world.reason(device), Reason::SERVER_BUSY);
+    assert_eq!(world.got(watcher), ["will gone"]);
+}
+
+#[test]
+#[ignore = "shows a fault"]
+fn an_edge_that_is_cut_off_sends_clients_with_wills_away_within_half_of_the_grace_period() {
+    let (mut world, watcher, device) = watched(1, GRACE, clean());
+    let [_, without_will] = ["cy/c", "dan/c"].map(|name| world.client(name));
+    assert_eq!(world.clients[without_will].edge, world.clients[device].edge);
+    world.cut_off_edge_of(device);
+    world.seconds_pass(GRACE / 2 - 1);
+    assert!(world.is_connected(device));
+    world.seconds_pass(1);
+    assert!(!world.is_connected(device) && world.is_connected(without_will));
+    world.connect_again(device);
+    world.seconds_pass(2 * GRACE);
+    world.links_return();
+    assert_eq!(world.got(watcher), NOTHING);
+}
+
+#[test]
+#[ignore = "shows a fault"]
+fn a_disconnect_that_waits_at_an_edge_that_counts_as_dead_discards_the_will_whenever_the_leader_fails() {
+    for (grace, connect, delay) in [(GRACE, clean(), 0), (GRACE, lasting(1000), 0), (0, lasting(1000), 20)] {
+        for steps in 0..40 {
+            let mut world = world_of(Topology::Apart, steps as u64);
+            world.configure(|config| config.will_grace = Duration::from_secs(grace));
+            world.raise_level_at_edges();
+            let watcher = world.subscriber("ann/watch", "#", 1);
+            let device = world.client_with("bob/c", with_will(connect.clone(), delay));
+            world.cut_off_edge_of(device);
+            world.mqtt_send(device, Packet::Disconnect(Outcome::default()));
+            world.seconds_pass(5);
+            world.links_return();
+            world.expect_fault(world.steps() + steps, world.bobs_leader_dies());
+            (0..2 * GRACE / 10).for_each(|_| world.sleep(10));
+            assert_eq!(world.got(watcher), NOTHING, "{grace} s, {steps} steps");
+        }
+    }
+}
+
+#[test]
+#[ignore = "shows a fault"]
+fn a_repeated_connect_that_crosses_the_end_of_its_connection_leaves_no_will_behind() {
+    for steps in 0..20 {
+        let (mut world, watcher, device) = watched(steps, 0, lasting(1000));
+        world.mqtt_send(device, Packet::Disconnect(Outcome::default()));
+        world.drain();
+        world.mqtt_connect(device);
+        for _ in 0..steps {
+            world.step();
+        }
+        world.stall(world.edge_of(device));
+        world.drain();
+        world.fault(world.bobs_leader_dies());
+        world.seconds_pass(15);
+        world.go_on();
+        world.seconds_pass(2);
+        world.got(watcher);
+        let connections = usize::from(world.clients[device].edge.is_some());
+        edge_dies(&mut world);
+        world.seconds_pass(2);
+        assert_eq!(world.got(watcher).len(), connections, "{steps} steps");
+    }
+}
+
+#[test]
+#[ignore = "shows a fault"]
+fn a_client_that_was_back_under_another_identifier_causes_no_will_after_further_failovers() {
+    for steps in 0..30 {
+        let (mut world, watcher, device) = watched(steps as u64, GRACE, clean());
+        edge_dies(&mut world);
+        world.seconds_pass(5);
+        world.clients[device].connect.client_id = "another".into();
+        let again = world.connect_again(device);
+        world.expect_fault(world.steps() + steps, world.bobs_leader_dies());
+        world.seconds_pass(2);
+        world.mqtt_send(again, Packet::Disconnect(Outcome::default()));
+        world.seconds_pass(2);
+        world.fault(world.bobs_leader_dies());
+        (0..2 * GRACE / 10).for_each(|_| world.sleep(10));
+        assert_eq!(world.got(watcher), NOTHING, "{steps} steps");
+    }
+}
+
+#[test]
+#[ignore = "shows a fault"]
+fn a_client_that_gives_up_on_a_failing_broker_has_the_grace_period() {
+    let without_leader = |world: &mut World, _| {
+        let time = Duration::from_secs(5);
+        world.fault(Fault::Quorum { time });
+    };
+    let without_answer = |world: &mut World, device| {
+        world.stall(Stall::Shard(world.shard_of(&desk("bob").bare())));
+        world.send_publish(device, message("t", "unanswered", 1));
+    };
+    for failure in [without_leader as fn(&mut World, usize), without_answer] {
+        let (mut world, watcher, device) = watched(1, GRACE, clean());
+        failure(&mut world, device);
+        world.seconds_pass(2);
+        world.mqtt_cut(device);
+        world.seconds_pass(4);
+        world.go_on();
+        world.seconds_pass(GRACE / 2);
+        assert!(!world.got(watcher).contains(&"will gone".to_owned()));
+        world.seconds_pass(GRACE);
+        assert_eq!(world.got(watcher), ["will gone"]);
     }
 }
