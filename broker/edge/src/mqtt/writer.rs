@@ -110,7 +110,13 @@ impl Writer {
             false => IncidentKind::Login,
         };
         let detail = text.unwrap_or_default();
-        io.report(Incident::new(kind, Cause::of_reason(reason, detail)).with_detail(detail));
+        // Only a shard ends a connection without a text.
+        let cause = match (reason, text) {
+            (Reason::SERVER_BUSY, None) if self.is_connected() => Cause::EdgeLost,
+            (Reason::ADMINISTRATIVE_ACTION, None) => Cause::Operator,
+            _ => Cause::of_reason(reason, detail),
+        };
+        io.report(Incident::new(kind, cause).with_detail(detail));
         // Paho for Python reads the reason code of DISCONNECT only if a property follows it. An empty string is enough
         // where the text would exceed the client's Maximum Packet Size (§3.14.2.2.3).
         let texts = match self.is_connected() {

@@ -127,6 +127,11 @@ impl Cause {
             StreamCondition::ConnectionTimeout => Self::KeepAlive,
             StreamCondition::SystemShutdown | StreamCondition::SeeOtherHost(_) => Self::Shutdown,
             StreamCondition::Reset if text.contains("expired") => Self::LoginExpired,
+            StreamCondition::Reset if text.contains("given up") => Self::EdgeLost,
+            // Shards give no text when an operator or a new password ends a session.
+            StreamCondition::Reset if text.is_empty() => Self::Operator,
+            StreamCondition::Conflict => Self::TakenOver,
+            StreamCondition::NotAuthorized => Self::NotAuthorized,
             StreamCondition::Reset | StreamCondition::InternalServerError => Self::Unavailable,
             _ => Self::ProtocolError,
         }

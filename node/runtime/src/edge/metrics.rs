@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use heronry_broker::devices::Cause;
 use heronry_gateway::handshake_failure;
 use heronry_node_telemetry::metrics::{KINDS, kind_index};
 use heronry_storage::Metric;
@@ -58,12 +59,43 @@ const FAULTS: &[&str] = &[
     "unsupported-stanza-type",
 ];
 
+/// Why connections with a session end. `error` stands for all other causes.
+const CLOSES: &[&str] = &[
+    Cause::Closed.name(),
+    Cause::SocketClosed.name(),
+    Cause::KeepAlive.name(),
+    Cause::TakenOver.name(),
+    Cause::EdgeLost.name(),
+    Cause::Unavailable.name(),
+    Cause::Shutdown.name(),
+    Cause::Operator.name(),
+    Cause::NotAuthorized.name(),
+    Cause::LoginExpired.name(),
+    Cause::Banned.name(),
+    Cause::RateLimit.name(),
+    Cause::Quota.name(),
+    Cause::TooLarge.name(),
+    Cause::ProtocolError.name(),
+    Cause::Error.name(),
+];
+
 /// The metrics of an edge.
 pub const METRICS: &[Metric] = &[
     Metric::counter(
         "heronry_edge_connections_opened_total",
         "Connections of devices that were accepted",
     ),
+    Metric::counter("heronry_edge_connections_closed_total", "Connections with a session that have ended")
+        .with(&[
+            ("protocol", "`xmpp`, `mqtt`, `component`, `gateway`"),
+            (
+                "cause",
+                "the broker's failures `edge-lost` (a shard took this edge for dead) and `unavailable` (no leader or no answer); \
+                 `shutdown`, `closed` (a goodbye), `socket-closed`, `keep-alive`, `taken-over`, `operator` (also a new password), \
+                 `not-authorized`, `login-expired`, `banned`, `rate-limit`, `quota`, `too-large`, `protocol-error`, `error` (any other)",
+            ),
+        ])
+        .each(&[&["xmpp", "mqtt", "component", "gateway"], CLOSES]),
     Metric::gauge("heronry_edge_connections", "Connections of devices").with(&[(
         "phase",
         "`handshake` (TLS), `negotiating` (login), `bound` (has a session), `closing`",
@@ -226,6 +258,16 @@ pub(super) fn silent() {
 /// A connection has been accepted.
 pub(super) fn opened() {
     counter!("heronry_edge_connections_opened_total").increment(1);
+}
+
+/// A connection with a session ends.
+pub(super) fn closed(protocol: &'static str, cause: Cause) {
+    let cause = if CLOSES.contains(&cause.name()) {
+        cause
+    } else {
+        Cause::Error
+    };
+    counter!("heronry_edge_connections_closed_total", "protocol" => protocol, "cause" => cause.name()).increment(1);
 }
 
 /// What a connection is at.

@@ -8,6 +8,7 @@ use heronry_broker::{
 use heronry_xmpp::sasl::{Condition, Credentials};
 
 use super::Task;
+use crate::edge::metrics;
 use crate::incidents::{Peer, split};
 
 /// What is known of the login under way, which its client is not told.
@@ -25,6 +26,9 @@ impl Task {
     /// Records an incident of the connection's session, or of its login.
     #[cold]
     pub(super) fn record(&self, mut incident: Incident) {
+        if incident.kind == IncidentKind::Disconnect {
+            metrics::closed(self.begins.protocol(), incident.cause);
+        }
         let claim = self.negotiation.as_ref().map(|negotiation| &negotiation.claim);
         match (incident.kind, self.connection.address()) {
             (_, Some(session)) if split(session).0.contains('@') => incident = incident.of(session),
