@@ -102,6 +102,7 @@ fn add_new(known: &mut Vec<String>, texts: &[String]) {
 fn add_figures(sum: &mut Figures, part: &Figures) {
     sum.devices += part.devices;
     sum.counts = sum.counts.zip(part.counts, u64::saturating_add);
+    sum.add_closes(part);
     sum.offered_per_second += part.offered_per_second;
     sum.sent_per_second += part.sent_per_second;
     sum.acknowledged_per_second += part.acknowledged_per_second;

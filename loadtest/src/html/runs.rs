@@ -33,6 +33,8 @@ pub fn details(run: &Outcome) -> Vec<Part> {
     let columns = groups.map(|(name, figures)| (name.as_str(), figures));
     let columns: Vec<_> = [("all", &run.totals)].into_iter().chain(columns).collect();
     parts.push(Part::Table("Figures".into(), table::figures(&columns)));
+    let closes = run.totals.closes.iter();
+    parts.extend(closes.map(|(cause, count)| Part::Text(format!("Lost connections, {count}: {cause}"))));
     let rates = vec![
         rate("sent", run, |counts| counts.sent),
         rate("acknowledged", run, |counts| counts.acknowledged),

@@ -50,6 +50,7 @@ pub(super) fn conclude(scenario: &Scenario, label: Option<&str>, world: &World, 
         let figures = Figures {
             devices: plan.slice.len() as u64,
             counts: tally.counts[position],
+            closes: tally.closes[position].clone(),
             ..rates_and_latencies(&during, tally.offered[position], seconds, latencies)
         };
         // A part without devices of a group has nothing to say about it.
@@ -70,6 +71,9 @@ pub(super) fn conclude(scenario: &Scenario, label: Option<&str>, world: &World, 
         counts: tally.totals(),
         ..rates_and_latencies(&measured, tally.offered.iter().sum(), seconds, &outcome.histograms)
     };
+    for group in outcome.groups.values() {
+        outcome.totals.add_closes(group);
+    }
     outcome
         .thresholds
         .splice(..0, judge(None, &scenario.thresholds, &outcome.totals));

@@ -341,7 +341,11 @@ impl<S: Session> Life<S> {
     fn try_again(&mut self, setback: &Setback) {
         let (device, now) = (&mut self.device, monotonic_us());
         if device.is_ready {
-            device.count(|counts| counts.disconnects += 1);
+            device
+                .world
+                .tally
+                .borrow_mut()
+                .count_disconnect(device.group, &setback.text);
             device.note(Note::Disconnect, &setback.text);
             (device.wanted_at, self.is_in_storm) = (now, false);
             // A server that ends each connection at once gets longer pauses, too.

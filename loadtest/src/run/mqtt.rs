@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use heronry_client::{Tls, connection::Transport};
 use heronry_mqtt::{
     Ack, ConnAck, Connect, Framer, Outcome, Packet, Properties, Property, Publish, QoS, Reason, SubAck, Subscribe,
-    SubscriptionOptions, Version,
+    SubscriptionOptions, Version, Will,
 };
 
 use super::{
@@ -21,6 +21,8 @@ const SUBSCRIPTION_ID: u16 = u16::MAX;
 /// How long an MQTT 5 server is to keep the persistent session of a device that never says goodbye.
 const SESSION_SECONDS: u32 = 86_400;
 const PACKET_BYTES_MAX: usize = 2 * PAYLOAD_BYTES_MAX;
+/// The payload of every will.
+const WILL: &[u8] = b"#will#";
 
 #[derive(Debug, Default)]
 pub(super) struct Mqtt {
@@ -50,7 +52,12 @@ impl Session for Mqtt {
             keep_alive: plan.keep_alive_seconds,
             username: plan.fill(plan.user.as_ref(), device.index).map(Into::into),
             password: plan.fill(plan.password.as_ref(), device.index).map(Into::into),
-            will: None,
+            will: plan.fill(plan.will.as_ref(), device.index).map(|topic| Will {
+                topic: topic.into(),
+                payload: WILL.into(),
+                qos: QoS::AtLeastOnce,
+                ..Will::default()
+            }),
             properties: expiry.into_iter().collect(),
         };
         self.framer = Framer::default();
@@ -192,7 +199,10 @@ impl Mqtt {
         let is_new = publish.qos != QoS::ExactlyOnce || self.unreleased.insert(publish.id);
         // A retained value comes because of the subscription, and was published before it.
         if is_new && !publish.retain {
-            device.delivered(&publish.payload);
+            match &publish.payload[..] {
+                WILL => device.count(|counts| counts.wills += 1),
+                payload => device.delivered(payload),
+            }
         }
         match publish.qos {
             QoS::AtMostOnce => {}

@@ -103,6 +103,9 @@ pub struct Figures {
     /// The counts, as members of this object in JSON.
     #[serde(flatten)]
     pub counts: Counts,
+    /// The disconnects by their causes, as sentences with the server's own words.
+    #[serde(default)]
+    pub closes: BTreeMap<String, u64>,
     /// Messages that became due, a second.
     pub offered_per_second: f64,
     /// Messages written for the first time, a second.
@@ -132,6 +135,9 @@ pub struct Counts {
     pub disconnects: u64,
     /// Persistent sessions that the server no longer had.
     pub sessions_lost: u64,
+    /// Wills of devices that have arrived at subscribers.
+    #[serde(default)]
+    pub wills: u64,
     /// Messages written for the first time.
     pub sent: u64,
     /// The bytes of their payloads.
@@ -263,6 +269,16 @@ impl Outcome {
     }
 }
 
+impl Figures {
+    /// Adds the disconnects of a group or a part, by their causes.
+    pub fn add_closes(&mut self, other: &Self) {
+        for (cause, count) in &other.closes {
+            let sum = self.closes.entry(cause.clone()).or_default();
+            *sum = sum.saturating_add(*count);
+        }
+    }
+}
+
 impl Phase {
     /// Its name, as in JSON.
     pub const fn name(self) -> &'static str {
@@ -286,6 +302,7 @@ impl Counts {
             connect_failures: combine(self.connect_failures, other.connect_failures),
             disconnects: combine(self.disconnects, other.disconnects),
             sessions_lost: combine(self.sessions_lost, other.sessions_lost),
+            wills: combine(self.wills, other.wills),
             sent: combine(self.sent, other.sent),
             sent_bytes: combine(self.sent_bytes, other.sent_bytes),
             unsent: combine(self.unsent, other.unsent),

@@ -72,6 +72,7 @@ pub(super) struct GroupPlan {
     pub(super) password: Option<Pattern>,
     pub(super) domain: String,
     pub(super) is_persistent: bool,
+    pub(super) will: Option<Pattern>,
     pub(super) keep_alive_seconds: u16,
     pub(super) churn_us: u64,
     pub(super) offline_us: u64,
@@ -246,6 +247,7 @@ impl GroupPlan {
             password: group.password.or_else(|| server.password.clone()),
             domain: server.domain.clone().unwrap_or_else(|| "localhost".to_owned()),
             is_persistent: group.session == Some(Session::Persistent),
+            will: group.will,
             keep_alive_seconds: keep_alive,
             churn_us: group.churn.unwrap_or_default().us(),
             offline_us: group.offline.unwrap_or_default().us(),
@@ -312,6 +314,7 @@ impl GroupPlan {
             ("client_id", self.client_id.as_ref()),
             ("user", self.user.as_ref()),
             ("password", self.password.as_ref()),
+            ("will", self.will.as_ref()),
             ("publish.topic", topic),
             ("subscribe.topic", filter),
         ];
@@ -325,6 +328,14 @@ impl GroupPlan {
         if let Some(name) = self.fill(topic, 0) {
             let is_name = topic::is_name(&name) || (is_xmpp && !name.is_empty());
             require(is_name, "publish.topic", format!("`{name}` is not the name of a topic"))?;
+        }
+        if let Some(name) = self.fill(self.will.as_ref(), 0) {
+            require(!is_xmpp, "will", "only MQTT has this")?;
+            require(
+                topic::is_name(&name),
+                "will",
+                format!("`{name}` is not the name of a topic"),
+            )?;
         }
         match self.fill(filter, 0) {
             Some(node) if is_xmpp => {

@@ -114,6 +114,8 @@ pub struct Group {
     pub password: Option<Pattern>,
     /// Whether a session outlives its connection.
     pub session: Option<Session>,
+    /// MQTT: the topic of a will, which subscribers count.
+    pub will: Option<Pattern>,
     /// The longest silence of a device; 0 sends no pings.
     pub keep_alive: Option<Time>,
     /// The mean life of a connection; 0 is for ever.

@@ -28,6 +28,9 @@ impl Outcome {
             let noun = if figures.devices == 1 { "device" } else { "devices" };
             section(&format!("{name}, {} {noun}", figures.devices), rows(figures));
         }
+        let closes = self.totals.closes.iter();
+        let closes = closes.map(|(cause, count)| row(format!("{count:>9}"), one_line(cause)));
+        section("disconnects by cause", closes.collect());
         let processes = self.processes.iter().map(|(name, used)| {
             let mut parts = vec![load(used.cpu_share, used.rss_bytes_max)];
             parts.extend(
@@ -79,6 +82,7 @@ fn rows(figures: &Figures) -> Rows {
         ("failed logins", counts.connect_failures, None, None),
         ("disconnects", counts.disconnects, None, None),
         ("sessions lost", counts.sessions_lost, None, None),
+        ("wills", counts.wills, None, None),
         ("sent", counts.sent, rate(figures.sent_per_second), None),
         ("sent again", counts.resent, None, None),
         ("unsent", counts.unsent, None, None),

@@ -20,6 +20,10 @@ use super::{
 };
 use crate::measure::{latency::Latencies, machine::monotonic_us};
 
+/// The causes of disconnects that are told apart in a group. Further ones count as [`OTHER_CAUSES`].
+const CAUSES_MAX: usize = 16;
+const OTHER_CAUSES: &str = "other causes";
+
 /// Times are by [`monotonic_us`].
 #[derive(Debug)]
 pub(super) struct World {
@@ -54,6 +58,8 @@ pub(super) struct Tally {
     /// For each group.
     pub(super) counts: Vec<Counts>,
     pub(super) latencies: Vec<Histograms>,
+    /// The disconnects by their causes.
+    pub(super) closes: Vec<BTreeMap<String, u64>>,
     /// Messages that were due in the measured phase.
     pub(super) offered: Vec<u64>,
     /// Devices that are ready now, that ever were, and that have nothing left to do in the drain.
@@ -107,6 +113,7 @@ impl World {
             tally: RefCell::new(Tally {
                 counts: vec![Counts::default(); groups],
                 latencies: (0..groups).map(|_| Histograms::default()).collect(),
+                closes: vec![BTreeMap::new(); groups],
                 offered: vec![0; groups],
                 ..Tally::default()
             }),
@@ -137,6 +144,15 @@ impl World {
 }
 
 impl Tally {
+    /// Counts a connection that has ended although the scenario did not cut it.
+    pub(super) fn count_disconnect(&mut self, group: usize, cause: &str) {
+        self.counts[group].disconnects += 1;
+        let closes = &mut self.closes[group];
+        let has_room = closes.len() < CAUSES_MAX || closes.contains_key(cause);
+        let cause = if has_room { cause } else { OTHER_CAUSES };
+        *closes.entry(cause.to_owned()).or_default() += 1;
+    }
+
     pub(super) fn totals(&self) -> Counts {
         let add = |sum: Counts, counts: &Counts| sum.zip(*counts, u64::saturating_add);
         self.counts.iter().fold(Counts::default(), add)

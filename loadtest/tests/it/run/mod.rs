@@ -159,6 +159,19 @@ fn a_device_comes_back_and_sends_again_what_was_not_acknowledged() {
 }
 
 #[test]
+fn disconnects_are_reported_by_their_causes() {
+    let (_, outcome) = Scenario::new(TEN).outcome(&Broker::start(Fault::CloseOnce).address, "");
+    let closes = Vec::from_iter(&outcome.totals.closes);
+    let [(cause, 1)] = closes[..] else { panic!("{closes:?}") };
+    assert_eq!(outcome.groups["sensor"].closes, outcome.totals.closes);
+    assert!(
+        outcome.summary().contains(&format!("1  {cause}")),
+        "{}",
+        outcome.summary()
+    );
+}
+
+#[test]
 fn a_refusal_for_now_is_counted_and_is_no_loss() {
     let (code, counts) = ten(Fault::RefuseThird(Reason::QUOTA_EXCEEDED), "");
     assert_eq!(

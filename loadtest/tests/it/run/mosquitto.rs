@@ -107,6 +107,16 @@ fn the_scenario_of_the_manual_runs() {
 }
 
 #[test]
+fn a_watcher_counts_the_wills_of_devices_that_are_cut() {
+    let groups = "[groups]
+        cut = { count = 3, will = 'wills/{group}/{n}', storm = 0, offline = '500ms' }
+        calm = { count = 2, will = 'wills/{group}/{n}' }
+        watcher.subscribe.topic = 'wills/#'";
+    let counts = passed(&format!("{PHASES}{groups}"), "").groups["watcher"].counts;
+    assert_eq!((counts.wills, counts.delivered), (3, 0));
+}
+
+#[test]
 fn every_behaviour_delivers_all_that_it_sends() {
     let groups = "[groups]
         meters = { behaviour = 'meter', count = 10, publish.interval = '500ms' }
