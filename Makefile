@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup rocksdb build build-quick build-quick-load build-incremental pgo package dist release release-tag run cluster cluster-demo bikes pipeline disaster docs book clean
-.PHONY: bench million soak scale-out console-at-scale simulate control-plane fuzz instructions deny check lint lint-packages clippy rustdoc
+.PHONY: bench million outages soak scale-out console-at-scale simulate control-plane fuzz instructions deny check lint lint-packages clippy rustdoc
 .PHONY: test phases test-rust test-packages test-clients test-build test-built test-doc test-licences test-quick
 .PHONY: test-operations test-operations-tools test-operations-built
 .PHONY: verify test-long test-measuring test-semver test-api test-fleet test-zigbee2mqtt test-upgrade test-kubernetes test-install test-shipped test-examples test-first-run
@@ -35,6 +35,7 @@ help:
 	@echo 'make pgo      record the execution profile by which make build optimizes (make build PGO=no does without)'
 	@echo 'make bench    costs of a node and a cluster, beside mosquitto and RabbitMQ; 15 minutes (ARGS="--only cluster" for one table)'
 	@echo 'make million  a million devices report into a stream while a core is killed; with an HTML report (SESSIONS=50000 for fewer)'
+	@echo 'make outages  up to 100 000 devices while nodes are starved, paused and killed, beside the last release (OLD=PATH names its program, or none)'
 	@echo 'make soak     three nodes and 10 000 devices for two hours, with a fault every few minutes (ARGS="--minutes 20" for less)'
 	@echo 'make scale-out  a cluster grows from 3 to 12 cores: how evenly they share the load, and what they would carry'
 	@echo 'make console-at-scale  the time of each page at 100 000 sessions (SESSIONS=), and what ten open consoles cost'
@@ -130,7 +131,7 @@ bikes:
 
 # These measure what `make build` leaves, or the two programs in BIN=DIRECTORY.
 MEASURED = --bin $(SHIPPED) $(ARGS)
-bench million soak scale-out console-at-scale: $(if $(BIN),,build)
+bench million outages soak scale-out console-at-scale: $(if $(BIN),,build)
 
 bench:
 	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
@@ -138,6 +139,10 @@ bench:
 
 million:
 	@exec loadtest/compare/million.py $(if $(SESSIONS),--sessions $(SESSIONS)) $(MEASURED)
+
+outages:
+	@old=$(if $(OLD),$(filter-out none,$(OLD)),$$(tools/released.sh release)); \
+	  exec loadtest/compare/outages.py $${old:+--released "$$(dirname "$$old")"} $(MEASURED)
 
 soak:
 	@exec loadtest/compare/soak.py $(MEASURED)
@@ -169,7 +174,7 @@ phases:
 	@tools/test.sh $(filter $(SUITES),$(MAKECMDGOALS))
 
 # What .ci/run has no time for, the short parts first.
-PARTS = book test-shipped test-examples cluster-demo pipeline disaster test-api test-fleet test-zigbee2mqtt test-kubernetes test-upgrade control-plane test-long test-install test-first-run
+PARTS = book test-shipped test-examples cluster-demo pipeline disaster test-api test-fleet test-zigbee2mqtt test-kubernetes test-upgrade control-plane test-long outages test-install test-first-run
 verify: setup_for := tests
 verify: setup
 	@tools/verify.sh $(PARTS)

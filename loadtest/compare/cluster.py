@@ -105,11 +105,16 @@ class Node:
             raise RuntimeError(f"heronry {' '.join(arguments)}: {(done.stderr or done.stdout).strip()}")
         return done.stdout
 
-    def metric(self, prefix):
-        """The sum of the series that begin so."""
+    def series(self, prefix):
+        """The values of the series that begin so."""
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with opener.open(f"http://{self.address}:{ADMIN_PORT}/metrics", timeout=10) as page:
-            return sum(float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith(prefix))
+            lines = (line.rsplit(maxsplit=1) for line in page.read().decode().splitlines() if line.startswith(prefix))
+            return {name: float(value) for name, value in lines}
+
+    def metric(self, prefix):
+        """The sum of the series that begin so."""
+        return sum(self.series(prefix).values())
 
     def kill(self):
         self.process.send_signal(signal.SIGKILL)

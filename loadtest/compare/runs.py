@@ -101,6 +101,7 @@ class Run:
         self.read_bytes = 0
         self.last: dict[str, Any] = {"phase": PHASES[0], "connected": 0}
         self.counts = Counter[str]()
+        self.longest_wait = 0.0
         with self.progress.open("wb") as progress, self.errors.open("wb") as errors:
             self.process = subprocess.Popen([*launcher, "run", file, "--hold", "--progress", "json", "--json", self.result, *flags],
                                             stdin=subprocess.PIPE, stdout=progress, stderr=errors, bufsize=0)
@@ -113,12 +114,13 @@ class Run:
         self.process.__exit__(*error)
 
     def latest(self) -> dict[str, Any]:
-        """The last line of progress. It also brings `counts` up to date."""
+        """The last line of progress. It also brings `counts` and `longest_wait` up to date."""
         with self.progress.open("rb") as progress:
             progress.seek(self.read_bytes)
             for line in progress.read().split(b"\n")[:-1]:
                 self.read_bytes, self.last = self.read_bytes + len(line) + 1, json.loads(line)
                 self.counts.update({name: count for name, count in self.last.items() if isinstance(count, int)})
+                self.longest_wait = max(self.longest_wait, longest_wait(self.last))
         return self.last
 
     def has_ended(self) -> bool:
@@ -148,6 +150,11 @@ class Run:
         if not outcome["passed"]:
             raise RuntimeError(missed(outcome))
         return outcome
+
+
+def longest_wait(progress: dict[str, Any]) -> float:
+    """The seconds that the slowest acknowledgement or delivery in a line of progress has taken."""
+    return float(max(progress[it]["max_us"] for it in ("acknowledgement", "delivery")) / 1e6)
 
 
 def missed(outcome: dict[str, Any]) -> str:

@@ -1,4 +1,4 @@
-"""Small runs of million.py, scale_out.py, train.py, pipeline.py, soak.py and bench.py with the programs in $BIN (`make test-measuring`). No test judges a time."""
+"""Small runs of million.py, outages.py, scale_out.py, train.py, pipeline.py, soak.py and bench.py with the programs in $BIN (`make test-measuring`). No test judges a time."""
 
 import argparse
 import dataclasses
@@ -7,8 +7,10 @@ import os
 import subprocess
 import tempfile
 import unittest
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 from unittest import mock
 from xml.etree import ElementTree
 
@@ -21,8 +23,11 @@ import bench_tables
 import command
 import disaster
 import million_fleet
+import outages_rows
+import outages_run
 import pipeline
 import soak
+import throttle
 from bench_tables import Target, row, scaled_row
 from million_cut import Result
 
@@ -33,13 +38,13 @@ class Runs(unittest.TestCase):
     def setUp(self) -> None:
         self.out = Path(self.enterContext(tempfile.TemporaryDirectory()))
 
-    def script(self, line: str, exit_code: int = 0) -> None:
-        """Runs a script, which must leave no data. Its generators hold its standard error, so they have ended, too."""
+    def script(self, line: str, exit_code: int | None = 0) -> None:
+        """Runs a script, which must leave no data; `None` allows it to fail. Its generators hold its standard error, so they have ended, too."""
         name, *flags = line.split()
         with tempfile.TemporaryDirectory() as data:
             done = subprocess.run([str(Path(__file__).with_name(name)), "--bin", str(BIN), "--out", str(self.out), *flags],
                                   env=os.environ | {"TMPDIR": data}, capture_output=True, text=True, timeout=900)
-            self.assertEqual(done.returncode, exit_code, done.stdout + done.stderr)
+            self.assertIn(done.returncode, (0, 1) if exit_code is None else (exit_code,), done.stdout + done.stderr)
             self.assertEqual(os.listdir(data), [])
 
     def plan(self) -> str:
@@ -69,6 +74,15 @@ class Runs(unittest.TestCase):
         page = (self.out / "million.html").read_text()
         self.assertIn("Stopped early: the run uses", page)
         self.assertIn("0 devices connected", page)
+
+    def test_every_outage_has_its_row_and_a_dead_machine_loses_nothing(self) -> None:
+        # Whether a starved node is taken for dead depends on how busy this machine is.
+        self.script("outages.py --setups both --devices 40 --interval 2 --probes 2 --shards 3 --pauses 0.2 --limited-seconds 2 --grace 5 --wait-max 600",
+                    exit_code=None)
+        result, = json.loads((self.out / "outages.json").read_text())
+        self.assertEqual((result["stopped"], len(result["rows"])), (None, 6))
+        self.assertEqual([it["failures"] for it in result["rows"][-2:]], [[], []])
+        self.assertGreater(sum(result["closes"].values()), 0)
 
     def test_scale_out_grows_a_cluster_and_accounts_for_each_process(self) -> None:
         self.script("scale_out.py --cores 3 4 --sessions 40 --pairs 5 --rate 20 --seconds 1")
@@ -153,6 +167,32 @@ class Verdicts(unittest.TestCase):
         self.assertTrue(Result(2, 1, False, "", counts=counts).passed())
         for count in ("connected", "missing", "misplaced"):
             self.assertFalse(Result(2, 1, False, "", counts=counts | {count: 1}).passed(), count)
+
+    def test_an_outage_fails_by_each_disturbance_and_when_nothing_was_measured(self) -> None:
+        delivered = Counter(delivered=1)
+        calm = outages_rows.Seen(delivered, delivered, {}, 1.0, 2.0)
+        self.assertEqual(outages_rows.undisturbed("", calm).failures, [])
+        changes: list[dict[str, Any]] = [
+            {"devices": Counter()}, {"probes": Counter()}, {"closes": {"mqtt edge-lost": 1}}, {"calm_after": None},
+            *({"devices": delivered + Counter([count])} for count in ("disconnects", "refused", "sessions_lost", "wills"))]
+        for change in changes:
+            self.assertEqual(len(outages_rows.undisturbed("", dataclasses.replace(calm, **change)).failures), 1, change)
+        self.assertEqual([len(outages_rows.limited("", calm, 1, during, moves, "").failures) for during, moves in ((0.5, 0), (0.9, 0), (0, 0), (0.5, 1))],
+                         [0, 1, 1, 1])
+
+    def test_a_kill_is_judged_by_its_wait_and_excuses_only_its_own_sockets(self) -> None:
+        seen = outages_rows.Seen(Counter(delivered=1, disconnects=5, wills=1), Counter(delivered=1), {}, 1.2, 8.0)
+        cases = (5, 1.5, 7), (4, 1.5, 7), (6, 1.5, 7), (5, 1, 7), (5, 1.5, 9)
+        self.assertEqual([bool(outages_rows.machine_killed("", seen, *case).failures) for case in cases], [False, True, True, True, True])
+        self.assertEqual([len(outages_rows.compare(outages_rows.Row(""), wait, seen).failures) for wait in (1.2, 1.4)], [0, 1])
+        self.assertIn("not compared", outages_rows.compare(outages_rows.Row(""), 1, None).result())
+
+    def test_the_devices_of_a_dead_machine_go_to_both_others(self) -> None:
+        order = [outages_run.machine(edge) for edge in outages_run.in_turn([mock.Mock(number=number) for number in range(4, 13)])]
+        self.assertEqual(Counter(zip(order, order[1:] + order[:1])), {(a, b): 3 for a in range(3) for b in range(3) if a != b})
+
+    def test_a_small_share_of_a_processor_gets_a_longer_period(self) -> None:
+        self.assertEqual([throttle.quota_us(share) for share in (0.25, 0.005, 0)], [(25_000, 100_000), (1000, 200_000), (1000, 1_000_000)])
 
     def test_half_of_the_devices_speak_each_protocol_with_and_without_tls(self) -> None:
         self.assertEqual([(name, count) for name, _, _, count in million_fleet.groups(10, 4)], [("mqtt-tls", 2), ("xmpp-tls", 2), ("mqtt", 3), ("xmpp", 3)])

@@ -32,9 +32,10 @@ SHARED_MACHINE = {
     "limits.shard.commit_delay_target": "0s", "limits.group.in_flight_bytes_max": "16MiB", "limits.storage.queue_bytes_max": "256MiB",
 }
 SETTINGS = SHARED_MACHINE | LONG_TIMEOUTS
-# With SCHED_BATCH a thread that wakes does not preempt the one that woke it, so the processes hand each other larger batches.
 # Each process ends with this one, even at SIGKILL.
-LAUNCHER = ["chrt", "--batch", "0", "setpriv", "--pdeathsig", "KILL"]
+WITH_US = ["setpriv", "--pdeathsig", "KILL"]
+# With SCHED_BATCH a thread that wakes does not preempt the one that woke it, so the processes hand each other larger batches.
+LAUNCHER = ["chrt", "--batch", "0", *WITH_US]
 # A core that waits a second for a processor loses its leases, which would not happen on a machine of its own.
 NICENESS, NICENESS_MAX = 5, 15
 BEHIND_CORES = [*LAUNCHER, "nice", "-n", str(NICENESS)]
@@ -189,8 +190,8 @@ class Testbed:
                 "--tls", "direct" if tls else "none", "--mechanism", "SCRAM-SHA-1", "--password-template", PASSWORD,
                 "--first-user", str(index * per_edge)]))
 
-    def start_run(self, stem: Path, scenario: runs.Scenario, *flags: str) -> runs.Run:
-        self.runs.append(runs.Run([*BEHIND_CORES, self.programs / "heronry-loadtest"], stem, scenario, *flags))
+    def start_run(self, stem: Path, scenario: runs.Scenario, *flags: str, launcher: Sequence[str] = tuple(BEHIND_CORES)) -> runs.Run:
+        self.runs.append(runs.Run([*launcher, self.programs / "heronry-loadtest"], stem, scenario, *flags))
         return self.runs[-1]
 
     def grow(self, cores: int, shards: int) -> None:
@@ -262,7 +263,7 @@ class Testbed:
     def memory(self) -> Memory:
         def of(owners: Sequence[Any]) -> int:
             return sum(host.private_bytes(process.pid) for process in self.processes(owners))
-        return Memory(of(self.edges), of(self.cores), of([*self.generators, *self.runs]), self.guard.kernel_bytes())
+        return Memory(of([edge for edge in self.edges if edge not in self.cores]), of(self.cores), of([*self.generators, *self.runs]), self.guard.kernel_bytes())
 
     def usage(self) -> runs.Usage:
         return runs.Usage.now(self.cores, self.edges)

@@ -210,7 +210,10 @@ fn mqtt_js_uses_every_transport() {
     assert_eq!(checks(script.arg(modules()).arg(place.data().join(CERTIFICATE))), 4);
     until_metric(&place, r#"heronry_mqtt_messages_total{direction="sent",qos="2"} 200"#);
     until_metric(&place, r#"heronry_mqtt_disconnects_total{cause="taken-over"} 4"#);
-    until_metric(&place, r#"heronry_edge_connections_closed_total{protocol="mqtt",cause="taken-over"} 4"#);
+    until_metric(
+        &place,
+        r#"heronry_edge_connections_closed_total{protocol="mqtt",cause="taken-over"} 4"#,
+    );
     until_metric(&place, "heronry_mqtt_connections 0");
 }
 
