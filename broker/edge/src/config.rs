@@ -76,7 +76,7 @@ pub struct EdgeLimits {
     /// With `limits.shard.commit_queue_min` below its default only logins wait, and shards refuse writes instead. `0s`: nobody waits.
     #[serde(with = "units::Time")]
     pub shard_delay_target: Duration,
-    /// How long a device may wait for its shard to get a leader. Then its socket is closed, so that it tries elsewhere; its session can be resumed
+    /// How long a device may wait for a shard that has no leader, or that neither answers nor reports progress. Then its socket is closed, so that it tries elsewhere; its session can be resumed
     /// when there is a leader. A device that waits for nothing keeps its socket for half of the time in which it could resume.
     #[serde(with = "units::Time")]
     pub orphan_timeout: Duration,

@@ -35,6 +35,7 @@ pub use outside::{Judged, Verdict, Verified, Verify};
 
 use bound::Bound;
 use heronry_broker_engine::devices::{Cause, Incident, IncidentKind};
+use heronry_broker_engine::engine::session::REMEMBER;
 use heronry_broker_engine::link::{Attachment, Conn, Finding, ShardId, Term, ToEdge, ToShard};
 use heronry_xmpp::jid::{self, BareJid};
 use heronry_xmpp::random::Random;
@@ -57,6 +58,16 @@ pub trait Shards {
     /// the session at one of them, and otherwise commits a message before it sends it.
     fn has_peers(&self) -> bool {
         false
+    }
+
+    /// When that shard has last said [`ToEdge::Progressing`], by the clock of [`Io::elapsed`].
+    fn progressed_at(&self, _slot: u16) -> Option<Duration> {
+        None
+    }
+
+    /// When any shard has last said so.
+    fn any_progressed_at(&self) -> Option<Duration> {
+        None
     }
 }
 
@@ -85,6 +96,10 @@ impl Io<'_> {
     #[cold]
     fn report(&mut self, incident: Incident) {
         self.out.push(Output::Incident(Box::new(incident)));
+    }
+
+    fn has_long_waits(&self) -> bool {
+        has_long_waits(self.shards.any_progressed_at(), self.elapsed)
     }
 
     /// Sends a message to the leader of a slot's shard, if it has one.
@@ -309,6 +324,11 @@ impl Connection {
             State::Mqtt(client) => client.wants_input(),
             State::Leaving(_) | State::Detaching { .. } | State::Over => false,
         }
+    }
+
+    /// Whether it has a session, and is not read until its shard has answered. See [`Self::held_back`].
+    pub fn waits_for_shard(&self) -> bool {
+        self.is_bound() && !self.wants_frames()
     }
 
     /// Takes a frame of the device.
@@ -576,6 +596,9 @@ impl Connection {
 
     /// Time has passed. To be called when [`Self::deadline`] has come; at any other time it does no harm.
     pub fn tick(&mut self, io: &mut Io<'_>) {
+        if let Some(at) = self.slot().and_then(|slot| io.shards.progressed_at(slot)) {
+            self.shard_progressed(at);
+        }
         match &mut self.state {
             State::Negotiating(_) => {
                 let config = Arc::clone(&self.config);
@@ -608,6 +631,16 @@ impl Connection {
                 }
             }
             State::Over => {}
+        }
+    }
+
+    /// A wait for the shard counts from its last report of progress. A login keeps its time-out.
+    fn shard_progressed(&mut self, at: Duration) {
+        match &mut self.state {
+            State::Bound(bound) | State::Detaching { bound, .. } => bound.shard_progressed(at),
+            State::Leaving(negotiating) => negotiating.shard_progressed(at),
+            State::Mqtt(client) => client.shard_progressed(at),
+            State::Negotiating(_) | State::Over => {}
         }
     }
 
@@ -656,6 +689,11 @@ impl Connection {
         bound.say_detached(self.conn, clean, io);
         self.state = State::Detaching { bound, clean };
     }
+}
+
+/// Whether senders anywhere may be waiting for longer than their time-outs, and so may repeat old stanzas.
+fn has_long_waits(any_progressed_at: Option<Duration>, now: Duration) -> bool {
+    any_progressed_at.is_some_and(|at| now <= at + REMEMBER)
 }
 
 /// Ends a stream from this side.

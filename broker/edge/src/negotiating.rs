@@ -106,6 +106,13 @@ impl Negotiating {
         });
     }
 
+    /// The wait for an answer counts from then, unless it has begun later.
+    pub(super) fn shard_progressed(&mut self, at: Duration) {
+        if let Some(asked) = &mut self.asked {
+            asked.since = asked.since.max(at);
+        }
+    }
+
     /// Whether the answer has been awaited for longer than `timeout`.
     pub(super) fn is_late(&self, timeout: Duration, io: &Io<'_>) -> bool {
         self.late_at(timeout).is_none_or(|at| io.elapsed >= at)

@@ -288,3 +288,5 @@ pub const PROBES: u32 = 30;
 pub const COPIES: u32 = 30;
 /// Placeholders for accounts whose domain is still to be restored.
 pub const PLACEHOLDERS: u32 = 30;
+/// The reports by which slow shards have others wait for them.
+pub const PROGRESS: u32 = 30;

@@ -200,11 +200,17 @@ impl Shard {
     }
 
     /// Goes on waiting for edges that have not attached and are known to live, as when their link is about to be
-    /// relayed: `attach_timeout` counts from the last sign of life. The wait ends after `forward_timeout`, unless
-    /// edges are still attaching. The next tick leads without the other edges, if they have only MQTT clients.
+    /// relayed: `attach_timeout` counts from the last sign of life. The wait ends when no edge has attached
+    /// anything for `forward_timeout`. The next tick leads without the other edges, if they have only MQTT clients.
     /// To be called before each [`tick`](Self::tick).
     pub fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
         self.engine.await_living_edges(lives, elapsed);
+    }
+
+    /// The caller has not given the shard its messages for the time `lag`, as when the process was paused. That time is
+    /// added to the shard's time-outs, for the answers may be among those messages.
+    pub fn fell_behind(&mut self, lag: Duration, elapsed: Duration) {
+        self.engine.fell_behind(lag, elapsed);
     }
 
     /// Takes a message from an edge; `term` is this shard's term as the edge knows it.

@@ -587,7 +587,7 @@ impl Lone {
             | ToEdge::Detached { conn }
             | ToEdge::Declined { conn }
             | ToEdge::Close { conn, .. } => *conn,
-            ToEdge::Lead { .. } | ToEdge::Leading | ToEdge::Dial(_) => return,
+            ToEdge::Lead { .. } | ToEdge::Leading | ToEdge::Progressing | ToEdge::Dial(_) => return,
         };
         if !self.strangers.contains_key(&conn) {
             return self.to_servers.push(message);

@@ -23,7 +23,12 @@ impl Bound {
         if self.outgoing.has_news() {
             self.tell(conn, io);
         }
-        self.repeats.take_if(|repeats| repeats.is_stale(io.elapsed));
+        if let Some(repeats) = self.repeats.as_mut().filter(|it| it.is_stale(io.elapsed)) {
+            match io.has_long_waits() {
+                true => repeats.prolong(io.elapsed),
+                false => self.repeats = None,
+            }
+        }
         self.pending.shrink();
         self.outgoing.shrink();
     }
@@ -63,6 +68,13 @@ impl Bound {
     /// From now on the shard is waited for.
     pub(crate) fn waits_from(&mut self, elapsed: Duration) {
         self.pending.make_mut().waits_since = Some(elapsed);
+    }
+
+    /// A wait for the shard counts from then, unless it has begun later.
+    pub(crate) fn shard_progressed(&mut self, at: Duration) {
+        if self.pending.waits_since.is_some_and(|since| since < at) {
+            self.waits_from(at);
+        }
     }
 
     /// Whether the shard has not answered for too long.

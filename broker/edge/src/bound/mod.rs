@@ -313,7 +313,7 @@ impl Bound {
             self.outgoing.note_awaited();
         }
         let repeats = self.repeats.get_or_insert_default();
-        if repeats.is_repeat(delivery.origin, io.elapsed) {
+        if repeats.is_repeat_amid(delivery.origin, io.elapsed, || io.has_long_waits()) {
             self.outgoing.void(delivery.seq);
             return;
         }

@@ -227,8 +227,8 @@ impl Connection {
         Some((version, client.session()?.keep_alive()))
     }
 
-    /// To be called twice a second while the socket is not read for the message rate of its domain, and once after
-    /// that. Keeps both sides from taking the other for dead.
+    /// To be called twice a second while the socket is not read, for its shard or for the message rate of its domain,
+    /// and once after that. Keeps both sides from taking the other for dead.
     pub fn held_back(&mut self, is_held: bool, io: &mut Io<'_>) {
         if is_held {
             self.record_activity(io.elapsed);
@@ -322,6 +322,12 @@ impl Client {
     pub(super) fn record_activity(&mut self, now: Duration) {
         if let Phase::Session(session) = &mut self.phase {
             session.record_activity(now);
+        }
+    }
+
+    pub(super) fn shard_progressed(&mut self, at: Duration) {
+        if let Phase::Session(session) = &mut self.phase {
+            session.shard_progressed(at);
         }
     }
 

@@ -70,6 +70,13 @@ impl Requests {
         self.open.as_ref().map(|open| open.since)
     }
 
+    /// An answer is awaited from then, unless the wait has begun later.
+    pub(super) fn shard_progressed(&mut self, at: Duration) {
+        if let Some(open) = &mut self.open {
+            open.since = open.since.max(at);
+        }
+    }
+
     /// Notes a request, which is sent now if the shard has a leader. Returns its number, or 0.
     pub(super) fn add(&mut self, action: &Action, reply: Reply, has_leader: bool, now: Duration) -> u64 {
         self.unnumbered.requests += 1;

@@ -567,6 +567,14 @@ impl Session {
         }
     }
 
+    /// A wait for the shard counts from then, unless it has begun later.
+    pub(super) fn shard_progressed(&mut self, at: Duration) {
+        if let Some(transition) = &mut self.transition {
+            transition.since = transition.since.max(at);
+        }
+        self.requests.shard_progressed(at);
+    }
+
     /// Time in which the socket was not read does not count against the keep-alive.
     fn excuse_silence(&mut self, now: Duration) {
         if !self.has_room() {

@@ -80,6 +80,8 @@ pub struct Io<'a> {
     pub feature_level: u32,
     /// A clock that never jumps.
     pub elapsed: Duration,
+    /// As [`crate::Shards::any_progressed_at`].
+    pub any_progressed_at: Option<Duration>,
     /// For stream ids.
     pub random: &'a mut dyn Random,
     /// Bytes for the socket, after those that it has not taken yet.

@@ -53,7 +53,8 @@ impl Outbound {
 
     /// Writes a stanza, unless this stream has carried it before a failover.
     pub(super) fn send(&mut self, delivery: &Delivery, io: &mut Io<'_>) {
-        let done_when = if self.repeats.is_repeat(delivery.origin, io.elapsed) {
+        let has_long_waits = || crate::has_long_waits(io.any_progressed_at, io.elapsed);
+        let done_when = if self.repeats.is_repeat_amid(delivery.origin, io.elapsed, has_long_waits) {
             DoneWhen::First
         } else {
             delivery.stanza.write(io.bytes);

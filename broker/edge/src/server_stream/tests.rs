@@ -123,6 +123,7 @@ impl Peer {
     fn step(&mut self, step: impl FnOnce(&mut ServerStream, &mut Io<'_>)) -> String {
         let (mut bytes, mut out) = (Vec::new(), Vec::new());
         let mut io = Io {
+            any_progressed_at: None,
             feature_level: heronry_broker_engine::levels::HIGHEST,
             policy: &self.policy,
             elapsed: self.now,

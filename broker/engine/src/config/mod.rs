@@ -332,14 +332,16 @@ pub struct Limits {
     /// Effects that one shard has under way to one other, such as notifications; the others wait on the disk until that shard has done some.
     #[serde(with = "units::U32")]
     pub durables_under_way_max: u64,
-    /// How long a stanza may wait for another shard. Then its sender gets `recipient-unavailable` of type `wait`.
+    /// How long a stanza may wait for another shard that reports no progress. Then its sender gets `recipient-unavailable` of type `wait`.
     /// The stanza may still take effect. Later messages of that session to the same account get the error with it.
-    /// While a new leader is slow to take over, and shortly after, the time is two and a half times as long, up to 25 seconds.
+    /// A shard that is only slow reports its progress three times in this time, and is waited for. While a new leader is slow
+    /// to take over, and shortly after, the time is two and a half times as long, up to 25 seconds.
     #[serde(with = "units::Time")]
     pub forward_timeout: Duration,
     /// How long a commit may take under lasting load; where disks or links are slow, twice the time of a commit without a queue. When a
     /// shard's queue of writes has been slower for `commit_delay_grace`, it admits only so many publishes and messages that they wait about
-    /// this long in all queues together. The others get `resource-constraint` of type `wait`. `0s`: they all wait.
+    /// this long in all queues together. The others get `resource-constraint` of type `wait`, unless their sender has no other
+    /// stanza open, or some shard is slower than a third of `forward_timeout`. `0s`: they all wait.
     #[serde(with = "units::Time")]
     pub commit_delay_target: Duration,
     /// How long commits may be slower than `commit_delay_target` before anything is refused. A shorter burst only waits. Lower it if
@@ -351,10 +353,11 @@ pub struct Limits {
     #[serde(with = "units::U32")]
     pub commit_queue_min: u64,
     /// How long a new leader waits for an edge that its sessions are at and that no core hears; then the edge counts as
-    /// dead. An edge that is heard is waited for up to `forward_timeout`, and for as long as edges go on attaching.
+    /// dead. An edge that is heard is waited for until no edge has gone on attaching for `forward_timeout`.
     #[serde(with = "units::Time")]
     pub attach_timeout: Duration,
-    /// How long a session whose connection has not heard of it yet waits for that connection to ask again.
+    /// How long a session whose connection has not heard of it yet waits for that connection to ask again. A new leader also
+    /// ends the MQTT connections that have not resumed when none has for so long.
     #[serde(with = "units::Time")]
     pub asking_timeout: Duration,
     /// How long the answer to a stanza that wrote something is kept, for an edge that sends it again.

@@ -75,6 +75,11 @@ impl Awaited {
         }
     }
 
+    /// Lets living edges extend the deadline up to that time.
+    fn allow_until(&mut self, until: Duration) {
+        self.deadline_max = self.deadline_max.max(until);
+    }
+
     fn extend_if(&mut self, lives: impl Fn(EdgeId) -> bool, until: Duration) {
         if self.edges.iter().copied().any(lives) {
             self.deadline = self.deadline.max(until.min(self.deadline_max));
@@ -172,8 +177,9 @@ impl<H: Hooks> Router<'_, H> {
             catching_up.waiting.deadline = catching_up.waiting.deadline.max(self.engine.unheard.deadline);
         }
         // Edges that are only slow keep their sessions.
-        let soon = io.elapsed + self.engine.config.limits.attach_timeout;
-        catching_up.waiting.deadline_max = catching_up.waiting.deadline_max.max(soon);
+        let limits = &self.engine.config.limits;
+        let until = io.elapsed + limits.forward_timeout.max(limits.attach_timeout);
+        catching_up.waiting.allow_until(until);
         catching_up.asking.extend(asking.iter().map(|conn| (edge, *conn)));
         for attachment in sessions {
             let (id, conn) = (attachment.session, attachment.conn);
@@ -250,6 +256,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn attach_unheard(&mut self, edge: EdgeId, asking: &[Conn], last: bool, io: &mut Io<'_>) {
         let unheard = &mut self.engine.unheard;
         if unheard.edges.contains(&edge) {
+            unheard.allow_until(io.elapsed + self.engine.config.limits.forward_timeout);
             unheard.named.extend(asking.iter().map(|conn| (edge, *conn)));
             if last {
                 self.settle_unheard(edge, io);
@@ -296,6 +303,15 @@ impl Engine {
             catching_up.former_leaders.extend_if(&lives, until);
         }
         self.unheard.extend_if(lives, until);
+    }
+
+    /// The shard has not read its input for a while, so no edge's time is over before `attach_timeout` from `now`.
+    pub(super) fn await_unread_attachments(&mut self, now: Duration) {
+        let until = now + self.config.limits.attach_timeout;
+        if let Role::CatchingUp(catching_up) = &mut self.role {
+            catching_up.waiting.deadline = catching_up.waiting.deadline.max(until);
+        }
+        self.unheard.deadline = self.unheard.deadline.max(until);
     }
 
     /// Whether the shard leads without an edge that may still attach its MQTT clients.

@@ -85,7 +85,7 @@ pub enum Output {
     AllEdges {
         /// The shard's term.
         term: Term,
-        /// [`ToEdge::Lead`] or [`ToEdge::Leading`].
+        /// [`ToEdge::Lead`] or [`ToEdge::Leading`]; or [`ToEdge::Progressing`], which is for no later edge.
         message: ToEdge,
     },
     /// Send [`ToEdge::Dial`] to one edge.
@@ -181,6 +181,8 @@ pub enum Event {
     Push(&'static str),
     /// The shard started over after a failed commit, or after messages may have been lost.
     StartedOver,
+    /// The shard has told others that it is slow and makes progress.
+    Slow,
     /// An entity has to wait for an actor, because all are busy.
     Deferred,
     /// An actor was passivated because it was `idle`, or for the bound on their `count` or their `bytes`.

@@ -25,7 +25,7 @@
 //! - Rights: [`rights`] decides all of them. [`policies`] keeps the policies of domains, [`rules`] has their dry runs, and
 //!   [`owners`] tells all shards who owns a thing.
 //! - The admin port: [`admin_access`] keeps its keys, sessions and audit entries.
-//! - Other shards: [`peers`] keeps unanswered messages, with [`patience`]; [`durable`] has exactly-once effects, [`gathering`] collects
+//! - Other shards: [`peers`] keeps unanswered messages, with [`patience`] for those that make [`progress`]; [`durable`] has exactly-once effects, [`gathering`] collects
 //!   the answers of several shards, and [`revocations`] holds answers until a roster change is applied.
 //! - More shards: [`split`] copies the shard's own rows, drains it, and cuts it into its successors.
 //! - Streams: [`streams`] has the catalogs and the ends of the parts, and appends records. [`connections`] gives
@@ -88,6 +88,7 @@ mod policies;
 #[cfg(feature = "testkit")]
 mod probes;
 mod profiles;
+mod progress;
 mod recovery;
 mod refusals;
 mod restore;
@@ -217,6 +218,7 @@ pub struct Engine {
     sessions_bound: u32,
     peers: Peers,
     patience: patience::Patience,
+    progress: progress::Progress,
     /// The number of unacknowledged presence broadcasts for each frame or ended session that waits for them.
     pending_broadcasts: HashMap<PendingBroadcast, usize>,
     /// Ended sessions whose unavailable presence missed a shard that had no leader.
@@ -337,6 +339,7 @@ impl Engine {
             sessions_bound: 0,
             peers: Peers::default(),
             patience: patience::Patience::default(),
+            progress: progress::Progress::default(),
             accepted: Vec::new(),
             resumptions: resumptions::Resumptions::default(),
             unheard: attach::Awaited::default(),

@@ -1,7 +1,8 @@
 //! Patience: how long a shard waits for another one (`docs/decisions/0059-loading-ahead.md`).
 //!
 //! `forward_timeout` is meant for a shard that nobody leads. A new leader that is slow to take over says so, and messages
-//! wait longer for a while. All waits grow together, so they still end in the order in which they began.
+//! wait longer for a while. All waits grow together, so they still end in the order in which they began. A shard that reports
+//! [progress](super::progress) is waited for without a limit.
 
 use std::time::Duration;
 
@@ -10,11 +11,14 @@ use crate::levels;
 use crate::link::ToPeer;
 
 /// How often in `forward_timeout` a new leader says that it is still taking over.
-const NOTICES_PER_TIMEOUT: u32 = 3;
+pub(super) const NOTICES_PER_TIMEOUT: u32 = 3;
 
 /// No wait is made longer than this. It is below the edges' default `orphan_timeout`, and both together are below the minute
 /// in which sessions recognize repeats.
 const LENGTHENED_MAX: Duration = Duration::from_secs(25);
+
+/// Stands for a wait without a limit, in sums that must not overflow.
+const UNLIMITED: Duration = Duration::from_hours(24 * 365);
 
 /// What a shard knows of slow takeovers. It outlasts terms.
 #[derive(Debug, Default)]
@@ -26,7 +30,8 @@ pub(super) struct Patience {
 }
 
 impl Limits {
-    /// The most that [`Engine::forward_timeout`] can be. What has to outlast another shard's wait takes this.
+    /// The longest wait for a shard that reports no progress. What has to outlast another shard's wait takes this, and
+    /// is kept while the shard [has long waits](Engine::has_long_waits).
     pub fn forward_timeout_max(&self) -> Duration {
         let lengthened = self.forward_timeout.saturating_mul(5) / 2;
         lengthened.min(LENGTHENED_MAX).max(self.forward_timeout)
@@ -34,13 +39,16 @@ impl Limits {
 }
 
 impl Engine {
-    /// How long a message may wait for another shard at present.
+    /// How long a message may wait for another shard at present. One for a known shard also waits while that
+    /// [makes progress](Self::makes_progress).
     #[inline]
     pub fn forward_timeout(&self) -> Duration {
-        match self.patience.heard_at {
+        let timeout = match self.patience.heard_at {
+            _ if self.progress.shards() >= usize::from(self.config.map.shards()) => UNLIMITED,
             Some(_) => self.config.limits.forward_timeout_max(),
             None => self.config.limits.forward_timeout,
-        }
+        };
+        timeout + self.progress.lag()
     }
 }
 
@@ -55,7 +63,9 @@ impl<H: Hooks> Router<'_, H> {
             && io.elapsed.saturating_sub(patience.said_at) >= limits.forward_timeout / NOTICES_PER_TIMEOUT
         {
             self.ask_for_patience(io);
+            self.engine.progress.note_late(io.elapsed);
         }
+        self.tick_progress(io);
     }
 
     /// Tells all shards that this one is taking over.

@@ -91,6 +91,10 @@ impl Unanswered {
         matches!(&self.message, Ephemeral::Forward(forward) if forward.session == session && forward.frame == frame)
     }
 
+    fn is_message(&self) -> bool {
+        matches!(&self.message, Ephemeral::Forward(forward) if forward.stanza.kind.is_message())
+    }
+
     /// The session, the sender and the recipient's bare JID, if it is a message stanza.
     fn conversation(&self) -> Option<(SessionId, &str, &str)> {
         let Ephemeral::Forward(Forward { session, stanza, .. }) = &self.message else {
@@ -325,7 +329,10 @@ impl<H: Hooks> Router<'_, H> {
     ) {
         let forwards = &mut self.engine.peers.entry(from).forwards;
         if let Some(position) = forwards.iter().position(|unanswered| unanswered.is_of(session, frame)) {
-            forwards.remove(position);
+            // A request may wait at its recipient on purpose.
+            if let Some(answered) = forwards.remove(position).filter(Unanswered::is_message) {
+                self.engine.note_answer(answered.since, io.elapsed);
+            }
             self.answered(session, frame, replies, io);
         }
     }
@@ -333,8 +340,9 @@ impl<H: Hooks> Router<'_, H> {
     /// Gives up messages that a shard, for example one without a leader, has not answered within `forward_timeout`.
     pub(super) fn expire_forwards(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
-        let peers = self.engine.peers.known.values_mut();
-        let expired: Vec<Unanswered> = peers.flat_map(|peer| peer.take_expired(oldest)).collect();
+        let super::Engine { peers, progress, .. } = &mut *self.engine;
+        let silent = peers.known.iter_mut().filter(|(shard, _)| !progress.is_heard(**shard));
+        let expired: Vec<Unanswered> = silent.flat_map(|(_, peer)| peer.take_expired(oldest)).collect();
         for Unanswered { message, .. } in expired {
             io.count_refusal(RefusalReason::ForwardTimeout);
             match message {

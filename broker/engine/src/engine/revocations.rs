@@ -52,6 +52,13 @@ impl Revocations {
     pub(super) fn begin(&mut self, until: Duration) {
         self.inherited_until = until;
     }
+
+    /// Shards wait for longer than usual, and so may use the replies of a former leader for another `time`.
+    pub(super) fn prolong(&mut self, now: Duration, time: Duration) {
+        if now < self.inherited_until {
+            self.inherited_until = now + time;
+        }
+    }
 }
 
 impl Engine {
@@ -59,8 +66,12 @@ impl Engine {
     /// access.
     pub fn note_query(&mut self, account: &BareJid, about: &BareJid, by: ShardId, io: &Io<'_>) {
         let forgotten = io.elapsed.saturating_sub(self.config.limits.forward_timeout_max());
+        let may_forget = !self.has_long_waits();
         let queries = &mut self.revocations.queries;
-        while queries.pop_front_if(|query| query.at < forgotten).is_some() {}
+        while queries
+            .pop_front_if(|query| may_forget && query.at < forgotten)
+            .is_some()
+        {}
         if queries.len() >= self.config.limits.forwards_max {
             // Too many queries to remember: all shards count as having queried.
             queries.clear();
@@ -178,10 +189,15 @@ impl<H: Hooks> Router<'_, H> {
     /// Replaces answers that have waited for `forward_timeout`: a shard may be without a leader for long.
     pub(super) fn expire_held_answers(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
-        let held = &mut self.engine.revocations.waiting;
-        while let Some(waiting) = held.pop_front_if(|waiting| waiting.since < oldest) {
-            io.count_refusal(RefusalReason::NodesNotTold);
-            self.engine.ready.push_back(waiting.late);
+        let engine = &mut *self.engine;
+        let mut at = 0;
+        while let Some(waiting) = engine.revocations.waiting.get(at).filter(|it| it.since < oldest) {
+            if waiting.after.keys().all(|shard| engine.makes_progress(*shard)) {
+                at += 1;
+            } else if let Some(waiting) = engine.revocations.waiting.remove(at) {
+                io.count_refusal(RefusalReason::NodesNotTold);
+                engine.ready.push_back(waiting.late);
+            }
         }
         self.perform_ready(io);
     }

@@ -282,6 +282,7 @@ impl<H: Hooks> Router<'_, H> {
             ToPeer::Durable { number, done, effect } => self.durable_arrives(peer, number, done, effect, io),
             ToPeer::Done { number, behind } => self.durables_done(peer, number, behind, io),
             ToPeer::TakingOver => self.engine.patience.heard_at = Some(io.elapsed),
+            ToPeer::Progressing { is_slow } => self.engine.progress.hears(peer, is_slow, io.elapsed),
             ToPeer::Mqtt(_) => self.clients().peer_message(peer, message, io),
             ToPeer::Streams(message) => self.streams().peer_message(peer, *message, io),
             ToPeer::LastItemsRequest(_) | ToPeer::RelationQuery(_) | ToPeer::RelationReply { .. } => {
@@ -408,10 +409,13 @@ impl<H: Hooks> Router<'_, H> {
                 if self.engine.peers.should_remove_done(io.elapsed) {
                     self.engine.forget_done_effects(io);
                 }
-                self.engine.forget_executed(io);
+                let has_long_waits = self.engine.has_long_waits();
+                if !has_long_waits {
+                    self.engine.forget_executed(io);
+                }
 
                 self.engine.pushes().tick_push(io);
-                self.engine.sessions.forget_given(io.elapsed);
+                self.engine.sessions.forget_given(io.elapsed, has_long_waits);
                 self.engine.actors().tick(io);
 
                 self.tick_capabilities(io);
@@ -486,6 +490,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.loading = None;
         self.engine.overlay.clear();
         self.engine.pipeline = Pipeline::new();
+        self.engine.progress.forget_batches();
         self.engine.holds = super::holds::Holds::default();
         self.engine.copies = super::copies::Copies::default();
         self.engine.ready.clear();

@@ -30,6 +30,8 @@ pub struct Sessions {
     until: BTreeSet<(u64, SessionIndex)>,
     /// Sessions that remember their confirmed deliveries, each with the time of its next expiry check.
     remembering: VecDeque<(Duration, SessionId)>,
+    /// Whether confirmed deliveries are remembered however old they are.
+    keeps_given: bool,
     /// The changes of their numbers in this step.
     pub(super) tally: crate::quotas::Tally,
     /// The sessions that have been looked up in this step, if the test kit checks it.
@@ -190,8 +192,12 @@ impl Sessions {
         origins: impl IntoIterator<Item = Origin>,
         elapsed: Duration,
     ) {
+        let keeps = self.keeps_given;
         let Some(session) = self.get_mut(index) else { return };
         let began = session.given.is_none();
+        if keeps && let Some(given) = &mut session.given {
+            given.prolong(elapsed);
+        }
         session.note_given(origins, elapsed);
         if began && session.given.is_some() {
             let id = session.id;
@@ -199,8 +205,12 @@ impl Sessions {
         }
     }
 
-    /// Forgets confirmed deliveries that are too old to be repeated.
-    pub(super) fn forget_given(&mut self, elapsed: Duration) {
+    /// Forgets confirmed deliveries that are too old to be repeated. None is while the shard `has_long_waits`.
+    pub(super) fn forget_given(&mut self, elapsed: Duration, has_long_waits: bool) {
+        self.keeps_given = has_long_waits;
+        if has_long_waits {
+            return;
+        }
         for _ in 0..LOOKED_AT {
             let Some((_, id)) = self.remembering.pop_front_if(|(due, _)| *due <= elapsed) else {
                 return;

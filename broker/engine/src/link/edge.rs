@@ -316,6 +316,9 @@ pub enum ToEdge {
     },
     /// All edges have attached: repeat the unanswered requests, then continue.
     Leading,
+    /// Some shard is slow, and this one makes progress: the time-outs of what waits for it begin anew. Not below feature
+    /// level 30.
+    Progressing,
     /// Answers [`ToShard::Credentials`].
     Credentials {
         /// The requesting connection.

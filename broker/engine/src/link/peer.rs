@@ -120,6 +120,11 @@ pub enum ToPeer {
     },
     /// The sender is elected, and slow to take over: messages are to wait longer. Not below feature level 24.
     TakingOver,
+    /// The sender makes progress, so what waits for it is not to be given up. Not below feature level 30.
+    Progressing {
+        /// Whether the sender is slow itself. Otherwise it has only heard that another shard is.
+        is_slow: bool,
+    },
     /// Between sessions and topics of MQTT. Not below feature level 8.
     Mqtt(Box<PeerMessage>),
     /// About streams and their consumers. Not below feature level 14.

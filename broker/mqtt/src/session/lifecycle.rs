@@ -306,6 +306,10 @@ impl MqttService<'_> {
             && client.state == State::Inherited
         {
             client.state = State::Connected;
+            if let Some(by) = &mut self.mqtt.sessions.resume_by {
+                // Slow edges are waited for as long as connections go on resuming.
+                *by = io.elapsed + self.engine.config().limits.asking_timeout;
+            }
             let is_idle = client.queue.is_none() && client.retrieval.is_none() && !client.shares;
             if client.queue.is_some() {
                 let row = self
@@ -453,7 +457,8 @@ impl MqttService<'_> {
         self.expire_checks(io);
         self.tick_wills(io);
         self.tick_fleets(io);
-        if self.mqtt.sessions.resume_by.take_if(|by| *by <= io.elapsed).is_some() {
+        let is_over = |by: &mut std::time::Duration| *by <= io.elapsed && !self.engine.has_long_waits();
+        if self.mqtt.sessions.resume_by.take_if(is_over).is_some() {
             self.engine
                 .begin_sweep(Lost::InheritedExcept(BTreeSet::new()), BTreeSet::new());
         }

@@ -417,7 +417,9 @@ impl MqttService<'_> {
     /// Forgets the new subscriptions of connections that have ended before their SUBACK.
     pub(crate) fn tick_retrievals(&mut self, io: &Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
-        self.mqtt.sessions.opening.retain(|_, since| *since >= oldest);
+        if !self.engine.has_long_waits() {
+            self.mqtt.sessions.opening.retain(|_, since| *since >= oldest);
+        }
     }
 }
 

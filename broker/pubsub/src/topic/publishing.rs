@@ -311,9 +311,11 @@ impl PubsubService<'_> {
     /// Returns whether some still wait. One that is older than the longest wait has been refused by its session's
     /// shard.
     fn retry_in_order(&mut self, waiting: &mut VecDeque<Parked>, io: &mut Io<'_>) -> bool {
-        let oldest = io
-            .elapsed
-            .saturating_sub(self.engine.config().limits.forward_timeout_max());
+        let longest = match self.engine.has_long_waits() {
+            true => io.elapsed,
+            false => self.engine.config().limits.forward_timeout_max(),
+        };
+        let oldest = io.elapsed.saturating_sub(longest);
         while waiting
             .pop_front_if(|parked| parked.since < oldest || self.try_to_publish(parked, io))
             .is_some()

@@ -246,8 +246,9 @@ impl PubsubService<'_> {
         };
         if self.engine.feature_level() >= heronry_broker_engine::levels::SEQUENCER {
             let (at, here) = (row.item.at, self.engine.id().0.into());
-            let is_recent =
-                Duration::from_micros(io.now.0.saturating_sub(at)) < self.engine.config().limits.forward_timeout_max();
+            let is_recent = self.engine.has_long_waits()
+                || Duration::from_micros(io.now.0.saturating_sub(at))
+                    < self.engine.config().limits.forward_timeout_max();
             let sequencer = row.sequencer.map(|Sequencer { shard, client, shards }| Sequencer {
                 shard: shard_of_session(self.engine.config(), &client, shard, shards),
                 client,

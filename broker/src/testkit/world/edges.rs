@@ -23,6 +23,8 @@ pub(super) struct EdgeHost {
     pub(super) terms: BTreeMap<ShardId, (Term, bool)>,
     /// For how long no term of a shard has led.
     pub(super) leaderless: BTreeMap<ShardId, Duration>,
+    /// When each shard has last reported progress.
+    progressed: BTreeMap<ShardId, Duration>,
     /// Shards whose highest term is on another node.
     pub(super) elsewhere: BTreeSet<ShardId>,
     pub(super) map: ShardMap,
@@ -51,6 +53,14 @@ impl Shards for EdgeHost {
 
     fn has_peers(&self) -> bool {
         self.has_peers
+    }
+
+    fn progressed_at(&self, slot: u16) -> Option<Duration> {
+        self.progressed.get(&self.map.shard_of(slot)).copied()
+    }
+
+    fn any_progressed_at(&self) -> Option<Duration> {
+        self.progressed.values().copied().max()
     }
 }
 
@@ -89,6 +99,7 @@ impl World {
             conns: 0,
             terms: terms.collect(),
             leaderless: BTreeMap::new(),
+            progressed: BTreeMap::new(),
             map: map.clone(),
             has_peers: !self.shard_config.alone,
         });
@@ -288,6 +299,10 @@ impl World {
                     self.with_connection(place, conn, |connection, io| connection.leading(&slots, io));
                     self.feed(place, conn);
                 }
+            }
+            ToEdge::Progressing => {
+                edge.progressed.insert(shard, self.elapsed);
+                edge.leaderless.remove(&shard);
             }
             ToEdge::Accepted(accepted) => {
                 for (conn, up_to) in accepted {

@@ -6,6 +6,7 @@ mod faults;
 mod mqtt;
 mod replicas;
 mod shards;
+mod slow;
 mod split;
 
 use std::collections::BTreeSet;
@@ -95,6 +96,8 @@ pub struct World {
     pub audited: Vec<heronry_broker_engine::engine::Audit>,
     /// The remote domains for which shards have asked for a stream, each with its shard. No stream comes.
     pub dials: Vec<(usize, BareJid)>,
+    /// The shards that commit slowly.
+    paces: std::collections::BTreeMap<usize, slow::Pace>,
     /// What goes wrong after so many steps.
     to_come: Option<(usize, Fault)>,
     /// Nothing arrives at these parties, or from them.
@@ -184,6 +187,7 @@ impl World {
             edge_incidents: Vec::new(),
             audited: Vec::new(),
             dials: Vec::new(),
+            paces: Default::default(),
             to_come: None,
             stalled: Vec::new(),
             cut_off: None,
@@ -385,7 +389,7 @@ impl World {
             if host.vacant && host.exists && host.powerless <= self.elapsed {
                 events.push(Event::Elect(shard));
             }
-            if !host.proposed.is_empty() {
+            if !host.proposed.is_empty() && self.may_commit(shard) {
                 events.push(Event::Apply(shard));
             }
             if host.starts_over {

@@ -122,6 +122,7 @@ impl World {
             host.disk.apply(&batch);
             host.clock = host.clock.max(batch.at.0);
             host.applied.push_back(no);
+            self.has_committed(shard);
         }
     }
 
@@ -236,7 +237,9 @@ impl World {
                 }
             }
             Output::AllEdges { term, message } => {
-                self.hosts[place].has_announced = matches!(message, ToEdge::Leading);
+                if !matches!(message, ToEdge::Progressing) {
+                    self.hosts[place].has_announced = matches!(message, ToEdge::Leading);
+                }
                 let edges: Vec<EdgeId> = self.edges.iter().flatten().map(|edge| edge.id).collect();
                 for edge in edges {
                     self.network

@@ -51,6 +51,42 @@ fn a_leader_whose_edge_attaches_slowly_says_so_and_keeps_its_clients() {
 }
 
 #[test]
+fn the_time_in_which_a_shard_has_read_nothing_is_added_to_its_time_outs() {
+    let (mut crowd, there, _) = beside_another_shard();
+    crowd.submit(0, &message_for(&there, 1), None);
+    crowd.pass(8, SECOND);
+    crowd.elapsed += 5 * SECOND;
+    crowd.shard.fell_behind(5 * SECOND, crowd.elapsed);
+    crowd.pass(2, SECOND);
+    assert_eq!(crowd.times_heard("recipient-unavailable"), 0);
+    crowd.pass(1, SECOND);
+    assert_eq!(crowd.times_heard("recipient-unavailable"), 1);
+}
+
+#[test]
+fn an_edge_is_awaited_while_parts_come_and_not_for_ever() {
+    let (mut crowd, ..) = beside_another_shard();
+    crowd.step(|shard, io| shard.lead(2, io).unwrap());
+    crowd.run();
+    let pass = |crowd: &mut Crowd, seconds| {
+        for _ in 0..seconds {
+            crowd.shard.await_living_edges(|_| true, crowd.elapsed);
+            crowd.pass(1, SECOND);
+        }
+    };
+    for _ in 0..10 {
+        pass(&mut crowd, 8);
+        let (sessions, asking, last) = (Vec::new(), Vec::new(), false);
+        crowd.send(ToShard::Attach { sessions, asking, last });
+    }
+    assert!(!crowd.shard.is_leading());
+    let is_report = |it: &&ToPeer| matches!(it, ToPeer::Progressing { is_slow: true });
+    assert!(crowd.to_peers.iter().filter(is_report).count() >= 80 / 5);
+    pass(&mut crowd, 11);
+    assert!(crowd.shard.is_leading());
+}
+
+#[test]
 fn a_leader_that_has_much_to_load_says_so_at_once() {
     let (mut crowd, ..) = beside_another_shard();
     let version = crowd.account(&crowd.fleet.clone());

@@ -5,4 +5,5 @@ mod lost;
 pub(crate) mod promises;
 pub(crate) mod repeats;
 mod restarts;
+mod slow;
 mod timeouts;

@@ -104,7 +104,7 @@ fn refused_of_burst(broker: &mut Lone, publishers: &[Conn], commit: Duration) ->
 fn a_standing_queue_is_cut_to_what_is_committed_in_time() {
     let (mut broker, publishers, romeo) = with_publishers(6, SECOND / 2);
     let refused = [(); 4].map(|()| refused_of_burst(&mut broker, &publishers, SECOND));
-    assert_eq!(refused, [0, 0, 162, 171]);
+    assert_eq!(refused, [0, 0, 157, 166], "the first of each publisher waits");
 
     // A message that needs no commit passes a full queue.
     for publisher in publishers.iter().cycle().take(90) {

@@ -263,6 +263,7 @@ impl Edge {
         Box::pin(async move {
             let mut ticks = tokio::time::interval(TICK);
             ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            let mut has_skipped = false;
             loop {
                 // What is late is late for connections, too.
                 let tick = ticks.tick().await;
@@ -272,6 +273,11 @@ impl Edge {
                 let behind = tick.elapsed();
                 self.admission.is_behind(behind);
                 metrics::behind(behind);
+                // After a pause of the process, sockets and links are read before any time is over.
+                has_skipped = behind > 2 * TICK && !has_skipped;
+                if has_skipped {
+                    continue;
+                }
                 self.registry
                     .tell_orphans(self.clock.elapsed(), self.config.limits.orphan_timeout);
                 let due = self.registry.connections.take_due(Tick::at(self.clock.elapsed()));

@@ -12,6 +12,7 @@ use heronry_node_telemetry::Traces;
 use heronry_proto::administer::Connection;
 use heronry_xmpp::stream::StreamError;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 
 use super::{
     attaching::Attaching,
@@ -34,6 +35,9 @@ use crate::{
 /// The most recipients of one message that are woken like any other connection.
 const FEW_RECIPIENTS: usize = 16;
 
+/// How often at most a leader is told that its attachments are still to come.
+const ATTACHING_EVERY: Duration = Duration::from_secs(1);
+
 /// The middle of an edge. Shards give it what they have for connections; connections learn from it which shards lead.
 #[derive(Debug)]
 pub struct ConnectionRegistry {
@@ -54,6 +58,10 @@ pub struct ConnectionRegistry {
     read: AtomicU64,
     /// The cluster has other nodes.
     has_peers: AtomicBool,
+    /// When any shard has last reported progress.
+    progressed_at: Moment,
+    /// When leaders were last told that their attachments are still to come.
+    told_attaching: Mutex<Option<Instant>>,
     /// Connections that shards have mail for.
     woken: Mutex<Vec<Arc<ConnectionMailbox>>>,
     /// Those among many recipients of one message.
@@ -83,7 +91,25 @@ pub(super) struct SlotLeadership {
 struct Known {
     /// Its leader is on another node.
     elsewhere: AtomicBool,
+    /// When it has last reported progress.
+    progressed_at: Moment,
     state: Mutex<State>,
+}
+
+/// A time of the edge's clock, in milliseconds; zero for never.
+#[derive(Debug, Default)]
+struct Moment(AtomicU64);
+
+impl Moment {
+    fn set(&self, elapsed: Duration) {
+        let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+        self.0.store(millis, Ordering::Relaxed);
+    }
+
+    fn get(&self) -> Option<Duration> {
+        let millis = self.0.load(Ordering::Relaxed);
+        (millis > 0).then(|| Duration::from_millis(millis))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -98,6 +124,10 @@ struct State {
     bytes: u64,
     /// Connections that read no more until it has taken more.
     held: Vec<Conn>,
+    /// Its leader has not been sent the last part of the attachments.
+    is_attaching: bool,
+    /// It has reported progress since the last tick.
+    has_progressed: bool,
     /// Since when nobody is known to lead it, as far as somebody has looked.
     leaderless: Option<Duration>,
     /// When its connections were told so last.
@@ -121,6 +151,8 @@ impl ConnectionRegistry {
             federation: OnceLock::new(),
             read: AtomicU64::new(0),
             has_peers: AtomicBool::new(false),
+            progressed_at: Moment::default(),
+            told_attaching: Mutex::default(),
             woken: Mutex::default(),
             woken_in_bulk: Mutex::default(),
             wake: Notify::new(),
@@ -295,10 +327,36 @@ impl ConnectionRegistry {
     /// Has a part of what this edge holds of a shard sent to whoever leads it.
     pub(super) fn attach(&self, shard: ShardId, term: Term, message: ToShard) {
         let Some(known) = self.known(shard) else { return };
-        let state = lock(&known.state);
+        let mut state = lock(&known.state);
         if state.leadership.term != term {
             return;
         }
+        state.is_attaching = !matches!(message, ToShard::Attach { last: true, .. });
+        self.send_attachments(shard, state, message);
+        self.say_attaching();
+    }
+
+    /// Sends an empty part to the leaders whose connections still wait for their turn behind those of other shards. A
+    /// leader waits for an edge as long as parts come.
+    fn say_attaching(&self) {
+        let now = Instant::now();
+        let mut told = lock(&self.told_attaching);
+        if now < *told.get_or_insert(now) + ATTACHING_EVERY {
+            return;
+        }
+        *told = Some(now);
+        drop(told);
+        for (shard, known) in self.shards.iter() {
+            let state = lock(&known.state);
+            if state.is_attaching {
+                let (sessions, asking, last) = (Vec::new(), Vec::new(), false);
+                self.send_attachments(shard, state, ToShard::Attach { sessions, asking, last });
+            }
+        }
+    }
+
+    fn send_attachments(&self, shard: ShardId, state: MutexGuard<'_, State>, message: ToShard) {
+        let term = state.leadership.term;
         if state.leadership.elsewhere {
             let item = Item::ToShard {
                 to: shard,
@@ -386,6 +444,7 @@ impl ConnectionRegistry {
             | ToEdge::Declined { conn }
             | ToEdge::Close { conn, .. } => *conn,
             ToEdge::Dial(pair) => return federation::dial(self, shard, term, (**pair).clone()),
+            ToEdge::Progressing => return self.progresses(shard, term),
             // These are announced.
             ToEdge::Lead { .. } | ToEdge::Leading => return,
         };
@@ -445,6 +504,7 @@ impl ConnectionRegistry {
             let (leads, elsewhere) = (false, node != self.id.node);
             (state.node, state.is_reached, state.messages, state.bytes) = (node, false, 0, 0);
             state.leadership = ShardLeadership { term, leads, elsewhere };
+            state.is_attaching = true;
             known.elsewhere.store(elsewhere, Ordering::Release);
             (map.slots_of(shard), std::mem::take(&mut state.held))
         };
@@ -470,6 +530,22 @@ impl ConnectionRegistry {
         self.connections.for_each_in(&slots, |mailbox| {
             mailbox.send_if_in(&slots, || ToConnection::Leading(shard, term));
         });
+    }
+
+    /// A shard makes progress in its term. The next tick notes the time.
+    pub(crate) fn progresses(&self, shard: ShardId, term: Term) {
+        if let Some(known) = self.known(shard) {
+            let mut state = lock(&known.state);
+            state.has_progressed |= state.leadership.term == term;
+        }
+    }
+
+    /// When that shard has last reported progress, or with `None` any shard.
+    pub(super) fn progressed_at(&self, shard: Option<ShardId>) -> Option<Duration> {
+        match shard {
+            Some(shard) => self.known(shard)?.progressed_at.get(),
+            None => self.progressed_at.get(),
+        }
     }
 
     /// Who led a shard in this term does so no more, or pauses for a split. Connections keep what they read until a
@@ -505,14 +581,19 @@ impl ConnectionRegistry {
     }
 
     /// Tells connections of shards that have had no leader for `timeout`, and again whenever that has passed: their
-    /// devices may be better off at another edge.
+    /// devices may be better off at another edge. A leader that is taking over counts while it reports progress.
     pub(super) fn tell_orphans(&self, elapsed: Duration, timeout: Duration) {
         let map = self.map();
         for shard in (0..map.shards()).map(ShardId) {
             let Some(known) = self.known(shard) else { continue };
             let time = {
                 let mut state = lock(&known.state);
-                if state.leadership.leads {
+                let has_progressed = std::mem::take(&mut state.has_progressed);
+                if has_progressed {
+                    known.progressed_at.set(elapsed);
+                    self.progressed_at.set(elapsed);
+                }
+                if state.leadership.leads || has_progressed {
                     state.leaderless = None;
                     continue;
                 }

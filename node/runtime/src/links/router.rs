@@ -206,6 +206,13 @@ impl Router {
         }
     }
 
+    /// A shard of this node makes progress: all edges hear of it.
+    pub(crate) fn progresses(&self, from: ShardId, term: Term) {
+        let message = ToEdge::Progressing;
+        self.registry.progresses(from, term);
+        self.outboxes.send_to_all(true, &Item::ToEdge { from, term, message });
+    }
+
     /// A shard of this node has caught up: all other shards hear of it.
     pub fn leads(&self, shard: ShardId, term: Term) {
         let mut led = lock(&self.led);

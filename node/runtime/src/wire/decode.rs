@@ -292,6 +292,7 @@ fn to_edge(message: proto::ToEdge) -> Read<ToEdge> {
             shards: super::split::shards(lead.shards)?,
         },
         Some(to_edge::Message::Leading(_)) => ToEdge::Leading,
+        Some(to_edge::Message::Progressing(_)) => ToEdge::Progressing,
         Some(to_edge::Message::Credentials(is)) => {
             use to_edge::credentials::Credentials as Is;
             let credentials = match is.credentials {
@@ -440,6 +441,7 @@ fn to_peer(message: proto::ToPeer) -> Read<ToPeer> {
         Some(to_peer::Message::Mqtt(message)) => ToPeer::Mqtt(mqtt::decode(&message)?),
         Some(to_peer::Message::Streams(message)) => ToPeer::Streams(mqtt::decode(&message)?),
         Some(to_peer::Message::TakingOver(_)) => ToPeer::TakingOver,
+        Some(to_peer::Message::Progressing(is_slow)) => ToPeer::Progressing { is_slow },
         Some(to_peer::Message::Told(number)) => ToPeer::Acknowledged { number },
         Some(to_peer::Message::Durable(durable)) => ToPeer::Durable {
             number: durable.number,

@@ -311,6 +311,7 @@ fn to_edge(message: &ToEdge) -> proto::ToEdge {
                 shards: (*shards).into(),
             }),
         ),
+        ToEdge::Progressing => (0, to_edge::Message::Progressing(proto::Empty {})),
         ToEdge::Leading => (0, to_edge::Message::Leading(proto::Empty {})),
         ToEdge::Credentials { conn, credentials } => {
             use to_edge::credentials::{Credentials as Is, Known};
@@ -439,6 +440,7 @@ fn to_peer(to: ShardId, known: Term, message: &ToPeer) -> proto::ToPeer {
             accounts: want.accounts.iter().map(name).collect(),
             nodes: want.nodes.iter().map(ToString::to_string).collect(),
         }),
+        ToPeer::Progressing { is_slow } => to_peer::Message::Progressing(*is_slow),
         ToPeer::TakingOver => to_peer::Message::TakingOver(proto::Empty {}),
         ToPeer::LastItem(item) => to_peer::Message::Last(item.encode()),
         ToPeer::Mqtt(message) => to_peer::Message::Mqtt(mqtt::encode(message)),

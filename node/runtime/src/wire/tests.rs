@@ -464,6 +464,7 @@ fn to_edge() -> BoxedStrategy<ToEdge> {
     prop_oneof![
         any::<u16>().prop_map(|shards| ToEdge::Lead { shards }),
         Just(ToEdge::Leading),
+        Just(ToEdge::Progressing),
         (conn(), credentials).prop_map(|(conn, credentials)| {
             let credentials = Box::new(credentials);
             ToEdge::Credentials { conn, credentials }
@@ -536,6 +537,7 @@ fn to_peer() -> BoxedStrategy<ToPeer> {
         }),
         stanza().prop_map(ToPeer::LastItem),
         Just(ToPeer::TakingOver),
+        any::<bool>().prop_map(|is_slow| ToPeer::Progressing { is_slow }),
         any::<u64>().prop_map(|number| ToPeer::Acknowledged { number }),
         (any::<[u64; 2]>(), durable()).prop_map(|([number, done], effect)| ToPeer::Durable { number, done, effect }),
         any::<[u32; 2]>().prop_map(|[number, behind]| ToPeer::Done {

@@ -217,10 +217,13 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Messages and publishers' requests may be refused. A repeat may not, for it may have been carried out; nor a
     /// routine message, which costs no more than its refusal; nor an owner's request, which may be what ends the
-    /// overload.
+    /// overload. A sender with no other open stanza waits, and so do all while a shard is [slow](super::progress): their
+    /// edges hold them back.
     fn may_shed(&self, forward: &Forward) -> bool {
         let stanza = &forward.stanza;
         !forward.repeat
+            && forward.frame > forward.settled + 1
+            && !self.engine.makes_progress(self.engine.id)
             && match stanza.kind {
                 Kind::Message(kind) => {
                     kind != MessageType::Error && !self.engine.is_routine_to_receive(self.hooks, stanza)

@@ -26,7 +26,7 @@ use heronry_xmpp::stanza::Stanza;
 pub(crate) use inbound::{FRAMES_MAX, Inbound, Numbered};
 pub use outbound::{Item, Receipt};
 pub(crate) use outbound::{Outbound, Queued};
-pub use repeats::Repeats;
+pub use repeats::{REMEMBER, Repeats};
 pub(crate) use row::{ManagedRow, OriginRow, SessionFlagsRow, queue_prefix};
 pub use row::{QueueRow, SessionRow, WAITING, queue_key, session_key};
 

@@ -12,8 +12,8 @@ use super::FRAMES_MAX;
 use crate::lazy_box::LazyBox;
 use crate::link::{Origin, Serial, SessionId};
 
-/// How long a stanza is remembered at least.
-const REMEMBER: Duration = Duration::from_secs(60);
+/// How long a stanza is remembered at least, and how long after the last report of a slow shard.
+pub const REMEMBER: Duration = Duration::from_secs(60);
 
 /// How many stanzas are remembered that do not come in order; beyond it the older half of them is forgotten.
 const ODD_MAX: usize = 4096;
@@ -70,7 +70,13 @@ impl Repeats {
     /// Whether this stanza has come before; remembers it.
     #[inline]
     pub fn is_repeat(&mut self, origin: Origin, elapsed: Duration) -> bool {
-        self.next_period(elapsed);
+        self.is_repeat_amid(origin, elapsed, || false)
+    }
+
+    /// As [`Self::is_repeat`]. If the cluster `has_long_waits`, no stanza is forgotten for its age.
+    #[inline]
+    pub fn is_repeat_amid(&mut self, origin: Origin, elapsed: Duration, has_long_waits: impl FnOnce() -> bool) -> bool {
+        self.next_period(elapsed, has_long_waits);
         let repeat = self.contains(origin);
         if !repeat {
             self.now.note(origin);
@@ -85,8 +91,13 @@ impl Repeats {
 
     /// Remembers a stanza.
     pub(crate) fn note(&mut self, origin: Origin, elapsed: Duration) {
-        self.next_period(elapsed);
+        self.next_period(elapsed, || false);
         self.now.note(origin);
+    }
+
+    /// Remembers all stanzas for as long as if they had come now.
+    pub fn prolong(&mut self, elapsed: Duration) {
+        self.began = elapsed.as_nanos() as u64;
     }
 
     /// Whether the stanza has come.
@@ -118,12 +129,14 @@ impl Repeats {
         Duration::from_nanos(self.began) + REMEMBER * 2
     }
 
-    fn next_period(&mut self, elapsed: Duration) {
+    fn next_period(&mut self, elapsed: Duration, has_long_waits: impl FnOnce() -> bool) {
         let full = self.now.answers.len() + self.now.stored.len() >= ODD_MAX
             || self.now.senders.len() + self.now.serials.len() >= SENDERS_MAX;
         if full || elapsed.saturating_sub(Duration::from_nanos(self.began)) > REMEMBER {
-            self.before = (!self.now.is_empty()).then(|| Box::new(std::mem::take(&mut self.now)));
-            self.began = elapsed.as_nanos() as u64;
+            if full || !has_long_waits() {
+                self.before = (!self.now.is_empty()).then(|| Box::new(std::mem::take(&mut self.now)));
+            }
+            self.prolong(elapsed);
         }
     }
 }

@@ -281,7 +281,7 @@ impl MqttService<'_> {
     }
 
     pub(crate) fn call_answered(&mut self, number: u64, reply: Reply, io: &mut Io<'_>) {
-        let Some(Pending { call, .. }) = self.mqtt.sequencer.calls.open.remove(&number) else {
+        let Some(Pending { call, since, .. }) = self.mqtt.sequencer.calls.open.remove(&number) else {
             return;
         };
         self.mqtt.sequencer.calls.behind.remove(&number);
@@ -295,6 +295,9 @@ impl MqttService<'_> {
         match query {
             Query::Publish => {
                 self.mqtt.sequencer.calls.silent.remove(&to);
+                if !reply.reason().is_error() {
+                    self.engine.note_answer(since, io.elapsed);
+                }
                 self.topic_answered(&frame_ref, number, reply, io);
             }
             Query::Nothing => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
@@ -314,7 +317,7 @@ impl MqttService<'_> {
             && *since < oldest
         {
             from = number + 1;
-            if self.mqtt.sequencer.lasts(call) {
+            if self.engine.makes_progress(call.to) || self.mqtt.sequencer.lasts(call) {
                 lasting += 1;
                 if lasting == LASTING_MAX {
                     self.mqtt.sequencer.calls.expire_from = from;

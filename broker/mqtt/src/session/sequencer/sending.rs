@@ -42,7 +42,7 @@ impl MqttService<'_> {
             && let Some(mut turn) = turning.frames.turns.open.pop_front()
         {
             match turn.strained_by(turning.engine, io.elapsed) {
-                Some(shard) if io.elapsed < turn.since + timeout => {
+                Some(shard) if io.elapsed < turn.since + timeout || turning.engine.makes_progress(shard) => {
                     strained.entry(shard).or_default().push_back(name.to_owned());
                     turning.put_back(turn);
                     break;

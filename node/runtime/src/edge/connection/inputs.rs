@@ -252,7 +252,12 @@ impl Task {
 
     /// When [`Self::tick`] has something to do next.
     pub(super) fn deadline(&self) -> Tick {
-        if self.waits || self.is_paced || self.share.waits() || self.choked > 0 {
+        if self.waits
+            || self.is_paced
+            || self.share.waits()
+            || self.choked > 0
+            || (self.connection.is_mqtt() && self.is_held_back())
+        {
             return Tick::PAST;
         }
         if let Some(since) = self.awaits_credit_since() {
@@ -274,6 +279,11 @@ impl Task {
             .fold(certificate, Tick::min)
     }
 
+    /// Whether it is not read for a cause that is not its device's.
+    fn is_held_back(&self) -> bool {
+        self.is_paced || self.share.waits() || self.held || self.connection.waits_for_shard()
+    }
+
     fn negotiation_timeout(&self) -> Duration {
         Patience::staggered(self.edge.limits.negotiation_timeout, self.mailbox.conn())
     }
@@ -286,12 +296,12 @@ impl Task {
             }
             return;
         }
-        if self.connection.is_mqtt() && (self.waits || self.held) {
+        if self.connection.is_mqtt() && self.waits {
             // Its pings are not read now.
             self.connection.record_activity(scratch.elapsed);
         }
-        let is_paced = self.is_paced || self.share.waits();
-        self.step(scratch, |connection, io| connection.held_back(is_paced, io));
+        let is_held = self.is_held_back();
+        self.step(scratch, |connection, io| connection.held_back(is_held, io));
         self.waits = self.still_comes_too_soon(scratch.elapsed);
         self.choked = self.choked.saturating_sub(1);
         self.step(scratch, Connection::tick);

@@ -210,6 +210,15 @@ impl Shards for View<'_> {
     fn has_peers(&self) -> bool {
         self.registry.has_peers()
     }
+
+    fn progressed_at(&self, slot: u16) -> Option<Duration> {
+        let leadership = self.leadership.get().filter(|it| it.slot == slot)?;
+        self.registry.progressed_at(Some(leadership.shard))
+    }
+
+    fn any_progressed_at(&self) -> Option<Duration> {
+        self.registry.progressed_at(None)
+    }
 }
 
 impl Task {
@@ -310,8 +319,8 @@ impl Task {
         let (is_due, mut reads) = (taken.tick, READS);
         self.messages(taken, scratch);
         if is_due {
-            if self.connection.is_mqtt() {
-                // A ping that has waited for a slow edge is in time.
+            if self.connection.is_mqtt() || self.connection.is_bound() {
+                // A ping or an answer to one that has waited for a slow edge is in time.
                 self.read(context, scratch, &mut reads);
             }
             self.tick(scratch);

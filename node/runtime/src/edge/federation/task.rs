@@ -349,6 +349,7 @@ impl Task {
                 .responder
                 .feature_level
                 .load(std::sync::atomic::Ordering::Relaxed),
+            any_progressed_at: self.federation.edge.registry.progressed_at(None),
             policy: &self.policy,
             elapsed: self.now,
             random: &mut SystemRandom,

@@ -46,6 +46,9 @@ const RESTS: (u8, u8) = (3, 39);
 /// How long a leader may be without its lease before edges are told that nobody leads.
 const LEASE_PATIENCE: Duration = Duration::from_secs(3);
 
+/// A leader that has not read its inbox for so long has fallen behind. An idle one reads it every second.
+const LAG_MIN: Duration = Duration::from_secs(2);
+
 /// What a shard needs of its surroundings.
 #[derive(Clone)]
 pub(super) struct Surroundings {
@@ -79,6 +82,8 @@ pub(super) struct Evaluator {
     ticks: u32,
     /// When it last had a message or a session.
     used_at: Duration,
+    /// When it last took its traffic.
+    read_at: Duration,
     /// Since when it leads and has no lease.
     unleased: Option<Duration>,
     /// It leads in this term again, once what it had proposed in it has ended.
@@ -133,6 +138,7 @@ impl Evaluator {
             elapsed: Duration::ZERO,
             ticks: 0,
             used_at: Duration::ZERO,
+            read_at: Duration::ZERO,
             unleased: None,
             leads_again: None,
             reloads_at: None,
@@ -174,6 +180,7 @@ impl Evaluator {
             self.now = self.around.clock.wall().max(Timestamp(self.floor.0 + 1));
             self.elapsed = self.around.clock.elapsed();
             messages += run.leadership.len() + run.control.len() + run.traffic.len();
+            self.note_lag(take);
             self.evaluate(&mut run);
             self.around.router.registry().has_room(&mut run.held);
             if take == Take::Leadership {
@@ -199,6 +206,17 @@ impl Evaluator {
             inbox.rest(if self.shard.is_following() { RESTS.1 } else { RESTS.0 });
         }
         self.runs.evaluated(messages, began.elapsed());
+    }
+
+    /// Tells a leader how long its traffic may have waited, before it looks at its time-outs.
+    fn note_lag(&mut self, take: Take) {
+        let lag = self.elapsed.saturating_sub(self.read_at);
+        if lag >= LAG_MIN && !self.shard.is_following() {
+            self.shard.fell_behind(lag, self.elapsed);
+        }
+        if take == Take::All {
+            self.read_at = self.elapsed;
+        }
     }
 
     /// Whether what it is told may be evaluated, and what comes of it leave: it follows, or leads and nobody else can.
@@ -495,6 +513,10 @@ impl Evaluator {
                 }
                 self.around.router.to_edge(to, self.id, term, message, &mut self.woken);
             }
+            Output::AllEdges {
+                term,
+                message: ToEdge::Progressing,
+            } => self.around.router.progresses(self.id, term),
             Output::AllEdges { term, message } => {
                 let leads = matches!(message, ToEdge::Leading);
                 let shards = self.shard.map().after_split();
