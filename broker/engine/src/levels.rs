@@ -290,3 +290,5 @@ pub const COPIES: u32 = 30;
 pub const PLACEHOLDERS: u32 = 30;
 /// The reports by which slow shards have others wait for them.
 pub const PROGRESS: u32 = 30;
+/// Links that go on where they broke, and the own round of an edge that was taken for dead.
+pub const RESUMED_LINKS: u32 = 30;

@@ -273,6 +273,12 @@ impl Shard {
         self.step(io, |router, io| router.edge_died(edge, io));
     }
 
+    /// An edge that was taken for dead is back, and gets a round of its own in this term. The caller drops the shard's
+    /// messages for that edge until the next `Lead`. A shard that does not serve yet asks to start over.
+    pub fn edge_returned(&mut self, edge: EdgeId, io: &mut Io<'_>) {
+        self.step(io, |router, io| router.edge_returned(edge, io));
+    }
+
     /// Handles timeouts and periodic work. To be called several times a second.
     pub fn tick(&mut self, io: &mut Io<'_>) {
         self.step(io, |router, io| router.tick(io));

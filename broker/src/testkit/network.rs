@@ -82,6 +82,11 @@ impl Network {
             .retain(|(from, to), _| *to != party && (keep || *from != party));
     }
 
+    /// What is under way on a link is lost.
+    pub(super) fn forget(&mut self, link: (Party, Party)) {
+        self.links.remove(&link);
+    }
+
     /// What `from` has sent is lost.
     pub(super) fn forget_from(&mut self, party: Party) {
         self.links.retain(|(from, _), _| *from != party);

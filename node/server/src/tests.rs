@@ -458,7 +458,25 @@ async fn devices_of_shards_on_two_nodes_talk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_that_breaks_loses_nothing_and_repeats_nothing() {
+    talk_through_cuts(&Pair::start().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_shard_starts_over_for_a_link_that_returns() {
     let pair = Pair::start().await;
+    for half in [&pair.near, &pair.far] {
+        half.peering.set_feature_level(heronry_broker::shard::FEATURE_LEVEL);
+    }
+    let registry = &pair.near.routing.registry;
+    until("all shards are led", || registry.all_led()).await;
+    let shards = || pair.near_shards.iter().chain(&pair.far_shards);
+    let terms = || Vec::from_iter(shards().map(|shard| registry.term_led(ShardId(*shard))));
+    let before = terms();
+    talk_through_cuts(&pair).await;
+    assert_eq!(terms(), before);
+}
+
+async fn talk_through_cuts(pair: &Pair) {
     let (mut juliet, mut romeo) = pair.devices().await;
     for round in 0..4 {
         let first = round * 60;

@@ -34,7 +34,7 @@ pub enum Subject {
     Account(Arc<str>),
     /// What a former leader keeps of the sessions.
     FormerLeader(EdgeId),
-    /// What this replica has carried over into the term.
+    /// What this replica has carried over into the term, or the round of an edge.
     Term,
 }
 
@@ -51,6 +51,8 @@ pub enum Ending {
     Adopted(SessionId),
     /// The sessions that no edge has attached have ended.
     TakenOver,
+    /// The former connections of an edge that is back have ended.
+    Returned(EdgeId),
     /// That former leader is not needed any more.
     Safe(EdgeId),
     /// A step that ends an MQTT connection or session.
@@ -257,6 +259,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.keep_until_committed();
                 self.engine.copies_taken_over(io);
             }
+            Ending::Returned(edge) => self.ask_returned(edge, io),
             Ending::Safe(former) => {
                 let mut transaction = Transaction::of_shard();
                 transaction.cause(Effect::Safe(former));

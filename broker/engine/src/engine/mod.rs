@@ -17,6 +17,7 @@
 //!
 //! - Terms: [`loading`] and [`attach`] begin one; [`carried_over`], [`former_leader`] and [`lost`] save sessions and deliveries across
 //!   a failover; [`copies`] keeps sessions at a third node; [`executed`] recognizes repeated frames.
+//!   An edge that is [`returning`] gets a round of its own.
 //! - Sessions: [`session`] is the record and [`sessions`] the table. [`negotiation`] binds and resumes, [`drain`]
 //!   delivers queued rows, [`detach`] and [`endings`] end sessions, [`displacement`] makes room for new ones, and
 //!   [`handover`] passes unconfirmed messages on. [`resumptions`] wait for open frames.
@@ -94,6 +95,7 @@ mod refusals;
 mod restore;
 mod results;
 mod resumptions;
+mod returning;
 mod revocations;
 pub mod rights;
 mod roles;
@@ -258,6 +260,8 @@ pub struct Engine {
     resumptions: resumptions::Resumptions,
     /// The edges without which it leads, and that may still attach their MQTT clients.
     unheard: attach::Awaited,
+    /// The edges that are in a round of their own.
+    returning: std::collections::BTreeMap<crate::link::EdgeId, returning::Round>,
     /// The notification interests of devices (XEP-0115).
     capabilities: Capabilities,
     /// How stanzas are spread over the connections of components.
@@ -343,6 +347,7 @@ impl Engine {
             accepted: Vec::new(),
             resumptions: resumptions::Resumptions::default(),
             unheard: attach::Awaited::default(),
+            returning: Default::default(),
             capabilities: Capabilities::default(),
             components: Components::default(),
             commands: Commands::default(),

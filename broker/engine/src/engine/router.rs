@@ -95,6 +95,9 @@ impl<H: Hooks> Router<'_, H> {
             (Role::CatchingUp(_), ToShard::Attach { sessions, asking, last }) => {
                 self.attach(edge, sessions, asking, last, io);
             }
+            (Role::Leading, message) if self.engine.returning.contains_key(&edge) => {
+                self.returned_says(edge, message, io);
+            }
             (Role::Leading, message) => {
                 self.engine.split.taken += 1;
                 self.edge_message(edge, message, io);
@@ -360,6 +363,7 @@ impl<H: Hooks> Router<'_, H> {
     /// See `Shard::edge_died`.
     pub fn edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
         self.engine.unheard.remove(edge);
+        self.engine.returning.remove(&edge);
         match &mut self.engine.role {
             Role::Following | Role::Loading | Role::Sealed => {}
             Role::CatchingUp(catching_up) => {
@@ -429,6 +433,7 @@ impl<H: Hooks> Router<'_, H> {
                 }
                 self.sweep_slice(io);
                 self.tick_endings(io);
+                self.tick_returning(io);
                 self.administration().tick_commands(io);
                 self.expire_held_answers(io);
                 let losses = self.engine.write_losses(io);
@@ -501,6 +506,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.federation = Queues::default();
         self.engine.endings = Endings::default();
         self.engine.sweeps.clear();
+        self.engine.returning.clear();
         self.engine.backlogs.clear();
         self.engine.is_recovering = false;
         self.engine.gone = Gone::default();

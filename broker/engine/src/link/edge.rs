@@ -308,7 +308,7 @@ pub struct ResumeRefused {
 /// From a shard to an edge.
 #[derive(Clone, Debug)]
 pub enum ToEdge {
-    /// A new term begins: attach. Nothing else is accepted until [`Self::Leading`].
+    /// A new term begins, or from feature level 30 on a round of this edge alone: attach. Nothing else is accepted until [`Self::Leading`].
     Lead {
         /// The number of shards by which the shard evaluates; 0 before the first split. An edge that knows fewer takes this
         /// map first, and one that knows more does not attach.

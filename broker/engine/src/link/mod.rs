@@ -2,7 +2,7 @@
 //!
 //! Edge and core are two parties that exchange these messages, also inside one process. Between any two parties,
 //! messages arrive in the order they were sent or not at all. They are lost when a party dies or the link between their
-//! nodes breaks, and nothing follows in the same term. Every message carries the shard it is about and the [`Term`] in
+//! nodes cannot be resumed, and nothing follows in the same round. Every message carries the shard it is about and the [`Term`] in
 //! which its sender knows that shard. Receivers remember the highest term per shard and refuse lower ones, so a former
 //! leader cannot act any more. A message between shards carries two terms: the sender's, and the one in which the
 //! sender knows the receiver.

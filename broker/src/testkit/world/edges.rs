@@ -23,6 +23,8 @@ pub(super) struct EdgeHost {
     pub(super) terms: BTreeMap<ShardId, (Term, bool)>,
     /// For how long no term of a shard has led.
     pub(super) leaderless: BTreeMap<ShardId, Duration>,
+    /// Shards of which nothing arrives until their next `Lead`.
+    pub(super) muted: BTreeSet<ShardId>,
     /// When each shard has last reported progress.
     progressed: BTreeMap<ShardId, Duration>,
     /// Shards whose highest term is on another node.
@@ -99,6 +101,7 @@ impl World {
             conns: 0,
             terms: terms.collect(),
             leaderless: BTreeMap::new(),
+            muted: BTreeSet::new(),
             progressed: BTreeMap::new(),
             map: map.clone(),
             has_peers: !self.shard_config.alone,
@@ -268,6 +271,11 @@ impl World {
     pub(super) fn from_shard(&mut self, place: usize, shard: ShardId, term: Term, message: ToEdge) {
         let Some(edge) = &mut self.edges[place] else { return };
         if matches!(message, ToEdge::Lead { shards } if !edge.follows(shards)) {
+            return;
+        }
+        if matches!(message, ToEdge::Lead { .. }) {
+            edge.muted.remove(&shard);
+        } else if edge.muted.contains(&shard) {
             return;
         }
         let known = edge.terms.entry(shard).or_default();

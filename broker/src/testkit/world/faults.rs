@@ -86,6 +86,13 @@ pub enum Fault {
         /// Which edge.
         edge: usize,
     },
+    /// An edge is taken for dead and is back at once, with its sockets. What the shards had sent it is lost.
+    GivenUp {
+        /// Which edge.
+        edge: usize,
+        /// What it had sent still arrives.
+        keep_messages: bool,
+    },
     /// A split begins, unless one is under way.
     Split {
         /// By how much the number of shards is multiplied: a power of two.
@@ -134,6 +141,7 @@ impl World {
                 self.hosts[shard].former.push((replica, former));
                 self.with_replica(shard, Some(replica), Shard::follow);
             }
+            Fault::GivenUp { edge, keep_messages } => self.give_up_edge(edge, keep_messages),
             Fault::Commit { shard } => self.commit_fails(shard),
             Fault::Read { shard } => self.hosts[shard].shard.void(self.elapsed),
             Fault::Actors { shard, panics } => self.hosts[shard].actors.panics = panics,
@@ -158,6 +166,24 @@ impl World {
                         connection.shut_down(StreamError::system_shutdown(), io);
                     });
                 }
+            }
+        }
+    }
+
+    fn give_up_edge(&mut self, place: usize, keep_messages: bool) {
+        for shard in 0..self.hosts.len() {
+            let Some(edge) = &mut self.edges[place] else { return };
+            let (id, of_shard) = (edge.id, ShardId(shard as u16));
+            edge.muted.insert(of_shard);
+            edge.terms.entry(of_shard).or_default().1 = false;
+            self.network.forget((Party::Shard(of_shard), Party::Edge(id)));
+            if !keep_messages {
+                self.network.forget((Party::Edge(id), Party::Shard(of_shard)));
+            }
+            if self.hosts[shard].serves() {
+                self.with_shard(shard, |shard, io| shard.edge_returned(id, io));
+            } else {
+                self.commit_fails(shard);
             }
         }
     }

@@ -133,6 +133,23 @@ fn qos_1_arrives_and_qos_2_arrives_once_when_nodes_and_sockets_die() {
 }
 
 #[test]
+fn qos_1_arrives_and_qos_2_arrives_once_when_edges_are_taken_for_dead_and_return() {
+    for seed in 0..100 {
+        let (mut world, qos) = (world_of(Topology::Apart, seed), if seed % 4 == 0 { 1 } else { 2 });
+        let clients = ["bob/c", "cy/c"].map(|name| world.subscriber(name, "t/+", qos));
+        let sent = publish_through(&mut world, seed, qos, (12, 0), |world, draw| {
+            let (edge, keep_messages) = (draw.below(2), draw.below(2) == 0);
+            world.fault(Fault::GivenUp { edge, keep_messages });
+        });
+        for client in clients {
+            let (mut got, mut seen) = (world.got(client), std::collections::BTreeSet::new());
+            got.retain(|got| qos == 2 || seen.insert(got.clone()));
+            assert_eq!(got, sent, "seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn a_fan_out_of_several_batches_reaches_everybody_once() {
     for seed in 0..25 {
         let mut world = world_of(Topology::Apart, seed);

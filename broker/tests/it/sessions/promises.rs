@@ -159,6 +159,33 @@ fn an_edge_dies_at_every_step() {
 }
 
 #[test]
+fn an_edge_is_taken_for_dead_and_returns_at_every_step() {
+    let faults = [(0, false), (0, true), (1, false), (1, true)];
+    let faults = faults.map(|(edge, keep_messages)| Fault::GivenUp { edge, keep_messages });
+    at_every_step(Topology::Apart, 15, Leniency::default(), &faults);
+    at_every_step(Topology::Machines, 17, Leniency::default(), &faults[..2]);
+    at_every_step_of(balcony_at_once, Topology::Apart, 16, Leniency::default(), &faults);
+}
+
+#[test]
+fn the_shards_keep_their_rounds_and_other_sessions_when_an_edge_returns() {
+    let mut world = balcony(Topology::Apart, 15);
+    world.settle();
+    let seen = |world: &World| {
+        let terms = Vec::from_iter(world.each_shard().map(|shard| shard.term()));
+        (
+            terms,
+            Vec::from_iter(world.devices.iter().map(|device| device.log.resumed)),
+        )
+    };
+    let (terms, resumed) = seen(&world);
+    let (edge, keep_messages) = (0, false);
+    world.fault(Fault::GivenUp { edge, keep_messages });
+    world.settle();
+    assert_eq!(seen(&world), (terms, vec![resumed[0] + 1, resumed[1]]));
+}
+
+#[test]
 fn a_core_node_dies_at_every_step() {
     at_every_step(Topology::Apart, 4, Leniency::default(), &node_faults(2..5));
 }

@@ -119,6 +119,8 @@ struct State {
     node: NodeId,
     /// It has led, and its link has not broken. Connections that have not heard of a resignation still reach it.
     is_reached: bool,
+    /// The link to its leader is broken, and keeps what it is sent for its return.
+    is_interrupted: bool,
     /// What its leader on another node was sent in this term and has not said it has taken.
     messages: u64,
     bytes: u64,
@@ -132,6 +134,13 @@ struct State {
     leaderless: Option<Duration>,
     /// When its connections were told so last.
     told_orphans: Duration,
+}
+
+impl State {
+    /// Whether the shard has a leader that is heard.
+    fn is_served(&self) -> bool {
+        self.leadership.leads && !self.is_interrupted
+    }
 }
 
 impl ConnectionRegistry {
@@ -242,13 +251,13 @@ impl ConnectionRegistry {
 
     /// Whether every shard is led by somebody, as far as is known here: then devices can log in.
     pub fn all_led(&self) -> bool {
-        (0..self.read_map().shards()).all(|shard| self.leadership(ShardId(shard)).leads)
+        (0..self.read_map().shards()).all(|shard| self.leader(ShardId(shard)).is_some())
     }
 
     /// The node that leads a shard and serves, as far as is known here.
     pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
         let state = lock(&self.known(shard)?.state);
-        state.leadership.leads.then_some(state.node)
+        state.is_served().then_some(state.node)
     }
 
     /// The term in which somebody leads a shard.
@@ -498,13 +507,14 @@ impl ConnectionRegistry {
         let (slots, mut held) = {
             let map = self.read_map();
             let mut state = lock(&known.state);
-            if shards != map.after_split() || term <= state.leadership.term {
+            let is_own_round = term == state.leadership.term && state.leadership.elsewhere && state.node == node;
+            if shards != map.after_split() || (term <= state.leadership.term && !is_own_round) {
                 return metrics::fenced();
             }
             let (leads, elsewhere) = (false, node != self.id.node);
             (state.node, state.is_reached, state.messages, state.bytes) = (node, false, 0, 0);
             state.leadership = ShardLeadership { term, leads, elsewhere };
-            state.is_attaching = true;
+            (state.is_attaching, state.is_interrupted) = (true, false);
             known.elsewhere.store(elsewhere, Ordering::Release);
             (map.slots_of(shard), std::mem::take(&mut state.held))
         };
@@ -566,6 +576,16 @@ impl ConnectionRegistry {
         self.has_room(&mut held);
     }
 
+    /// The link to that node is broken and may be resumed, or has been. Connections go on sending meanwhile.
+    pub(crate) fn set_interrupted(&self, node: NodeId, is_interrupted: bool) {
+        for known in self.shards.values() {
+            let mut state = lock(&known.state);
+            if state.node == node {
+                state.is_interrupted = is_interrupted;
+            }
+        }
+    }
+
     /// There is no link to that node any more: nobody is known to lead what it led.
     pub(crate) fn unreachable(&self, node: NodeId) {
         let mut held = Vec::new();
@@ -593,7 +613,7 @@ impl ConnectionRegistry {
                     known.progressed_at.set(elapsed);
                     self.progressed_at.set(elapsed);
                 }
-                if state.leadership.leads || has_progressed {
+                if state.is_served() || has_progressed {
                     state.leaderless = None;
                     continue;
                 }

@@ -23,6 +23,17 @@ pub const METRICS: &[Metric] = &[
         "`no-link`, `muted` (of a term before the link broke), `no-leader` (nobody is known to lead that shard)",
     )])
     .each(&[&["no-link", "muted", "no-leader"]]),
+    Metric::counter("heronry_route_links_returned_total", "Links that came back between the same two processes")
+        .with(&[(
+            "outcome",
+            "`resumed` (nothing was lost), `own-round` (the other process had been taken for dead, and only its edge attached again), \
+             `started-over` (the shards that this node leads began another round)",
+        )])
+        .each(&[&["resumed", "own-round", "started-over"]]),
+    Metric::counter(
+        "heronry_route_frames_resumed_total",
+        "Frames that were sent when their link had come back",
+    ),
     Metric::counter(
         "heronry_route_frames_refused_total",
         "Frames that were refused; the link breaks when they make no sense",
@@ -52,6 +63,17 @@ pub(super) fn received(items: usize) {
 /// A message was not sent.
 pub(super) fn lost(reason: &'static str) {
     counter!("heronry_route_items_lost_total", "reason" => reason).increment(1);
+}
+
+/// A link has come back.
+pub(super) fn returned(outcome: &'static str) {
+    counter!("heronry_route_links_returned_total", "outcome" => outcome).increment(1);
+}
+
+/// A link goes on with so many frames that were kept.
+pub(super) fn resumed(frames: usize) {
+    returned("resumed");
+    counter!("heronry_route_frames_resumed_total").increment(frames as u64);
 }
 
 /// A frame was refused.

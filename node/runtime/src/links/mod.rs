@@ -5,15 +5,19 @@
 //! which shards this node leads and who leads the others, tells nodes what they have to know when a link comes up, and
 //! gives what comes over links to whom it is for.
 //!
-//! A link delivers in order or breaks. When it comes back between two processes that both still live, what was under
-//! way may be lost; then nothing more of the terms before goes over it ([`Outboxes`] are *muted*), and every shard led
-//! at either end begins a new round.
+//! A link delivers in order or breaks. When it comes back between the same two processes, it goes on with the frames
+//! that have not arrived, and no shard or edge notices. If those are not kept any more, nothing more of the terms before
+//! goes over it ([`Outboxes`] are *muted*), and every shard led at either end begins a new round. A process that was taken
+//! for dead meanwhile has no connections left to save, so only its edge gets a new round.
 
 mod metrics;
 mod outboxes;
 mod router;
+mod sequence;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tests_of_returns;
 
 use bytes::Bytes;
 use heronry_broker::link::{EdgeId, NodeId};
@@ -25,7 +29,7 @@ pub use router::Router;
 /// The links to other nodes, as the router needs them.
 pub trait Links: Send + Sync {
     /// Sends a frame; never blocks. `false` when there is no link, or it breaks because too much waits: the frame is
-    /// lost, and nothing is sent over that link any more.
+    /// lost, and nothing is sent until the link is up again.
     fn send(&self, to: NodeId, frame: Bytes) -> bool;
 
     /// Breaks the link: what came over it makes no sense.

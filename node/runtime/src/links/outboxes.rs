@@ -1,7 +1,8 @@
 //! Outboxes. What waits to go over links: one outbox for each node there is a link to.
 //!
 //! Whoever adds to an outbox sends it before its thread rests ([`flush_now`]), so a frame holds what many had to say.
-//! The order of what is added is that of what is sent.
+//! The order of what is added is that of what is sent. An outbox lasts as long as the other process, across the connections of
+//! their link.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,10 +12,12 @@ use std::sync::{
 };
 
 use bytes::Bytes;
-use heronry_broker::link::{EdgeId, NodeId, ShardId, Term, ToReplica};
+use heronry_broker::link::{EdgeId, NodeId, ShardId, Term, ToEdge, ToReplica};
+use heronry_proto::link::{Position, position};
 
+use super::sequence::{Counts, Sequence, Verdict};
 use super::{Links, metrics};
-use crate::wire::{Item, Writer};
+use crate::wire::{self, Item, Writer};
 
 /// A frame of several items is at most this long, bytes.
 const FRAME_BYTES: usize = 64 << 10;
@@ -39,6 +42,8 @@ pub struct Outboxes {
     peers: RwLock<BTreeMap<NodeId, Arc<Outbox>>>,
     /// How often an edge has been chosen.
     turns: AtomicUsize,
+    /// Whether frames are kept for the return of a link.
+    resumes: Arc<AtomicBool>,
 }
 
 /// What waits to go to one process.
@@ -46,21 +51,48 @@ pub(crate) struct Outbox {
     peer: EdgeId,
     has_edge: bool,
     links: Arc<dyn Links>,
-    /// There is no such link any more.
-    closed: AtomicBool,
+    resumes: Arc<AtomicBool>,
     pending: Mutex<Pending>,
 }
 
 #[derive(Default)]
 struct Pending {
     frame: Writer,
+    sequence: Sequence,
+    /// Nothing is added until the link starts over.
+    is_given_up: bool,
+    /// The shards here have been told that the process is dead.
+    is_dead: bool,
     /// A thread is going to send it.
     told: bool,
     /// The last [`Item::Mark`] of this link.
     mark: u64,
-    /// The last term of each shard that had been led here when the link came back: those were interrupted, and say
-    /// nothing more.
-    muted: BTreeMap<ShardId, Term>,
+    /// The last term of each shard that had been led here when the link came back with a gap.
+    muted: BTreeMap<ShardId, (Term, Muted)>,
+}
+
+/// What a term says no more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Muted {
+    /// Anything.
+    Wholly,
+    /// Anything to the edge, until it asks that to attach.
+    ToEdge,
+}
+
+/// What a frame has shown.
+pub(super) enum Arrival {
+    /// It is the next one.
+    InTurn,
+    /// It is late: the link has broken.
+    Late,
+    /// The link goes on where it broke.
+    Resumed,
+    /// Frames are lost, and the link has to [start over](Outbox::start_over).
+    Gap {
+        /// Whether the shards here have been told that the process is dead.
+        is_dead: bool,
+    },
 }
 
 impl std::fmt::Debug for Outboxes {
@@ -80,50 +112,54 @@ impl Outboxes {
         self.links.get()
     }
 
-    /// There is a link to that process. What is of a term in `muted`, or of a lower one, does not go over it.
-    pub(super) fn open(&self, peer: EdgeId, muted: BTreeMap<ShardId, Term>) -> Option<Arc<Outbox>> {
+    /// From now on links are resumed.
+    pub(super) fn resume_links(&self) {
+        self.resumes.store(true, Ordering::Release);
+    }
+
+    pub(super) fn resumes(&self) -> bool {
+        self.resumes.load(Ordering::Acquire)
+    }
+
+    /// Makes the outbox of a process, in place of that of its node's former one.
+    pub(super) fn make(&self, peer: EdgeId) -> Option<Arc<Outbox>> {
         let links = Arc::clone(self.links.get()?);
         let outbox = Arc::new(Outbox {
             peer,
             has_edge: links.has_edge(peer.node),
             links,
-            closed: AtomicBool::new(false),
-            pending: Mutex::new(Pending {
-                muted,
-                ..Pending::default()
-            }),
+            resumes: Arc::clone(&self.resumes),
+            pending: Mutex::default(),
         });
         let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(former) = peers.insert(peer.node, Arc::clone(&outbox)) {
-            former.closed.store(true, Ordering::Release);
+            former.give_up(false);
         }
         Some(outbox)
     }
 
-    /// There is no link to that process any more.
-    pub(super) fn close(&self, peer: EdgeId) {
-        let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
-        if peers.get(&peer.node).is_some_and(|outbox| outbox.peer == peer)
-            && let Some(outbox) = peers.remove(&peer.node)
-        {
-            outbox.closed.store(true, Ordering::Release);
-        }
-    }
-
-    /// The process that there is a link to on that node.
-    pub(super) fn connected(&self, node: NodeId) -> Option<EdgeId> {
-        self.read().get(&node).map(|outbox| outbox.peer)
+    /// The outbox of that very process, if there has been a link to it.
+    pub(super) fn of(&self, process: EdgeId) -> Option<Arc<Outbox>> {
+        let peers = self.read();
+        peers
+            .get(&process.node)
+            .filter(|outbox| outbox.peer == process)
+            .cloned()
     }
 
     /// The nodes that there is a link to.
     pub(super) fn linked(&self) -> Vec<NodeId> {
-        self.read().keys().copied().collect()
+        let peers = self.read();
+        let linked = peers.values().filter(|outbox| outbox.is_connected());
+        linked.map(|outbox| outbox.peer.node).collect()
     }
 
     /// One of the edges that there is a link to, each in its turn.
     pub(super) fn any_edge(&self) -> Option<EdgeId> {
         let peers = self.read();
-        let mut edges = peers.values().filter(|outbox| outbox.links.has_edge(outbox.peer.node));
+        let mut edges = peers
+            .values()
+            .filter(|outbox| outbox.is_connected() && outbox.links.has_edge(outbox.peer.node));
         let turn = self
             .turns
             .fetch_add(1, Ordering::Relaxed)
@@ -150,10 +186,9 @@ impl Outboxes {
     /// Says something to every node, or to those with sockets.
     pub(super) fn send_to_all(&self, edges_only: bool, item: &Item) {
         let peers = self.read();
-        peers
-            .values()
-            .filter(|outbox| outbox.has_edge || !edges_only)
-            .for_each(|outbox| outbox.add(item));
+        for outbox in peers.values().filter(|outbox| outbox.has_edge || !edges_only) {
+            outbox.try_add(item);
+        }
     }
 
     fn read(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<NodeId, Arc<Outbox>>> {
@@ -166,62 +201,208 @@ impl Outbox {
         self.has_edge
     }
 
+    fn is_connected(&self) -> bool {
+        self.pending().sequence.is_connected()
+    }
+
+    /// There is a new connection. Says where this end is, and which shards it leads. Nothing else is sent before the other
+    /// end's greeting has [arrived](Self::arrives), or the outbox is [opened](Self::open).
+    pub(super) fn greet(&self, led: impl Iterator<Item = (ShardId, Term)>) {
+        let mut pending = self.pending();
+        let Counts { received, forgotten } = pending.sequence.greet();
+        let led = led.map(|(shard, term)| position::Led {
+            shard: shard.0.into(),
+            term: term.term,
+        });
+        let greeting = position::Greeting {
+            forgotten,
+            led: led.collect(),
+        };
+        let position = Position {
+            received,
+            number: 0,
+            greeting: Some(greeting),
+        };
+        self.send(wire::position(self.peer.start, position), &mut pending);
+    }
+
+    /// Sends what waits, and all that follows.
+    pub(super) fn open(&self) {
+        let mut pending = self.pending();
+        pending.sequence.open();
+        self.go_on(&mut pending);
+    }
+
+    /// The connection has ended.
+    pub(super) fn interrupt(&self) {
+        self.pending().sequence.interrupt();
+    }
+
+    /// The link will not be resumed.
+    pub(super) fn give_up(&self, is_dead: bool) {
+        let mut pending = self.pending();
+        pending.sequence.interrupt();
+        pending.sequence.give_up();
+        pending.is_given_up = true;
+        pending.is_dead |= is_dead;
+    }
+
+    /// Drops all that has not arrived. What is of a term in `muted`, or of a lower one, does not follow it.
+    pub(super) fn start_over(&self, muted: BTreeMap<ShardId, (Term, Muted)>) {
+        let mut pending = self.pending();
+        pending.frame.take();
+        pending.sequence.start_over();
+        (pending.is_given_up, pending.is_dead, pending.mark, pending.muted) = (false, false, 0, muted);
+        let position = Position {
+            number: pending.sequence.last() + 1,
+            ..Position::default()
+        };
+        pending.sequence.push(wire::position(self.peer.start, position));
+    }
+
+    /// A frame of so many bytes has come. Only one without a position has items.
+    pub(super) fn arrives(&self, position: Option<&Position>, bytes: usize) -> Arrival {
+        let pending = &mut *self.pending();
+        if !pending.sequence.is_connected() {
+            return Arrival::Late;
+        }
+        let greeting = position.and_then(|it| Some((it.received, it.greeting.as_ref()?.forgotten)));
+        let verdict = match greeting {
+            Some((received, forgotten)) => pending.sequence.greeted(Counts { received, forgotten }),
+            None => pending.sequence.awaits_greeting().then_some(Verdict::Gap),
+        };
+        let mut arrival = Arrival::InTurn;
+        match (verdict, position) {
+            (Some(Verdict::Gap), _) => {
+                let is_dead = pending.is_dead && greeting.is_some();
+                return Arrival::Gap { is_dead };
+            }
+            (Some(Verdict::Outdated), _) => {
+                self.links.break_link(self.peer.node);
+                return Arrival::Late;
+            }
+            (Some(Verdict::Whole), _) => arrival = Arrival::Resumed,
+            // This end has not waited for the greeting.
+            (None, _) if greeting.is_some() => {}
+            (None, Some(position)) if position.number == 0 => pending.sequence.forget_through(position.received),
+            (None, _) => {
+                if let Some(received) = pending.sequence.receive(position.map(|it| it.number), bytes) {
+                    let position = Position {
+                        received,
+                        ..Position::default()
+                    };
+                    self.send(wire::position(self.peer.start, position), pending);
+                }
+            }
+        }
+        self.go_on(pending);
+        arrival
+    }
+
     /// Adds an item; the thread sends it before it rests.
     pub(super) fn add(self: &Arc<Self>, item: &Item) {
-        if self.closed.load(Ordering::Acquire) {
-            return metrics::lost("no-link");
+        if !self.try_add(item) {
+            metrics::lost("no-link");
         }
+    }
+
+    /// As [`Self::add`]. Returns `false` if the link is given up.
+    fn try_add(self: &Arc<Self>, item: &Item) -> bool {
         let mut pending = self.pending();
-        if let Some((shard, term)) = speaker(item)
-            && let Some(muted) = pending.muted.get(&shard)
-        {
-            if term <= *muted {
-                return metrics::lost("muted");
-            }
-            pending.muted.remove(&shard);
+        if pending.is_given_up {
+            return false;
+        }
+        if !pending.muted.is_empty() && pending.is_muted(item) {
+            metrics::lost("muted");
+            return true;
         }
         let mark = self.links.mark();
         if std::mem::replace(&mut pending.mark, mark) < mark
             && let Some(frame) = pending.frame.add(self.peer.start, &Item::Mark(mark), FRAME_BYTES)
         {
-            self.send(frame);
+            self.push(frame, &mut pending);
         }
         if let Some(frame) = pending.frame.add(self.peer.start, item, FRAME_BYTES) {
-            self.send(frame);
+            self.push(frame, &mut pending);
         }
         if pending.frame.len() >= FRAME_BYTES {
-            return self.send_pending(&mut pending);
-        }
-        if !std::mem::replace(&mut pending.told, true) {
+            self.send_pending(&mut pending);
+        } else if !std::mem::replace(&mut pending.told, true) {
             TO_SEND.with_borrow_mut(|outboxes| outboxes.push(Arc::clone(self)));
         }
+        true
     }
 
     fn flush(&self) {
         let mut pending = self.pending();
         pending.told = false;
-        self.send_pending(&mut pending);
+        self.go_on(&mut pending);
+    }
+
+    /// Sends all that may be sent. While frames wait, the last one stays open for more items.
+    fn go_on(&self, pending: &mut Pending) {
+        self.send_waiting(pending);
+        if !pending.told && !pending.sequence.is_backed_up() {
+            self.send_pending(pending);
+        }
     }
 
     /// Frames leave in order: the lock is held.
     fn send_pending(&self, pending: &mut Pending) {
         if let Some(frame) = pending.frame.take() {
-            self.send(frame);
+            self.push(frame, pending);
         }
     }
 
-    fn send(&self, frame: Bytes) {
-        if self.closed.load(Ordering::Acquire) {
-            return;
+    fn push(&self, frame: Bytes, pending: &mut Pending) {
+        if !pending.sequence.push(frame) {
+            self.links.break_link(self.peer.node);
         }
+        self.send_waiting(pending);
+    }
+
+    fn send_waiting(&self, pending: &mut Pending) {
+        let is_kept = self.resumes.load(Ordering::Acquire);
+        while let Some(frame) = pending.sequence.next_to_send(is_kept) {
+            self.send(frame, pending);
+        }
+    }
+
+    fn send(&self, frame: Bytes, pending: &mut Pending) {
         metrics::sent();
         if !self.links.send(self.peer.node, frame) {
-            self.closed.store(true, Ordering::Release);
+            pending.sequence.interrupt();
         }
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Pending {
+    /// Whether an item is of a term that says no such thing any more. The next round of its shard ends that.
+    fn is_muted(&mut self, item: &Item) -> bool {
+        let Some((shard, term)) = speaker(item) else {
+            return false;
+        };
+        let Some(&(muted, how)) = self.muted.get(&shard) else {
+            return false;
+        };
+        if term == muted && how == Muted::ToEdge {
+            match item {
+                Item::ToEdge {
+                    message: ToEdge::Lead { .. },
+                    ..
+                } => {}
+                Item::ToEdge { .. } | Item::Taken { .. } => return true,
+                _ => return false,
+            }
+        } else if term <= muted {
+            return true;
+        }
+        self.muted.remove(&shard);
+        false
     }
 }
 

@@ -10,7 +10,9 @@ use bytes::Bytes;
 use heronry_broker::failure_domains::FailureDomains;
 use heronry_broker::federation::Pair;
 use heronry_broker::link::{EdgeId, NodeId, ShardId, Term, ToEdge, ToPeer, ToReplica};
+use heronry_proto::link::position::Greeting;
 
+use super::outboxes::{Arrival, Muted, Outbox};
 use super::{Links, Outboxes, flush_now, metrics};
 use crate::{
     by_shard::ByShard,
@@ -178,6 +180,9 @@ impl Router {
 
     /// The cluster's feature level is this one.
     pub fn set_feature_level(&self, level: u32) {
+        if level >= heronry_broker::levels::RESUMED_LINKS {
+            self.outboxes.resume_links();
+        }
         if self.feature_level.fetch_max(level, Ordering::AcqRel) < level {
             self.control_all(|| Control::FeatureLevel(level));
         }
@@ -420,47 +425,27 @@ impl Router {
     /// The link with that process works; `again`: it worked before, and what was under way then may be lost.
     pub fn up(&self, peer: EdgeId, again: bool) {
         let led = lock(&self.led);
-        let again = again || self.outboxes.connected(peer.node) == Some(peer);
-        let muted = if again {
-            let mut terms = lock(&self.resigned).clone();
-            terms.extend(led.iter().map(|(shard, led)| (*shard, led.term)));
-            terms
-        } else {
-            BTreeMap::new()
-        };
-        // Until a round begins nothing is sent, and nobody is heard who speaks of one before.
-        self.registry.unreachable(peer.node);
-        let Some(outbox) = self.outboxes.open(peer, muted) else {
+        let terms = || led.iter().map(|(shard, led)| (*shard, led.term));
+        let (known, resumes) = (self.outboxes.of(peer), self.outboxes.resumes());
+        let Some(outbox) = known.clone().or_else(|| self.outboxes.make(peer)) else {
             return;
         };
-        if again {
-            for (shard, Led { term, .. }) in led.iter() {
-                self.control(*shard, Control::Again(*term));
-            }
+        if known.is_some() && resumes {
+            // The other end's greeting shows whether anything is lost.
+            outbox.greet(terms());
         } else {
-            for (
-                shard,
-                Led {
-                    term,
-                    shards,
-                    leads,
-                    is_peer,
-                },
-            ) in led.iter()
-            {
-                if let Some(shards) = shards.filter(|_| outbox.has_edge()) {
-                    outbox.add(&announcement(*shard, *term, shards, false));
-                    if *leads {
-                        outbox.add(&announcement(*shard, *term, shards, true));
-                    }
-                }
-                if *is_peer {
-                    outbox.add(&leading(*shard, *term));
-                }
-                if self.feature_level() >= heronry_broker::levels::SUCCESSION {
-                    outbox.add(&succession(*shard, *term));
+            if known.is_some() || (again && !resumes) {
+                outbox.interrupt();
+                self.start_over(peer, &outbox, &led, false);
+            } else {
+                self.registry.unreachable(peer.node);
+                for (shard, led) in led.iter() {
+                    Self::introduce_to_edge(&outbox, *shard, led);
+                    self.introduce_to_shards(&outbox, *shard, led);
                 }
             }
+            outbox.greet(terms());
+            outbox.open();
         }
         drop(led);
         self.registry.ledger().link_is_new(peer.node);
@@ -478,17 +463,93 @@ impl Router {
         flush_now();
     }
 
+    fn introduce_to_edge(outbox: &Arc<Outbox>, shard: ShardId, led: &Led) {
+        if let Some(shards) = led.shards.filter(|_| outbox.has_edge()) {
+            outbox.add(&announcement(shard, led.term, shards, false));
+            if led.leads {
+                outbox.add(&announcement(shard, led.term, shards, true));
+            }
+        }
+    }
+
+    fn introduce_to_shards(&self, outbox: &Arc<Outbox>, shard: ShardId, led: &Led) {
+        if led.is_peer {
+            outbox.add(&leading(shard, led.term));
+        }
+        if self.feature_level() >= heronry_broker::levels::SUCCESSION {
+            outbox.add(&succession(shard, led.term));
+        }
+    }
+
+    /// Frames from or to that process are lost. The shards here begin another round. If the process `is_void`, those that
+    /// serve keep theirs, and give only its edge one.
+    fn start_over(&self, peer: EdgeId, outbox: &Arc<Outbox>, led: &BTreeMap<ShardId, Led>, is_void: bool) {
+        metrics::returned(if is_void { "own-round" } else { "started-over" });
+        // Until a round begins nothing is sent, and nobody is heard who speaks of one before.
+        self.registry.unreachable(peer.node);
+        let how = |led: &Led| {
+            if is_void && led.leads {
+                Muted::ToEdge
+            } else {
+                Muted::Wholly
+            }
+        };
+        let resigned = lock(&self.resigned).clone().into_iter();
+        let resigned = resigned.map(|(shard, term)| (shard, (term, Muted::Wholly)));
+        let leading = led.iter().map(|(shard, led)| (*shard, (led.term, how(led))));
+        outbox.start_over(resigned.chain(leading).collect());
+        for (shard, led) in led {
+            if how(led) == Muted::Wholly {
+                self.control(*shard, Control::Again(led.term));
+                continue;
+            }
+            self.introduce_to_shards(outbox, *shard, led);
+            if outbox.has_edge() {
+                self.control(*shard, Control::EdgeReturned(peer, led.term));
+            }
+        }
+    }
+
+    /// The greeting of that process shows that frames are lost. If it was taken for dead, and every shard that it leads has
+    /// a successor, none of them matters any more.
+    fn close_gap(&self, peer: EdgeId, outbox: &Arc<Outbox>, greeting_of_dead: Option<&Greeting>) {
+        let is_succeeded = |shard: u32, term: u64| {
+            let leader = u16::try_from(shard).ok().and_then(|it| self.leaders.of(ShardId(it)));
+            leader.is_some_and(|leader| lock(&leader.said).term.term > term)
+        };
+        let is_void = greeting_of_dead.is_some_and(|it| it.led.iter().all(|led| is_succeeded(led.shard, led.term)));
+        if is_void {
+            // A shard there that has only lacked its lease announces itself again.
+            for leader in self.leaders.values() {
+                let said = lock(&leader.said);
+                if said.node == peer.node {
+                    leader.place.store(UNKNOWN, Ordering::Release);
+                }
+            }
+        }
+        self.start_over(peer, outbox, &lock(&self.led), is_void);
+        outbox.open();
+        self.registry.ledger().link_is_new(peer.node);
+    }
+
     /// The link with that process has broken.
     pub fn down(&self, peer: EdgeId) {
-        if self.outboxes.connected(peer.node) == Some(peer) {
-            self.outboxes.close(peer);
+        let Some(outbox) = self.outboxes.of(peer) else { return };
+        if self.outboxes.resumes() {
+            outbox.interrupt();
+            self.registry.set_interrupted(peer.node, true);
+        } else {
+            outbox.give_up(false);
             self.registry.unreachable(peer.node);
         }
     }
 
     /// That process has been declared dead.
     pub fn lost(&self, peer: EdgeId) {
-        self.down(peer);
+        if let Some(outbox) = self.outboxes.of(peer) {
+            outbox.give_up(true);
+            self.registry.unreachable(peer.node);
+        }
         {
             let mut lives = lock(&self.lives);
             let life = lives.entry(peer.node).or_insert(Life {
@@ -510,7 +571,8 @@ impl Router {
 
     /// A frame has come from that process. One that makes no sense breaks the link.
     pub fn message(&self, from: EdgeId, frame: Bytes) {
-        let (to, items) = match wire::read(frame) {
+        let bytes = frame.len();
+        let (to, items, position) = match wire::read_all(frame) {
             Ok(read) => read,
             Err(error) => {
                 metrics::refused("malformed");
@@ -521,8 +583,17 @@ impl Router {
                 return;
             }
         };
-        if to != self.own().start || self.outboxes.connected(from.node) != Some(from) {
+        let Some(outbox) = self.outboxes.of(from).filter(|_| to == self.own().start) else {
             return metrics::refused("not-for-us");
+        };
+        match outbox.arrives(position.as_ref(), bytes) {
+            Arrival::InTurn => {}
+            Arrival::Late => return metrics::refused("not-for-us"),
+            Arrival::Resumed => self.registry.set_interrupted(from.node, false),
+            Arrival::Gap { is_dead } => {
+                let greeting = position.as_ref().and_then(|it| it.greeting.as_ref());
+                self.close_gap(from, &outbox, greeting.filter(|_| is_dead));
+            }
         }
         metrics::received(items.len());
         let mut woken = Vec::new();

@@ -338,6 +338,7 @@ fn an_edge_is_dead_when_its_process_is_known_to_have_ended() {
 fn a_frame_that_is_long_leaves_at_once() {
     let Stand { links, router, .. } = stand();
     router.up(THERE, false);
+    links.items();
     let accepted = ToEdge::Accepted((0..40_000).map(|conn| (Conn(conn), conn)).collect());
     router.to_edge(THERE, SHARD, term(1, 0), accepted, &mut Vec::new());
     assert_eq!(links.sent.lock().unwrap().len(), 1);

@@ -162,6 +162,8 @@ pub enum Control {
     Again(Term),
     /// That edge is dead, with all its sockets.
     EdgeDied(EdgeId),
+    /// That edge was taken for dead in this term, and is back.
+    EdgeReturned(EdgeId, Term),
     /// There are other nodes, or there are none.
     Alone(bool),
     /// These nodes may fail together.

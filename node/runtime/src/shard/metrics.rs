@@ -109,7 +109,7 @@ pub const METRICS: &[Metric] = &[
         "heronry_shard_slow_reports_total",
         "Times a shard told the others that it was slow and made progress; requests then wait beyond their time-outs",
     ),
-    Metric::counter("heronry_shard_started_over_total", "Times a shard started over because a commit had failed"),
+    Metric::counter("heronry_shard_started_over_total", "Times a shard started over because a commit had failed, or messages were lost with a link"),
     Metric::counter(
         "heronry_shard_messages_fenced_total",
         "Messages of edges and other shards that were refused because they were of a former term",

@@ -149,7 +149,10 @@ impl Writer {
         let full = self.0.len() + item.encoded_len() > max;
         let before = if full { self.take() } else { None };
         if self.0.is_empty() {
-            let header = proto::Frame { to, items: Vec::new() };
+            let header = proto::Frame {
+                to,
+                ..Default::default()
+            };
             self.0.put_slice(&header.encode_to_vec());
         }
         prost::encoding::message::encode(ITEMS, &item, &mut self.0);
@@ -167,9 +170,21 @@ impl Writer {
     }
 }
 
+/// A frame that tells the process of that start only where its sender is.
+pub(crate) fn position(to: u64, position: proto::Position) -> Bytes {
+    let (items, position) = (Vec::new(), Some(position));
+    proto::Frame { to, items, position }.encode_to_vec().into()
+}
+
 /// Reads a frame: the start of the process it is for, and what it says.
-pub(crate) fn read(frame: Bytes) -> Result<(u64, Vec<Item>), WireError> {
+pub(crate) fn read_all(frame: Bytes) -> Result<(u64, Vec<Item>, Option<proto::Position>), WireError> {
     let frame = proto::Frame::decode(frame).map_err(form)?;
     let items: Result<_, _> = frame.items.into_iter().map(decode::item).collect();
-    Ok((frame.to, items?))
+    Ok((frame.to, items?, frame.position))
+}
+
+/// As [`read_all`], without the position.
+#[cfg(test)]
+pub(crate) fn read(frame: Bytes) -> Result<(u64, Vec<Item>), WireError> {
+    read_all(frame).map(|(to, items, _)| (to, items))
 }

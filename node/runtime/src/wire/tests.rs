@@ -774,6 +774,7 @@ proptest! {
 fn what_makes_no_sense_is_refused() {
     let item = |message| proto::Frame {
         to: 1,
+        position: None,
         items: vec![proto::Item {
             shard: 1,
             term: 1,

@@ -57,6 +57,8 @@ impl Engine {
             {
                 (Some(message), None)
             }
+            // The round of an edge begins behind all that was for its former connections.
+            ToEdge::Lead { .. } => (Some(message), None),
             _ => (None, Some(message)),
         };
         if let Some(message) = free {

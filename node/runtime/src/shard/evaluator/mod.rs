@@ -357,6 +357,11 @@ impl Evaluator {
                 }
             }
             Control::EdgeDied(edge) => self.step(|shard, io| shard.edge_died(edge, io)),
+            Control::EdgeReturned(edge, term) => {
+                if term == self.shard.term() && !self.shard.is_following() {
+                    self.step(|shard, io| shard.edge_returned(edge, io));
+                }
+            }
             Control::Mark(mark) => drop(mark),
             Control::Lingered => self.proposer.lingered(),
             Control::Alone(alone) => self.shard.set_alone(alone),
