@@ -111,6 +111,17 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
 
+  - name: HeronryCriticalMachine
+    interval: 1m
+    input_series:
+      - {series: 'heronry_health_critical_machines{job="bad", instance="1", risk="majority"}', values: '1x90'}
+      # A core has restarted beside another, and its replicas move.
+      - {series: 'heronry_health_critical_machines{job="good", instance="1", risk="majority"}', values: '1x40 0x50'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronryCriticalMachine", alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
   - name: HeronrySplitStuck
     interval: 1m
     input_series:

@@ -74,6 +74,17 @@ groups:
           description: Shards of {{ $labels.job }} have been on too few nodes for an hour, although there are others.
           runbook_url: docs/runbook.md#heronryfewreplicas
 
+      # Replicas move apart by themselves where they can, and have the same hour for it.
+      - alert: HeronryCriticalMachine
+        expr: avg by (namespace, job, risk) (heronry_health_critical_machines > bool 0) >= 0.5
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The death of one machine would stop shards or lose messages
+          description: Nodes of {{ $labels.job }} that should not fail together share a machine.
+          runbook_url: docs/runbook.md#heronrycriticalmachine
+
       - alert: HeronrySplitStuck
         expr: avg by (namespace, job) (heronry_split_under_way) >= 0.5
         for: 30m

@@ -31,6 +31,7 @@ impl AdminService {
             uptime_seconds: self.uptime().as_secs(),
             health: health.into(),
             problems: status.problems,
+            warnings: status.warnings,
             shards: status.shards,
             totals: Some(status.totals),
             fanout: Some(status.fanout),

@@ -340,6 +340,9 @@ pub(super) fn as_text(status: &ClusterStatusReply) -> String {
     if !stopped.is_empty() {
         row("stopped", &format!("without a leader: {}", stopped.join(", ")));
     }
+    for warning in &status.warnings {
+        row("warning", &super::printable(warning));
+    }
     // An older broker does not say.
     if status.health() != Health::Unspecified {
         row("health", health(status.health()));
@@ -368,9 +371,11 @@ pub(super) fn nodes_as_text(nodes: &[ClusterNode]) -> String {
             node.replicas.to_string(),
             node.leaderships.to_string(),
             node.streams.to_string(),
+            or_dash(&node.machine),
         ]
     });
-    let header = "node state alive roles zone address version replicas leads streams";
+    // Scripts read columns by their positions, so new ones come last.
+    let header = "node state alive roles zone address version replicas leads streams machine";
     table(header, nodes)
 }
 
@@ -450,6 +455,7 @@ mod tests {
             node_id,
             roles: vec!["edge".to_owned(), "core".to_owned()],
             zone: if alive { "a".to_owned() } else { String::new() },
+            machine: if alive { "m".to_owned() } else { String::new() },
             address: format!("10.0.0.{node_id}:5269"),
             version: "1.2.3".to_owned(),
             state: state.into(),
@@ -499,10 +505,10 @@ mod tests {
             health    degraded
               - the metadata group has no leader
 
-            node              state     alive  roles      zone  address        version  replicas  leads  streams
-            0000000000000001  active    yes    edge+core  a     10.0.0.1:5269  1.2.3    2         0      0
-            0000000000000002  draining  NO     edge+core  -     10.0.0.2:5269  1.2.3    2         0      0
-            0000000000000003  evicted   -      edge+core  -     10.0.0.3:5269  1.2.3    2         0      0"#]]
+            node              state     alive  roles      zone  address        version  replicas  leads  streams  machine
+            0000000000000001  active    yes    edge+core  a     10.0.0.1:5269  1.2.3    2         0      0        m
+            0000000000000002  draining  NO     edge+core  -     10.0.0.2:5269  1.2.3    2         0      0        -
+            0000000000000003  evicted   -      edge+core  -     10.0.0.3:5269  1.2.3    2         0      0        -"#]]
         .assert_eq(&as_text(&reply()));
         expect_test::expect![[r#"
             shard     leader            term  voters                             learners  target

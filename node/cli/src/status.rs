@@ -89,6 +89,9 @@ fn as_text(status: &StatusReply, is_terminal: bool) -> String {
     let mut row = |name: &str, value: &dyn std::fmt::Display| {
         let _ = writeln!(out, "{name:<10}{value}");
     };
+    for warning in &status.warnings {
+        row("warning", &super::printable(warning));
+    }
     row(
         "node",
         &format_args!(
@@ -203,6 +206,7 @@ mod tests {
             uptime_seconds: 61,
             health: Health::Degraded.into(),
             problems: vec!["shard 1 is catching up".to_owned()],
+            warnings: vec!["one machine has everything".to_owned()],
             shards: vec![shard(0, ShardRole::Leader), shard(1, ShardRole::CatchingUp)],
             totals: Some(Totals {
                 streams: 5,
@@ -237,6 +241,7 @@ mod tests {
         expect_test::expect![[r#"
             degraded
               - shard 1 is catching up
+            warning   one machine has everything
             node      0000000000000abc (edge + core), heronry 1.2.3, up 1m1s
             domains   localhost
             clients   5 of at most 19000

@@ -39,6 +39,7 @@ function parts(status) {
   const named = (/** @type {string} */ id) => names.get(id) ?? id;
   return [
     h("div", { role: "status" }, health(status, members), status.sharding && splitting(status.sharding)),
+    status.warnings.map((warning) => notice("info", "Too much depends on one machine", sentence(warning))),
     card(
       {
         title: status.name || "Nodes and shards",
@@ -58,6 +59,7 @@ function parts(status) {
         ],
         ["State", (member) => state(...condition(member))],
         ["Roles", ({ roles, zone }) => [roles.join(", "), zone && muted(` in ${zone}`)], "wide"],
+        ["Machine", ({ machine }) => machine, "wide"],
         ["Version", ({ version }) => version, "wide"],
         ["Leads", ({ leaderships, replicas }) => replicas > 0 && `${leaderships} of ${replicas}`, "number wide"],
         ["Connections", ({ streams }) => count(streams), "number wide"],

@@ -384,6 +384,8 @@ pub struct BrokerStatus {
     pub resources: Resources,
     /// What is wrong, a sentence each; empty when all is well.
     pub problems: Vec<String>,
+    /// What the death of a machine would cost, a sentence each.
+    pub warnings: Vec<String>,
     /// The shards of its cluster; `None` while it belongs to none.
     pub sharding: Option<Sharding>,
 }

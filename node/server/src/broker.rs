@@ -317,6 +317,7 @@ impl Broker for LocalBroker {
         let committed = self.statuses.committed();
         let resources = self.resources();
         let map = self.member.upgrade().and_then(|member| member.map().borrow().clone());
+        let verdict = self.verdict();
         BrokerStatus {
             node_id: self.node.0,
             shards,
@@ -335,7 +336,8 @@ impl Broker for LocalBroker {
                 busiest: self.busiest_entities(),
             },
             resources,
-            problems: self.verdict().sentences(),
+            problems: verdict.sentences(),
+            warnings: verdict.warning_sentences(),
             sharding: map.as_deref().map(super::split::sharding),
         }
     }
@@ -624,6 +626,7 @@ impl Broker for LocalBroker {
         Ok(ClusterStatusReply {
             health: health.into(),
             problems: verdict.sentences(),
+            warnings: verdict.warning_sentences(),
             ..status
         })
     }

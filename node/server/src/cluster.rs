@@ -287,6 +287,7 @@ fn reply(me: NodeId, overview: &Overview) -> ClusterStatusReply {
             node_id: id.0,
             roles: roles.map(|(role, _)| role.name().to_owned()).collect(),
             zone: member.zone.clone(),
+            machine: member.machine.clone(),
             address: member.address.clone(),
             version: member.version.clone(),
             feature_level: member.feature_level,

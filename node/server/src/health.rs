@@ -109,6 +109,8 @@ impl LocalBroker {
         let members = map.members().map(|(node, member)| {
             let facts = MemberFacts {
                 address: member.address.clone(),
+                zone: member.zone.clone(),
+                machine: member.machine.clone(),
                 core: member.roles.core,
                 edge: member.roles.edge,
                 life: life(node),

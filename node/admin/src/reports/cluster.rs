@@ -21,6 +21,8 @@ pub struct ClusterStatus {
     health: Health,
     /// A sentence for each reason why it is degraded.
     problems: Vec<String>,
+    /// A sentence for each machine whose death would cost a majority or a message. They do not change the health.
+    warnings: Vec<String>,
     #[serde(flatten)]
     membership: Option<Membership>,
 }
@@ -82,6 +84,8 @@ struct Member {
     roles: Vec<String>,
     /// Empty when it names none.
     zone: String,
+    /// Its `peer.machine`, or the name that it has detected. Empty below feature level 30.
+    machine: String,
     /// Where other members reach it; `nowhere` for a lone node.
     address: String,
     version: String,
@@ -159,6 +163,7 @@ impl From<&ClusterStatusReply> for ClusterStatus {
             waits_for: (!member).then(|| status.waits_for.clone()),
             health: status.health().into(),
             problems: status.problems.clone(),
+            warnings: status.warnings.clone(),
             membership: member.then(membership),
         }
     }
@@ -188,6 +193,7 @@ impl From<&ClusterNode> for Member {
             node: node_name(node.node_id),
             roles: node.roles.clone(),
             zone: node.zone.clone(),
+            machine: node.machine.clone(),
             address: node.address.clone(),
             version: node.version.clone(),
             feature_level: node.feature_level,

@@ -12,6 +12,8 @@ pub struct NodeStatus {
     health: Health,
     /// A sentence for each reason why it is degraded.
     problems: Vec<String>,
+    /// A sentence for each machine whose death would cost a majority or a message. They do not change the health.
+    warnings: Vec<String>,
     /// Its id.
     node: String,
     /// The version of its program.
@@ -117,6 +119,7 @@ impl From<StatusReply> for NodeStatus {
         Self {
             health,
             problems: status.problems,
+            warnings: status.warnings,
             node: node_name(status.node_id),
             version: status.version,
             roles: status.roles,

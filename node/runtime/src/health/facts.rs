@@ -81,6 +81,10 @@ pub struct ClusterFacts {
 pub struct MemberFacts {
     /// Where other nodes reach it.
     pub address: String,
+    /// Its `peer.zone`.
+    pub zone: String,
+    /// Its machine; empty if the map names none.
+    pub machine: String,
     /// Whether it has the role `core`.
     pub core: bool,
     /// Whether it has the role `edge`.

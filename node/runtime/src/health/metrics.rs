@@ -3,7 +3,7 @@
 use heronry_storage::Metric;
 use metrics::gauge;
 
-use super::{Kind, Verdict};
+use super::{Kind, Risk, Verdict};
 
 /// The metrics of health.
 pub const METRICS: &[Metric] = &[
@@ -21,6 +21,14 @@ pub const METRICS: &[Metric] = &[
         "`no_majority`, `no_leader`, `core_dead`, `link_cut` (one for each link), `store_damaged`, \
          `next_loss` (works, and would stop if one more node were lost), `few_replicas`, `disk_full`, \
          and others: one for each sentence that there can be",
+    )]),
+    Metric::gauge(
+        "heronry_health_critical_machines",
+        "Machines of which `heronry status` warns, by what their death would cost",
+    )
+    .with(&[(
+        "risk",
+        "`majority` (of a shard or the metadata group), `second_copy` (an edge and a core there name different zones)",
     )]),
     Metric::gauge(
         "heronry_health_members",
@@ -77,6 +85,10 @@ pub fn tell(verdict: &Verdict) {
     for (kind, name) in KINDS {
         let problems = verdict.problems.iter().filter(|problem| problem.kind == kind);
         gauge!("heronry_health_problems", "kind" => name).set(problems.count() as f64);
+    }
+    for (risk, name) in [(Risk::Majority, "majority"), (Risk::SecondCopy, "second_copy")] {
+        let machines = verdict.warnings.iter().filter(|warning| warning.risk == risk);
+        gauge!("heronry_health_critical_machines", "risk" => name).set(machines.count() as f64);
     }
     let members = verdict.members;
     for (role, state, count) in [

@@ -6,6 +6,7 @@
 //! balancer.
 
 mod facts;
+mod machines;
 mod metrics;
 mod verdict;
 
@@ -25,7 +26,7 @@ pub use self::{
         CertificateFacts, ClusterFacts, EdgeFacts, Facts, Led, Life, MemberFacts, Membership, ShardFacts, StoreFacts,
     },
     metrics::{METRICS, tell},
-    verdict::{Kind, Verdict},
+    verdict::{Kind, Risk, Verdict, Warning},
 };
 
 /// Below this part of the file system, and of [`DISK_FREE_BYTES_MIN`], the disk counts as almost full.
@@ -53,6 +54,7 @@ pub fn judge(facts: &Facts) -> Verdict {
             members(cluster, &mut verdict);
             links(cluster, &mut verdict);
             shards(cluster, &mut verdict);
+            verdict.warnings = machines::warnings(cluster);
             if verdict.is_ready() && !facts.open {
                 let sentence = "the node is starting: it takes no connections yet";
                 verdict.add(Kind::Starting, true, sentence);

@@ -14,6 +14,8 @@ fn cluster(nodes: u64) -> Facts {
     let members = (1..=nodes).map(|node| {
         let member = MemberFacts {
             address: format!("10.0.0.{node}:5269"),
+            zone: String::new(),
+            machine: format!("m{node}"),
             core: true,
             edge: true,
             life: Life::Alive,
@@ -73,6 +75,10 @@ impl Facts {
 
     fn turn(&mut self, node: u64, life: Life) {
         self.cluster().members.get_mut(&NodeId(node)).unwrap().life = life;
+    }
+
+    fn member(&mut self, node: u64) -> &mut MemberFacts {
+        self.cluster().members.get_mut(&NodeId(node)).unwrap()
     }
 
     fn shard(&mut self, number: ShardId) -> &mut ShardFacts {
@@ -276,6 +282,8 @@ fn only_the_last_edge_is_missed() {
         for (node, life) in [10, 11].into_iter().zip(lives) {
             let edge = MemberFacts {
                 address: "nowhere".to_owned(),
+                zone: String::new(),
+                machine: String::new(),
                 core: false,
                 edge: true,
                 life,
@@ -493,4 +501,41 @@ fn a_wrong_clock_is_named_with_its_offset() {
             the clock of node 0000000000000001 has stepped, and is 7200 s ahead of its former time, which counts for up to 15 minutes: set the clock back, or restart the node if it is right now
         "#]],
     );
+}
+
+#[test]
+fn a_machine_with_a_majority_is_warned_of_although_the_cluster_is_healthy() {
+    let mut facts = cluster(5);
+    facts.member(2).machine = "m1".to_owned();
+    assert_eq!(judge(&facts).warnings, []);
+    facts.shard(ShardId(1)).voters = [1, 2, 3].map(NodeId).into();
+    facts.shard(ShardId(1)).voters_due = 3;
+    let verdict = judge(&facts);
+    assert!(!verdict.is_degraded() && verdict.is_ready());
+    expect!["the death of machine m1 would cost the majority of shard 1, and the loss of its disks acknowledged messages: run cores on more machines"]
+        .assert_eq(&verdict.warning_sentences().join("\n"));
+    facts.member(5).machine = "m1".to_owned();
+    assert!(judge(&facts).warning_sentences()[0].contains("all 2 shards and the metadata group"));
+}
+
+#[test]
+fn a_lone_node_and_nodes_that_name_no_machine_get_no_warning() {
+    assert_eq!(judge(&cluster(1)).warnings, []);
+    let mut facts = cluster(3);
+    (1..=3).for_each(|node| facts.member(node).machine.clear());
+    assert_eq!(judge(&facts).warnings, []);
+}
+
+#[test]
+fn an_edge_that_names_another_zone_than_the_core_on_its_machine_is_warned_of() {
+    let mut facts = cluster(3);
+    let edge = MemberFacts {
+        core: false,
+        ..facts.member(1).clone()
+    };
+    facts.cluster().members.insert(NodeId(4), edge);
+    assert_eq!(judge(&facts).warnings, []);
+    facts.member(4).zone = "b".to_owned();
+    let risks = Vec::from_iter(judge(&facts).warnings.iter().map(|warning| warning.risk));
+    assert_eq!(risks, [Risk::SecondCopy]);
 }

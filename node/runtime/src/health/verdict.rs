@@ -44,11 +44,31 @@ pub struct Problem {
     pub keeps_clients_out: bool,
 }
 
+/// What the death of one machine would cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Risk {
+    /// The majority of a shard or of the metadata group.
+    Majority,
+    /// Both copies of a session's unconfirmed messages.
+    SecondCopy,
+}
+
+/// A weakness of the installation, although nothing has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// Its label in metrics.
+    pub risk: Risk,
+    /// For an operator.
+    pub sentence: String,
+}
+
 /// The judgement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     /// What keeps clients out comes first. None: all is well.
     pub problems: Vec<Problem>,
+    /// These do not make the node degraded.
+    pub warnings: Vec<Warning>,
     /// Members of the cluster, this node included.
     pub members: Members,
     /// Shards of the cluster, the metadata group included.
@@ -95,6 +115,11 @@ impl Verdict {
     /// All problems in words.
     pub fn sentences(&self) -> Vec<String> {
         self.problems.iter().map(|problem| problem.sentence.clone()).collect()
+    }
+
+    /// All warnings in words.
+    pub fn warning_sentences(&self) -> Vec<String> {
+        self.warnings.iter().map(|warning| warning.sentence.clone()).collect()
     }
 
     pub(super) fn add(&mut self, kind: Kind, keeps_clients_out: bool, sentence: impl Into<String>) {

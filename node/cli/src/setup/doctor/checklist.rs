@@ -129,6 +129,12 @@ fn cores(facts: &Facts) -> Answer<Finding> {
     if cores.len() < 3 {
         return warn(has, "run three to survive the loss of one");
     }
+    if !facts.status.warnings.is_empty() {
+        return warn(
+            facts.status.warnings.join("; "),
+            "see the machines in `heronry cluster status`",
+        );
+    }
     if cores.iter().any(|core| core.address.parse().is_ok_and(is_loopback)) {
         return warn(format!("{has} on one machine"), "give each its own");
     }

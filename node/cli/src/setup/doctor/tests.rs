@@ -211,6 +211,7 @@ fn weaknesses_of_the_cluster_are_found() {
     check("", |it| members(it)[2].alive = false, "fail health");
     check("", |it| domain(it).name = "localhost".into(), "warn domain");
     check("", |it| members(it)[2].roles = vec!["edge".into()], "warn cores");
+    check("", |it| it.status.warnings = vec!["one machine has a majority".into()], "warn cores");
     check("", |it| members(it)[2].zone = "z1".into(), "warn cores");
     check("", |it| members(it)[2].address = "127.0.1.3:5269".into(), "warn cores");
     check("", |it| it.status.sharding.as_mut().unwrap().advice = "split".into(), "warn shards");
