@@ -11,8 +11,9 @@
 //!   all the time. It may be overloaded, and a hand-over discards the sessions that its successor is loading. Each time
 //!   that it loses the lead again while it stays reachable, it waits twice as long.
 //! * A node that drains gives away leaderships, then replicas, and has left when it has nothing.
-//! * When a cluster grows from one node to three, everything is replicated at once, over all nodes there are; later
-//!   nodes get replicas when something must move or balance is asked for (`rebalance`).
+//! * When a cluster grows from one node to three, everything is replicated at once, without waiting for the nodes to
+//!   settle. Nodes that come before those have settled get their part, too; later ones get replicas when something
+//!   must move or balance is asked for (`rebalance`).
 //! * Nothing is moved, handed over or dropped from the first attempt of a split until its shards are cut.
 //!
 //! # What carries it out must see to this
@@ -36,7 +37,7 @@ use heronry_storage::{NodeId, ShardId};
 use tokio::time::Instant;
 
 use crate::{
-    map::{ClusterMap, Command, METADATA, MemberState, Rebalance},
+    map::{ClusterMap, Command, FOUNDERS, METADATA, MemberState, Rebalance},
     placement::{Candidate, Effort, Health, Plan, Present, Problem, Step, next_steps, solve, voters_wished},
 };
 
@@ -48,7 +49,7 @@ const STEP_IN: Duration = Duration::from_secs(30);
 /// After a step has failed, how long its shard is left alone.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
-/// How many times `settle_after` a first placement waits for nodes that have just come.
+/// How many times `settle_after` a first placement stays open for nodes that have just come.
 const SETTLE_TIMES: u32 = 4;
 
 /// How often the wait for a hand-back doubles at most.
@@ -142,8 +143,8 @@ pub struct Controller {
     leaders: BTreeMap<ShardId, NodeId>,
     /// Nodes that have lately lost the lead of a shard.
     deposed: BTreeMap<(ShardId, NodeId), Deposed>,
-    /// Since when a first placement waits.
-    held_since: Option<Instant>,
+    /// When a shard was last seen to await its first placement.
+    unplaced_at: Option<Instant>,
     /// The [essence] of the last problem, and its solution. While both are the same, nothing is to be planned.
     solved: Option<(Problem, Plan)>,
 }
@@ -172,7 +173,7 @@ impl Controller {
             in_progress: BTreeMap::new(),
             leaders: BTreeMap::new(),
             deposed: BTreeMap::new(),
-            held_since: None,
+            unplaced_at: None,
             solved: None,
         }
     }
@@ -186,10 +187,14 @@ impl Controller {
         }
         let mut problem = problem(view, now);
         // Who has not been heard yet may be well.
-        if now >= self.began + view.map.settings().settle_after {
-            if !self.holds_first_placement(view, &problem, now) {
-                commands.extend(self.targets(view, &problem));
-            }
+        let has_heard_all = now >= self.began + view.map.settings().settle_after;
+        if let Some(first) = self.first_placement(view, &problem, now) {
+            commands.extend(self.targets(view, &first));
+        } else if has_heard_all {
+            commands.extend(self.targets(view, &problem));
+        }
+        commands.extend(founded(view.map));
+        if has_heard_all {
             commands.extend(leaving(view, now));
             if is_balanced(view, &problem, &commands) {
                 commands.push(Command::SetSetting {
@@ -302,20 +307,42 @@ impl Controller {
         commands.collect()
     }
 
-    /// Nodes that come at about the same time should all have a part in the first placement.
-    fn holds_first_placement(&mut self, view: &View<'_>, problem: &Problem, now: Instant) -> bool {
-        let comes = problem
-            .nodes
-            .values()
-            .any(|node| node.holds && node.health == Health::Back);
-        let is_first = view.map.shards.values().any(|placement| placement.target.len() == 1);
-        if !comes || !is_first {
-            self.held_since = None;
-            return false;
+    /// The problem to solve while the nodes of a first placement have not settled. One disk has everything, so they get
+    /// their replicas at once; and the plan is balanced again for each node that comes at about the same time.
+    fn first_placement(&mut self, view: &View<'_>, problem: &Problem, now: Instant) -> Option<Problem> {
+        let is_back = |node: &Candidate| node.holds && node.health == Health::Back;
+        if !problem.nodes.values().any(is_back) {
+            self.unplaced_at = None;
+            return None;
         }
-        let since = *self.held_since.get_or_insert(now);
-        now < since + view.map.settings().settle_after * SETTLE_TIMES
+        let is_unplaced = |(shard, due): (ShardId, usize)| due > 1 && view.map.shards[&shard].target.len() == 1;
+        if voters_due(view.map)
+            .into_iter()
+            .filter(|(shard, _)| *shard != METADATA)
+            .any(is_unplaced)
+        {
+            self.unplaced_at = Some(now);
+        }
+        let open_for = view.map.settings().settle_after * SETTLE_TIMES;
+        self.unplaced_at.filter(|at| now < *at + open_for).map(|_| {
+            let mut first = problem.clone();
+            first.effort = Effort::Balance;
+            for node in first.nodes.values_mut().filter(|node| is_back(node)) {
+                node.health = Health::Steady;
+            }
+            first
+        })
     }
+}
+
+/// Ends the state of a [new](ClusterMap::is_new) cluster once no shard lies on one disk that could be on several.
+fn founded(map: &ClusterMap) -> Option<Command> {
+    let is_replicated = |(shard, due): (ShardId, usize)| map.shards[&shard].voters().len() >= due.min(2);
+    let is_founded = map.is_new() && map.founders_missing() == 0 && voters_due(map).into_iter().all(is_replicated);
+    is_founded.then(|| Command::SetSetting {
+        name: FOUNDERS.to_owned(),
+        value: None,
+    })
 }
 
 /// How many voters each shard is to have with the members that there are, also with those that are not reached: they

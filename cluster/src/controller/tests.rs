@@ -303,7 +303,7 @@ fn a_cluster_that_grows_to_three_replicates_everything() {
 #[test]
 fn a_new_cluster_has_something_to_do_until_every_shard_has_its_replicas() {
     let mut colony = Colony::new(3, 16);
-    // Nothing is planned before the nodes have settled, and everything is on one of them.
+    // Nothing is planned yet, and everything is on one of the nodes.
     let progress = Progress::of(&colony.view(), colony.now);
     assert_eq!(progress.replicas_to_come, 2 * 17);
     // Whoever has joined is not reached at once.
@@ -332,6 +332,40 @@ fn nodes_that_come_together_all_have_a_part_at_once() {
     let replicas = [1, 2, 3, 4, 5].map(|node| colony.replicas(node));
     assert!(replicas.iter().all(|count| (10..=11).contains(count)), "{replicas:?}");
     assert_eq!(colony.voters(u16::MAX), [1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn shards_on_one_disk_do_not_wait_for_new_nodes_to_settle() {
+    let mut colony = Colony::new(3, 3);
+    colony.set("settle_after", "1h");
+    colony.settle();
+    assert_eq!([1, 2, 3].map(|node| colony.replicas(node)), [4, 4, 4]);
+}
+
+#[test]
+fn shards_get_a_second_replica_while_the_third_founder_is_dead() {
+    let mut colony = Colony::new(3, 3);
+    colony.tick();
+    colony.turn(3, false);
+    colony.settle();
+    assert_eq!([1, 2, 3].map(|node| colony.replicas(node)), [4, 4, 0]);
+    colony.turn(3, true);
+    colony.settle().is_as_planned();
+    assert_eq!(colony.replicas(3), 4);
+}
+
+#[test]
+fn a_cluster_is_new_until_its_founders_have_joined_and_no_shard_is_on_one_disk() {
+    let mut colony = Colony::new(2, 16);
+    colony.map.settings.insert(FOUNDERS.to_owned(), "3".to_owned());
+    colony.join(newcomer(4, false));
+    assert_eq!(colony.settle().map.founders_missing(), 1);
+    colony.join(newcomer(3, true));
+    while colony.groups.values().any(|group| group.voters.len() == 1) {
+        assert!(colony.map.is_new());
+        colony.tick();
+    }
+    assert!(!colony.settle().map.is_new());
 }
 
 #[test]

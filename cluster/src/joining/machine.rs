@@ -550,7 +550,13 @@ impl Joining {
             shards,
             ..
         } = &self.options;
-        let map = ClusterMap::founded(self.cluster, cluster_name, me, *shards);
+        let mut map = ClusterMap::founded(self.cluster, cluster_name, me, *shards);
+        let (known, team) = (self.known(), self.candidacy.iter().flat_map(|it| &it.team));
+        let cores = team.filter(|node| known.get(*node).is_some_and(|about| about.node.roles.core));
+        // Fewer replicate nothing.
+        if let cores @ 3.. = cores.count() {
+            map.settings.insert(crate::map::FOUNDERS.to_owned(), cores.to_string());
+        }
         self.actions
             .push(Action::Say(format!("founding cluster {cluster_name:?}")));
         self.keep(JoinState::Member(Box::new(map)), None);

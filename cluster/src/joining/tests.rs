@@ -528,6 +528,15 @@ fn the_lowest_id_founds_and_all_others_join_it() {
 }
 
 #[test]
+fn a_cluster_is_new_if_enough_cores_found_it_to_replicate_its_shards() {
+    for (third_is_core, is_new) in [(true, true), (false, false)] {
+        let mut nodes: Vec<_> = (1..=3).map(|node| options(node, &[1, 2, 3], Some(3))).collect();
+        nodes[2].me.roles.core = third_is_core;
+        assert_eq!(World::new(nodes, 5, NONE).ends_in_one_cluster().is_new(), is_new);
+    }
+}
+
+#[test]
 fn while_one_of_n_is_missing_nothing_is_founded() {
     let nodes = (1..=2).map(|node| options(node, &[1, 2], Some(3))).collect();
     let mut world = World::new(nodes, 5, NONE);

@@ -27,6 +27,7 @@ pub(crate) use codec::read_services;
 pub use command::{Command, Newcomer, Refused, shards_in_words};
 pub use rows::SLOT;
 pub(crate) use rows::delete_setting;
+pub(crate) use settings::FOUNDERS;
 pub use settings::{BANNED, DOMAINS, Rebalance, SECRET, SETTINGS, Setting, Settings, is_secret};
 pub use split::{SHARDS_MAX, SPLIT_ATTEMPTS_MAX, SPLIT_LEVEL, Split, SplitCommand, Stage};
 
@@ -191,6 +192,21 @@ impl ClusterMap {
     pub fn members(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         let present = self.nodes.iter().filter(|(_, member)| member.state.is_present());
         present.map(|(node, member)| (*node, member))
+    }
+
+    /// Whether cores have founded the cluster together, and its shards have yet to be replicated.
+    pub fn is_new(&self) -> bool {
+        self.settings.contains_key(FOUNDERS)
+    }
+
+    /// How many of the cores that have founded a [new](Self::is_new) cluster have yet to join it.
+    pub(crate) fn founders_missing(&self) -> usize {
+        let founders = self
+            .settings
+            .get(FOUNDERS)
+            .and_then(|count| count.parse::<usize>().ok());
+        let cores = self.nodes.values().filter(|member| member.roles.core);
+        founders.map_or(0, |founders| founders.saturating_sub(cores.count()))
     }
 
     /// Networks that are banned by settings ([`BANNED`]), as below the feature level of [bans](crate::bans).

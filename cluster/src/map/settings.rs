@@ -15,6 +15,9 @@ pub const SECRET: &str = "secret";
 /// A mark that differs after each addition or removal of a domain, so that nodes read the domains again.
 pub const DOMAINS: &str = "domains-changed";
 
+/// How many cores have founded the cluster together. It is removed once they have joined and the shards are replicated.
+pub(crate) const FOUNDERS: &str = "founders";
+
 /// What the names of settings begin with that ban a network from connecting: `banned/192.0.2.0/24`.
 pub const BANNED: &str = "banned/";
 
@@ -50,7 +53,7 @@ pub const SETTINGS: &[Setting] = &[
         name: "settle_after",
         default: "5s",
         doc: "How long a node must have been reachable before it is given replicas or leaderships. A leadership \
-              that it has lost returns no sooner.",
+              that it has lost returns no sooner. Shards that have only one replica do not wait.",
     },
     Setting {
         name: "replace_after",

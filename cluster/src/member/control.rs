@@ -24,6 +24,9 @@ use crate::{
 /// How often it is looked what is to be done.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// The same while shards that have one replica get more.
+const LOOK_SOON: Duration = Duration::from_millis(50);
+
 /// Looks in a row that decide nothing because a node that lives has not reported in time. Then it counts as dead.
 const SLOW_LOOKS_MAX: u32 = 30;
 
@@ -106,6 +109,13 @@ pub(super) async fn run(inner: Arc<Inner>) {
                 Action::Propose(command) => commands.push(command),
                 Action::Order(order) => orders.push(order),
             }
+        }
+        let plans = commands
+            .iter()
+            .any(|command| matches!(command, Command::SetShard { .. }));
+        let is_at_work = plans || controller.in_progress().next().is_some();
+        if is_at_work && seen.shards.values().any(|report| report.voters.len() == 1) {
+            ticks.reset_after(LOOK_SOON);
         }
         if let Err(error) = propose_all(&inner, &commands).await {
             tracing::info!(%error, "the map could not be changed");

@@ -353,7 +353,8 @@ impl Member {
         let waited = expected.map_or(0, |(nodes, _)| {
             nodes.iter().filter(|node| !map.nodes.contains_key(node)).count()
         });
-        founders.saturating_sub(map.nodes.len()).max(waited)
+        let missing = founders.saturating_sub(map.nodes.len());
+        missing.max(map.founders_missing()).max(waited)
     }
 
     /// The groups on this node.

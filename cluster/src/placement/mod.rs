@@ -9,7 +9,8 @@
 //!   that is merely dead keeps what it has, for nobody knows that it is gone.
 //! * A shard has the wished number of voters (three), or fewer while there are fewer nodes, and never grows to an even
 //!   number: a second or fourth voter makes a majority no easier to have. What has three and is left with two nodes
-//!   keeps both all the same: one voter would mean that what was acknowledged lies on one machine only.
+//!   keeps both all the same: one voter would mean that what was acknowledged lies on one machine only. For
+//!   that reason a shard also gets a second voter while the node for its third is away.
 //! * No two voters of a shard are in one zone when there are enough zones; otherwise they are spread as far as there
 //!   are any.
 //! * Within that rule, voters are spread over machines in the same way. While the machines are not known for certain,

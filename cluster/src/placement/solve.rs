@@ -103,7 +103,9 @@ impl<'a> Wanted<'a> {
             kept += usize::from(planned && votes);
             zones.entry(&candidate.zone).or_default().push((*node, copies));
         }
-        let count = voters_wished(present.wished, candidates, kept);
+        // Two of three are as safe as three of which one is away, and safer than one.
+        let awaits_third = candidates == 2 && problem.nodes.values().filter(|node| node.holds).count() > 2;
+        let count = voters_wished(present.wished, candidates, if awaits_third { 2 } else { kept });
         Self {
             shard,
             present,

@@ -122,6 +122,7 @@ impl LocalBroker {
             members: members.collect(),
             shards: self.shard_facts(&map),
             to_join: member.to_join(),
+            is_new: map.is_new(),
             foreign_seeds: member.foreign_seeds(),
             cuts: member.cuts(),
             wrong_clocks: member.wrong_clocks(),

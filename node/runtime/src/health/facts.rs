@@ -66,6 +66,8 @@ pub struct ClusterFacts {
     pub shards: BTreeMap<ShardId, ShardFacts>,
     /// Nodes that are still to come, of those that found the cluster.
     pub to_join: usize,
+    /// Cores have founded it together, and its shards have yet to be replicated.
+    pub is_new: bool,
     /// Seeds that belong to another cluster: addresses, each with a sentence.
     pub foreign_seeds: BTreeMap<String, String>,
     /// Links that are cut, between any two members.

@@ -3,7 +3,7 @@
 //!
 //! A node is *degraded* while something does not work or is not as safe as it should be. It is *ready* while its
 //! clients can log in, at least those of some shards: one shard without a leader must not take every node out of a load
-//! balancer.
+//! balancer. A new cluster is not ready before it is replicated, so that load balancers send no devices to one disk.
 
 mod facts;
 mod machines;
@@ -110,6 +110,10 @@ fn members(cluster: &ClusterFacts, verdict: &mut Verdict) {
     if edges.peek().is_some() && !edges.any(|edge| edge.life != Life::Dead) {
         let sentence = "no node with the role edge answers: no client can connect";
         verdict.add(Kind::NoEdge, false, sentence);
+    }
+    if cluster.is_new {
+        let sentence = "the cluster is new, and its shards are not replicated yet";
+        verdict.add_about(Kind::FewReplicas, "new", true, sentence);
     }
     if cluster.to_join > 0 {
         let sentence = match cluster.to_join {

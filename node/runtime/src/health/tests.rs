@@ -47,6 +47,7 @@ fn cluster(nodes: u64) -> Facts {
             members: members.collect(),
             shards: SHARDS.map(|number| (number, shard.clone())).into(),
             to_join: 0,
+            is_new: false,
             foreign_seeds: BTreeMap::new(),
             cuts: Vec::new(),
         }),
@@ -270,6 +271,14 @@ fn a_new_cluster_whose_shards_are_on_one_disk_is_not_finished() {
         expect![[r#"
         degraded, ready
         2 nodes that are to found the cluster have not joined it yet
+    "#]],
+    );
+    check(
+        1,
+        |facts| facts.cluster().is_new = true,
+        expect![[r#"
+        degraded, not ready
+        the cluster is new, and its shards are not replicated yet
     "#]],
     );
 }
