@@ -25,10 +25,11 @@ const MUTED: [&str; 5] = ["h2=info", "hyper=info", "hyper_util=info", "tonic=inf
 
 /// What a library says that tells of its own steps at every level: it is heard from this level on, unless the filter
 /// names it. What an operator needs to know of elections and replicas, this program says itself. rustls warns of what
-/// any stranger sends, and object_store and rskafka tell of each retry, where a sink has one sentence.
+/// any stranger sends, and object_store and rskafka tell of each retry, where a sink has one sentence. openraft logs an
+/// error for each call that meets a stopped group or peer, also in an orderly stop; only its core logs real failures.
 const QUIET: [(&str, &str); 4] = [
     ("object_store", "warn"),
-    ("openraft", "error"),
+    ("openraft", "off,openraft::core::raft_core=error"),
     ("rskafka", "off"),
     ("rustls", "error"),
 ];
@@ -90,8 +91,8 @@ fn complete(filter: &str) -> Result<EnvFilter, StartError> {
     let mut complete = EnvFilter::try_new(directives).map_err(unreadable)?;
     let names = |library: &str| filter.split(',').any(|directive| directive.starts_with(library));
     let quiet = QUIET.iter().filter(|(library, _)| !names(library));
-    let quiet = quiet.map(|(library, level)| format!("{library}={level}"));
-    for directive in MUTED.map(str::to_owned).into_iter().chain(quiet) {
+    let quiet = Vec::from_iter(quiet.map(|(library, level)| format!("{library}={level}")));
+    for directive in MUTED.into_iter().chain(quiet.iter().flat_map(|it| it.split(','))) {
         let parsed = directive.parse();
         complete = complete.add_directive(parsed.map_err(|error| StartError::Failed(format!("{directive}: {error}")))?);
     }
@@ -285,12 +286,11 @@ mod tests {
     fn a_library_that_talks_much_is_heard_when_it_is_named() {
         let of_openraft = |filter: &str| {
             let filter = complete(filter).unwrap().to_string();
-            let directive = filter.split(',').find(|directive| directive.starts_with("openraft"));
-            directive.unwrap().to_owned()
+            Vec::from_iter(filter.split(',').filter(|directive| directive.starts_with("openraft"))).join(",")
         };
-        assert_eq!(of_openraft(&Config::default().log.filter), "openraft=error");
-        assert_eq!(of_openraft("info"), "openraft=error");
-        assert_eq!(of_openraft("trace"), "openraft=error");
+        for filter in [Config::default().log.filter.as_str(), "info", "trace"] {
+            assert_eq!(of_openraft(filter), "openraft::core::raft_core=error,openraft=off");
+        }
         assert_eq!(of_openraft("warn,openraft=debug"), "openraft=debug");
         assert_eq!(of_openraft("info,openraft::engine=trace"), "openraft::engine=trace");
     }
