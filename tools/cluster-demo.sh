@@ -16,12 +16,13 @@ generator=
 if [ -t 1 ]; then bold=$'\e[1m' plain=$'\e[0m'; else bold='' plain=''; fi
 say() { echo "$bold$*$plain"; }
 
-# Starts node $1 with the role $2.
+# Starts node $1 with the role $2, as if on a machine of its own.
 start() {
   local node=$1 role=$2
   shift 2
   "$heronry" run --data "$data/$node" --set "roles=$role" --set "admin.listen=$net.$node:5280" --set "edge.c2s=$net.$node:5222" \
-    --set "edge.c2s_tls=$net.$node:5223" --set "peer.listen=$net.$node:5269" --set "peer.seeds=$seeds" "$@" >>"$data/$node.log" 2>&1 &
+    --set "edge.c2s_tls=$net.$node:5223" --set "peer.listen=$net.$node:5269" --set "peer.seeds=$seeds" \
+    --set "peer.machine=machine-$node" "$@" >>"$data/$node.log" 2>&1 &
   pids[$node]=$!
 }
 

@@ -9,13 +9,14 @@ seeds=127.80.0.1:5269,127.80.0.2:5269,127.80.0.3:5269
 mkdir -p "$data"
 declare -A pids
 
-# Starts node $1 with the role $2.
+# Starts node $1 with the role $2, as if on a machine of its own.
 start() {
   local node=$1 role=$2
   shift 2
   "$heronry" run --data "$data/$role-$node" --set "roles=$role" --set "admin.listen=127.80.0.$node:5280" \
     --set "edge.c2s=127.80.0.$node:5222" --set "edge.c2s_tls=127.80.0.$node:5223" \
-    --set "peer.listen=127.80.0.$node:5269" --set "peer.seeds=$seeds" "$@" >>"$data/$role-$node.log" 2>&1 &
+    --set "peer.listen=127.80.0.$node:5269" --set "peer.seeds=$seeds" --set "peer.machine=machine-$node" \
+    "$@" >>"$data/$role-$node.log" 2>&1 &
   pids[$node]=$!
 }
 

@@ -15,6 +15,7 @@ Two related measurements need no cluster of processes:
 """
 
 import argparse
+import functools
 import itertools
 import json
 import math
@@ -53,6 +54,13 @@ def say(text):
     print(text, file=sys.stderr, flush=True)
 
 
+@functools.cache
+def has_machines(binary):
+    """Whether a program takes `peer.machine`. The release 185bff6c refuses it."""
+    shown = subprocess.run([binary, "config", "show", "--set", "peer.machine=m"], capture_output=True, text=True)
+    return "unknown key `peer.machine`" not in shown.stderr
+
+
 class Node:
     def __init__(self, cluster, number, role):
         self.cluster, self.number, self.role, self.process = cluster, number, role, None
@@ -67,6 +75,9 @@ class Node:
             "tls.certificate": cluster.directory / "certificate.pem", "tls.key": cluster.directory / "key.pem",
             **cluster.settings,
         }
+        # On one machine no second copy of a session would be kept, and the figures would be too good.
+        if has_machines(cluster.binary):
+            settings.setdefault("peer.machine", f"machine-{number}")
         if number in cluster.founders:
             settings["peer.bootstrap"] = len(cluster.founders)
         if "edge" in role and cluster.mqtt:

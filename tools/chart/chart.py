@@ -159,7 +159,7 @@ class Pod:
 
     def environment(self, services: dict[str, str] | None = None) -> dict[str, str]:
         """Variables of the container's process; `services` are those that Kubernetes sets for Services."""
-        fields = {"metadata.name": self.name, "status.podIP": self.ip}
+        fields = {"metadata.name": self.name, "status.podIP": self.ip, "spec.nodeName": f"worker-of-{self.name}"}
         fields |= {f"metadata.labels['{name}']": value for name, value in self.labels.items()}
         known = dict(services or {})
         for whole in self.container.get("envFrom", []):

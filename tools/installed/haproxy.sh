@@ -12,7 +12,7 @@ export HERONRY_CONFIG=/etc/heronry/heronry.toml
 nodes=()
 for node in 2 3; do
   sed "/^seeds/!s/10.0.0.1:/10.0.0.$node:/" heronry.toml >"$node.toml"
-  heronry run --config "$node.toml" --data "data$node" >"node$node.log" 2>&1 &
+  heronry run --config "$node.toml" --data "data$node" --set "peer.machine=machine-$node" >"node$node.log" 2>&1 &
   nodes[node]=$!
   disown
 done

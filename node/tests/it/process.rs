@@ -69,10 +69,14 @@ impl Place {
         self.directory.path().join("data")
     }
 
-    /// A command that finds this place.
+    /// A command that finds this place. A node that listens for others is a machine of its own, unless its flags name one.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = heronry(arguments);
         command.args(&self.flags).current_dir(self.directory.path());
+        let sets = |key: &str| self.flags.iter().any(|flag| flag.contains(key));
+        if sets("peer.listen=") && !sets("peer.machine=") {
+            command.arg(format!("--set=peer.machine=machine-{}", self.ip.to_bits()));
+        }
         command
     }
 

@@ -61,7 +61,7 @@ class Site(Node):
 def three(bench, *settings):
     peers = [f"{bench.host}:{port(number, 'peer.listen')}" for number in range(3)]
     common = [f"peer.seeds={','.join(peers)}", "peer.bootstrap=3", *settings]
-    nodes = [Site(bench, number, f"peer.listen={peer}", *common).start() for number, peer in enumerate(peers)]
+    nodes = [Site(bench, n, f"peer.listen={at}", f"peer.machine=m{n}", *common).start() for n, at in enumerate(peers)]
     for node in nodes:
         node.ready()
     until(lambda: nodes[0].attempt("cluster", "status", "--check").returncode == 0)

@@ -174,6 +174,6 @@ def cluster(domain: str, network: str, edges: int) -> list[Heronry]:
     def node(number: int) -> Heronry:
         role = {"roles": ["core"], "peer.bootstrap": 3} if number <= 3 else {"roles": ["edge"]}
         peer = {"peer.listen": f"{network}.{number}:7000", "peer.seeds": [f"{network}.{seed}:7000" for seed in (1, 2, 3)]}
-        return Heronry(domain, f"{network}.{number}", role | peer)
+        return Heronry(domain, f"{network}.{number}", role | peer | {"peer.machine": f"m{number}"})
 
     return [node(number) for number in range(1, 4 + edges)]

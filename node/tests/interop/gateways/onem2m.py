@@ -161,7 +161,7 @@ def check_a_killed_core_is_not_noticed(bench: Bench) -> None:
         for n in range(2)
     ]
     common = [f"peer.seeds={','.join(peers[:3])}", f"gateway.callbacks.allow={bench.host}"]
-    nodes = [Node(bench, n, f"peer.listen={peers[n]}", *settings[n], *common).start() for n in range(5)]
+    nodes = [Node(bench, n, f"peer.listen={peers[n]}", f"peer.machine=m{n}", *settings[n], *common).start() for n in range(5)]
     *cores, edge, _ = [node.ready() for node in nodes]
     until(lambda: edge.attempt("cluster", "status", "--check").returncode == 0)
     edge.with_accounts()

@@ -92,7 +92,7 @@ def with_bytes(node: Node, *arguments: str, data: bytes = b"") -> bytes:
 
 def check_sessions_are_shown_and_ended_under_every_name_from_another_node(bench: Bench) -> None:
     peer = f"{bench.host}:5306"
-    core = Node(bench, 0, f"peer.listen={peer}").start().ready().with_accounts()
+    core = Node(bench, 0, f"peer.listen={peer}", "peer.machine=core").start().ready().with_accounts()
     joining = ["roles=edge", f"peer.listen={bench.host}:5316", f"peer.seeds={peer}", "gateway.secret=" + "s" * 32]
     edge = Node(bench, 1, *joining, *listeners(bench)).start().ready()
     core.command("user", "add", "hall.lamp@localhost", "--password", PASSWORD)

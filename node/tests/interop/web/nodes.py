@@ -50,7 +50,7 @@ class Bench(ExitStack):
         peers = [f"{self.host}:{port(number, 'peer.listen')}" for number in range(5)]
         roles = [["roles=core", "peer.bootstrap=3"]] * 3 + [["roles=edge"]] * 2
         common = [f"peer.seeds={','.join(peers[:3])}", *settings]
-        nodes = [Node(self, n, f"peer.listen={peers[n]}", *roles[n], *common).start() for n in range(5)]
+        nodes = [Node(self, n, f"peer.listen={peers[n]}", f"peer.machine=m{n}", *roles[n], *common).start() for n in range(5)]
         for node in nodes:
             node.ready()
         until(lambda: nodes[3].attempt("cluster", "status", "--check").returncode == 0)

@@ -14,10 +14,14 @@ use crate::{
 /// What starts a node before and after its upgrade, as [`Place::through`](crate::process::Place::through) takes it.
 fn starters() -> [Vec<String>; 2] {
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-    // The shell drops this program from the command line.
-    let named = |variable| std::env::var(variable).map(|it| words(&["sh", "-c", r#"shift; exec "$0" "$@""#, &it]));
-    match named("HERON_OLD") {
-        Ok(old) => [old, named("HERON_NEW").unwrap_or_default()],
+    // The shell drops this program from the command line, and for the release a key that it would refuse.
+    let named = |variable, edit: &str| {
+        let script = format!(r#"shift; {edit} exec "$0" "$@""#);
+        std::env::var(variable).map(|it| words(&["sh", "-c", &script, &it]))
+    };
+    let without_machine = r#"for it; do shift; case $it in *peer.machine=*) ;; *) set -- "$@" "$it" ;; esac; done;"#;
+    match named("HERON_OLD", without_machine) {
+        Ok(old) => [old, named("HERON_NEW", "").unwrap_or_default()],
         // A build with debug assertions says of itself what this names.
         Err(_) => {
             let claim = format!("NEXT_HERONRY_FEATURE_LEVEL={}", HIGHEST + 1);
@@ -77,6 +81,9 @@ async fn every_node_is_upgraded_and_only_the_devices_of_an_edge_reconnect() {
     let expected = format!("at feature level {level}, and is at {next} now\n");
     assert_eq!(raised.ends_with(&expected), next > level, "{raised}");
     until("it is known", || fleet.status()["feature_level"] == next);
+    until("every node has named its machine", || {
+        (0..CORES + EDGES).all(|node| fleet.member(node)["machine"] != "")
+    });
     load.goes_on(10).await;
     flow.goes_on();
     flow.judge();
