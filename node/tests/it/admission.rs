@@ -147,14 +147,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Stranger<S> {
 impl Stranger<TlsStream<TcpStream>> {
     /// Comes in: somebody whose password is the name has a session.
     pub(crate) async fn enter(address: SocketAddr, user: &str) -> Self {
+        let mut device = Self::authenticate(address, user).await;
+        device.say(BIND).await;
+        device.until("</iq>").await;
+        device
+    }
+
+    /// The same, up to the point where it binds a resource or resumes.
+    pub(crate) async fn authenticate(address: SocketAddr, user: &str) -> Self {
         let mut device = Stranger::connect(address).await.starttls(&tls(&TLS13, &[])).await;
         device.say(OPEN).await;
         device.until(FEATURES).await;
         assert!(device.plain(user, user).await.contains("<success"));
         device.say(OPEN).await;
         device.until(FEATURES).await;
-        device.say(BIND).await;
-        device.until("</iq>").await;
         device
     }
 
