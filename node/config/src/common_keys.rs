@@ -2,7 +2,7 @@
 
 /// Each key, and what it is for.
 #[rustfmt::skip]
-pub(super) const COMMON_KEYS: [(&str, &str); 30] = [
+pub(super) const COMMON_KEYS: [(&str, &str); 31] = [
     ("domains", "the names that the broker serves"),
     ("storage.data", "where its data is"),
     ("memory.budget", "the size of all caches"),
@@ -30,6 +30,7 @@ pub(super) const COMMON_KEYS: [(&str, &str); 30] = [
     ("peer.seeds", "where it finds them"),
     ("peer.bootstrap", "how many nodes found the cluster"),
     ("peer.zone", "which nodes may fail together"),
+    ("peer.machine", "which nodes share a machine, if that cannot be detected"),
     ("peer.certificate", "the node's certificate among its peers"),
     ("peer.key", "its private key"),
     ("peer.ca", "the authority of the peers' certificates"),

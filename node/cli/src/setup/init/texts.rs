@@ -128,6 +128,8 @@ seeds = {seeds}
 bootstrap = 3
 # Replicas go to different zones. Name this machine's rack or availability zone.
 zone = "{host}"
+# The machine is detected. Name it if virtual machines share a host, and give all of its nodes the same zone.
+# machine = "host-1"
 # Every holder of a certificate of this authority can join as a node.
 ca = {ca}
 certificate = {pem}
