@@ -457,8 +457,8 @@ impl Engine {
     }
 }
 
-/// The answer to a roster change that some pubsub nodes have not confirmed in time.
-fn revocation_timed_out(receipt: Receipt, request: &Stanza) -> Effect {
+/// The answer to a revocation, such as a roster change, that some pubsub nodes have not confirmed in time.
+pub(super) fn revocation_timed_out(receipt: Receipt, request: &Stanza) -> Effect {
     let text = "it is done, but not all pubsub nodes know yet whom they let in no more";
     let error = request.error(&StanzaError::recipient_unavailable().with_text(text));
     Effect::Answer(receipt, error.map(Arc::new).into_iter().collect())

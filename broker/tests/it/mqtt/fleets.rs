@@ -18,7 +18,7 @@ const SIZE: usize = 24;
 
 impl World {
     /// Connects `bob/0` and so on, with persistent sessions that subscribe to the filter.
-    fn fleet(&mut self, filter: &str) -> Vec<usize> {
+    pub(super) fn fleet(&mut self, filter: &str) -> Vec<usize> {
         Vec::from_iter((0..SIZE).map(|id| self.subscriber(&format!("bob/{id}"), filter, 1)))
     }
 

@@ -1,6 +1,7 @@
 //! Answers that wait for a silent shard: no time-out turns into a success.
 
 use super::*;
+use crate::sessions::repeats::command;
 use heronry_mqtt::{RetainHandling, Unsubscribe};
 
 /// Seconds beyond `forward_timeout`, and within the edge's `orphan_timeout`.
@@ -74,4 +75,37 @@ fn a_connection_ends_although_its_suback_waits() {
     world.leave_silently(client);
     wait(&mut world, 1);
     assert_eq!(world.rows_in(Table::MqttSession), 0);
+}
+
+#[test]
+fn a_removal_that_a_silent_shard_has_not_confirmed_is_no_success() {
+    for is_own in [true, false] {
+        let mut world = world_of(Topology::Apart, 1);
+        let shard = |user: &str| world.shard_of(&desk(user).bare());
+        let mut pairs = USERS.into_iter().flat_map(|one| USERS.map(|other| (one, other)));
+        let (admin, other) = pairs
+            .find(|(one, other)| one != other && shard(one) == shard(other))
+            .unwrap();
+        let removed = desk(other).bare();
+        let (user, request) = match is_own {
+            true => (
+                "bob",
+                "<iq type='set' id='1'><query xmlns='jabber:iq:register'><remove/></query></iq>".to_owned(),
+            ),
+            false => (admin, command("delete-user", &[("accountjids", removed.as_str())])),
+        };
+        let silent = (shard(user) + 1) % 3;
+        world.allow_registration();
+        world.configure(|config| config.admins = vec![format!("{admin}@example.org").into()]);
+        conversation::play(&desks(), &mut world).unwrap();
+        if is_own {
+            world.fleet("t");
+        }
+        world.stanzas_of(user);
+        world.stall(Stall::Shard(silent));
+        assert_eq!(world.stanza(user, &request), "");
+        wait(&mut world, OVERDUE);
+        let heard = world.stanzas_of(user);
+        assert!(heard.contains("recipient-unavailable"), "{request}: {heard}");
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::world::World;
 use heronry_broker::testkit::conversation::{self, Conversation, Stage};
-use heronry_broker::testkit::{Fault, Seed, Topology};
+use heronry_broker::testkit::{Fault, Seed, Stall, Topology};
 use heronry_xmpp::jid::FullJid;
 use heronry_xmpp::xml::{Element, Limits};
 
@@ -359,6 +359,20 @@ fn nor_when_leaders_change() {
         wrong.extend(race(Topology::Apart, seed, 250, true));
     }
     assert!(wrong.is_empty(), "{} times: {:?}", wrong.len(), wrong.first());
+}
+
+#[test]
+fn an_unsubscribed_that_a_silent_shard_has_not_confirmed_gets_an_error() {
+    let mut world = Stand::new(Topology::Apart, 1).world;
+    let home = world.shard_of(&full(OWNER).bare());
+    world.stanzas_of("owner");
+    for shard in (0..3).filter(|shard| *shard != home) {
+        world.stall(Stall::Shard(shard));
+    }
+    world.stanza("owner", "<presence type='unsubscribed' to='zoe@example.org'/>");
+    (0..28).for_each(|_| world.sleep(1));
+    let heard = world.stanzas_of("owner");
+    assert!(heard.contains("<recipient-unavailable"), "{heard}");
 }
 
 /// More are subscribed than are looked at at once, and the owner does not wait for an answer before it publishes.

@@ -18,6 +18,7 @@ use crate::engine::account::notices::headline;
 use crate::engine::account::roster::long::RosterListing;
 use crate::engine::account::roster::row::{RosterRow, roster_key};
 use crate::engine::endings::Ending;
+use crate::engine::frames::revocation_timed_out;
 use crate::engine::hooks::{Cause, ClientIndex, Clients};
 use crate::engine::revocations::fleet_timed_out;
 use crate::engine::scans::Subject;
@@ -241,9 +242,9 @@ impl<H: Hooks> Administration<'_, H> {
                 .answer_after_all_effects(&mut transaction, Effect::Answer(receipt, replies), late, io);
         } else if task == Some(Task::DeleteUser) {
             // The answer waits until no pubsub node grants access through the account's roster any more.
-            let answer = || Effect::Answer(receipt, replies.clone());
+            let late = revocation_timed_out(receipt, &forward.stanza);
             self.engine
-                .answer_after_all_effects(&mut transaction, answer(), answer(), io);
+                .answer_after_all_effects(&mut transaction, Effect::Answer(receipt, replies), late, io);
         } else {
             transaction.answer(receipt, replies);
         }

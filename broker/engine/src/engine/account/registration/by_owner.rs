@@ -10,7 +10,7 @@ use crate::engine::endings::{Ending, Subject};
 use crate::engine::hooks::{Cause, ClientIndex, Clients};
 use crate::engine::revocations::fleet_timed_out;
 use crate::engine::session::Receipt;
-use crate::engine::{Administered, Effect, Event, Hooks, Io, Output, SessionIndex, Transaction};
+use crate::engine::{Administered, Effect, Event, Hooks, Io, Output, SessionIndex, Transaction, owners};
 use crate::link::{Conn, EdgeId, FrameId, SessionId, ToEdge};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -281,7 +281,14 @@ impl<H: Hooks> Registrar<'_, H> {
         let is_held = |effect: &mut Effect| waits && matches!(effect, Effect::Edge(..));
         for effect in transaction.effects.extract_if(.., is_held).collect::<Vec<_>>() {
             if let Effect::Edge(edge, message) = &effect {
-                let late = Effect::Edge(*edge, message.clone());
+                let mut message = message.clone();
+                if let ToEdge::Deliver { delivery, .. } = &mut message
+                    && delivery.stanza.kind == Kind::Iq(IqType::Result)
+                    && let Some(error) = change.request.error(&owners::unconfirmed())
+                {
+                    delivery.stanza = Arc::new(error);
+                }
+                let late = Effect::Edge(*edge, message);
                 self.engine.answer_after_all_effects(&mut transaction, effect, late, io);
             }
         }

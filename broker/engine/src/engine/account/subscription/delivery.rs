@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::devices::Cause;
 use crate::engine::account::subscription;
 use crate::engine::account::subscription::states::Verb;
+use crate::engine::frames::revocation_timed_out;
 use crate::engine::hooks::Nodes;
 use crate::engine::session::Receipt;
 use crate::engine::{Effect, Engine, Hooks, Io, RefusalReason, Router, SessionIndex, Transaction};
@@ -38,10 +39,15 @@ impl<H: Hooks> Router<'_, H> {
             frame,
         };
         let done = || Effect::Answer(receipt, Vec::new());
+        // Its count confirms a revocation, unless an error comes first.
+        let late = || match verb {
+            Verb::Unsubscribed => revocation_timed_out(receipt, stanza),
+            _ => done(),
+        };
         if repeat && account != *other && self.engine.executed(&account, id, frame, io).is_some() {
             // The former leader may not have had the confirmation that all pubsub nodes know of the change.
             self.engine
-                .answer_after_all_effects(&mut transaction, done(), done(), io);
+                .answer_after_all_effects(&mut transaction, done(), late(), io);
             return self.finish(transaction, io);
         }
         if account == *other {
@@ -61,7 +67,7 @@ impl<H: Hooks> Router<'_, H> {
                 let waits = self.nodes().lose_access(&account, &consequences, io);
                 self.carry_out(&mut transaction, &account, Some(index), consequences, io);
                 if waits {
-                    self.engine.answer_after_revocation(&mut transaction, done(), done());
+                    self.engine.answer_after_revocation(&mut transaction, done(), late());
                 } else {
                     transaction.cause(Effect::Done(id, frame));
                 }
