@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::sessions::repeats::command;
+use heronry_broker::testkit::Fault;
 use heronry_mqtt::{RetainHandling, Unsubscribe};
 
 /// Seconds beyond `forward_timeout`, and within the edge's `orphan_timeout`.
@@ -61,6 +62,27 @@ fn unsuback_waits_until_no_shard_chooses_the_member() {
     assert_eq!(world.clients[client].answers, []);
     world.go_on();
     assert_eq!(world.reason(client), Reason::SUCCESS);
+}
+
+#[test]
+fn a_further_filter_waits_for_every_shard_that_may_repeat_older_messages() {
+    let mut world = world();
+    let (far, here, _) = world.near_and_far();
+    let client = world.subscriber("ann/sub", "first", 1);
+    world.stall(Stall::Shard(far));
+    world.fault(Fault::Leader {
+        shard: world.shard_of(&desk("ann").bare()),
+        keep_messages: false,
+        keep_batches: true,
+    });
+    wait(&mut world, 5);
+    world.clients[client].answers.clear();
+    world.send_subscribe(client, &here, options(1), &[]);
+    wait(&mut world, OVERDUE);
+    assert_eq!(world.clients[client].answers, []);
+    world.go_on();
+    world.calm();
+    assert_eq!(world.reason(client), Reason(1));
 }
 
 #[test]

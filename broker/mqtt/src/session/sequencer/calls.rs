@@ -303,7 +303,7 @@ impl MqttService<'_> {
             Query::Nothing => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
             Query::Other(query) => match *query {
                 PeerBody::Retained(read) => self.retained_page_arrives(frame_ref, to, read, reply, io),
-                PeerBody::Flush(_) if part == NO_PAGE => self.repeats_are_done(to, &frame_ref, io),
+                PeerBody::Flush(_) if part == NO_PAGE => self.repeats_are_done(to, &frame_ref, reply.reason(), io),
                 PeerBody::Flush(_) => self.sequencer_flushed(&frame_ref, part, io),
                 _ => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
             },
@@ -329,7 +329,9 @@ impl MqttService<'_> {
             let silent = matches!(call.query, Query::Publish).then_some(call.to);
             let reason = match &call.query {
                 Query::Publish => Reason::UNSPECIFIED_ERROR,
-                Query::Other(query) if matches!(**query, PeerBody::Retained(_)) => Reason::UNSPECIFIED_ERROR,
+                Query::Other(query) if matches!(**query, PeerBody::Retained(_) | PeerBody::Flush(_)) => {
+                    Reason::UNSPECIFIED_ERROR
+                }
                 // Its connection is over, it has only held back other work, or its record is safe in the outbox.
                 _ => Reason::SUCCESS,
             };

@@ -57,9 +57,12 @@ impl MqttService<'_> {
         true
     }
 
-    /// A shard has answered [`Self::await_repeats`], or has not within `forward_timeout`.
-    pub(crate) fn repeats_are_done(&mut self, from: ShardId, held: &FrameRef, io: &mut Io<'_>) {
-        self.mqtt.sessions.unflushed.remove(&from);
+    /// A shard has answered [`Self::await_repeats`]. After a time-out the SUBSCRIBE asks again, unless the end of its
+    /// connection waits behind it.
+    pub(crate) fn repeats_are_done(&mut self, from: ShardId, held: &FrameRef, reason: Reason, io: &mut Io<'_>) {
+        if !reason.is_error() || self.mqtt.sequencer.is_leaving(held.client()) {
+            self.mqtt.sessions.unflushed.remove(&from);
+        }
         self.frame_step(held, 0, Reason::SUCCESS, io);
     }
 
@@ -106,10 +109,11 @@ impl MqttService<'_> {
             first.is_none_or(|first| first > through)
         };
         for Flush { from, call, .. } in flushes.extract_if(.., is_due) {
-            let reply = || PeerBody::Reply(Reply::default()).to(from, call);
+            let reply = |reply| PeerBody::Reply(reply).to(from, call);
+            let replies = (reply(Reply::default()), reply(Reply::of(Reason::UNSPECIFIED_ERROR)));
             let outbox = BTreeMap::from([(from, self.engine.last_durable(from, io))]);
             let mut transaction = Transaction::of_shard();
-            transaction.cause(Effect::AfterEffects(outbox, Box::new((reply(), reply()))));
+            transaction.cause(Effect::AfterEffects(outbox, Box::new(replies)));
             self.engine.finish(transaction, io);
         }
         if flushes.is_empty() {
