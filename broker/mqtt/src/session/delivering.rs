@@ -261,6 +261,8 @@ impl MqttService<'_> {
             if qos.min(recipient.qos) == 0
                 && let Some(client) = self.mqtt.sessions.clients.get(name)
                 && self.mqtt.sessions.splits.reaches(client)
+                // An edge recognizes only the repeats of its own connection. A command is for none that began later.
+                && (!client.may_have_had(deliver.first_sent_in) || deliver.is_command())
             {
                 let Ok(permit) = client.may_get(self.engine, (name, deliver), Asking::First, io) else {
                     declined.extend(recipient.share.map(|share| (name.to_owned(), share)));

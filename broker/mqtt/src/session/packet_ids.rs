@@ -55,7 +55,7 @@ impl Client {
 
     /// Whether a former leader may have sent a delivery to an earlier connection. A leader writes the rows of a connection
     /// that it ends, so that one has outlived it.
-    pub(super) fn may_have_had(&self, row: &QueueRow) -> bool {
-        row.first_sent_in.is_some_and(|term| term < self.left_in)
+    pub(super) fn may_have_had(&self, first_sent_in: Option<u64>) -> bool {
+        first_sent_in.is_some_and(|term| term < self.left_in)
     }
 }

@@ -198,7 +198,10 @@ impl Client {
             let delivery = Delivery {
                 seq: open.position.seq,
                 id: open.id.into(),
-                dup: open.rowless.as_ref().is_some_and(|it| self.may_have_had(&it.row)),
+                dup: open
+                    .rowless
+                    .as_ref()
+                    .is_some_and(|it| self.may_have_had(it.row.first_sent_in)),
                 has_no_row: true,
                 ..open
                     .rowless
@@ -369,7 +372,7 @@ impl MqttService<'_> {
             if position.seq > queue.committed || !queue.may_send(id, client.window) {
                 break;
             }
-            let dup = position.seq <= queue.sent_before || client.may_have_had(&row);
+            let dup = position.seq <= queue.sent_before || client.may_have_had(row.first_sent_in);
             // A row without a message stands for a PUBREL.
             let has_message = row.message.is_some();
             let is_open = dup && row.message.as_ref().is_some_and(|message| message.qos == 2);

@@ -118,3 +118,23 @@ fn a_delivery_that_has_begun_before_unsubscribe_comes_again() {
     assert_eq!(world.clients[client].messages.len(), 2);
     assert_repeats_are_marked(&world.clients[client].messages, "");
 }
+
+#[test]
+fn a_subscriber_with_qos_0_gets_no_repeat_on_its_next_connection() {
+    let (mut world, mut draw) = (world_of(Topology::Together, 1), Seed::new(1));
+    let (far, ..) = world.near_and_far();
+    let user = USERS.iter().find(|user| world.shard_of(&desk(user).bare()) == far);
+    let publisher = world.client(&format!("{}/pub", user.unwrap()));
+    let [once, again] = [0, 1].map(|qos| world.subscriber(&format!("ann/{qos}"), "t", qos));
+    world.clients[again].is_stalled = true;
+    world.publish(publisher, message("t", "x", 1));
+    all_die(&mut world, &mut draw);
+    world.stall(Stall::Shard(far));
+    world.mqtt_connect(once);
+    world.mqtt_connect(again);
+    (0..5).for_each(|_| world.sleep(1));
+    world.go_on();
+    world.calm();
+    assert_eq!([once, again].map(|client| world.got(client).len()), [1, 2]);
+    assert!(world.clients[once].edge.is_some());
+}
