@@ -13,6 +13,14 @@ fn wait(world: &mut World, seconds: u64) {
     (0..seconds).for_each(|_| world.sleep(1));
 }
 
+/// Options whose SUBACK waits for no retained value.
+fn without_values() -> SubscriptionOptions {
+    SubscriptionOptions {
+        retain_handling: RetainHandling::Never,
+        ..options(1)
+    }
+}
+
 #[test]
 fn suback_waits_for_the_route_however_long_that_takes() {
     for prefix in ["", "$share/g/", "#"] {
@@ -26,15 +34,7 @@ fn suback_waits_for_the_route_however_long_that_takes() {
         let (client, publisher) = (world.client("ann/sub"), world.client("ann/pub"));
         world.clients[client].answers.clear();
         world.stall(Stall::Shard(far));
-        world.send_subscribe(
-            client,
-            &filter,
-            SubscriptionOptions {
-                retain_handling: RetainHandling::Never,
-                ..options(1)
-            },
-            &[],
-        );
+        world.send_subscribe(client, &filter, without_values(), &[]);
         wait(&mut world, OVERDUE);
         assert_eq!(world.clients[client].answers, [], "{filter}");
         world.go_on();
@@ -91,7 +91,7 @@ fn a_connection_ends_although_its_suback_waits() {
     let (far, _, there) = world.near_and_far();
     let client = world.client("ann/sub");
     world.stall(Stall::Shard(far));
-    world.send_subscribe(client, &there, options(1), &[]);
+    world.send_subscribe(client, &there, without_values(), &[]);
     wait(&mut world, OVERDUE);
     assert_eq!(world.rows_in(Table::MqttSession), 1);
     world.leave_silently(client);
