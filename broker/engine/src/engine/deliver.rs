@@ -406,7 +406,7 @@ impl<H: Hooks> Router<'_, H> {
         let done = session.outbound.release(released);
         let (id, account) = (session.id, session.full.bare());
         let more = session.drain.as_ref().is_some_and(|drain| !drain.reading);
-        if !self.engine.alone && !(done.is_empty() && voided.is_empty()) {
+        if !done.is_empty() || !voided.is_empty() {
             self.engine.record_progress(index, voided, io);
         }
         if !self.engine.alone || !self.engine.backlogs.is_empty() {

@@ -107,7 +107,7 @@ impl Engine {
     fn admit_to_gate(&mut self, effect: Effect, io: &mut Io<'_>) {
         match &effect {
             Effect::Edge(edge, message) if self.copies.state == State::Copying => {
-                self.record_message(*edge, message, io)
+                self.record_message(*edge, message, io);
             }
             Effect::Edge(edge, ToEdge::Deliver { conn, .. }) => self.commit_awaited(*edge, *conn, io),
             _ => {}

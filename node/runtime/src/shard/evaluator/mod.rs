@@ -367,7 +367,7 @@ impl Evaluator {
             Control::Alone(alone) => self.shard.set_alone(alone),
             Control::FailureDomains(domains) => self.shard.set_failure_domains(domains),
             Control::Copies { from, term, message } => {
-                self.step(|shard, io| shard.from_replica(from, term, message, io))
+                self.step(|shard, io| shard.from_replica(from, term, message, io));
             }
             Control::FeatureLevel(level) => {
                 self.drop_forecast();
