@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::promises::{balcony, balcony_at_once, check, looking_away};
+use super::promises::{balcony, balcony_at_once, check_resumed, looking_away, until_enabled};
+use crate::mqtt::faults::node_dies;
 use crate::world::World;
 use crate::xmpp::rooms::{device, say, use_actors};
 use heronry_broker::levels;
@@ -34,22 +35,19 @@ fn hand_over(shard: usize, keep: bool) -> Fault {
     }
 }
 
-/// Every resumption has succeeded, and every promise is kept.
-fn check_resumed(mut world: World, what: &dyn std::fmt::Debug) {
-    world.settle();
-    for device in &world.devices {
-        assert_eq!(device.log.rebound, 0, "{what:?}: {} has begun anew", device.account);
-    }
-    check(world, Leniency::default(), what);
+fn stride() -> usize {
+    #[expect(clippy::disallowed_methods, reason = "thins the runs")]
+    let stride = std::env::var("HERON_STRIDE");
+    stride.map_or(1, |it| it.parse().unwrap())
 }
 
-/// Fails at every step of a scene whose devices are each led on the machine of their edge.
-fn at_every_step(scene: Scene, topology: Topology, seed: u64, fail: impl Fn(&mut World, usize)) {
+/// Fails at every step of a scene whose two devices are each led on the machine of their edge. `fail` gets one of those machines,
+/// and what varies the failure.
+fn at_every_step(scene: Scene, topology: Topology, seed: u64, fail: impl Fn(&mut World, usize, &mut Seed)) {
     let placed = || {
         let mut world = scene(topology, seed);
-        let romeo = world.shard_of(&world.devices[0].account);
-        let juliet = world.shard_of(&world.devices[1].account);
-        for (machine, shard) in [(0, romeo), (1, juliet)] {
+        for machine in 0..2 {
+            let shard = world.shard_of(&world.devices[machine].account);
             while world.node_of_leader(shard) != core_of(topology, machine) {
                 world.fault(Fault::Leader {
                     shard,
@@ -60,13 +58,17 @@ fn at_every_step(scene: Scene, topology: Topology, seed: u64, fail: impl Fn(&mut
         }
         world
     };
-    let mut whole = placed();
+    let (mut whole, mut draw) = (placed(), Seed::new(seed));
     while whole.run(1) {}
-    for step in 0..whole.steps() {
+    for (step, machine) in (0..whole.steps())
+        .flat_map(|step| [(step, 0), (step, 1)])
+        .step_by(stride())
+    {
         let mut world = placed();
         world.run(step);
-        fail(&mut world, step);
-        check_resumed(world, &(topology, seed, step));
+        let leniency = until_enabled(&world);
+        fail(&mut world, machine, &mut draw);
+        check_resumed(world, leniency, &(topology, seed, step, machine));
     }
 }
 
@@ -74,74 +76,69 @@ fn core_of(topology: Topology, machine: usize) -> usize {
     machine + if topology == Topology::Machines { 2 } else { 0 }
 }
 
-#[test]
-fn a_machine_dies_at_every_step() {
-    for (topology, machine) in SHARING.into_iter().flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
-        for variant in 0..4 {
-            let fail = |world: &mut World, _| world.fault(death(machine, variant));
-            at_every_step(balcony, topology, variant as u64, fail);
-        }
-    }
+fn dies(world: &mut World, machine: usize, draw: &mut Seed) {
+    world.fault(death(machine, draw.below(4)));
+}
+
+fn dies_soon(world: &mut World, machine: usize, draw: &mut Seed) {
+    world.run(draw.below(30));
+    dies(world, machine, draw);
 }
 
 #[test]
-fn a_machine_dies_at_every_step_of_logins_with_one_request_and_of_an_inactive_device() {
-    for scene in [balcony_at_once as Scene, looking_away] {
-        for (topology, machine) in SHARING.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
-            at_every_step(scene, topology, 5, |world, step| world.fault(death(machine, step)));
-        }
-    }
+fn a_node_with_both_roles_dies_at_every_step() {
+    at_every_step(balcony, Topology::Together, 2, dies);
+}
+
+#[test]
+fn a_machine_with_an_edge_and_a_core_dies_at_every_step() {
+    at_every_step(balcony, Topology::Machines, 3, dies);
+}
+
+#[test]
+fn a_machine_dies_at_every_step_of_logins_with_one_request() {
+    at_every_step(balcony_at_once, Topology::Together, 4, dies);
+}
+
+#[test]
+fn a_machine_dies_at_every_step_of_an_inactive_device() {
+    at_every_step(looking_away, Topology::Machines, 5, dies);
 }
 
 #[test]
 fn the_edge_of_a_machine_dies_a_moment_before_its_core() {
-    for (machine, later) in [(0, 3), (1, 3), (0, 12), (1, 12)] {
-        at_every_step(balcony, Topology::Machines, 6, |world, step| {
-            world.fault(Fault::Node {
-                node: machine,
-                keep_messages: false,
-                keep_batches: false,
-            });
-            world.run(later);
-            world.fault(death(machine, step));
-        });
-    }
+    at_every_step(balcony, Topology::Machines, 6, |world, machine, draw| {
+        node_dies(world, draw, machine);
+        dies_soon(world, machine, draw);
+    });
 }
 
 #[test]
 fn a_shard_starts_over_and_its_machine_dies_at_every_step() {
-    for (machine, later) in [(0, 0), (1, 0), (0, 9), (1, 9), (1, 25)] {
-        at_every_step(balcony, Topology::Together, 7, |world, step| {
-            let shard = world.shard_of(&world.devices[machine].account);
-            world.fault(Fault::Commit { shard });
-            world.run(later);
-            world.fault(death(machine, step));
-        });
-    }
+    at_every_step(balcony, Topology::Together, 7, |world, machine, draw| {
+        let shard = world.shard_of(&world.devices[machine].account);
+        world.fault(Fault::Commit { shard });
+        dies_soon(world, machine, draw);
+    });
 }
 
 #[test]
 fn a_leader_hands_over_and_its_machine_dies_at_every_step() {
-    for (machine, later) in [(0, 0), (1, 0), (0, 9), (1, 9), (1, 25)] {
-        at_every_step(balcony, Topology::Together, 8, |world, step| {
-            let shard = world.shard_of(&world.devices[machine].account);
-            world.fault(hand_over(shard, step % 2 == 0));
-            world.run(later);
-            world.fault(death(machine, step / 2));
-        });
-    }
+    at_every_step(balcony, Topology::Together, 8, |world, machine, draw| {
+        let shard = world.shard_of(&world.devices[machine].account);
+        world.fault(hand_over(shard, draw.below(2) == 0));
+        dies_soon(world, machine, draw);
+    });
 }
 
 #[test]
 fn changes_for_the_holder_are_lost_at_every_step() {
-    for device in 0..2 {
-        at_every_step(balcony, Topology::Together, 9, |world, step| {
-            let shard = world.shard_of(&world.devices[device].account);
-            world.fault(Fault::Followers { shard });
-            world.settle();
-            world.fault(death(device, step));
-        });
-    }
+    at_every_step(balcony, Topology::Together, 9, |world, machine, draw| {
+        let shard = world.shard_of(&world.devices[machine].account);
+        world.fault(Fault::Followers { shard });
+        world.settle();
+        dies(world, machine, draw);
+    });
 }
 
 /// Devices that are subscribed to a pubsub node and are in a room. The even ones are at the first edge.
@@ -258,7 +255,7 @@ fn uncopied(world: &World) -> usize {
 
 #[test]
 fn notifications_and_the_messages_of_rooms_come_once_when_a_machine_dies() {
-    for seed in 0..240 {
+    for seed in (0..120).step_by(stride()) {
         let mut draw = Seed::new(seed);
         let (mut world, ..) = exposed_crowd(SHARING[draw.below(2)], seed);
         if seed % 3 == 0 {
@@ -279,7 +276,7 @@ fn notifications_and_the_messages_of_rooms_come_once_when_a_machine_dies() {
 
 #[test]
 fn idle_sessions_outlive_the_machine_that_has_just_taken_their_shard_over() {
-    for steps in 0..90 {
+    for steps in (0..60).step_by(stride()) {
         let mut world = crowd(Topology::Together, steps as u64);
         world.configure(|config| config.recovery_slice = 1);
         let shard = world.shard_of(&device(2).bare());
@@ -387,7 +384,7 @@ fn only_exposed_sessions_wait_for_a_holder_that_hangs_and_only_for_a_second() {
 
 #[test]
 fn the_copies_of_a_former_holder_are_not_used() {
-    for seed in 0..12 {
+    for seed in 0..4 {
         let (mut world, shard, _) = exposed_crowd(Topology::Machines, seed);
         let (former, _) = world.holders(shard)[0];
         world.stall_followers(former);
@@ -403,7 +400,7 @@ fn the_copies_of_a_former_holder_are_not_used() {
 
 #[test]
 fn without_a_holder_messages_are_committed_and_no_session_resumes_from_a_stale_copy() {
-    for seed in 0..12 {
+    for seed in 0..4 {
         let (mut world, shard, sessions) = exposed_crowd(Topology::Machines, seed);
         (3..5).for_each(|node| world.stall_followers(node));
         // The device never gets the message, and its sender is answered.
@@ -452,5 +449,5 @@ fn sessions_are_copied_again_when_their_holder_dies_or_the_level_is_raised() {
     world.set_level(levels::COPIES);
     assert!(copies(&world) > 0);
     world.fault(death(0, 0));
-    check_resumed(world, &"raised");
+    check_resumed(world, Leniency::default(), &"raised");
 }

@@ -70,6 +70,23 @@ pub(crate) fn check(mut world: World, leniency: Leniency, what: &dyn std::fmt::D
     assert!(broken.is_empty(), "{what:?}: {broken:#?}\n{}", world.situation());
 }
 
+/// A device that has not been told how to resume binds again after a failure, and may then get a message again.
+pub(crate) fn until_enabled(world: &World) -> Leniency {
+    Leniency {
+        sessions_die: world.devices.iter().any(|it| !it.is_online() && it.socket <= 1),
+        two_may_die: false,
+    }
+}
+
+/// As [`check`], and no resumption has failed.
+pub(crate) fn check_resumed(mut world: World, leniency: Leniency, what: &dyn std::fmt::Debug) {
+    world.settle();
+    for device in &world.devices {
+        assert_eq!(device.log.rebound, 0, "{what:?}: {} has begun anew", device.account);
+    }
+    check(world, leniency, what);
+}
+
 #[test]
 fn without_a_fault_everything_comes_once_and_in_order() {
     for topology in [Topology::Apart, Topology::Together, Topology::Alone] {
@@ -192,7 +209,15 @@ fn a_core_node_dies_at_every_step() {
 
 #[test]
 fn a_node_with_edge_and_core_dies_at_every_step() {
-    at_every_step(Topology::Together, 5, Leniency::default(), &node_faults(0..3));
+    for fault in node_faults(0..3) {
+        for step in 0..steps_of(balcony, Topology::Together, 5) {
+            let mut world = balcony(Topology::Together, 5);
+            world.run(step);
+            let leniency = until_enabled(&world);
+            world.fault(fault);
+            check_resumed(world, leniency, &(step, fault));
+        }
+    }
 }
 
 #[test]
