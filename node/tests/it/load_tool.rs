@@ -15,7 +15,11 @@ use crate::{
 
 /// A node with the accounts `u0` to `u29`.
 fn start() -> (Place, Broker) {
-    let place = mqtt::place().with(&["--set=tls.required=false", "--set=limits.rate.enabled=false"]);
+    start_at(mqtt::place())
+}
+
+fn start_at(place: Place) -> (Place, Broker) {
+    let place = place.with(&["--set=tls.required=false", "--set=limits.rate.enabled=false"]);
     let broker = place.start();
     let mut accounts = "jid,password\n".to_owned();
     for n in 0..30 {
@@ -99,6 +103,28 @@ async fn chat_messages_arrive_once_while_both_ends_come_and_go() {
         outcome.passed,
     );
     assert_eq!(found, (60, 60, 0, true), "{}", outcome.summary());
+}
+
+/// No shard meets this target, so logins and publishers wait for credit from the first probe on.
+#[tokio::test]
+async fn logins_and_busy_publishers_that_wait_for_credit_are_all_served() {
+    for server in ["mqtt", "xmpp"] {
+        let (place, _broker) = start_at(mqtt::place().with(&["--set=limits.edge.shard_delay_target=1ns"]));
+        let groups = format!(
+            "busy = {{ server = '{server}', count = 24, publish = {{ topic = 'busy/{{n}}', qos = 1, rate = 240 }} }}
+            all = {{ server = 'mqtt', first = 24, subscribe.topic = '#' }}"
+        );
+        let outcome = play(&place, &groups).await.unwrap();
+        let counts = outcome.totals.counts;
+        let found = (counts.acknowledged, counts.delivered, outcome.passed);
+        assert_eq!(found, (480, 480, true), "{server}: {}", outcome.summary());
+        let metrics = crate::admission::metrics(&place);
+        for work in ["turn", "login"] {
+            let name = format!("heronry_edge_credit_waits_total{{work=\"{work}\"}} ");
+            let waits = metrics.lines().find_map(|line| line.strip_prefix(&name));
+            assert_ne!(waits.unwrap(), "0", "{server}: {work}");
+        }
+    }
 }
 
 #[tokio::test]
