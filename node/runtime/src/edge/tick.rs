@@ -1,20 +1,21 @@
 //! Ticks: the half seconds in which an edge counts the deadlines of its connections, so that one fits into four bytes.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 /// How often connections are told whose deadlines have come.
 pub(super) const TICK: Duration = Duration::from_millis(500);
 
-/// So many [`TICK`]s after the clock's beginning.
+/// So many [`TICK`]s after the clock's beginning, and one more: so an `Option` of it is no larger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Tick(u32);
+pub(super) struct Tick(NonZeroU32);
 
 impl Tick {
     /// It has come already.
-    pub(super) const PAST: Self = Self(0);
+    pub(super) const PAST: Self = Self(NonZeroU32::MIN);
 
     /// It does not come.
-    pub(super) const NEVER: Self = Self(u32::MAX);
+    pub(super) const NEVER: Self = Self(NonZeroU32::MAX);
 
     /// The last one at this time.
     pub(super) fn at(elapsed: Duration) -> Self {
@@ -27,8 +28,8 @@ impl Tick {
     }
 }
 
-fn count(ticks: u128) -> u32 {
-    u32::try_from(ticks).unwrap_or(u32::MAX)
+fn count(ticks: u128) -> NonZeroU32 {
+    NonZeroU32::MIN.saturating_add(u32::try_from(ticks).unwrap_or(u32::MAX))
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ use self::{
 use super::{
     Edge,
     admission::{ConnectionPermit, UnauthenticatedPermit},
-    credit::{Share, cost},
+    credit::{Sent, Share, cost},
     mailbox::{ConnectionMailbox, ToConnection},
     metrics::{self, Phase},
     registry::{ConnectionRegistry, SlotLeadership},
@@ -565,7 +565,13 @@ impl Task {
             .registry
             .submit(scratch.to, self.mailbox.conn(), &mut scratch.to_shard);
         if cost > 0 {
-            self.edge.spend(scratch.to, self.mailbox.conn(), cost, &mut self.share);
+            let has_more = !self.connection.wants_frames();
+            self.edge.spend(
+                scratch.to,
+                self.mailbox.conn(),
+                Sent { cost, has_more },
+                &mut self.share,
+            );
         }
         if !room && !self.held {
             metrics::held();

@@ -21,7 +21,7 @@ use heronry_broker::{
 };
 use tokio::{sync::Notify, time::Instant};
 
-pub(super) use self::share::{Share, cost};
+pub(super) use self::share::{Sent, Share, cost};
 
 use self::gate::{Gate, Rules};
 use super::{ConnectionRegistry, Edge, mailbox::ToConnection, metrics};
@@ -175,28 +175,27 @@ fn passes(counter: &AtomicU32, amount: u32, period: u32) -> bool {
 }
 
 impl Edge {
-    /// A connection has sent work of this [cost] to a shard. Afterwards its share may have to [wait](Share::waits) for
+    /// A connection has sent work to a shard. Afterwards its share may have to [wait](Share::waits) for
     /// [`ToConnection::HasCredit`].
     #[inline]
-    pub(super) fn spend(&self, shard: ShardId, conn: Conn, cost: u32, share: &mut Share) {
+    pub(super) fn spend(&self, shard: ShardId, conn: Conn, sent: Sent, share: &mut Share) {
         let credit = &self.registry.credit;
-        let is_sample = passes(&credit.cost, cost, SAMPLE_COST);
+        let is_sample = passes(&credit.cost, sent.cost, SAMPLE_COST);
         if (is_sample || credit.is_closed.load(Ordering::Relaxed)) && self.limits.has_turns && !share.waits() {
-            self.spend_at_gate(shard, conn, cost, share, is_sample);
+            self.spend_at_gate(shard, conn, sent, share, is_sample);
         }
     }
 
     #[inline(never)]
-    fn spend_at_gate(&self, shard: ShardId, conn: Conn, cost: u32, share: &mut Share, is_sample: bool) {
+    fn spend_at_gate(&self, shard: ShardId, conn: Conn, sent: Sent, share: &mut Share, is_sample: bool) {
         self.at_gate(shard, Work::Turn, |gate, _, ticket| {
             if is_sample {
                 gate.sample(shard, 0, Instant::now());
             }
-            if gate.is_closed() {
-                if share.has_turn() {
-                    gate.note_turn(cost);
-                }
-                share.spend(cost, gate.served());
+            if gate.is_closed()
+                && let Some(cost) = share.spend(sent, gate.served())
+            {
+                gate.note_turn(cost);
             }
             if share.waits() {
                 gate.wait(shard, ticket, conn);

@@ -29,11 +29,27 @@ pub(in crate::edge) fn cost(message: &ToShard) -> u32 {
     }
 }
 
+/// What a connection has sent at once.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::edge) struct Sent {
+    /// The sum of the [`cost`]s.
+    pub(in crate::edge) cost: u32,
+    /// Whether it has stopped only because too much is unanswered.
+    pub(in crate::edge) has_more: bool,
+}
+
+#[cfg(test)]
+impl Sent {
+    pub(super) fn all(cost: u32) -> Self {
+        Self { cost, has_more: false }
+    }
+}
+
 /// A token bucket that fills as fast as waiting connections are served. It has three bytes, since every connection has one.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::edge) struct Share {
-    /// What the gate had served each connection when the bucket was empty.
-    empty_at: [u8; 2],
+    /// In its turn, what it has spent. Otherwise what the gate had served when the bucket was empty.
+    count: [u8; 2],
     state: State,
 }
 
@@ -52,23 +68,32 @@ impl Share {
         self.state == State::Waits
     }
 
-    /// Whether it has waited, and has sent nothing since.
-    pub(super) fn has_turn(self) -> bool {
-        self.state == State::HasTurn
-    }
-
     /// Its turn has come.
     pub(in crate::edge) fn begin_turn(&mut self) {
-        self.state = State::HasTurn;
+        *self = Self {
+            count: [0; 2],
+            state: State::HasTurn,
+        };
     }
 
-    /// Takes the cost of what it has sent. `served` is [`Gate::served`](super::gate::Gate::served).
-    pub(super) fn spend(&mut self, cost: u32, served: u16) {
-        let saved = u32::from(served.wrapping_sub(u16::from_ne_bytes(self.empty_at))).min(BURST);
-        let has = if self.has_turn() { TURN } else { saved };
-        let left = has.saturating_sub(cost).min(BURST);
-        self.empty_at = served.wrapping_sub(left as u16).to_ne_bytes();
+    /// Takes what it has sent. `served` is [`Gate::served`](super::gate::Gate::served). Returns the cost of its turn if
+    /// that ends now.
+    pub(super) fn spend(&mut self, sent: Sent, served: u16) -> Option<u32> {
+        let count = u16::from_ne_bytes(self.count);
+        let turn = (self.state == State::HasTurn).then(|| u32::from(count) + sent.cost);
+        let left = match turn {
+            Some(spent) if spent < TURN && sent.has_more => {
+                self.count = (spent as u16).to_ne_bytes();
+                return None;
+            }
+            Some(spent) => TURN.saturating_sub(spent).min(BURST),
+            None => u32::from(served.wrapping_sub(count))
+                .min(BURST)
+                .saturating_sub(sent.cost),
+        };
+        self.count = served.wrapping_sub(left as u16).to_ne_bytes();
         self.state = if left == 0 { State::Waits } else { State::Quiet };
+        turn
     }
 }
 
@@ -79,7 +104,7 @@ mod tests {
     /// How often it sends `cost` until it waits, while each waiting connection is served `served` in between.
     fn sends(share: &mut Share, cost: u32, served: u16) -> Option<u16> {
         (1..=u16::MAX).find(|sent| {
-            share.spend(cost, sent.wrapping_mul(served).wrapping_add(1000));
+            share.spend(Sent::all(cost), sent.wrapping_mul(served).wrapping_add(1000));
             share.waits()
         })
     }
@@ -93,13 +118,20 @@ mod tests {
     }
 
     #[test]
-    fn one_that_has_waited_is_quiet_again_unless_it_uses_its_whole_turn() {
+    fn a_turn_lasts_until_it_is_used_up() {
         let mut share = Share::default();
         share.begin_turn();
-        share.spend(TURN, 1000);
+        let (cost, has_more) = (TURN / 4, true);
+        let ends = [(); 4].map(|()| share.spend(Sent { cost, has_more }, 1000));
+        assert_eq!(ends, [None, None, None, Some(TURN)]);
         assert!(share.waits());
+    }
+
+    #[test]
+    fn one_that_has_caught_up_in_its_turn_is_quiet_again() {
+        let mut share = Share::default();
         share.begin_turn();
-        share.spend(2 * BURST, 1000);
+        assert_eq!(share.spend(Sent::all(2 * BURST), 1000), Some(2 * BURST));
         assert_eq!(sends(&mut share, WRITE, 0), Some(4));
     }
 }

@@ -147,9 +147,9 @@ fn a_connection_below_the_share_of_those_who_wait_never_waits() {
     let (mut bystander, mut publisher) = (Share::default(), Share::default());
     for _ in 0..1000 {
         stand.serve(1, Duration::ZERO, 4 * MS);
-        bystander.spend(1, stand.gate.served());
+        bystander.spend(Sent::all(1), stand.gate.served());
         assert!(!bystander.waits());
-        publisher.spend(share::WRITE, stand.gate.served());
+        publisher.spend(Sent::all(share::WRITE), stand.gate.served());
     }
     assert!(publisher.waits());
 }
