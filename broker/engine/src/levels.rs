@@ -292,3 +292,5 @@ pub const PLACEHOLDERS: u32 = 30;
 pub const PROGRESS: u32 = 30;
 /// Links that go on where they broke, and the own round of an edge that was taken for dead.
 pub const RESUMED_LINKS: u32 = 30;
+/// Shards answer the DISCONNECT of a connection that they have ended with success, and edges wait for that answer.
+pub const LATE_DISCONNECTS: u32 = 30;

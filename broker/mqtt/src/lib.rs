@@ -89,6 +89,8 @@ pub enum Task {
     EffectsDone,
     /// A hosted session is reported to the shard of its account again.
     Report(std::sync::Arc<str>),
+    /// This session is settled again, since its client may be back under another identifier.
+    Settle(std::sync::Arc<str>),
     /// The clients of a fleet that this row ends have ended.
     Revoked(Box<str>, link::fleet::FleetRow),
     /// Those ends are committed; the fleet's account is in this shard.

@@ -111,6 +111,7 @@ impl Service for MqttService<'_> {
             }
             Task::End(client, cause) => self.end_client(&client, cause, io),
             Task::Report(client) => self.report_again(&client, io),
+            Task::Settle(client) => self.settle_again(&client, io),
             Task::Revoked(account, row) => self.end_revocation(&account, row, io),
             Task::RevocationCommitted(home) => self.revocation_committed(home),
             Task::Counters(key) => self.send_retained_counters(&key, io),

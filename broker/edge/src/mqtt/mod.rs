@@ -67,6 +67,8 @@ pub struct Limits {
     /// How long a client that waits for nothing keeps its socket while its shard has no leader. Then it is to try
     /// another edge.
     pub idle_orphan_timeout: Duration,
+    /// The shards' grace period for wills.
+    pub will_grace: Duration,
 }
 
 impl Default for Limits {
@@ -81,6 +83,7 @@ impl Default for Limits {
             persistent_aliases: false,
             keep_alive_max: 0,
             idle_orphan_timeout: Duration::from_secs(300),
+            will_grace: Duration::ZERO,
         }
     }
 }
@@ -341,7 +344,15 @@ impl Client {
                     let limit = limits::behind_refused_connect(reason).filter(|_| !self.is_connected());
                     self.writer
                         .fail(heronry_broker_engine::quotas::Quota::for_client(reason), limit, io);
-                    self.forget(io);
+                    let goes_on = match self.parts(io) {
+                        (Phase::Session(session), mut cx) => {
+                            reason != Reason::SUCCESS && session.insist_on_end(&mut cx)
+                        }
+                        _ => false,
+                    };
+                    if !goes_on {
+                        self.forget(io);
+                    }
                 }
                 notice => self.in_session(io, |session, cx| session.notice(notice, cx)),
             },
@@ -382,7 +393,14 @@ impl Client {
 
     /// The shard has had no leader for `time`. A client that waits for an answer has a deadline of its own.
     pub(super) fn orphaned(&mut self, time: Duration, io: &mut Io<'_>) {
-        if time >= self.config.limits.idle_orphan_timeout {
+        // This edge may be cut off and count as dead. A client with a will then needs the second half of the grace period
+        // to return elsewhere, and the next call would be too late for that.
+        let (grace, next) = (
+            self.config.limits.will_grace,
+            time + self.config.edge.limits.orphan_timeout,
+        );
+        let has_to_return = !grace.is_zero() && next > grace / 2 && self.session().is_some_and(Session::has_will);
+        if has_to_return || time >= self.config.limits.idle_orphan_timeout {
             self.end(UNREACHABLE.reason, Some(UNREACHABLE.text), io);
         }
     }
@@ -460,7 +478,7 @@ impl Client {
         self.writer.fail(reason, text, io);
         let is_outage = matches!(
             reason,
-            Reason::SERVER_SHUTTING_DOWN | Reason::SERVER_UNAVAILABLE | Reason::UNSPECIFIED_ERROR
+            Reason::SERVER_SHUTTING_DOWN | Reason::SERVER_UNAVAILABLE | Reason::SERVER_BUSY | Reason::UNSPECIFIED_ERROR
         );
         self.lose(Cause::of_reason(reason, text.unwrap_or_default()), is_outage, io);
     }

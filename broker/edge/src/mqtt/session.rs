@@ -13,6 +13,7 @@ use super::translate::{self, Incoming, Terms};
 use super::{Context, Event, UNREACHABLE};
 use crate::{EdgeLimits, outside};
 use heronry_broker_engine::devices::{Cause, Incident, IncidentKind};
+use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::queue;
 use heronry_broker_engine::link::mqtt::queue::Receipt;
 use heronry_broker_engine::link::mqtt::{
@@ -36,6 +37,9 @@ const ABANDONED: Error = Error::new(
     Reason::SERVER_BUSY,
     "the client has closed its socket before CONNACK, and its identifier is in use",
 );
+
+/// A client that closes its socket after it has waited so long for an answer may have given up on the broker.
+const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// The unit of [`Session::heard`].
 const TENTH: Duration = Duration::from_millis(100);
@@ -77,6 +81,8 @@ struct Transition {
     is_in_use: bool,
     /// The client has closed its socket before CONNACK.
     has_hung_up: bool,
+    /// A new leader has been told again.
+    is_repeated: bool,
     disconnect: Option<Disconnect>,
     since: Duration,
 }
@@ -127,6 +133,10 @@ impl Session {
 
     pub(super) fn has_room(&self) -> bool {
         self.requests.has_room()
+    }
+
+    pub(super) fn has_will(&self) -> bool {
+        self.has_will
     }
 
     pub(super) fn has_keep_alive(&self) -> bool {
@@ -257,13 +267,32 @@ impl Session {
 
     /// The connection ends without the client's DISCONNECT. One that never got its CONNACK has no will.
     pub(super) fn lost(&mut self, cause: Cause, is_outage: bool, cx: &mut Context<'_, '_>) {
+        let waiting_since = self.requests.waiting_since();
+        let has_waited = waiting_since.is_some_and(|since| since + LONG_WAIT <= cx.io.elapsed);
         let disconnect = Disconnect {
             discard_will: self.unconfirmed_terms().is_some(),
             session_expiry: None,
-            is_outage,
+            is_outage: is_outage || (has_waited && cause == Cause::SocketClosed),
             cause: cause.number(),
         };
         self.end(disconnect, cx);
+    }
+
+    /// The shard has ended the connection for a cause of its own, and may need this side's end all the same: for a will
+    /// that is to be discarded, or for a repeated CONNECT that has crossed the notice and opens a session. Sends that end, and
+    /// says whether the shard's answer is to be awaited.
+    pub(super) fn insist_on_end(&mut self, cx: &mut Context<'_, '_>) -> bool {
+        let level = cx.config.edge.responder.feature_level.load(Ordering::Relaxed);
+        let Some(transition) = self.transition.as_ref().filter(|_| level >= levels::LATE_DISCONNECTS) else {
+            return false;
+        };
+        let has_crossed = transition.is_repeated && transition.connect.is_some();
+        match self.pending_disconnect() {
+            Some(end) if has_crossed || (end.discard_will && self.has_will) => self.tell(Action::Disconnect(end), cx),
+            None if has_crossed => self.lost(Cause::Unavailable, true, cx),
+            _ => return false,
+        }
+        true
     }
 
     fn end(&mut self, disconnect: Disconnect, cx: &mut Context<'_, '_>) {
@@ -521,9 +550,13 @@ impl Session {
 
     /// The shard has a new leader.
     pub(super) fn repeat(&mut self, cx: &mut Context<'_, '_>) {
-        self.transition
-            .iter_mut()
-            .for_each(|transition| transition.is_in_use = false);
+        if let Some(transition) = &mut self.transition {
+            (transition.is_in_use, transition.is_repeated) = (false, true);
+            if let Some(end) = &mut transition.disconnect {
+                // A client that has closed its socket during a failover may have given up on the broker.
+                end.is_outage |= end.cause == Cause::SocketClosed.number();
+            }
+        }
         self.deliveries.leader_changed();
         if let Some(receipts) = self.deliveries.records().map(Records::for_new_leader) {
             self.tell(Action::Holding(receipts), cx);

@@ -124,7 +124,9 @@ impl MqttService<'_> {
         };
         transaction.cause(Task::Connected(client.frame_ref(name, 0), connected));
         let identity = client.identity.clone();
-        self.note_arrival(name, &row);
+        if let Some(digest) = self.note_arrival(name, &row) {
+            self.recall_wills(digest);
+        }
         self.await_will(name, io);
         self.update_shared_routes(name, true, io);
         self.announce_client(&mut transaction, name, None, io);
@@ -274,7 +276,7 @@ impl MqttService<'_> {
         }
         let mut row: SessionRow = self.engine.row_or_log(&session_key(self.engine, name), io)?;
         self.mqtt.sessions.deadlines.remove(&(row.deadline(), name.into()));
-        self.extend_grace(&mut row);
+        self.take_up_grace(name, &mut row);
         Some(row)
     }
 
@@ -284,7 +286,7 @@ impl MqttService<'_> {
         {
             if connected.is_trusted_bridge {
                 let Some(crossed) = relayed::last_crossed(self.engine, &frame_ref.client, io) else {
-                    let ending = Ending::forced(Reason::SERVER_UNAVAILABLE, "lost");
+                    let ending = Ending::forced(Reason::SERVER_UNAVAILABLE, "lost").in_outage(true);
                     return self.disconnect_client(&frame_ref.client, ending, io);
                 };
                 for crossed in crossed {
@@ -404,6 +406,8 @@ impl MqttService<'_> {
         }
         if row.will_at() <= now {
             self.publish_will(transaction, name, &mut row, io);
+        } else {
+            self.postpone_will(name, &mut row);
         }
         let identity = self
             .mqtt
@@ -465,10 +469,24 @@ impl MqttService<'_> {
     }
 
     pub(crate) fn settle_first_deadline(&mut self, io: &mut Io<'_>) {
-        if let Some((_, name)) = self.mqtt.sessions.deadlines.pop_first()
-            && let Some(row) = self.take_disconnected(&name, io)
+        if let Some((_, name)) = self.mqtt.sessions.deadlines.pop_first() {
+            self.settle_again(&name, io);
+        }
+    }
+
+    /// Settles a session anew, unless it has a connection.
+    pub(crate) fn settle_again(&mut self, name: &str, io: &mut Io<'_>) {
+        if let Some(row) = self.take_disconnected(name, io) {
+            self.settle_session(name, row, io);
+        }
+    }
+
+    /// Takes the DISCONNECT of a connection that the shard has ended before: a will that still waits is discarded.
+    pub(super) fn discard_will_of(&mut self, connection: (EdgeId, Conn), name: &str, io: &mut Io<'_>) {
+        if self.mqtt.sessions.is(name, |it| (it.edge, it.conn) == connection)
+            && let Some(row) = self.take_disconnected(name, io)
         {
-            self.settle_session(&name, row, io);
+            self.settle_session(name, SessionRow { will: None, ..row }, io);
         }
     }
 

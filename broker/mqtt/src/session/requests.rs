@@ -19,18 +19,22 @@ impl MqttService<'_> {
         let client = self.mqtt.sessions.clients.get_mut(&*name);
         match (action, client.filter(|client| client.is_at(edge, conn))) {
             (Action::Connect(connect), _) => self.connect_client(edge, conn, &name, *connect, io),
-            (Action::Resume(_) | Action::Disconnect(_), None) => {
-                // A former leader has ended the connection, and the edge has missed the notice.
+            (Action::Disconnect(wish), None) => {
+                if wish.discard_will {
+                    self.discard_will_of((edge, conn), &name, io);
+                }
+                self.say_closed((edge, conn), &name, Reason::SUCCESS, io);
+            }
+            (Action::Echo(probe), _) => self.mqtt.sessions.credits.entry(edge).or_default().echo(probe),
+            (action, None) if frame != 0 || matches!(action, Action::Resume(_)) => {
+                // The connection has been ended, and its edge may have missed the notice.
                 let reason = if self.mqtt.sessions.is(&name, Client::has_connection) {
                     Reason::SESSION_TAKEN_OVER
                 } else {
                     Reason::SERVER_BUSY
                 };
-                let mut transaction = transaction_of(&name);
-                transaction.cause(notice_to(edge, conn, Notice::Closed(reason.0.into())));
-                self.engine.finish(transaction, io);
+                self.say_closed((edge, conn), &name, reason, io);
             }
-            (Action::Echo(probe), _) => self.mqtt.sessions.credits.entry(edge).or_default().echo(probe),
             (_, None) => {}
             (Action::Resume(received), _) => self.resume_client(&name, received, io),
             (Action::Received(seq), Some(client)) => {
@@ -50,5 +54,12 @@ impl MqttService<'_> {
                 self.sequence(frame_ref, repeat, action, io);
             }
         }
+    }
+
+    /// Tells a connection that it has no session, once the batches of its account are committed.
+    fn say_closed(&mut self, (edge, conn): (EdgeId, Conn), name: &str, reason: Reason, io: &mut Io<'_>) {
+        let mut transaction = transaction_of(name);
+        transaction.cause(notice_to(edge, conn, Notice::Closed(reason.0.into())));
+        self.engine.finish(transaction, io);
     }
 }

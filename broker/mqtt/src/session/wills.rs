@@ -1,8 +1,9 @@
 //! Wills (§3.1.2.5). A will is published before anything that its client sends later, and not at all if the broker has
 //! ended the connection and the client is back within the grace period.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use prost::Message as _;
 
@@ -12,7 +13,8 @@ use super::sequencer::{Call, Target, refuse_target, target_of};
 use crate::rows::WillRow;
 use crate::{MqttService, Task};
 use heronry_broker_engine::devices::Incident;
-use heronry_broker_engine::engine::{Effect, Io, Transaction};
+use heronry_broker_engine::engine::endings::{Ending, Subject};
+use heronry_broker_engine::engine::{Effect, Io, ServiceTask, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::{EffectBody, Publish, Reply, Returned, account_of};
@@ -49,6 +51,8 @@ pub(super) struct Wills {
     arrivals: [BTreeMap<u64, u64>; 2],
     /// When the first generation began.
     generation_began: u64,
+    /// The clients whose wills have a grace period, by the digests of those wills.
+    in_grace: BTreeMap<u64, BTreeSet<Arc<str>>>,
 }
 
 impl Wills {
@@ -81,6 +85,12 @@ pub(super) fn digest(client: &str, will: &Message) -> u64 {
     hasher.finish()
 }
 
+/// The digest of a will that has a grace period.
+fn digest_in_grace(client: &str, row: &SessionRow) -> Option<u64> {
+    let will = row.will.as_ref().filter(|_| row.will_grace > 0)?;
+    Some(digest(client, will))
+}
+
 fn micros(time: std::time::Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
@@ -97,22 +107,62 @@ impl MqttService<'_> {
         let inherited = shards.map(|to| (to, self.engine.last_durable(to, io))).collect();
         let wills = &mut self.mqtt.sessions.wills;
         (wills.term_began, wills.generation_began, wills.inherited) = (io.now.0, io.now.0, inherited);
-    }
-
-    /// Notes the will of a connection that begins, or that a new leader finds.
-    pub(crate) fn note_arrival(&mut self, name: &str, row: &SessionRow) {
-        if let Some(will) = &row.will
-            && row.left_at == 0
-            && self.will_grace() > 0
-        {
-            self.mqtt.sessions.wills.arrive(digest(name, will), row.connection);
+        let digests = wills.in_grace.keys().copied();
+        for digest in Vec::from_iter(digests.filter(|digest| wills.last_arrival(*digest).is_some())) {
+            self.recall_wills(digest);
         }
     }
 
-    /// Has a grace period that began before this term count from the term's beginning: without a leader no client could
-    /// return.
-    pub(super) fn extend_grace(&self, row: &mut SessionRow) {
-        let before = self.mqtt.sessions.wills.term_began.saturating_sub(row.left_at) / SECOND;
+    /// Notes the will of a connection that begins or that a new leader finds, and returns its digest.
+    pub(crate) fn note_arrival(&mut self, name: &str, row: &SessionRow) -> Option<u64> {
+        let will = row
+            .will
+            .as_ref()
+            .filter(|_| row.left_at == 0 && self.will_grace() > 0)?;
+        let digest = digest(name, will);
+        self.mqtt.sessions.wills.arrive(digest, row.connection);
+        Some(digest)
+    }
+
+    /// Notes a will that waits, if it has a grace period.
+    pub(super) fn note_waiting(&mut self, name: &str, row: &SessionRow) {
+        if let Some(digest) = digest_in_grace(name, row) {
+            let in_grace = &mut self.mqtt.sessions.wills.in_grace;
+            in_grace.entry(digest).or_default().insert(name.into());
+        }
+    }
+
+    /// Lets a will wait that is not due, unless its client is back.
+    pub(super) fn postpone_will(&mut self, name: &str, row: &mut SessionRow) {
+        if row.will.as_ref().is_some_and(|will| self.has_returned(name, row, will)) {
+            row.will = None;
+        }
+        self.note_waiting(name, row);
+    }
+
+    /// A client has arrived with the will of this digest: the same wills in their grace periods are taken out of their
+    /// rows, in slices. The next leader would not know of a client that has left again.
+    pub(super) fn recall_wills(&mut self, digest: u64) {
+        let names = self.mqtt.sessions.wills.in_grace.remove(&digest);
+        self.engine.queue_endings(names.into_iter().flatten().map(|name| {
+            let subject = Subject::Client(Arc::clone(&name));
+            let task = ServiceTask::of::<MqttService>(Task::Settle(name));
+            (subject, Ending::Service(task))
+        }));
+    }
+
+    /// Takes a will out of those that wait. A grace period that began before this term counts from the term's beginning:
+    /// without a leader no client could return.
+    pub(super) fn take_up_grace(&mut self, name: &str, row: &mut SessionRow) {
+        let wills = &mut self.mqtt.sessions.wills;
+        if let Some(digest) = digest_in_grace(name, row)
+            && let Some(names) = wills.in_grace.get_mut(&digest)
+            && names.remove(name)
+            && names.is_empty()
+        {
+            wills.in_grace.remove(&digest);
+        }
+        let before = wills.term_began.saturating_sub(row.left_at) / SECOND;
         if row.will_grace > 0 && before > 0 {
             row.will_grace = u32::try_from(before).map_or(u32::MAX, |before| before.saturating_add(self.will_grace()));
         }

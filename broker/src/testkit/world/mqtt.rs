@@ -102,7 +102,10 @@ impl World {
         }
         let config = mqtt::Config {
             edge: Arc::clone(&self.edge_config),
-            limits: mqtt::Limits::default(),
+            limits: mqtt::Limits {
+                will_grace: self.shard_config.will_grace,
+                ..mqtt::Limits::default()
+            },
         };
         let name = CertifiedName::Host(format!("{}.example.org", client.user).into());
         let tls = ChannelBindings::none().with_client(vec![name]);

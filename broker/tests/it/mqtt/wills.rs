@@ -299,7 +299,6 @@ fn a_key_keeps_the_will_of_a_persistent_session_that_is_taken_over() {
 }
 
 #[test]
-#[ignore = "shows a fault"]
 fn a_connection_whose_will_is_published_ends_when_its_edge_is_back() {
     for connect in [clean(), lasting(100)] {
         let (mut world, watcher, device) = watched(1, 0, connect);
@@ -312,7 +311,6 @@ fn a_connection_whose_will_is_published_ends_when_its_edge_is_back() {
 }
 
 #[test]
-#[ignore = "shows a fault"]
 fn a_request_of_a_connection_that_has_missed_its_end_closes_the_socket() {
     let (mut world, watcher, device) = watched(1, 0, clean());
     let edge = world.clients[device].edge.unwrap();
@@ -324,7 +322,6 @@ fn a_request_of_a_connection_that_has_missed_its_end_closes_the_socket() {
 }
 
 #[test]
-#[ignore = "shows a fault"]
 fn an_edge_that_is_cut_off_sends_clients_with_wills_away_within_half_of_the_grace_period() {
     let (mut world, watcher, device) = watched(1, GRACE, clean());
     let [_, without_will] = ["cy/c", "dan/c"].map(|name| world.client(name));
@@ -341,7 +338,6 @@ fn an_edge_that_is_cut_off_sends_clients_with_wills_away_within_half_of_the_grac
 }
 
 #[test]
-#[ignore = "shows a fault"]
 fn a_disconnect_that_waits_at_an_edge_that_counts_as_dead_discards_the_will_whenever_the_leader_fails() {
     for (grace, connect, delay) in [(GRACE, clean(), 0), (GRACE, lasting(1000), 0), (0, lasting(1000), 20)] {
         for steps in 0..40 {
@@ -362,8 +358,8 @@ fn a_disconnect_that_waits_at_an_edge_that_counts_as_dead_discards_the_will_when
 }
 
 #[test]
-#[ignore = "shows a fault"]
 fn a_repeated_connect_that_crosses_the_end_of_its_connection_leaves_no_will_behind() {
+    let mut crossings = 0;
     for steps in 0..20 {
         let (mut world, watcher, device) = watched(steps, 0, lasting(1000));
         world.mqtt_send(device, Packet::Disconnect(Outcome::default()));
@@ -374,20 +370,26 @@ fn a_repeated_connect_that_crosses_the_end_of_its_connection_leaves_no_will_behi
         }
         world.stall(world.edge_of(device));
         world.drain();
-        world.fault(world.bobs_leader_dies());
+        world.fault(Fault::Leader {
+            shard: world.shard_of(&desk("bob").bare()),
+            keep_messages: false,
+            keep_batches: true,
+        });
         world.seconds_pass(15);
         world.go_on();
         world.seconds_pass(2);
         world.got(watcher);
+        let answer = world.clients[device].answers.last();
+        crossings += usize::from(matches!(answer, Some(Packet::ConnAck(ack)) if ack.reason == Reason::SERVER_BUSY));
         let connections = usize::from(world.clients[device].edge.is_some());
         edge_dies(&mut world);
         world.seconds_pass(2);
         assert_eq!(world.got(watcher).len(), connections, "{steps} steps");
     }
+    assert!(crossings > 0);
 }
 
 #[test]
-#[ignore = "shows a fault"]
 fn a_client_that_was_back_under_another_identifier_causes_no_will_after_further_failovers() {
     for steps in 0..30 {
         let (mut world, watcher, device) = watched(steps as u64, GRACE, clean());
@@ -406,7 +408,6 @@ fn a_client_that_was_back_under_another_identifier_causes_no_will_after_further_
 }
 
 #[test]
-#[ignore = "shows a fault"]
 fn a_client_that_gives_up_on_a_failing_broker_has_the_grace_period() {
     let without_leader = |world: &mut World, _| {
         let time = Duration::from_secs(5);

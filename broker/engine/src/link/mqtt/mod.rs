@@ -140,7 +140,8 @@ pub enum Action {
     /// Answers [`Notice::Flush`].
     #[prost(message, tag = "12")]
     Flushed(()),
-    /// The socket is gone; answered by [`Notice::Closed`] once the frames before it are done.
+    /// The socket is gone; answered by [`Notice::Closed`] once the frames before it are done. If the shard has ended the
+    /// connection before, it still discards a will that waits, and answers with success.
     #[prost(message, tag = "13")]
     Disconnect(Disconnect),
     /// Answers [`Notice::Probe`].

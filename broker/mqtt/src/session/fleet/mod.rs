@@ -175,7 +175,7 @@ impl MqttService<'_> {
             Some(News::Listens(listens)) => self.member_listens(transaction, name, &listens),
             Some(News::Lost(lost)) => self.member_lost(name, &lost),
             Some(News::Disbanded(())) => self.host_disbanded(transaction, name, io),
-            Some(News::Returned(will)) => self.mqtt.sessions.wills.arrive(will.digest, will.at),
+            Some(News::Returned(will)) => self.will_arrives(will),
             None => {}
         }
     }

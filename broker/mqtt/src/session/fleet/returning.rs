@@ -18,10 +18,9 @@ impl MqttService<'_> {
     /// The account's shard takes the will of a connection that begins, or of a member that is in its grace period.
     pub(super) fn compare_will(&mut self, transaction: &mut Transaction, name: &str, report: &Report, io: &mut Io<'_>) {
         let Some(will) = report.will else { return };
-        let sessions = &mut self.mqtt.sessions;
         let hosts = if report.is_connected == Some(true) {
-            sessions.wills.arrive(will.digest, will.at);
-            sessions.fleets.directory.hosts_in_grace(will.digest)
+            self.will_arrives(will);
+            self.mqtt.sessions.fleets.directory.hosts_in_grace(will.digest)
         } else {
             Vec::from_iter(self.host_of(name))
         };
@@ -32,8 +31,15 @@ impl MqttService<'_> {
         }
     }
 
+    /// A connection with this will has begun, perhaps in another shard.
+    pub(super) fn will_arrives(&mut self, will: Arrival) {
+        self.mqtt.sessions.wills.arrive(will.digest, will.at);
+        self.recall_wills(will.digest);
+    }
+
     /// Notes a session that a new leader finds: its predecessor may have been told that the client is back.
     pub(crate) fn note_grace(&mut self, name: &str, row: &SessionRow) {
+        self.note_waiting(name, row);
         if row.will.is_some() && row.will_grace > 0 && self.home_of(name).is_some() {
             self.mqtt.sessions.fleets.in_grace.push(name.into());
         }
