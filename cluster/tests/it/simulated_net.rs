@@ -143,6 +143,9 @@ fn a_network_that_carries_one_way_only_is_none() {
                 assert_eq!(process.hears().await, Heard::Down(other));
                 tokio::time::sleep(Duration::from_secs(20)).await;
                 assert_eq!(process.transport.connected(other.node), None);
+                // turmoil lets a connection begin along the way that works, so one side takes the other for paused, and
+                // has given up later.
+                tokio::time::sleep(Duration::from_secs(5)).await;
                 if node == 1 {
                     turmoil::repair_oneway(host(from), host(to));
                 }
