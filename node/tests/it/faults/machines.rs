@@ -33,10 +33,10 @@ fn a_new_cluster_is_ready_once_it_is_replicated_and_warns_of_the_machine_that_it
         let status = places[0].run(&["status"]);
         status.code == Some(0) && status.stdout.contains(&warning)
     });
-    for node in 1..CORES {
+    for place in &mut places[1..] {
         brokers.remove(1).end_with("TERM", PATIENCE).ok();
-        places[node].flags.push(format!("--set=peer.machine=other-{node}"));
-        brokers.push(places[node].start());
+        place.flags.push(format!("--set=peer.machine=other-{}", place.ip));
+        brokers.push(place.start());
     }
     until("the warning is gone", || {
         let status = json(&places[0], &["status"]);
