@@ -19,6 +19,8 @@ pub(super) async fn start(shared: Arc<Shared>) {
             match (create_unless_removed(&shared, shard).await, shared.group(parent)) {
                 (Ok(Some(group)), Some(parent)) => drop(tokio::spawn(group.succeed(parent))),
                 (Ok(_), _) => {}
+                // The next process starts it.
+                (Err(_), _) if shared.is_ending.load(super::SeqCst) => {}
                 (Err(error), _) => tracing::error!(%shard, %error, "a new shard cannot be started"),
             }
         }
