@@ -51,9 +51,7 @@ impl<H: Hooks> Router<'_, H> {
         if let Some(round @ Round::Ending) = self.engine.returning.get_mut(&edge) {
             *round = Round::Attaching;
             let shards = self.engine.config.map.after_split();
-            let mut transaction = Transaction::of_shard();
-            transaction.to_edge(edge, ToEdge::Lead { shards });
-            self.finish(transaction, io);
+            self.tell_returned(edge, ToEdge::Lead { shards }, io);
         }
     }
 
@@ -69,7 +67,14 @@ impl<H: Hooks> Router<'_, H> {
         self.attach_late(edge, sessions, io);
         if last && !self.engine.split.is_draining() {
             self.engine.returning.remove(&edge);
-            io.send_to_edge(edge, self.engine.term, ToEdge::Leading);
+            // The attachment may answer an earlier round, while the request of this one is still held.
+            self.tell_returned(edge, ToEdge::Leading, io);
         }
+    }
+
+    fn tell_returned(&mut self, edge: EdgeId, message: ToEdge, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        transaction.to_edge(edge, message);
+        self.finish(transaction, io);
     }
 }

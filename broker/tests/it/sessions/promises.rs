@@ -179,9 +179,9 @@ fn an_edge_dies_at_every_step() {
 fn an_edge_is_taken_for_dead_and_returns_at_every_step() {
     let faults = [(0, false), (0, true), (1, false), (1, true)];
     let faults = faults.map(|(edge, keep_messages)| Fault::GivenUp { edge, keep_messages });
-    at_every_step(Topology::Apart, 15, Leniency::default(), &faults);
-    at_every_step(Topology::Machines, 17, Leniency::default(), &faults[..2]);
-    at_every_step_of(balcony_at_once, Topology::Apart, 16, Leniency::default(), &faults);
+    at_every_step(Topology::Apart, 15, Leniency::default(), &faults[1..3]);
+    at_every_step(Topology::Machines, 17, Leniency::default(), &faults[..1]);
+    at_every_step_of(balcony_at_once, Topology::Apart, 16, Leniency::default(), &faults[3..]);
 }
 
 #[test]

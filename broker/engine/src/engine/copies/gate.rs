@@ -58,7 +58,7 @@ impl Engine {
                 (Some(message), None)
             }
             // The round of an edge begins behind all that was for its former connections.
-            ToEdge::Lead { .. } => (Some(message), None),
+            ToEdge::Lead { .. } | ToEdge::Leading => (Some(message), None),
             _ => (None, Some(message)),
         };
         if let Some(message) = free {
